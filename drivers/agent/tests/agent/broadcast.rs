@@ -1,4 +1,4 @@
-//! Broadcasts through the real binary: three agents, and what their commands print.
+//! End-to-end tests of broadcasts, listeners and delivery reports.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -7,9 +7,9 @@ use std::process::{Child, Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Lines, bruit, signal, silent, three, until};
+use crate::support::{Agent, Lines, bruit, signal, silent, skip, three, until};
 
-/// A running `bruit listen` of an agent.
+/// A running `bruit listen` process.
 struct Listener {
     child: Child,
     lines: Lines,
@@ -19,7 +19,7 @@ impl Listener {
     fn start(agent: &Agent, words: &[&str]) -> Self {
         let mut command = bruit();
         command.args(["listen", "--json"]).args(words).arg("--control").arg(&agent.control);
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
+        let mut child = command.stdout(Stdio::piped()).spawn().expect("the process starts");
         let lines = Lines::of(&mut child);
         lines.wait("listening", |line| line.get("listening").is_some());
         Self { child, lines }
@@ -38,41 +38,46 @@ impl Drop for Listener {
     }
 }
 
-fn ask_with_input(agent: &Agent, words: &[&str], input: &[u8]) -> Output {
+fn cli_with_input(agent: &Agent, words: &[&str], input: &[u8]) -> Output {
     let mut command = bruit();
     command.args(words).arg("--control").arg(&agent.control);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("it starts");
+    let mut child = command.spawn().expect("the process starts");
     let mut stdin = child.stdin.take().expect("piped");
     // A payload that is too long is not read to its end, so the write may fail.
     let _ = stdin.write_all(input);
     drop(stdin);
-    child.wait_with_output().expect("it ends")
+    child.wait_with_output().expect("the process exits")
 }
 
 #[track_caller]
-fn refused(output: &Output, code: i32, part: &str) {
+fn assert_refused(output: &Output, code: i32, part: &str) {
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(code), "{text}");
     assert!(text.contains(part), "{text}");
 }
 
 #[test]
-fn a_broadcast_is_delivered_to_every_listener_of_its_topic() {
+fn broadcast_is_delivered_to_every_listener_of_its_topic() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, b, c] = three(dir.path(), &[], "");
-    let (all, news) = (Listener::start(&b, &[]), Listener::start(&c, &["--topic", "news"]));
+    let all = Listener::start(&b, &[]);
+    let news = Listener::start(&c, &["--topic", "news"]);
+
     let sent = a.ask_ok(&["broadcast", "--topic", "weather", "rain\nlater"]);
-    let id = sent.trim_end().strip_prefix("sent       ").expect("it is named").to_owned();
-    let heard = all.delivered();
-    assert_eq!((heard["id"].as_str(), heard["name"].as_str()), (Some(id.as_str()), Some("a")));
-    assert_eq!((&heard["topic"], &heard["payload"]["text"]), (&"weather".into(), &"rain\nlater".into()));
+    let id = sent.trim_end().strip_prefix("sent       ").expect("a message id").to_owned();
+    let delivery = all.delivered();
+    assert_eq!((delivery["id"].as_str(), delivery["name"].as_str()), (Some(id.as_str()), Some("a")));
+    assert_eq!(
+        (&delivery["topic"], &delivery["payload"]["text"]),
+        (&"weather".into(), &"rain\nlater".into())
+    );
     c.wait("the first", |line| line["event"] == "delivered" && line["message"]["topic"] == "weather");
 
-    let bytes = ask_with_input(&a, &["broadcast", "--topic", "news", "-"], b"\xff\x00\n");
+    let bytes = cli_with_input(&a, &["broadcast", "--topic", "news", "-"], b"\xff\x00\n");
     assert_eq!(bytes.status.code(), Some(0));
     assert_eq!(all.delivered()["payload"]["hex"], "ff000a");
-    assert_eq!(news.delivered()["payload"]["hex"], "ff000a", "it does not get the other topic");
+    assert_eq!(news.delivered()["payload"]["hex"], "ff000a", "other topics are filtered out");
     a.wait("its own", |line| line["event"] == "delivered" && line["message"]["topic"] == "news");
 
     let table = c.ask_ok(&["messages"]);
@@ -80,6 +85,7 @@ fn a_broadcast_is_delivered_to_every_listener_of_its_topic() {
         table.starts_with("FROM") && table.contains("rain\\nlater") && table.contains("\\xff"),
         "{table}"
     );
+
     let json =
         |words: &[&str]| serde_json::from_str::<Value>(&c.ask_ok(words)).expect("JSON")["messages"].clone();
     let messages = json(&["messages", "--json"]);
@@ -90,36 +96,41 @@ fn a_broadcast_is_delivered_to_every_listener_of_its_topic() {
 }
 
 #[test]
-fn a_listener_ends_by_ctrl_c_or_with_its_agent() {
+fn listener_exits_on_ctrl_c_or_when_the_agent_leaves() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let mut listener = Listener::start(&a, &[]);
     signal(&listener.child, "INT");
-    assert_eq!(listener.child.wait().expect("it ends").code(), Some(0));
+    assert_eq!(listener.child.wait().expect("the process exits").code(), Some(0));
+
     let mut listener = Listener::start(&a, &[]);
     a.ask_ok(&["leave"]);
-    assert_eq!(listener.child.wait().expect("it ends").code(), Some(2));
+    assert_eq!(listener.child.wait().expect("the process exits").code(), Some(2));
 }
 
 #[test]
-fn a_paused_listener_is_told_how_much_it_missed_and_delays_nobody() {
-    // Twice what the queue of a reader holds (16 MiB), since the signal takes a moment to stop the listener.
+fn paused_listener_does_not_block_senders_and_gets_a_missed_count() {
+    // Twice the capacity of a reader's queue (16 MiB), because the signal takes a moment to stop the
+    // listener.
     const SENT: u64 = 512;
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let listener = Listener::start(&a, &[]);
     signal(&listener.child, "STOP");
-    let mut stream = UnixStream::connect(&a.control).expect("it listens");
-    let mut answers = BufReader::new(stream.try_clone().expect("cloned")).lines();
+
+    let mut stream = UnixStream::connect(&a.control).expect("connected");
+    let mut responses = BufReader::new(stream.try_clone().expect("cloned")).lines();
     for _ in 0..SENT {
         let request = json!({ "do": "broadcast", "topic": "", "payload": { "text": "x".repeat(65_536) } });
-        writeln!(stream, "{request}").expect("asked");
-        let answer = answers.next().expect("an answer").expect("a line");
-        assert!(answer.contains("sent"), "{answer}");
+        writeln!(stream, "{request}").expect("sent");
+        let response = responses.next().expect("a response").expect("a line");
+        assert!(response.contains("sent"), "{response}");
     }
     a.ask_ok(&["broadcast", "the last"]);
+
     signal(&listener.child, "CONT");
-    let (mut delivered, mut missed) = (0, 0);
+    let mut delivered = 0;
+    let mut missed = 0;
     loop {
         let line = listener.lines.wait("a line", |_| true);
         missed += line["missed"]["notices"].as_u64().unwrap_or_default();
@@ -128,17 +139,20 @@ fn a_paused_listener_is_told_how_much_it_missed_and_delays_nobody() {
             break;
         }
     }
+
     assert!(missed > 0, "{delivered} delivered");
     assert_eq!(missed + delivered, SENT + 1);
 }
 
 #[test]
-fn a_report_names_who_has_the_broadcast_and_sets_the_exit_code() {
+fn delivery_report_lists_missing_members_and_sets_the_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, _b, mut c] = three(dir.path(), &[], "");
     let text = a.ask_ok(&["broadcast", "--report", "30s", "hello"]);
-    let words: Vec<_> = text.lines().map(|line| line.split_whitespace().next().unwrap_or_default()).collect();
-    assert_eq!(words, ["sent", "majority", "all"], "{text}");
+    let stages: Vec<_> =
+        text.lines().map(|line| line.split_whitespace().next().unwrap_or_default()).collect();
+    assert_eq!(stages, ["sent", "majority", "all"], "{text}");
+
     let json = a.ask_ok(&["broadcast", "--report", "30s", "--json", "hello"]);
     let last: Value = serde_json::from_str(json.lines().last().expect("a line")).expect("JSON");
     assert_eq!(last["all"]["without"].as_array().map(Vec::len), Some(0), "{json}");
@@ -149,42 +163,48 @@ fn a_report_names_who_has_the_broadcast_and_sets_the_exit_code() {
         let text = String::from_utf8_lossy(&late.stdout);
         (text.contains("timed-out") && text.contains("not acknowledged by: c")).then_some(late)
     });
-    refused(&late, 1, "in time");
+    assert_refused(&late, 1, "in time");
     c.signal("KILL");
     c.end();
 }
 
 #[test]
-fn a_broadcast_that_cannot_be_sent_is_refused_with_a_reason() {
+fn invalid_or_premature_broadcast_is_refused_with_a_reason() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (_socket, nobody) = silent();
-    let alone = Agent::start(dir.path(), "alone", &[&nobody]);
-    refused(&alone.ask(&["broadcast", "hello"]), 1, "no member has been contacted yet");
+    let (_socket, silent_addr) = silent();
+    let alone = Agent::start(dir.path(), "alone", &[&silent_addr]);
+    assert_refused(&alone.ask(&["broadcast", "hello"]), 1, "no member has been contacted yet");
 
     let a = Agent::start(dir.path(), "a", &[]);
-    refused(&a.ask(&["broadcast", "--topic", "bruit.x", "hello"]), 1, "reserved");
-    refused(&a.ask(&["broadcast", "--topic", &"t".repeat(65), "hello"]), 1, "the limit is 64");
-    refused(&ask_with_input(&a, &["broadcast", "-"], &[1; 65_537]), 1, "the limit is 65536");
-    refused(&ask_with_input(&a, &["broadcast", "-"], &[1; 1 << 20]), 1, "the maximum for any configuration");
-    assert_eq!(ask_with_input(&a, &["broadcast", "-"], &[1; 65_536]).status.code(), Some(0));
-    refused(&a.ask(&["broadcast"]), 3, "TEXT");
-    refused(&a.ask(&["broadcast", "--report", "soon", "hello"]), 3, "soon");
+    assert_refused(&a.ask(&["broadcast", "--topic", "bruit.x", "hello"]), 1, "reserved");
+    assert_refused(&a.ask(&["broadcast", "--topic", &"t".repeat(65), "hello"]), 1, "the limit is 64");
+    assert_refused(&cli_with_input(&a, &["broadcast", "-"], &[1; 65_537]), 1, "the limit is 65536");
+    assert_refused(
+        &cli_with_input(&a, &["broadcast", "-"], &[1; 1 << 20]),
+        1,
+        "the maximum for any configuration",
+    );
+    assert_eq!(cli_with_input(&a, &["broadcast", "-"], &[1; 65_536]).status.code(), Some(0));
+    assert_refused(&a.ask(&["broadcast"]), 3, "TEXT");
+    assert_refused(&a.ask(&["broadcast", "--report", "soon", "hello"]), 3, "soon");
 }
 
 #[test]
-fn a_flood_is_refused_as_busy_and_the_levels_are_shown() {
+fn full_send_queue_refuses_broadcasts_and_its_usage_is_reported() {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = "[broadcast]\nrate_bytes_max = 65536\npending_bytes_max = 65536\n";
     let [a, _b, _c] = three(dir.path(), &[], settings);
+
     let mut busy = None;
     for _ in 0..20 {
-        let output = ask_with_input(&a, &["broadcast", "-"], &[b'x'; 60_000]);
+        let output = cli_with_input(&a, &["broadcast", "-"], &[b'x'; 60_000]);
         if output.status.code() != Some(0) {
             busy = Some(output);
             break;
         }
     }
-    refused(&busy.expect("it is told"), 1, "retry later");
+    assert_refused(&busy.expect("the queue fills up"), 1, "retry later");
+
     let pending = a.ask_ok(&["pending"]);
     assert!(pending.contains("pending_bytes") && pending.contains("65536"), "{pending}");
     let json: Value = serde_json::from_str(&a.ask_ok(&["pending", "--json"])).expect("JSON");
@@ -193,6 +213,7 @@ fn a_flood_is_refused_as_busy_and_the_levels_are_shown() {
         levels.iter().find(|level| level["name"] == name).cloned().unwrap_or_default()
     };
     assert!(level("broadcasts_cached")["value"].as_u64() > Some(0), "{json}");
+
     let prometheus = a.ask_ok(&["stats", "--format", "prometheus"]);
     let counter = "bruit_broadcasts_submitted_total{cluster=\"test\",node=\"a\"} ";
     assert!(
@@ -202,19 +223,25 @@ fn a_flood_is_refused_as_busy_and_the_levels_are_shown() {
 }
 
 #[test]
-fn settings_of_the_broadcast_are_checked_together() {
+fn inconsistent_broadcast_options_fail_the_start() {
     let agent = |settings: &str, extra: &[&str]| {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("config.toml");
         std::fs::write(&file, settings).expect("written");
         let mut command = bruit();
         command.args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0", "--config"]).arg(&file);
-        command.arg("--control").arg(dir.path().join("socket")).args(extra).output().expect("it runs")
+        command
+            .arg("--control")
+            .arg(dir.path().join("socket"))
+            .args(extra)
+            .output()
+            .expect("the process runs")
     };
-    refused(&agent("[broadcast]\npersist_seen = 'before-delivery'", &[]), 3, "--state");
-    refused(&agent("", &["--interface", "127.0.0.1"]), 3, "needs a multicast group");
-    refused(&agent("", &["--multicast", "10.0.0.1:7000"]), 1, "10.0.0.1:7000");
-    refused(
+
+    assert_refused(&agent("[broadcast]\npersist_seen = 'before-delivery'", &[]), 3, "--state");
+    assert_refused(&agent("", &["--interface", "127.0.0.1"]), 3, "needs a multicast group");
+    assert_refused(&agent("", &["--multicast", "10.0.0.1:7000"]), 1, "10.0.0.1:7000");
+    assert_refused(
         &agent("", &["--multicast", "239.1.2.3:7000", "--interface", "nosuch0"]),
         1,
         "no interface nosuch0",
@@ -222,21 +249,26 @@ fn settings_of_the_broadcast_are_checked_together() {
 }
 
 #[test]
-fn a_group_carries_a_broadcast() {
+fn broadcast_is_delivered_by_multicast() {
     let ip = Ipv4Addr::new(239, 255, 66, 118);
     let socket = UdpSocket::bind("0.0.0.0:0").expect("bound");
     if let Err(error) = socket.join_multicast_v4(&ip, &Ipv4Addr::LOCALHOST) {
-        return eprintln!("skipped: this machine refuses the group: {error}");
+        return skip(&format!("this host cannot join a multicast group: {error}"));
     }
-    let group = SocketAddr::from((ip, socket.local_addr().expect("it has one").port())).to_string();
+    let group = SocketAddr::from((ip, socket.local_addr().expect("a local address").port())).to_string();
     drop(socket);
+
     let dir = tempfile::tempdir().expect("a directory");
     let extra = ["--multicast", &group, "--interface", "127.0.0.1", "--trace", "publish"];
     let [a, b, c] = three(dir.path(), &extra, "[broadcast]\npreset = 'bimodal'\n");
+
     a.ask_ok(&["broadcast", "hello"]);
     for node in [&b, &c] {
-        node.wait("it", |line| line["event"] == "delivered" && line["message"]["payload"]["text"] == "hello");
+        node.wait("the broadcast", |line| {
+            line["event"] == "delivered" && line["message"]["payload"]["text"] == "hello"
+        });
     }
+
     let to_group = format!("-> {group} ");
     a.wait("the datagram to the group", |line| {
         line["event"] == "trace" && line["text"].as_str().is_some_and(|text| text.contains(&to_group))

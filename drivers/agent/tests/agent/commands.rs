@@ -1,4 +1,4 @@
-//! Membership through the real binary: killed, asked to leave, and started again; and what each command answers.
+//! End-to-end tests of membership (crashes, leaves and restarts), the basic commands and journal replay.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::support::{Agent, Lines, bruit, silent, two, two_without_file};
 
 #[test]
-fn a_killed_member_is_down_a_leaving_one_left_and_a_restarted_one_back() {
+fn crash_restart_and_leave_are_reported_as_down_up_and_left() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let mut b = Agent::start(dir.path(), "b", &[&a.addr]);
@@ -24,34 +24,40 @@ fn a_killed_member_is_down_a_leaving_one_left_and_a_restarted_one_back() {
     let why = a.ask_ok(&["why", "c"]);
     assert!(why.contains("declared down"), "{why}");
 
-    let back = Agent::start(dir.path(), "c", &[&b.addr]);
-    assert!(back.epoch > c.epoch);
+    let restarted = Agent::start(dir.path(), "c", &[&b.addr]);
+    assert!(restarted.epoch > c.epoch);
     let up = a.wait_member("up", "c");
-    let incarnation = up["member"]["incarnation"].as_str().expect("a text");
-    assert!(incarnation.starts_with(&format!("{}.", back.epoch)), "{incarnation} of {}", back.epoch);
+    let incarnation = up["member"]["incarnation"].as_str().expect("a string");
+    assert!(
+        incarnation.starts_with(&format!("{}.", restarted.epoch)),
+        "{incarnation} of {}",
+        restarted.epoch
+    );
     b.wait_member("up", "c");
 
     b.signal("INT");
     assert_eq!(b.end(), Some(0));
     b.wait("departed", |line| line["event"] == "departed" && line["acknowledged"] == true);
     a.wait_member("left", "b");
-    back.wait_member("left", "b");
+    restarted.wait_member("left", "b");
     assert!(!b.control.exists());
 }
 
 #[test]
-fn every_command_answers() {
+fn basic_commands_print_the_expected_output_and_exit_codes() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let mut b = Agent::start(dir.path(), "b", &[]);
     assert_eq!(a.ask_ok(&["join", &b.addr, "--wait", "30s"]), format!("reached    {}: b\n", b.addr));
     a.wait_member("up", "b");
-    // Until a probe was answered, nobody knows how the member is reached.
+
+    // The route to a member is unknown until the member has responded to a probe.
     let probed = (0..200).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(50));
         !a.ask_ok(&["members"]).contains("not known yet")
     });
     assert!(probed, "b answers");
+
     let members = a.ask_ok(&["members"]);
     assert!(members.starts_with("NAME  STATE  ADDRESS") && members.contains("this agent"), "{members}");
     assert!(members.lines().all(|line| line.chars().count() <= 60), "{members}");
@@ -63,6 +69,7 @@ fn every_command_answers() {
         (&json["members"][0]["route"], &json["members"][1]["route"]),
         (&Value::Null, &"direct".into())
     );
+
     assert!(a.ask_ok(&["ping", "b"]).contains("responded in"));
     assert_eq!(a.ask_ok(&["peers", "add", &b.addr]), "");
     assert!(a.ask_ok(&["peers", "list"]).contains(&b.addr));
@@ -89,7 +96,7 @@ fn every_command_answers() {
 }
 
 #[test]
-fn members_are_sorted_by_name_and_chosen_by_state_zone_and_tag() {
+fn members_are_sorted_by_name_and_filtered_by_state_zone_and_tag() {
     let dir = tempfile::tempdir().expect("a directory");
     let a =
         Agent::start_with(dir.path(), "a", &[], &["--tag", "role=db", "--tag", "dc=eu", "--zone", "r1"], "");
@@ -98,6 +105,7 @@ fn members_are_sorted_by_name_and_chosen_by_state_zone_and_tag() {
     for (agent, others) in [(&a, ["b", "c"]), (&b, ["a", "c"])] {
         agent.wait_up(&others);
     }
+
     let names = |words: &[&str]| -> Vec<String> {
         let json: Value = serde_json::from_str(&b.ask_ok(&[words, &["--json"]].concat())).expect("JSON");
         let members = json["members"].as_array().expect("members");
@@ -117,6 +125,7 @@ fn members_are_sorted_by_name_and_chosen_by_state_zone_and_tag() {
     assert_eq!(b.ask_ok(&["tags", "list", "c"]), "role=db\nv=1=2\n");
     assert_eq!(c.ask_ok(&["tags", "unset", "role"]), "");
     assert_eq!(c.ask_ok(&["tags"]), "v=1=2\n");
+
     assert_eq!(c.ask(&["tags", "unset", "role"]).status.code(), Some(1));
     assert_eq!(c.ask(&["tags", "set", "role"]).status.code(), Some(3));
     let refused = c.ask(&["tags", "set", &format!("k={}", "x".repeat(190))]);
@@ -128,24 +137,26 @@ fn members_are_sorted_by_name_and_chosen_by_state_zone_and_tag() {
 
 #[test]
 #[ignore = "long"]
-fn a_join_that_fails_says_why_and_a_leave_of_one_alone_does_not_speak_of_others() {
+fn failed_join_logs_its_cause_and_the_member_leaves_alone() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
-    // Nobody answers at this address as long as the socket is kept.
+    // Keeping the socket open ensures that no other process responds at this address.
     let (_socket, silent_addr) = silent();
     let other = ["--cluster", "other"];
     let mut b = Agent::start_with(dir.path(), "b", &[&a.addr, &silent_addr], &other, "");
+
     b.wait("another cluster", |line| line["event"] == "no-member" && line["addr"] == a.addr.as_str());
-    let told = b.wait("silence", |line| line["event"] == "no-answer");
-    assert_eq!(told["addr"], silent_addr.as_str());
-    assert!(told["tries"].as_u64().is_some_and(|tries| tries > 3), "{told}");
+    let warning = b.wait("silence", |line| line["event"] == "no-answer");
+    assert_eq!(warning["addr"], silent_addr.as_str());
+    assert!(warning["tries"].as_u64().is_some_and(|tries| tries > 3), "{warning}");
+
     b.signal("TERM");
     assert_eq!(b.end(), Some(0));
     b.wait("departed", |line| line["event"] == "departed" && line["alone"] == true);
 }
 
 #[test]
-fn a_lost_terminal_is_a_leave() {
+fn sighup_without_a_config_file_leaves_the_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, mut b] = two_without_file(dir.path());
     b.signal("HUP");
@@ -154,22 +165,25 @@ fn a_lost_terminal_is_a_leave() {
 }
 
 #[test]
-fn lines_for_people_name_the_agent_and_the_time_and_no_name_forges_one() {
+fn text_log_lines_have_a_timestamp_and_an_escaped_agent_name() {
     let dir = tempfile::tempdir().expect("a directory");
     let evil = "e\u{1b}[31mvil\nup two";
     let a = Agent::start(dir.path(), "a", &[]);
     let mut b = bruit();
     b.args(["agent", "--cluster", "test", "--preset", "local", "--bind", "127.0.0.1:0", "--name", evil]);
     b.args(["--join", &a.addr, "--control"]).arg(dir.path().join("b.sock"));
-    let mut child = b.stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut child = b.stdout(Stdio::piped()).spawn().expect("the process starts");
+
     a.wait_member("up", evil);
     let escaped = "e\\u{1b}[31mvil\\nup two";
     assert!(a.ask_ok(&["members"]).contains(escaped));
+
     crate::support::signal(&child, "INT");
     let mut printed = String::new();
     let mut out = child.stdout.take().expect("piped");
-    std::io::Read::read_to_string(&mut out, &mut printed).expect("text");
-    child.wait().expect("it ends");
+    std::io::Read::read_to_string(&mut out, &mut printed).expect("valid UTF-8");
+    child.wait().expect("the process exits");
+
     assert!(printed.lines().count() > 3, "{printed}");
     for line in printed.lines() {
         let (time, rest) = line.split_once(' ').expect("a time");
@@ -179,7 +193,7 @@ fn lines_for_people_name_the_agent_and_the_time_and_no_name_forges_one() {
 }
 
 #[test]
-fn a_removed_member_prints_it_and_ends() {
+fn force_leave_makes_the_removed_agent_exit_with_1() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, mut b] = two(dir.path());
     let refused = a.ask(&["force-leave", "b"]);
@@ -191,11 +205,12 @@ fn a_removed_member_prints_it_and_ends() {
 }
 
 #[test]
-fn a_failed_start_names_the_reason_and_has_an_exit_code() {
+fn failed_start_reports_its_reason_and_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
-    let agent =
-        |extra: &[&str]| bruit().args(["agent", "--cluster", "test"]).args(extra).output().expect("it runs");
+    let agent = |extra: &[&str]| {
+        bruit().args(["agent", "--cluster", "test"]).args(extra).output().expect("the process runs")
+    };
     let socket = dir.path().join("other.sock").display().to_string();
 
     let in_use = agent(&["--bind", &a.addr, "--control", &socket]);
@@ -227,31 +242,37 @@ fn a_failed_start_names_the_reason_and_has_an_exit_code() {
         &["agent", "--bind", "127.0.0.1:0"],
         &["leave", "--within", "5"],
     ] {
-        assert_eq!(bruit().args(words).output().expect("it runs").status.code(), Some(3), "{words:?}");
+        assert_eq!(
+            bruit().args(words).output().expect("the process runs").status.code(),
+            Some(3),
+            "{words:?}"
+        );
     }
-    assert_eq!(bruit().arg("--help").output().expect("it runs").status.code(), Some(0));
-    let alone = bruit().args(["members", "--control", &socket]).output().expect("it runs");
+    assert_eq!(bruit().arg("--help").output().expect("the process runs").status.code(), Some(0));
+    let alone = bruit().args(["members", "--control", &socket]).output().expect("the process runs");
     assert_eq!(alone.status.code(), Some(2));
 }
 
 #[test]
-fn a_stale_socket_is_replaced_and_only_the_owner_may_open_it() {
+fn control_socket_is_private_and_a_stale_socket_is_replaced() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = Agent::start(dir.path(), "a", &[]);
-    let mode = std::fs::metadata(&a.control).expect("there").permissions().mode();
+    let mode = std::fs::metadata(&a.control).expect("the socket exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
+
     a.signal("KILL");
     a.end();
     assert!(a.control.exists(), "left behind");
+
     let again = Agent::start(dir.path(), "a", &[]);
     assert!(again.epoch > a.epoch);
     again.ask_ok(&["members"]);
 }
 
 #[test]
-fn estimates_and_replays_need_no_agent() {
-    let output = bruit().args(["estimate", "--nodes", "128", "--json"]).output().expect("it runs");
+fn estimate_and_replay_work_without_an_agent() {
+    let output = bruit().args(["estimate", "--nodes", "128", "--json"]).output().expect("the process runs");
     assert_eq!(output.status.code(), Some(0));
     let json: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert!(json["known_by_all_ms"].as_u64().is_some_and(|ms| ms > 0), "{json}");
@@ -277,29 +298,32 @@ fn estimates_and_replays_need_no_agent() {
         .arg(&journal)
         .arg("--control")
         .arg(dir.path().join("b.sock"));
-    let mut child = command.args(["--trace", "ping,join"]).stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut child =
+        command.args(["--trace", "ping,join"]).stdout(Stdio::piped()).spawn().expect("the process starts");
     let lines = Lines::of(&mut child);
     let control = dir.path().join("b.sock");
     let b = Agent { name: "b".to_owned(), child, lines, addr: String::new(), epoch: 0, control };
+
     b.wait("a traced ping", |line| {
         line["event"] == "trace" && line["text"].as_str().is_some_and(|text| text.contains("ping"))
     });
     b.ask_ok(&["leave"]);
-    let output = bruit().arg("replay").arg(&journal).arg("--events").output().expect("it runs");
+
+    let output = bruit().arg("replay").arg(&journal).arg("--events").output().expect("the process runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text} {}", String::from_utf8_lossy(&output.stderr));
     assert!(text.contains("replayed with identical actions") && text.contains("Leave"), "{text}");
 }
 
-/// Runs `bruit replay` and returns its exit code, its lines, and what it says on stderr.
+/// Runs `bruit replay`, and returns its exit code, its output lines and its standard error.
 fn replay(dir: &Path, args: &[&str]) -> (Option<i32>, Vec<String>, String) {
-    let output = bruit().arg("replay").arg(dir).args(args).output().expect("it runs");
+    let output = bruit().arg("replay").arg(dir).args(args).output().expect("the process runs");
     let lines = String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
     (output.status.code(), lines, String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
 #[test]
-fn a_journal_of_0_1_2_is_listed_and_names_its_commit() {
+fn journal_of_release_0_1_2_is_listed_with_its_commit() {
     let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/44b95e9/journal");
     let (code, lines, error) = replay(&journal, &["--events"]);
     assert_eq!(code, Some(0), "{error}");
@@ -310,7 +334,7 @@ fn a_journal_of_0_1_2_is_listed_and_names_its_commit() {
 }
 
 #[test]
-fn a_journal_of_another_release_is_listed_and_not_replayed() {
+fn journal_of_another_release_is_listed_but_not_replayed() {
     let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/7517a0c/journal");
     let reason = "written by bruit 0.1.0: replay it with commit 7517a0c";
 
@@ -339,7 +363,7 @@ fn a_journal_of_another_release_is_listed_and_not_replayed() {
 }
 
 #[test]
-fn a_join_without_a_response_is_reported_and_fails_only_with_wait() {
+fn unanswered_join_is_pending_and_fails_only_with_wait() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let (_socket, addr) = silent();

@@ -5,42 +5,43 @@ use std::process::{Output, Stdio};
 
 use crate::support::{Agent, Ended, Lines, bruit, signal, until};
 
-fn written(dir: &Path, text: &str) -> String {
+fn write_config(dir: &Path, text: &str) -> String {
     let path = dir.join("bruit.toml");
     std::fs::write(&path, text).expect("written");
-    path.to_str().expect("a path of text").to_owned()
+    path.to_str().expect("a UTF-8 path").to_owned()
 }
 
 #[track_caller]
 fn text(output: &Output) -> String {
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout.clone()).expect("text")
+    String::from_utf8(output.stdout.clone()).expect("valid UTF-8")
 }
 
 fn check(file: &str) -> Output {
-    bruit().args(["config", "--check", file]).output().expect("it runs")
+    bruit().args(["config", "--check", file]).output().expect("the process runs")
 }
 
-/// An agent that is given only this file and these variables.
+/// Starts an agent with only this configuration file, these variables and these arguments.
 fn start(file: &str, variables: &[(&str, &str)], words: &[&str]) -> (Ended, Lines) {
     let mut command = bruit();
     command.args(["agent", "--config", file]).args(words).envs(variables.iter().copied());
-    let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut child = command.stdout(Stdio::piped()).spawn().expect("the process starts");
     let lines = Lines::of(&mut child);
     (Ended(child), lines)
 }
 
 #[test]
-fn one_file_is_enough_and_flags_win_over_variables_and_these_over_the_file() {
+fn flags_override_variables_which_override_the_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let home = dir.path().display();
-    let file = written(
+    let file = write_config(
         dir.path(),
         &format!(
             "cluster = 'shop'\npreset = 'local'\nbind = '127.0.0.1:0'\nname = 'of-file'\nzone = 'of-file'\nmeta = 'of-file'\njson = true\n\
              state = '{home}/state'\ncontrol = '{home}/a.sock'\n[tags]\nrole = 'db'\nrack = 7\n[on_query]\ndisk = 'df -h /'\n[membership]\nprobe_interval = '200ms'\n"
         ),
     );
+
     let variables = [("BRUIT_ZONE", "of-variable"), ("BRUIT_NAME", "of-variable"), ("BRUIT_META", "")];
     let (mut child, lines) = start(&file, &variables, &["--name", "of-flag"]);
     let up = lines.wait("up", |line| line["event"] == "up")["member"].clone();
@@ -49,10 +50,16 @@ fn one_file_is_enough_and_flags_win_over_variables_and_these_over_the_file() {
         (&"of-flag".into(), &"of-variable".into(), &"of-file".into())
     );
     assert_eq!((&up["tags"]["role"], &up["tags"]["rack"]), (&"db".into(), &"7".into()));
+
     let control = dir.path().join("a.sock");
-    let mut ask = bruit();
-    let config =
-        text(&ask.args(["config", "--changed"]).env("BRUIT_CONTROL", &control).output().expect("it runs"));
+    let mut client = bruit();
+    let config = text(
+        &client
+            .args(["config", "--changed"])
+            .env("BRUIT_CONTROL", &control)
+            .output()
+            .expect("the process runs"),
+    );
     for (setting, source) in [
         ("name = \"of-flag\"", "--name"),
         ("zone = \"of-variable\"", "BRUIT_ZONE"),
@@ -67,17 +74,19 @@ fn one_file_is_enough_and_flags_win_over_variables_and_these_over_the_file() {
             .unwrap_or_else(|| panic!("{setting}: {config}"));
         assert!(line.ends_with(source), "{line}");
     }
-    // The output is a file with the same meaning.
+
+    // The output of `bruit config` is a valid configuration file with the same settings.
     let mut all = bruit();
-    let all = text(&all.args(["config", "--control"]).arg(&control).output().expect("it runs"));
-    let copy = written(dir.path(), &all);
+    let all = text(&all.args(["config", "--control"]).arg(&control).output().expect("the process runs"));
+    let copy = write_config(dir.path(), &all);
     assert!(text(&check(&copy)).contains("probe_interval = \"200ms\""));
+
     signal(&child.0, "TERM");
-    assert_eq!(child.0.wait().expect("it ends").code(), Some(0));
+    assert_eq!(child.0.wait().expect("the process exits").code(), Some(0));
 }
 
 #[test]
-fn a_wrong_line_is_named_with_its_file_number_and_remedy() {
+fn config_error_names_the_file_line_and_remedy() {
     let dir = tempfile::tempdir().expect("a directory");
     for (line, parts) in [
         ("bnid = 'x'", &["unknown option bnid", "did you mean bind?"][..]),
@@ -110,7 +119,7 @@ fn a_wrong_line_is_named_with_its_file_number_and_remedy() {
         ),
         ("peers-file = '/a'\npeers_file = '/b'", &["peers-file is set twice"]),
     ] {
-        let file = written(dir.path(), &format!("cluster = 'shop'\n{line}\n"));
+        let file = write_config(dir.path(), &format!("cluster = 'shop'\n{line}\n"));
         let output = check(&file);
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!((output.status.code(), output.stdout.as_slice()), (Some(3), &b""[..]), "{line}: {error}");
@@ -121,7 +130,7 @@ fn a_wrong_line_is_named_with_its_file_number_and_remedy() {
 }
 
 #[test]
-fn a_check_takes_the_variables_and_agrees_with_the_agent() {
+fn config_check_reads_variables_and_reports_the_same_errors_as_the_agent() {
     let dir = tempfile::tempdir().expect("a directory");
     let long = "x".repeat(70);
     for (line, variable) in [
@@ -130,65 +139,75 @@ fn a_check_takes_the_variables_and_agrees_with_the_agent() {
         ("bind = '127.0.0.1:0'", ("BRUIT_NAME", &long)),
         ("keyring = '/missing/keys'\nbind = '127.0.0.1:0'", ("BRUIT_ZONE", "a")),
     ] {
-        let file = written(dir.path(), &format!("cluster = 'shop'\n{line}\n"));
-        let told = |words: &[&str]| {
-            let output =
-                bruit().args(words).arg(&file).env(variable.0, variable.1).output().expect("it runs");
-            (output.status.code(), String::from_utf8(output.stderr).expect("text"))
+        let file = write_config(dir.path(), &format!("cluster = 'shop'\n{line}\n"));
+        let run = |words: &[&str]| {
+            let output = bruit()
+                .args(words)
+                .arg(&file)
+                .env(variable.0, variable.1)
+                .output()
+                .expect("the process runs");
+            (output.status.code(), String::from_utf8(output.stderr).expect("valid UTF-8"))
         };
-        let (code, checked) = told(&["config", "--check"]);
-        assert_eq!((code, &checked), (Some(3), &told(&["agent", "--config"]).1));
+        let (code, checked) = run(&["config", "--check"]);
+        assert_eq!((code, &checked), (Some(3), &run(&["agent", "--config"]).1));
     }
-    let file = written(dir.path(), "zone = 'of-file'\nmeta = 'of-file'\n");
-    let mut ask = bruit();
-    ask.args(["config", "--check", &file]).envs([("BRUIT_ZONE", "envz"), ("BRUIT_CLUSTER", "shop")]);
-    let shown = text(&ask.output().expect("it runs"));
+
+    let file = write_config(dir.path(), "zone = 'of-file'\nmeta = 'of-file'\n");
+    let mut client = bruit();
+    client.args(["config", "--check", &file]).envs([("BRUIT_ZONE", "envz"), ("BRUIT_CLUSTER", "shop")]);
+    let shown = text(&client.output().expect("the process runs"));
     let zone = shown.lines().find(|line| line.starts_with("zone = ")).expect("the zone is shown");
     assert!(zone.contains("envz") && zone.ends_with("BRUIT_ZONE"), "{shown}");
     assert!(!shown.contains("--cluster"), "the variable names it: {shown}");
 }
 
 #[test]
-fn the_example_is_valid_as_it_is_and_with_every_default_in_force() {
+fn example_config_is_valid_with_defaults_commented_or_uncommented() {
     let dir = tempfile::tempdir().expect("a directory");
-    let example = text(&bruit().args(["config", "--example"]).output().expect("it runs"));
+    let example = text(&bruit().args(["config", "--example"]).output().expect("the process runs"));
     assert_eq!(example.lines().find(|line| line.chars().count() > 80 && line.starts_with("# ")), None);
     assert!(!example.contains("(rule"), "{example}");
+
     let is_default = |line: &str| line.starts_with('#') && !line.starts_with("# ") && line.contains(" = ");
     let (options, settings) = example.split_once("# Protocol settings").expect("two parts");
     assert!(options.lines().filter(|line| is_default(line)).count() > 15, "{options}");
-    let in_force = settings.lines().map(|line| if is_default(line) { &line[1..] } else { line });
-    let in_force = format!("{options}#{}\n", in_force.collect::<Vec<_>>().join("\n"));
-    for text_of_file in [&example, &in_force] {
-        let file = written(dir.path(), text_of_file);
+    let uncommented = settings.lines().map(|line| if is_default(line) { &line[1..] } else { line });
+    let uncommented = format!("{options}#{}\n", uncommented.collect::<Vec<_>>().join("\n"));
+    for contents in [&example, &uncommented] {
+        let file = write_config(dir.path(), contents);
         assert!(text(&check(&file)).contains("is valid"));
     }
-    let meanings = settings.lines().zip(settings.lines().skip(1)).filter(|(_, line)| is_default(line));
-    let without: Vec<_> = meanings.filter(|(before, _)| !before.starts_with("# ")).collect();
+
+    let descriptions = settings.lines().zip(settings.lines().skip(1)).filter(|(_, line)| is_default(line));
+    let without: Vec<_> = descriptions.filter(|(before, _)| !before.starts_with("# ")).collect();
     assert!(without.is_empty(), "{without:?}");
 }
 
 #[test]
-fn an_estimate_takes_the_settings_and_the_preset_of_the_same_file() {
+fn estimate_reads_the_preset_from_the_config_file() {
     let dir = tempfile::tempdir().expect("a directory");
-    let file =
-        written(dir.path(), "preset = 'wan'\njson = true\nbind = ':1'\nelect = 'lease'\ntags = ['a=b']\n");
+    let file = write_config(
+        dir.path(),
+        "preset = 'wan'\njson = true\nbind = ':1'\nelect = 'lease'\ntags = ['a=b']\n",
+    );
     let estimate = |words: &[&str]| {
-        text(&bruit().args(["estimate", "--nodes", "9"]).args(words).output().expect("it runs"))
+        text(&bruit().args(["estimate", "--nodes", "9"]).args(words).output().expect("the process runs"))
     };
     assert_eq!(estimate(&["--config", &file]), estimate(&["--preset", "wan"]));
     assert_eq!(estimate(&["--config", &file, "--preset", "lan"]), estimate(&[]));
 }
 
 #[test]
-fn a_variable_with_a_mistake_is_named() {
+fn error_names_the_invalid_environment_variable() {
     for (name, value, part) in [
         ("BRUIT_PRIORITY", "5", "needs --elect"),
         ("BRUIT_ADVERTISE", "web:1", "not a host name"),
         ("BRUIT_JSON", "maybe", "neither true nor false"),
         ("BRUIT_TAG", "role", "is not KEY=VALUE"),
     ] {
-        let output = bruit().args(["agent", "--cluster", "x"]).env(name, value).output().expect("it runs");
+        let output =
+            bruit().args(["agent", "--cluster", "x"]).env(name, value).output().expect("the process runs");
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(3), "{error}");
         assert!(error.contains(&format!("{name}: ")) && error.contains(part), "{error}");
@@ -196,73 +215,82 @@ fn a_variable_with_a_mistake_is_named() {
 }
 
 #[test]
-fn a_reload_applies_what_it_can_and_names_the_rest() {
+fn reload_applies_live_settings_and_lists_those_that_need_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let control = dir.path().join("a.sock");
     let head = "cluster = 'shop'\npreset = 'local'\nbind = '127.0.0.1:0'\njson = true\n";
-    let file = written(dir.path(), &format!("{head}tags = ['role=db', 'rack=1']\n"));
-    let (mut child, lines) = start(&file, &[], &["--control", control.to_str().expect("text")]);
+    let file = write_config(dir.path(), &format!("{head}tags = ['role=db', 'rack=1']\n"));
+    let (mut child, lines) = start(&file, &[], &["--control", control.to_str().expect("valid UTF-8")]);
     lines.wait("up", |line| line["event"] == "up");
-    let ask = |words: &[&str]| bruit().args(words).arg("--control").arg(&control).output().expect("it runs");
-    assert_eq!(text(&ask(&["reload"])), "nothing has changed\n");
-    text(&ask(&["tags", "set", "role=web"]));
+    let client = |words: &[&str]| {
+        bruit().args(words).arg("--control").arg(&control).output().expect("the process runs")
+    };
+    assert_eq!(text(&client(&["reload"])), "nothing has changed\n");
+    text(&client(&["tags", "set", "role=web"]));
 
-    written(dir.path(), &format!("{head}meta = 'new'\ntags = ['role=db', 'rack=2']\nmtu = 1300\n"));
-    let told = text(&ask(&["reload"]));
-    assert_eq!(told, "changed: meta, tag; needs a restart: mtu\n");
-    assert_eq!(text(&ask(&["tags"])), "rack=2\nrole=web\n", "the later change of each tag counts");
-    assert!(text(&ask(&["config"])).contains("mtu = 1400"), "what is not in force is not shown");
+    write_config(dir.path(), &format!("{head}meta = 'new'\ntags = ['role=db', 'rack=2']\nmtu = 1300\n"));
+    let output = text(&client(&["reload"]));
+    assert_eq!(output, "changed: meta, tag; needs a restart: mtu\n");
+    assert_eq!(text(&client(&["tags"])), "rack=2\nrole=web\n", "the later change of each tag counts");
+    assert!(
+        text(&client(&["config"])).contains("mtu = 1400"),
+        "a setting that needs a restart keeps its value"
+    );
 
-    written(dir.path(), &format!("{head}log_level = 'error'\n"));
-    assert!(text(&ask(&["reload"])).contains("log_level"));
-    text(&ask(&["config"]));
+    write_config(dir.path(), &format!("{head}log_level = 'error'\n"));
+    assert!(text(&client(&["reload"])).contains("log_level"));
+    text(&client(&["config"]));
 
-    written(dir.path(), "cluster = 'shop'\nmta = 1300\n");
-    let refused = ask(&["reload"]);
+    write_config(dir.path(), "cluster = 'shop'\nmta = 1300\n");
+    let refused = client(&["reload"]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("line 2: unknown option mta"), "{refused:?}");
     signal(&child.0, "TERM");
-    assert_eq!(child.0.wait().expect("it ends").code(), Some(0));
+    assert_eq!(child.0.wait().expect("the process exits").code(), Some(0));
 }
 
-/// `setsid` gives a process no controlling terminal, as a service manager does. It is a session of its own, which ends with its input.
+/// `setsid` starts the agent without a controlling terminal, as a service manager does. The new session is
+/// killed when its standard input closes.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_hang_up_reloads_a_service_with_a_file_and_ends_one_without() {
+fn sighup_reloads_a_service_with_a_config_file_and_otherwise_stops_it() {
     let dir = tempfile::tempdir().expect("a directory");
-    let file = written(dir.path(), "tags = ['role=db']\n");
+    let file = write_config(dir.path(), "tags = ['role=db']\n");
     let start = |name: &str, config: &[&str]| {
         let mut command = crate::support::command("setsid");
-        let ends = "exec 3<&0; (read _ <&3; kill -KILL 0) > /dev/null & exec \"$@\" 3<&-";
-        command.args(["sh", "-c", ends, "sh"]).arg(bruit().get_program());
+        let kill_on_eof = "exec 3<&0; (read _ <&3; kill -KILL 0) > /dev/null & exec \"$@\" 3<&-";
+        command.args(["sh", "-c", kill_on_eof, "sh"]).arg(bruit().get_program());
         command.args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0", "--json"]);
         command.arg("--control").arg(dir.path().join(name)).args(config);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the process starts");
         let input = child.stdin.take().expect("piped");
         let lines = Lines::of(&mut child);
         lines.wait("up", |line| line["event"] == "up");
         (Ended(child), lines, input)
     };
+
     let (mut with, lines, _input) = start("with.sock", &["--config", &file]);
-    written(dir.path(), "tags = ['role=web']\n");
+    write_config(dir.path(), "tags = ['role=web']\n");
     signal(&with.0, "HUP");
     let reloaded = lines.wait("reloaded", |line| line["event"] == "reloaded");
     assert_eq!(reloaded["applied"], serde_json::json!(["tag"]));
-    written(dir.path(), "tags = [\n");
+
+    write_config(dir.path(), "tags = [\n");
     signal(&with.0, "HUP");
     lines.wait("a wrong file", |line| line["event"] == "not-reloaded");
     signal(&with.0, "TERM");
-    assert_eq!(with.0.wait().expect("it ends").code(), Some(0));
+    assert_eq!(with.0.wait().expect("the process exits").code(), Some(0));
 
     let (mut without, lines, _input) = start("without.sock", &[]);
     signal(&without.0, "HUP");
-    let told = lines.wait("the signal", |line| line["event"] == "signal");
-    assert_eq!(told["signal"], "SIGHUP");
-    assert_eq!(without.0.wait().expect("it ends").code(), Some(0));
+    let output = lines.wait("the signal", |line| line["event"] == "signal");
+    assert_eq!(output["signal"], "SIGHUP");
+    assert_eq!(without.0.wait().expect("the process exits").code(), Some(0));
 }
 
 #[test]
-fn tags_that_were_set_while_running_are_there_after_a_restart() {
+fn tags_set_at_run_time_survive_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let start = |role| Agent::start_with(dir.path(), "a", &[], &["--tag", role, "--tag", "rack=1"], "");
     let stop = |mut agent: Agent| {
@@ -271,25 +299,29 @@ fn tags_that_were_set_while_running_are_there_after_a_restart() {
     };
     let tags =
         |agent: &Agent| until("the tags", || Some(agent.ask_ok(&["tags"])).filter(|tags| !tags.is_empty()));
+
     let a = start("role=db");
     assert_eq!(tags(&a), "rack=1\nrole=db\n");
     a.ask_ok(&["tags", "set", "role=web", "extra=yes"]);
     stop(a);
+
     let a = start("role=db");
     assert_eq!(tags(&a), "extra=yes\nrack=1\nrole=web\n");
     assert!(a.ask_ok(&["config"]).contains("# bruit tags set"));
     stop(a);
+
     let a = start("role=cache");
     assert_eq!(tags(&a), "extra=yes\nrack=1\nrole=cache\n", "a flag with another value is the later change");
     stop(a);
 }
 
 #[test]
-fn a_lease_term_is_validated_printed_and_estimated() {
+fn lease_term_is_validated_printed_and_used_in_estimates() {
     let dir = tempfile::tempdir().expect("a directory");
-    let file = |term: &str| written(dir.path(), &format!("cluster = 'c'\n[election]\nlease_term = {term}\n"));
+    let file =
+        |term: &str| write_config(dir.path(), &format!("cluster = 'c'\n[election]\nlease_term = {term}\n"));
 
-    // A conflict with the preset's `patience` points to the section.
+    // A conflict with the preset's `patience` is reported at the line of the `[election]` header.
     for (wrong, line) in [("'1ms'", "line 2"), ("'6s'", "line 3"), ("'soon'", "line 3"), ("1", "line 3")] {
         let output = check(&file(wrong));
         let error = String::from_utf8_lossy(&output.stderr);
@@ -303,29 +335,29 @@ fn a_lease_term_is_validated_printed_and_estimated() {
 
         let output = bruit().args(["estimate", "--nodes", "3", "--json", "--config", &file]).output();
         let estimate: serde_json::Value =
-            serde_json::from_str(&text(&output.expect("it runs"))).expect("JSON");
+            serde_json::from_str(&text(&output.expect("the process runs"))).expect("JSON");
         estimate["lease_bytes_per_second"].as_u64().expect("a number")
     });
     assert!(short > 16 * whole, "50 renewals per lease instead of 3: {short}, {whole}");
 }
 
 #[test]
-fn a_lease_term_reaches_the_node_and_its_journal() {
+fn lease_term_is_passed_to_the_node_and_recorded_in_the_journal() {
     let dir = tempfile::tempdir().expect("a directory");
-    let file = written(dir.path(), "[election]\nlease_term = '1s'\n");
+    let file = write_config(dir.path(), "[election]\nlease_term = '1s'\n");
     let journal = dir.path().join("recorded");
-    let words = ["--config", &file, "--journal", journal.to_str().expect("a path of text")];
+    let words = ["--config", &file, "--journal", journal.to_str().expect("a UTF-8 path")];
     let agent = Agent::start_as(dir.path(), "a", &[], &words);
     assert!(agent.ask_ok(&["config"]).contains("lease_term = \"1s\""));
 
     let mut term = None;
     bruit_driver::journal::replay(&journal, |step| term = step.node.extended_config().election.lease_term)
-        .expect("it replays");
+        .expect("the journal replays");
     assert_eq!(term, Some(std::time::Duration::from_secs(1)));
 }
 
 #[test]
-fn the_check_rejects_more_voters_than_a_roster_holds() {
+fn config_check_rejects_more_voters_than_fit_in_a_roster() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("bruit.toml");
 
@@ -333,7 +365,7 @@ fn the_check_rejects_more_voters_than_a_roster_holds() {
         let names: Vec<_> = (0..count).map(|number| format!("voter-{number}")).collect();
         std::fs::write(&file, format!("priority = 5\nvoters = '{}'", names.join(","))).expect("written");
 
-        let output = bruit().args(["config", "--check"]).arg(&file).output().expect("it runs");
+        let output = bruit().args(["config", "--check"]).arg(&file).output().expect("the process runs");
         assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
     }
 }

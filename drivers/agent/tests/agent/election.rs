@@ -1,4 +1,4 @@
-//! The election through the real binary: leaders that are killed, stopped, and asked to resign.
+//! End-to-end tests of leader election, with leaders that crash, are suspended or resign.
 
 use std::process::{Output, Stdio};
 
@@ -7,17 +7,17 @@ use serde_json::Value;
 use crate::multicast::in_group;
 use crate::support::{Agent, bruit, three, until};
 
-/// The name of the leader and its token, if these agents know the same one, and the leader itself is one of them.
+/// Returns the leader's name and token, if all these agents agree on a leader that is among them.
 fn leader(agents: &[&Agent]) -> Option<(String, u64)> {
-    let known = |agent: &&Agent| {
+    let reported_leader = |agent: &&Agent| {
         let json: Value = serde_json::from_str(&agent.ask_ok(&["leader", "--json"])).expect("JSON");
         let leader = &json["leader"];
         Some((leader["leader"].as_str()?.to_owned(), leader["token"].as_str()?.parse().expect("a number")))
     };
-    let (name, token) = known(agents.first()?)?;
+    let (name, token) = reported_leader(agents.first()?)?;
     let leader = agents.iter().find(|agent| agent.name == name)?;
     let own = leader.ask(&["leader", "--token"]);
-    let agree = agents.iter().all(|agent| known(agent).as_ref() == Some(&(name.clone(), token)));
+    let agree = agents.iter().all(|agent| reported_leader(agent).as_ref() == Some(&(name.clone(), token)));
     (agree && own.stdout == format!("{token}\n").as_bytes()).then_some((name, token))
 }
 
@@ -29,7 +29,7 @@ fn assert_does_not_lead(output: &Output) {
 }
 
 #[test]
-fn the_highest_of_agents_that_find_each_other_leads_until_it_is_killed() {
+fn bully_elects_the_highest_priority_and_fails_over_after_a_crash() {
     let Some(group) = in_group() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let start = |name, priority| {
@@ -40,8 +40,10 @@ fn the_highest_of_agents_that_find_each_other_leads_until_it_is_killed() {
     let wait_leader = |name: &str, agents: &[&Agent]| {
         until(&format!("{name} leads"), || leader(agents).filter(|leader| leader.0 == name)).1
     };
+
     let [mut a, b, c] = [start("a", "3"), start("b", "2"), start("c", "1")];
     let first = wait_leader("a", &[&a, &b, &c]);
+
     a.signal("KILL");
     a.end();
     let second = wait_leader("b", &[&b, &c]);
@@ -50,12 +52,13 @@ fn the_highest_of_agents_that_find_each_other_leads_until_it_is_killed() {
     c.wait("the new leader", |line| {
         line["event"] == "leader" && line["leader"] == "b" && line["token"] == token.as_str()
     });
+
     let d = start("d", "0");
     assert_eq!(wait_leader("b", &[&b, &c, &d]), second, "a lower member that joins changes nothing");
 }
 
 #[test]
-fn an_agent_without_elections_says_so() {
+fn elect_and_resign_fail_when_elections_are_disabled() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     for command in ["elect", "resign"] {
@@ -68,41 +71,46 @@ fn an_agent_without_elections_says_so() {
 
 #[test]
 #[ignore = "long"]
-fn a_leader_that_was_stopped_past_its_lease_knows_that_it_does_not_lead() {
+fn leader_suspended_past_its_lease_returns_no_token() {
     let dir = tempfile::tempdir().expect("a directory");
     let agents = three(dir.path(), &["--elect", "lease"], "");
     let all = agents.each_ref();
     assert!(all[0].ask_ok(&["leader"]).contains("set the voters with `bruit roster set`"));
-    let named = |name: &str| *all.iter().find(|agent| agent.name == name).expect("it is one of them");
+    let named = |name: &str| *all.iter().find(|agent| agent.name == name).expect("a known agent");
     let without = |name: &str| all.into_iter().filter(|agent| agent.name != name).collect::<Vec<_>>();
+
     let file = dir.path().join("roster.toml");
     std::fs::write(&file, "[nodes]\na.voter = true\nb.voter = true\nc.voter = true\n").expect("written");
-    all[0].ask_ok(&["roster", "set", file.to_str().expect("a path of text")]);
+    all[0].ask_ok(&["roster", "set", file.to_str().expect("a UTF-8 path")]);
     let (old, first) = until("one leads", || leader(&all));
 
     named(&old).signal("STOP");
     let (new, second) = until("another one leads", || leader(&without(&old)));
     assert!(second > first, "{second} after {first}");
-    // The question waits at the old leader, which has heard nothing of the others when it goes on.
-    let mut question = bruit();
-    question.args(["leader", "--token", "--control"]).arg(&named(&old).control);
-    let question = question.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
+
+    // The request is queued at the old leader, which resumes without knowing of its successor.
+    let mut request = bruit();
+    request.args(["leader", "--token", "--control"]).arg(&named(&old).control);
+    let request = request.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the process starts");
     named(&old).signal("CONT");
-    assert_does_not_lead(&question.wait_with_output().expect("it ends"));
+    assert_does_not_lead(&request.wait_with_output().expect("the process exits"));
     assert_eq!(until("all agree", || leader(&all)), (new.clone(), second));
 
     named(&new).ask_ok(&["resign"]);
     assert_does_not_lead(&named(&new).ask(&["leader", "--token"]));
-    let (heir, third) = until("an heir leads", || leader(&all));
-    assert!(heir != new && third > second, "{heir} with {third} after {new} with {second}");
-    named(&new).ask_ok(&["elect"]);
-    without(&new).iter().for_each(|other| assert_eq!(other.ask_ok(&["resign"]), ""));
-    let (last, fourth) = until("the one that stands again leads", || leader(&all));
-    assert!(last == new && fourth > third, "{last} with {fourth} after {heir} with {third}");
+    let (successor, third) = until("a successor is elected", || leader(&all));
+    assert!(successor != new && third > second, "{successor} with {third} after {new} with {second}");
 
-    // Its first change of the voters waits until the roster of the former leader has settled.
+    named(&new).ask_ok(&["elect"]);
+    for other in without(&new) {
+        assert_eq!(other.ask_ok(&["resign"]), "");
+    }
+    let (last, fourth) = until("the one that stands again leads", || leader(&all));
+    assert!(last == new && fourth > third, "{last} with {fourth} after {successor} with {third}");
+
+    // The new leader's first change of voters waits until the previous leader's roster is committed.
     let shown = named(&last).ask_ok(&["roster", "show", "--json"]);
     std::fs::write(&file, shown.replace(r#""nodes":{"#, r#""nodes":{"d":{"voter":true},"#)).expect("written");
-    named(&last).ask_ok(&["roster", "set", file.to_str().expect("a path of text")]);
+    named(&last).ask_ok(&["roster", "set", file.to_str().expect("a UTF-8 path")]);
     assert!(named(&last).ask_ok(&["status"]).contains("\nd "));
 }

@@ -1,4 +1,4 @@
-//! Encrypted groups through the real binary: the key file, the way to an encrypted group and back, and what goes wrong.
+//! End-to-end tests of encryption: key files, enabling and disabling encryption, and key errors.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,18 +7,18 @@ use serde_json::Value;
 
 use crate::support::{Agent, bruit, until};
 
-/// Makes a key file, and returns it with the id of its key.
+/// Creates a key file, and returns its path and the id of its key.
 pub(crate) fn keygen(dir: &Path, name: &str) -> (PathBuf, String) {
     let path = dir.join(name);
-    let output = bruit().args(["keygen", "--add"]).arg(&path).output().expect("it runs");
-    let text = String::from_utf8(output.stdout).expect("text");
+    let output = bruit().args(["keygen", "--add"]).arg(&path).output().expect("the process runs");
+    let text = String::from_utf8(output.stdout).expect("valid UTF-8");
     let id = text.split(' ').nth(1).expect("added ID to FILE").to_owned();
     assert_eq!(text, format!("added {id} to {}\n", path.display()));
     (path, id)
 }
 
 pub(crate) fn start(dir: &Path, name: &str, join: &[&str], keyring: &Path) -> Agent {
-    Agent::start_with(dir, name, join, &["--keyring", keyring.to_str().expect("text")], "")
+    Agent::start_with(dir, name, join, &["--keyring", keyring.to_str().expect("valid UTF-8")], "")
 }
 
 /// The keys as `bruit keyring --json` lists them: the key, and the number of members that have it.
@@ -31,13 +31,14 @@ pub(crate) fn keys(agent: &Agent) -> Vec<(String, u64)> {
 }
 
 #[test]
-fn members_with_the_key_find_each_other_and_others_are_told_of() {
+fn members_with_the_key_join_and_unknown_senders_are_listed() {
     let dir = tempfile::tempdir().expect("a directory");
     let (file, id) = keygen(dir.path(), "keyring");
     let a = start(dir.path(), "a", &[], &file);
     let b = start(dir.path(), "b", &[&a.addr], &file);
     a.wait_member("up", "b");
     b.wait_member("up", "a");
+
     let members = a.ask_ok(&["members"]);
     assert!(
         members.lines().next().is_some_and(|head| head.ends_with("KEY")) && members.contains(&id),
@@ -46,32 +47,35 @@ fn members_with_the_key_find_each_other_and_others_are_told_of() {
     assert_eq!(a.ask_ok(&["keyring"]), format!("KEY       MEMBERS\n{id}  2 of 2\n"));
 
     let (other, other_id) = keygen(dir.path(), "other");
-    let stranger = start(dir.path(), "c", &[&a.addr], &other);
-    let outsider = Agent::start(dir.path(), "d", &[&a.addr]);
+    let wrong_key = start(dir.path(), "c", &[&a.addr], &other);
+    let unencrypted = Agent::start(dir.path(), "d", &[&a.addr]);
     let unknown = a.wait("another key", |line| line["event"] == "unknown-key");
     assert_eq!(unknown["key"], other_id.as_str());
     a.wait("no key", |line| line["event"] == "unsealed");
     assert_eq!(keys(&a), [(id, 2)]);
+
     let shown = a.ask_ok(&["keyring"]);
     let row = |addr: &str, key: &str| {
-        let has = |line: &&str| line.starts_with(addr) && line.contains(key) && line.contains(" ago");
-        shown.lines().filter(has).count()
+        let is_match = |line: &&str| line.starts_with(addr) && line.contains(key) && line.contains(" ago");
+        shown.lines().filter(is_match).count()
     };
-    assert_eq!((row(&stranger.addr, &other_id), row(&outsider.addr, "unsealed")), (1, 1), "{shown}");
+    assert_eq!((row(&wrong_key.addr, &other_id), row(&unencrypted.addr, "unsealed")), (1, 1), "{shown}");
     let json: Value = serde_json::from_str(&a.ask_ok(&["keyring", "--json"])).expect("JSON");
     let listed = json["strangers"].as_array().expect("a list");
     assert!(
-        listed.iter().any(|one| one["addr"] == stranger.addr.as_str() && one["key"] == other_id.as_str())
+        listed
+            .iter()
+            .any(|sender| sender["addr"] == wrong_key.addr.as_str() && sender["key"] == other_id.as_str())
     );
 
-    // It gets the right key, and is none any more.
+    // Once `c` has the right key, it is no longer listed as an unknown sender.
     fs::copy(&file, &other).expect("copied");
     a.wait_member("up", "c");
     assert!(!a.ask_ok(&["keyring"]).contains(&other_id));
 }
 
 #[test]
-fn a_group_becomes_encrypted_and_back_by_its_key_files_without_a_restart() {
+fn encryption_is_enabled_and_disabled_without_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let files = ["a", "b"].map(|name| dir.path().join(format!("{name}.keyring")));
     let write = |text: &str| {
@@ -80,18 +84,19 @@ fn a_group_becomes_encrypted_and_back_by_its_key_files_without_a_restart() {
             fs::set_permissions(file, std::os::unix::fs::PermissionsExt::from_mode(0o600)).expect("set");
         }
     };
+
     write("unsealed\n");
     let a = start(dir.path(), "a", &[], &files[0]);
     let b = start(dir.path(), "b", &[&a.addr], &files[1]);
-    // It has no key, and takes part until the last step.
+    // `c` has no key, and can take part while the other members accept unencrypted traffic.
     let mut c = Agent::start(dir.path(), "c", &[&a.addr]);
-    [(&a, "b"), (&a, "c"), (&b, "c")]
-        .into_iter()
-        .for_each(|(agent, other)| drop(agent.wait_member("up", other)));
+    for (agent, other) in [(&a, "b"), (&a, "c"), (&b, "c")] {
+        agent.wait_member("up", other);
+    }
     assert_eq!(keys(&a), [("unsealed".to_owned(), 3)]);
 
-    let (made, id) = keygen(dir.path(), "made");
-    let key = fs::read_to_string(made).expect("read");
+    let (generated, id) = keygen(dir.path(), "made");
+    let key = fs::read_to_string(generated).expect("read");
     write(&format!("{key}unsealed\n"));
     let listed = |agent: &Agent, expected: &[(&str, u64)]| {
         let expected: Vec<_> = expected.iter().map(|(key, members)| ((*key).to_owned(), *members)).collect();
@@ -105,30 +110,34 @@ fn a_group_becomes_encrypted_and_back_by_its_key_files_without_a_restart() {
     assert_eq!(c.end(), Some(0));
     a.wait_member("left", "c");
     assert!(a.ask_ok(&["keyring"]).contains("delete this line"));
+
     write(&key);
     listed(&a, &[(&id, 2)]);
     listed(&b, &[(&id, 2)]);
+
     write("unsealed\n");
     listed(&a, &[("unsealed", 2)]);
     assert!(a.ask_ok(&["ping", "b"]).contains("responded in"));
+
     a.signal("INT");
     b.wait("the end", |line| {
-        assert_ne!(line["event"], "down", "nobody was called down meanwhile");
+        assert_ne!(line["event"], "down", "no member was marked down");
         line["event"] == "left" && line["member"]["name"] == "a"
     });
 }
 
 #[test]
-fn an_agent_without_a_usable_key_file_does_not_start_and_one_that_runs_keeps_its_keys() {
+fn invalid_key_file_fails_a_start_but_a_running_agent_keeps_its_keys() {
     let dir = tempfile::tempdir().expect("a directory");
     let (file, id) = keygen(dir.path(), "keyring");
     let refused = |path: &Path| {
         let mut command = bruit();
         command.args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0"]).env("BRUIT_KEYRING", path);
-        let output = command.output().expect("it runs");
+        let output = command.output().expect("the process runs");
         assert_eq!(output.status.code(), Some(if path.exists() { 3 } else { 1 }), "a file may appear later");
-        String::from_utf8(output.stderr).expect("text")
+        String::from_utf8(output.stderr).expect("valid UTF-8")
     };
+
     assert!(refused(&dir.path().join("missing")).contains("cannot read"));
     let set =
         |mode| fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(mode)).expect("set");
@@ -138,8 +147,8 @@ fn an_agent_without_a_usable_key_file_does_not_start_and_one_that_runs_keeps_its
 
     let a = start(dir.path(), "a", &[], &file);
     fs::write(&file, "too short").expect("written");
-    let told = a.wait("the trouble", |line| line["event"] == "trouble");
-    let text = told["text"].as_str().expect("a text");
+    let warning = a.wait("the trouble", |line| line["event"] == "trouble");
+    let text = warning["text"].as_str().expect("a string");
     assert!(
         text.ends_with(
             "line 1: a key has 44 characters of base64, this one has 9; the previous keys stay in use"
@@ -149,24 +158,28 @@ fn an_agent_without_a_usable_key_file_does_not_start_and_one_that_runs_keeps_its
     assert_eq!(keys(&a), [(id, 1)]);
 }
 
-// Rule F7.
+// A journal contains no encryption keys (rule F7).
 #[test]
-fn a_journal_of_an_encrypted_member_is_replayed_with_its_keys_only() {
+fn encrypted_journal_replays_only_with_its_keys() {
     let dir = tempfile::tempdir().expect("a directory");
     let (file, id) = keygen(dir.path(), "keyring");
     let journal = dir.path().join("journal");
-    let (journal, file) = (journal.to_str().expect("text"), file.to_str().expect("text"));
+    let journal = journal.to_str().expect("valid UTF-8");
+    let file = file.to_str().expect("valid UTF-8");
     let mut a = Agent::start_with(dir.path(), "a", &[], &["--keyring", file, "--journal", journal], "");
     let b = Agent::start_with(dir.path(), "b", &[&a.addr], &["--keyring", file], "");
     a.wait_member("up", "b");
     b.wait_member("up", "a");
     a.signal("INT");
     assert_eq!(a.end(), Some(0));
-    let replay = |more: &[&str]| bruit().args(["replay", journal]).args(more).output().expect("it runs");
+
+    let replay =
+        |more: &[&str]| bruit().args(["replay", journal]).args(more).output().expect("the process runs");
     let without = replay(&[]);
     assert_eq!(without.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&without.stderr).contains(&id));
+
     let with = replay(&["--events", "--keyring", file]);
-    let text = String::from_utf8(with.stdout).expect("text");
+    let text = String::from_utf8(with.stdout).expect("valid UTF-8");
     assert!(text.contains("replayed with identical actions") && text.contains(": join "), "{text}");
 }

@@ -3,16 +3,16 @@
 use std::io::Write;
 use std::process::Stdio;
 
-use crate::support::{Agent, Ended, Lines, bruit, two, until};
+use crate::support::{Agent, Ended, Lines, bruit, skip, two, until};
 
 #[test]
-fn anybody_writes_and_deletes_a_key_of_the_cluster_and_it_outlasts_its_writer() {
+fn any_member_can_change_a_kv_key_and_the_key_outlives_its_writer() {
     let dir = tempfile::tempdir().expect("a directory");
     let [mut a, b] = two(dir.path());
-    let mut watching = bruit();
-    watching.args(["kv", "watch", "flags/", "--json", "--control"]).arg(&b.control);
-    let mut watching = watching.stdout(Stdio::piped()).spawn().expect("it starts");
-    let lines = Lines::of(&mut watching);
+    let mut watcher = bruit();
+    watcher.args(["kv", "watch", "flags/", "--json", "--control"]).arg(&b.control);
+    let mut watcher = watcher.stdout(Stdio::piped()).spawn().expect("the process starts");
+    let lines = Lines::of(&mut watcher);
     lines.wait("listening", |line| line["listening"].is_object());
 
     let written = a.ask_ok(&["kv", "put", "flags/dark", "on"]);
@@ -33,7 +33,7 @@ fn anybody_writes_and_deletes_a_key_of_the_cluster_and_it_outlasts_its_writer() 
     assert!(refused(&["kv", "put", "flags/dark", "off", "--if-version", "1.1"]).contains(&version));
     b.ask_ok(&["kv", "put", "flags/dark", "off", "--if-version", &version]);
 
-    // The two kinds of keys never mix.
+    // Member maps and the KV store have separate key spaces.
     a.ask_ok(&["put", "role", "db"]);
     assert_eq!(a.ask_ok(&["keys"]), "role\n");
     let list =
@@ -46,11 +46,11 @@ fn anybody_writes_and_deletes_a_key_of_the_cluster_and_it_outlasts_its_writer() 
     assert_eq!(b.ask_ok(&["kv", "delete", "flags/dark"]), "deleted\n");
     assert_eq!(b.ask_ok(&["kv", "delete", "flags/dark"]), "deleted; the key had no value on this member\n");
     lines.wait("the deletion", |line| line["kv_changed"]["value"].is_null());
-    watching.kill().and_then(|()| watching.wait()).expect("it ends");
+    watcher.kill().and_then(|()| watcher.wait()).expect("the process exits");
 }
 
 #[test]
-fn a_backup_is_written_back_and_a_state_directory_keeps_the_keys() {
+fn kv_backup_is_restored_and_keys_survive_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = Agent::start(dir.path(), "a", &[]);
     for (key, value) in [("a", "1"), ("b", "two\nlines"), ("c/\u{1b}", "\u{1b}[31m")] {
@@ -60,11 +60,12 @@ fn a_backup_is_written_back_and_a_state_directory_keeps_the_keys() {
     assert_eq!(backup.lines().count(), 3, "{backup}");
     let list = a.ask_ok(&["kv", "list", "c/"]);
     assert!(!list.contains('\u{1b}'), "a value does not control the terminal: {list:?}");
+
     a.ask_ok(&["kv", "delete", "a"]);
     a.ask_ok(&["kv", "put", "b", "new"]);
     let file = dir.path().join("backup");
     std::fs::write(&file, &backup).expect("written");
-    let file = file.to_str().expect("text");
+    let file = file.to_str().expect("valid UTF-8");
     assert_eq!(
         a.ask_ok(&["kv", "import", "--if-absent", file]),
         "written    1 keys; skipped 2 that already had a value\n"
@@ -77,11 +78,12 @@ fn a_backup_is_written_back_and_a_state_directory_keeps_the_keys() {
         .arg(&a.control)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
-    let mut import = import.spawn().expect("it starts");
+    let mut import = import.spawn().expect("the process starts");
     import.stdin.take().expect("piped").write_all(backup.as_bytes()).expect("read");
-    assert!(import.wait_with_output().expect("it ends").status.success());
+    assert!(import.wait_with_output().expect("the process exits").status.success());
     assert_eq!(a.ask_ok(&["kv", "export"]).lines().count(), 3);
     assert_eq!(a.ask_ok(&["kv", "get", "b"]), "two\nlines\n");
+
     std::fs::write(file, "{\"key\":\"a\"}\n").expect("written");
     let wrong = a.ask(&["kv", "import", file]);
     assert_eq!(wrong.status.code(), Some(3));
@@ -89,45 +91,48 @@ fn a_backup_is_written_back_and_a_state_directory_keeps_the_keys() {
 
     a.signal("INT");
     assert_eq!(a.end(), Some(0));
-    let back = Agent::start(dir.path(), "a", &[]);
-    until("the disk is read", || back.ask(&["kv", "get", "a"]).status.success().then_some(()));
-    assert_eq!(back.ask_ok(&["kv", "get", "a"]), "1\n");
+    let restarted = Agent::start(dir.path(), "a", &[]);
+    until("the disk is read", || restarted.ask(&["kv", "get", "a"]).status.success().then_some(()));
+    assert_eq!(restarted.ask_ok(&["kv", "get", "a"]), "1\n");
 }
 
 #[test]
-fn a_value_is_printed_byte_for_byte_and_a_cut_output_is_a_failure() {
+fn kv_get_prints_exact_bytes_and_truncated_export_fails() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     a.ask_ok(&["kv", "put", "config", "one\ntwo\u{e9}"]);
     assert_eq!(a.ask(&["kv", "get", "--raw", "config"]).stdout, "one\ntwo\u{e9}".as_bytes());
     assert_eq!(a.ask(&["kv", "get", "config"]).stdout, "one\ntwo\u{e9}\n".as_bytes());
+
     let full = std::fs::File::options().write(true).open("/dev/full");
-    let Ok(full) = full else { return };
+    let Ok(full) = full else { return skip("this host has no /dev/full") };
     let mut export = bruit();
     export.args(["kv", "export", "--control"]).arg(dir.path().join("a.sock")).stdout(full);
-    assert_eq!(export.status().expect("it runs").code(), Some(1));
+    assert_eq!(export.status().expect("the process runs").code(), Some(1));
 }
 
 /// Starts a single agent whose initial sync ends quickly.
-fn alone(dir: &std::path::Path) -> Agent {
+fn start_single_agent(dir: &std::path::Path) -> Agent {
     Agent::start_with(dir, "a", &[], &[], "[store]\npersist_after = '20ms'\n")
 }
 
 #[test]
-fn a_watch_starts_with_the_current_values_and_a_prefix_is_deleted() {
+fn kv_watch_reports_initial_values_and_a_prefix_delete() {
     let dir = tempfile::tempdir().expect("a directory");
-    let a = alone(dir.path());
+    let a = start_single_agent(dir.path());
     for key in ["flags/a", "flags/b", "flagship"] {
         a.ask_ok(&["kv", "put", key, "on"]);
     }
     a.ask_ok(&["put", "flags/map", "on"]);
+
     let watch = |words: &[&str]| {
         let mut command = bruit();
         command.args(words).args(["--initial", "flags/", "--json", "--control"]).arg(&a.control);
-        let mut child = Ended(command.stdout(Stdio::piped()).spawn().expect("it starts"));
+        let mut child = Ended(command.stdout(Stdio::piped()).spawn().expect("the process starts"));
         (Lines::of(&mut child.0), child)
     };
-    let ((kv, _kv_watch), (map, _map_watch)) = (watch(&["kv", "watch"]), watch(&["watch"]));
+    let (kv, _kv_watch) = watch(&["kv", "watch"]);
+    let (map, _map_watch) = watch(&["watch"]);
     map.wait("the value", |line| line["changed"]["key"] == "flags/map");
     kv.wait("the count", |line| line["initial"]["values"] == 2);
     kv.wait("the value", |line| line["kv_changed"]["key"] == "flags/b");
@@ -142,20 +147,22 @@ fn a_watch_starts_with_the_current_values_and_a_prefix_is_deleted() {
 
 #[test]
 #[ignore = "long"]
-fn a_failing_disk_is_reported_until_it_recovers_and_fails_the_last_member() {
+fn disk_failure_warns_until_recovery_and_makes_the_last_member_exit_with_1() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut a = alone(dir.path());
+    let mut a = start_single_agent(dir.path());
     let warns = |agent: &Agent| String::from_utf8_lossy(&agent.ask(&["health"]).stdout).contains("cannot ");
     // A directory in place of the temporary file makes every write of the table fail.
     let obstacle = dir.path().join("a/kv.new");
     let fail = |value| {
-        std::fs::create_dir(&obstacle).expect("made");
+        std::fs::create_dir(&obstacle).expect("created");
         a.ask_ok(&["kv", "put", "key", value]);
         until("the warning", || warns(&a).then_some(()));
     };
+
     fail("1");
     std::fs::remove_dir(&obstacle).expect("removed");
     until("the recovery", || (!warns(&a)).then_some(()));
+
     fail("2");
     a.signal("TERM");
     assert_eq!(a.end(), Some(1));

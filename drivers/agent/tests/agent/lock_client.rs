@@ -1,4 +1,4 @@
-//! `bruit lock` in difficult surroundings: without `/proc`, as PID 1, with a stopped agent or a full pipe.
+//! `bruit lock` in unusual environments: without `/proc`, as PID 1, with a suspended agent or a full pipe.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -12,11 +12,12 @@ use crate::locks::lock;
 use crate::supervisor::{code, runs, voter, voter_with};
 use crate::support::{Agent, Ended, command, signal, until};
 
-/// Prefixes of a command line.
+/// Command prefixes that run a program in new namespaces.
 const WITHOUT_PROC: &str = "unshare -Urm sh -c 'mount -t tmpfs none /proc && exec \"$@\"' sh";
 const AS_PID_1: &str = "unshare -Urpf --kill-child --mount-proc";
 
-/// A shell in `dir`, in which `$BRUIT` is the binary and finds the agent.
+/// Returns a shell command that runs in `dir`, with `$BRUIT` set to the binary and `BRUIT_CONTROL` to the
+/// agent.
 fn shell(agent: &Agent, dir: &Path, script: &str) -> Command {
     let mut shell = command("sh");
     shell.args(["-c", script]).current_dir(dir).stdin(Stdio::null());
@@ -25,7 +26,7 @@ fn shell(agent: &Agent, dir: &Path, script: &str) -> Command {
 }
 
 fn spawn(command: &mut Command) -> Ended {
-    Ended(command.spawn().expect("it runs"))
+    Ended(command.spawn().expect("the process runs"))
 }
 
 fn exit_code(process: Ended) -> Option<i32> {
@@ -57,7 +58,8 @@ fn waiter(agent: &Agent, dir: &Path, line: &str) -> Ended {
 /// Joins a member without a vote to the cluster of a `--dev` agent, with this settings file in `dir`.
 fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
     let line = one.wait("the cluster name", |line| line["event"] == "dev");
-    let (cluster, settings) = (line["cluster"].as_str().expect("a name"), dir.join(settings));
+    let cluster = line["cluster"].as_str().expect("a name");
+    let settings = dir.join(settings);
     let options = ["--cluster", cluster, "--voters", "one", "--config", settings.to_str().expect("a path")];
     let two = Agent::start_as(dir, "two", &[&one.addr], &options);
     one.wait_member("up", "two");
@@ -66,25 +68,28 @@ fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
 
 #[test]
 #[ignore = "needs user namespaces"]
-fn without_proc_a_job_outlives_neither_the_wrapper_nor_the_supervisor() {
+fn job_without_procfs_is_killed_when_the_wrapper_or_supervisor_dies() {
     let (dir, one) = voter();
     let job = "trap \"\" TERM; sleep 60 & echo $PPID > parent; echo $! > pid; wait";
     let start = || {
         let script = format!("exec {WITHOUT_PROC} $BRUIT lock job -- sh -c '{job}'");
         (spawn(&mut shell(&one, dir.path(), &script)), take_line(&dir.path().join("pid")))
     };
+
     let (wrapper, sleep) = start();
     drop(wrapper);
     assert_eq!((code(&one, &["job", "--wait", "20s", "--", "true"]), runs(&sleep)), (Some(0), false));
 
     let (wrapper, sleep) = start();
-    assert!(shell(&one, dir.path(), "kill -KILL $(cat parent)").status().expect("it runs").success());
+    assert!(
+        shell(&one, dir.path(), "kill -KILL $(cat parent)").status().expect("the process runs").success()
+    );
     assert_eq!((exit_code(wrapper), runs(&sleep)), (Some(143), false));
 }
 
 #[test]
 #[ignore = "needs user namespaces"]
-fn a_job_that_proc_hides_outlives_neither_the_wrapper_nor_the_supervisor() {
+fn job_hidden_by_hidepid_is_killed_when_the_wrapper_or_supervisor_dies() {
     // An unreadable program is not dumpable, so `hidepid` hides it from a user without capabilities.
     const HIDDEN: &str = "install -m 111 /bin/sh /bin/sleep . && exec unshare -Urmpf --kill-child sh -c '
         mount -t proc -o hidepid=ptraceable proc /proc && exec setpriv --bounding-set=-all sh -exc \"$TEST\"'";
@@ -105,13 +110,14 @@ fn a_job_that_proc_hides_outlives_neither_the_wrapper_nor_the_supervisor() {
         test -e terminated"#;
 
     let (dir, one) = voter();
-    let output = shell(&one, dir.path(), HIDDEN).env("TEST", TEST).env("JOB", JOB).output().expect("it runs");
+    let output =
+        shell(&one, dir.path(), HIDDEN).env("TEST", TEST).env("JOB", JOB).output().expect("the process runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
 #[ignore = "needs user namespaces and script(1)"]
-fn without_proc_a_job_in_a_pipeline_can_read_the_terminal() {
+fn piped_job_without_procfs_can_read_the_terminal() {
     let (dir, one) = voter();
     let line =
         format!("true | {WITHOUT_PROC} $BRUIT lock job -- sh -c 'read word < /dev/tty; echo $word > got'");
@@ -133,12 +139,12 @@ fn pid_1_exits_with_128_plus_the_signal() {
     let _holder = holder(&one, dir.path());
     let waiter = waiter(&one, dir.path(), &format!("{AS_PID_1} $BRUIT lock job -- true"));
     let terminate = format!("pkill -TERM -P {}", waiter.0.id());
-    assert!(shell(&one, dir.path(), &terminate).status().expect("it runs").success());
+    assert!(shell(&one, dir.path(), &terminate).status().expect("the process runs").success());
     assert_eq!(exit_code(waiter), Some(143));
 }
 
 #[test]
-fn remaining_processes_may_finish_and_are_reported_if_they_are_stopped() {
+fn background_processes_get_a_grace_period_and_are_then_stopped_with_a_warning() {
     let (_dir, one) = voter();
     let finished = lock(&one, &["job", "--", "sh", "-c", "(sleep 0.2; echo late) &"]);
     assert_eq!(finished.stdout, b"late\n");
@@ -159,10 +165,11 @@ fn try_and_wait_time_out_on_a_stopped_agent() {
 }
 
 #[test]
-fn a_stopped_waiter_does_not_start_its_command_after_its_time_limit() {
+fn suspended_waiter_does_not_start_its_command_after_the_timeout() {
     let (dir, one) = voter();
     let holder = holder(&one, dir.path());
     let waiter = waiter(&one, dir.path(), "$BRUIT lock job --wait 3s -- true");
+
     signal(&waiter.0, "STOP");
     drop(holder);
     std::thread::sleep(std::time::Duration::from_secs(4));
@@ -171,13 +178,14 @@ fn a_stopped_waiter_does_not_start_its_command_after_its_time_limit() {
 }
 
 #[test]
-fn a_full_standard_error_does_not_block_the_client() {
+fn full_standard_error_does_not_block_the_client() {
     let (dir, one) = voter();
     let _holder = holder(&one, dir.path());
     let (mut full, _unread) = UnixStream::pair().expect("a socket pair");
     full.set_nonblocking(true).expect("set");
     while full.write(&[0; 4_096]).is_ok() {}
     full.set_nonblocking(false).expect("set");
+
     let mut client = shell(&one, dir.path(), "exec $BRUIT lock job --wait 1s -- true");
     assert_eq!(exit_code(spawn(client.stderr(OwnedFd::from(full)))), Some(124));
 }
@@ -192,7 +200,7 @@ fn min_hold_applies_only_to_a_command_that_was_started() {
 }
 
 #[test]
-fn a_refusal_names_min_hold_and_its_remaining_time() {
+fn refusal_names_min_hold_and_its_remaining_time() {
     let (_dir, one) = voter();
     assert_eq!(code(&one, &["job", "--min-hold", "1h", "--", "true"]), Some(0));
     let refused = lock(&one, &["job", "--try", "--", "true"]);
@@ -201,11 +209,12 @@ fn a_refusal_names_min_hold_and_its_remaining_time() {
 }
 
 #[test]
-fn a_waiter_learns_that_its_member_was_removed() {
+fn waiter_is_notified_when_its_member_is_removed() {
     let (dir, one) = voter();
     let two = second_member(&one, dir.path(), "short.toml");
     let _holder = holder(&two, dir.path());
     let waiter = waiter(&two, dir.path(), "$BRUIT lock job -- true");
+
     one.ask_ok(&["force-leave", "two", "--yes"]);
     assert_eq!(exit_code(waiter), Some(125));
     let log = fs::read_to_string(dir.path().join("log")).expect("written");
@@ -213,7 +222,7 @@ fn a_waiter_learns_that_its_member_was_removed() {
 }
 
 #[test]
-fn a_released_lock_is_free_on_another_member_when_its_client_exits() {
+fn released_lock_is_immediately_free_on_another_member() {
     let (dir, one) = voter();
     let two = second_member(&one, dir.path(), "short.toml");
     for _ in 0..3 {
@@ -223,20 +232,21 @@ fn a_released_lock_is_free_on_another_member_when_its_client_exits() {
 }
 
 #[test]
-fn a_waiter_learns_that_the_holder_is_down_and_when_its_lock_expires() {
+fn waiter_is_notified_of_a_down_holder_and_the_lock_expiry() {
     let dir = tempfile::tempdir().expect("a directory");
-    // The lock must outlast the failure detection.
+    // The long lease keeps the lock from expiring before the failure is detected.
     let one = Agent::start_with(dir.path(), "one", &[], &["--dev"], "[election]\nlease = '1m'");
     let two = second_member(&one, dir.path(), "config.toml");
     let _holder = holder(&two, dir.path());
     let _waiter = waiter(&one, dir.path(), "$BRUIT lock job -- true");
+
     drop(two);
     let down = "two holds it, but is down; unless it returns, its lock expires within 4m 15s";
     until(down, || fs::read_to_string(dir.path().join("log")).ok().filter(|log| log.contains(down)));
 }
 
 #[test]
-fn a_sole_voter_waits_after_a_crash_and_not_after_a_graceful_stop() {
+fn sole_voter_delays_locks_after_a_crash_but_not_after_a_graceful_stop() {
     let (dir, mut one) = voter_with(&["--voters", "one"]);
     let settings = dir.path().join("short.toml");
     let options = ["--voters", "one", "--config", settings.to_str().expect("a path")];
@@ -245,18 +255,20 @@ fn a_sole_voter_waits_after_a_crash_and_not_after_a_graceful_stop() {
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
+
     one.signal("TERM");
     assert_eq!((one.end(), dir.path().join("one/locks.slot").exists()), (Some(0), true));
     let one = Agent::start_as(dir.path(), "one", &[], &options);
     let reason = "waits for earlier locks to expire, for at most";
     assert!(!messages(&one).contains(reason));
+
     drop(one);
     let after_crash = messages(&Agent::start_as(dir.path(), "one", &[], &options));
     assert_eq!(after_crash.matches(reason).count(), 1, "{after_crash}");
 }
 
 #[test]
-fn an_option_that_an_earlier_agent_does_not_know_fails_with_a_remedy() {
+fn option_unsupported_by_an_older_agent_fails_with_a_remedy() {
     for option in ["--min-hold", "--ttl"] {
         let message = refusal_by_earlier_agent(option);
         assert!(message.contains(&format!("{option}; upgrade and restart the agent")), "{message}");
@@ -269,10 +281,11 @@ fn refusal_by_earlier_agent(option: &str) -> String {
     let listener = UnixListener::bind(&control).expect("bound");
     let mut client = crate::support::bruit();
     client.args(["lock", "job", option, "3s", "--control"]).arg(&control).stderr(Stdio::piped());
-    let client = client.spawn().expect("it runs");
+    let client = client.spawn().expect("the process runs");
+
     let (mut stream, _) = listener.accept().expect("a client");
     BufReader::new(&stream).read_line(&mut String::new()).expect("a request");
     writeln!(stream, r#"{{"refused":"cannot read the request: unknown field `accept`"}}"#).expect("sent");
-    let output = client.wait_with_output().expect("it exits");
+    let output = client.wait_with_output().expect("the process exits");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }

@@ -7,28 +7,29 @@ use serde_json::Value;
 
 use crate::support::{Agent, Ended, bruit};
 
-/// One member is enough to give out locks.
-fn alone(dir: &std::path::Path) -> Agent {
+/// Starts a single voter, and waits until it is the leader.
+fn start_sole_voter(dir: &std::path::Path) -> Agent {
     let agent = Agent::start_as(dir, "one", &[], &["--voters", "one"]);
     agent.wait("a leader", |line| line["event"] == "leader" && line["leads"] == true);
     agent
 }
 
-/// What follows `--` belongs to the command, so the socket is named before it.
+/// Runs `bruit lock`. `--control` comes first, because all arguments after `--` belong to the job.
 pub(crate) fn lock(agent: &Agent, words: &[&str]) -> Output {
     let mut command = bruit();
     command.args(["lock", "--control"]).arg(&agent.control).args(words);
-    command.output().expect("it runs")
+    command.output().expect("the process runs")
 }
 
 #[test]
 #[ignore = "long"]
-fn a_command_runs_under_a_lock_and_each_end_has_its_exit_code() {
+fn lock_runs_a_command_and_maps_each_outcome_to_an_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
-    let one = alone(dir.path());
+    let one = start_sole_voter(dir.path());
     // A new leader does not know yet whether an earlier one has granted the lock.
     let code = |words: &[&str]| lock(&one, words).status.code();
     assert_eq!(code(&["job", "--try", "--", "true"]), Some(125));
+
     let first = lock(&one, &["job", "--", "sh", "-c", "echo $BRUIT_LOCK $BRUIT_TOKEN; exit 7"]);
     assert_eq!(first.status.code(), Some(7));
     let token = |output: &Output| -> u64 {
@@ -37,6 +38,7 @@ fn a_command_runs_under_a_lock_and_each_end_has_its_exit_code() {
     };
     let second = lock(&one, &["job", "--", "sh", "-c", "echo $BRUIT_TOKEN"]);
     assert!(token(&second) > token(&first) && first.stdout.starts_with(b"job "));
+
     assert_eq!(code(&["job", "--", "/no/such/command"]), Some(127));
     assert_eq!(code(&["job", "--", "/"]), Some(126));
     assert_eq!(code(&["", "--", "true"]), Some(125));
@@ -44,71 +46,78 @@ fn a_command_runs_under_a_lock_and_each_end_has_its_exit_code() {
 
     let file = dir.path().join("left");
     let late = format!("sh -c 'sleep 3; touch {}'", file.display());
-    // These leave the group of the command: one has a parent in it and no variables, and one the variables and no parent.
-    let strays = format!("env -i setsid {late} & setsid -f {late};");
-    let strays = if cfg!(target_os = "linux") { strays.as_str() } else { "" };
-    let work = format!("{late} & {strays} exec sleep 60");
+    // Both processes leave the job's process group. The first clears its environment, and the second is
+    // orphaned.
+    let detached = format!("env -i setsid {late} & setsid -f {late};");
+    let detached = if cfg!(target_os = "linux") { detached.as_str() } else { "" };
+    let work = format!("{late} & {detached} exec sleep 60");
     let mut holder = bruit();
     holder.args(["lock", "job", "--control"]).arg(&one.control).args(["--", "sh", "-c", &work]);
-    let mut holder = Ended(holder.stderr(Stdio::piped()).spawn().expect("it runs"));
+    let mut holder = Ended(holder.stderr(Stdio::piped()).spawn().expect("the process runs"));
+
     let locks = || -> Value { serde_json::from_str(&one.ask_ok(&["locks", "--json"])).expect("JSON") };
     let started = Instant::now();
     while locks()["locks"][0]["token"].is_null() {
         assert!(started.elapsed() < Duration::from_secs(30), "{}", locks());
     }
+
     let waits = lock(&one, &["job", "--wait", "1s", "--", "true"]);
-    let told = String::from_utf8_lossy(&waits.stderr).into_owned();
+    let message = String::from_utf8_lossy(&waits.stderr).into_owned();
     assert!(
-        waits.status.code() == Some(124) && told.contains("another client of this agent holds it"),
-        "{told}"
+        waits.status.code() == Some(124) && message.contains("another client of this agent holds it"),
+        "{message}"
     );
-    // Who is killed leaves nothing behind that works without the lock.
-    holder.0.kill().expect("it runs");
+
+    // Killing the client must not leave any process running without the lock.
+    holder.0.kill().expect("the process runs");
     assert_eq!(code(&["job", "--", "true"]), Some(0));
     assert_eq!(
-        code(&["job", "--", "sh", "-c", &format!("{} sleep 0.1", strays.replace("env -i", ""))]),
+        code(&["job", "--", "sh", "-c", &format!("{} sleep 0.1", detached.replace("env -i", ""))]),
         Some(0)
     );
     std::thread::sleep(Duration::from_secs(4));
-    assert!(!file.exists(), "what the command has started ends with the lock");
+    assert!(!file.exists(), "the job's descendants are killed with it");
 }
 
 #[test]
 #[ignore = "long"]
-fn voters_that_all_name_alike_need_no_roster_and_a_lock_moves_on_with_its_agent() {
+fn voters_option_creates_the_roster_and_a_leaving_agent_releases_its_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let voters = ["--voters", "a,b,c"];
     let a = Agent::start_as(dir.path(), "a", &[], &voters);
     let status = a.ask(&["status"]);
     assert!(String::from_utf8_lossy(&status.stdout).contains("missing: b, c"), "{status:?}");
+
     let b = Agent::start_as(dir.path(), "b", &[&a.addr], &voters);
     a.wait("a roster", |line| line["event"] == "roster");
     let leads = |line: &Value| line["event"] == "leader" && !line["token"].is_null();
     a.wait("a leader", leads);
+
     let c = Agent::start_as(dir.path(), "c", &[&a.addr], &["--voters", "a,b,d"]);
     c.wait("a leader", leads);
-    let told = c.ask_ok(&["status"]);
+    let message = c.ask_ok(&["status"]);
     assert!(
-        told.contains("--voters differs from the roster, which takes precedence; the voters are a, b, c"),
-        "{told}"
+        message.contains("--voters differs from the roster, which takes precedence; the voters are a, b, c"),
+        "{message}"
     );
 
     let mut holder = bruit();
     holder.args(["lock", "job", "--control"]).arg(&c.control).args(["--", "sleep", "60"]);
-    let mut holder = Ended(holder.spawn().expect("it runs"));
+    let mut holder = Ended(holder.spawn().expect("the process runs"));
     let started = Instant::now();
     while !b.ask_ok(&["locks", "--json"]).contains("\"name\":\"c\",\"token\":\"") {
         assert!(started.elapsed() < Duration::from_secs(60), "{}", b.ask_ok(&["locks"]));
     }
-    let leaves = Instant::now();
+
+    let leave_started = Instant::now();
     c.ask_ok(&["leave"]);
     assert_eq!(lock(&b, &["job", "--wait", "20s", "--", "true"]).status.code(), Some(0));
-    assert!(leaves.elapsed() < Duration::from_secs(15), "{:?}", leaves.elapsed());
-    assert_eq!(holder.0.wait().expect("it has ended").code(), Some(143));
+    assert!(leave_started.elapsed() < Duration::from_secs(15), "{:?}", leave_started.elapsed());
+    assert_eq!(holder.0.wait().expect("the process exits").code(), Some(143));
 }
 
 #[test]
-fn a_dev_agent_grants_a_lock_and_a_conditional_write_immediately() {
+fn dev_agent_grants_a_lock_and_a_conditional_write_immediately() {
     let dir = tempfile::tempdir().expect("a directory");
     let one = Agent::start_as(dir.path(), "one", &[], &["--dev"]);
     // Neither command waits for a cluster that is starting.
@@ -120,16 +129,18 @@ fn a_dev_agent_grants_a_lock_and_a_conditional_write_immediately() {
 }
 
 #[test]
-fn dev_refuses_options_that_connect_it_to_another_cluster_from_every_source() {
+fn dev_rejects_cluster_options_from_variables_and_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("bruit.toml");
     // The check starts nothing, so a missing refusal cannot send a datagram.
     let refusal = |settings: &str, variable: Option<(&str, &str)>| {
         std::fs::write(&file, format!("dev = true\n{settings}")).expect("written");
-        let output = bruit().args(["config", "--check"]).arg(&file).envs(variable).output().expect("it runs");
+        let output =
+            bruit().args(["config", "--check"]).arg(&file).envs(variable).output().expect("the process runs");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     assert_eq!(refusal("bind = 'localhost:7001'", None), "");
+
     for (option, value) in [
         ("cluster", "shop"),
         ("join", "127.0.0.1:7001"),
@@ -147,13 +158,14 @@ fn dev_refuses_options_that_connect_it_to_another_cluster_from_every_source() {
         let by_file = refusal(&format!("{option} = '{value}'"), None);
         assert!(by_file.contains(&option.replace('_', "-")) && by_file.contains("--dev"), "{by_file}");
     }
+
     let group = refusal("broadcast.first = { multicast = { group = '239.1.2.3:7000' } }", None);
     assert!(group.contains("multicast group in `broadcast.first` cannot be used with --dev"), "{group}");
 }
 
 #[test]
 #[cfg(all(target_os = "linux", target_env = "gnu", not(target_feature = "crt-static")))]
-fn a_job_runs_if_the_client_was_started_through_the_dynamic_loader() {
+fn job_runs_if_the_client_was_started_through_the_dynamic_loader() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start_as(dir.path(), "one", &[], &["--dev"]);
     let maps = std::fs::read_to_string("/proc/self/maps").expect("read");
@@ -161,6 +173,6 @@ fn a_job_runs_if_the_client_was_started_through_the_dynamic_loader() {
 
     let mut client = crate::support::command(loader.expect("this test is linked dynamically"));
     client.args([env!("CARGO_BIN_EXE_bruit"), "lock", "job", "--", "sh", "-c", "exit 7", ""]);
-    let output = client.env("BRUIT_CONTROL", &agent.control).output().expect("it runs");
+    let output = client.env("BRUIT_CONTROL", &agent.control).output().expect("the process runs");
     assert_eq!(output.status.code(), Some(7), "{output:?}");
 }

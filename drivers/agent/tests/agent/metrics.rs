@@ -23,7 +23,7 @@ pub(crate) fn await_metrics(agent: &Agent, names: &[&str], value: u64) {
 }
 
 #[test]
-fn a_leave_that_ends_the_quorum_shows_in_the_log_and_the_metrics() {
+fn quorum_loss_by_a_leave_appears_in_the_log_and_metrics() {
     let gauges = ["ready", "has_quorum", "has_leader"];
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start_as(dir.path(), "a", &[], &["--voters", "a,b", "--priority", "5"]);
@@ -41,27 +41,27 @@ fn a_leave_that_ends_the_quorum_shows_in_the_log_and_the_metrics() {
 }
 
 #[test]
-fn the_leader_and_its_locks_are_counted() {
+fn metrics_count_the_leader_and_its_locks() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start_as(dir.path(), "a", &[], &["--dev"]);
     let mut holder = Client::connect(&agent.control);
 
-    holder.ask(LOCK);
+    holder.request(LOCK);
     await_metrics(&agent, &["is_leader", "leader_changes_total", "locks_held", "locks_acquired_total"], 1);
 
-    holder.ask(r#"{"do":"release_lock"}"#);
+    holder.request(r#"{"do":"release_lock"}"#);
     await_metrics(&agent, &["locks_held", "locks_waiting", "locks_lost_total"], 0);
 }
 
 #[test]
-fn the_alert_rules_use_metrics_that_exist() {
+fn documented_alert_rules_use_existing_metrics() {
     let dir = tempfile::tempdir().expect("a directory");
     let metrics = scrape(&Agent::start_as(dir.path(), "a", &[], &["--dev"]));
     let page = std::fs::read_to_string(format!("{DOCS}/operations.md")).expect("read");
 
-    let words =
-        page.lines().filter(|line| line.contains("expr:")).flat_map(|it| it.split([' ', '(', ')', '[']));
-    let names: Vec<_> = words.filter_map(|word| word.strip_prefix("bruit_")).collect();
+    let tokens =
+        page.lines().filter(|line| line.contains("expr:")).flat_map(|line| line.split([' ', '(', ')', '[']));
+    let names: Vec<_> = tokens.filter_map(|token| token.strip_prefix("bruit_")).collect();
     assert!(!names.is_empty());
     assert_eq!(names.iter().find(|name| !metrics.contains_key(**name)), None);
 }

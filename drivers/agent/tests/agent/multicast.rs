@@ -1,24 +1,24 @@
-//! Agents that are given a multicast group and no member.
+//! Tests of discovery through a multicast group, without seeds.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use crate::support::Agent;
+use crate::support::{Agent, skip};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 66, 119);
 
-/// The arguments for a group that is free now; none if the loopback of this machine carries no multicast.
+/// Returns the agent arguments for an unused multicast group, or `None` if loopback has no multicast support.
 pub(crate) fn in_group() -> Option<[String; 4]> {
     match group() {
         Ok(group) => Some(["--multicast", &group.to_string(), "--interface", "127.0.0.1"].map(str::to_owned)),
         Err(error) => {
-            eprintln!("skipped: the loopback of this machine carries no multicast: {error}");
+            skip(&format!("this host's loopback interface does not support multicast: {error}"));
             None
         }
     }
 }
 
-/// A port for the group that is free now, if the loopback of this machine carries multicast.
+/// Returns the group address with a free port, after checking that multicast works on loopback.
 fn group() -> std::io::Result<SocketAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     socket.join_multicast_v4(&GROUP, &Ipv4Addr::LOCALHOST)?;
@@ -30,11 +30,13 @@ fn group() -> std::io::Result<SocketAddr> {
 }
 
 #[test]
-fn agents_find_each_other_through_a_group() {
+fn agents_discover_each_other_by_multicast() {
     let Some(group) = in_group() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let extra = group.each_ref().map(String::as_str);
     let names = ["a", "b", "c"];
     let agents = names.map(|name| Agent::start_with(dir.path(), name, &[], &extra, ""));
-    agents.iter().for_each(|agent| agent.wait_up(&names));
+    for agent in &agents {
+        agent.wait_up(&names);
+    }
 }

@@ -29,7 +29,7 @@ impl Client {
 
     fn with_codes(agent: &Agent) -> Self {
         let mut client = Self::connect(&agent.control);
-        assert_eq!(client.ask(r#"{"do":"hello"}"#)["ok"]["hello"]["protocol"], 1);
+        assert_eq!(client.request(r#"{"do":"hello"}"#)["ok"]["hello"]["protocol"], 1);
         client
     }
 
@@ -37,19 +37,21 @@ impl Client {
         writeln!(self.0.get_mut(), "{request}").expect("sent");
     }
 
-    /// Reads the next response that is none of these replies.
+    /// Reads the next response, skipping replies of these kinds.
     fn read_except(&mut self, skipped: &[&str]) -> Value {
         let lines = (&mut self.0).lines().map(|line| line.expect("a response in time"));
         let mut responses = lines.map(|line| serde_json::from_str::<Value>(&line).expect("JSON"));
-        responses.find(|it| skipped.iter().all(|kind| it["ok"][kind].is_null())).expect("an open connection")
+        responses
+            .find(|response| skipped.iter().all(|kind| response["ok"][kind].is_null()))
+            .expect("an open connection")
     }
 
-    /// Reads the next response, without those whose number depends on timing.
+    /// Reads the next response, skipping the lock status replies, whose number depends on timing.
     fn read(&mut self) -> Value {
         self.read_except(&["lock_waits", "lock_holds"])
     }
 
-    pub(crate) fn ask(&mut self, request: &str) -> Value {
+    pub(crate) fn request(&mut self, request: &str) -> Value {
         self.send(request);
         self.read()
     }
@@ -65,15 +67,17 @@ fn dev_agent() -> (TempDir, Agent) {
 fn has_shape(actual: &Value, example: &Value) -> bool {
     match (actual, example) {
         (Value::Object(_), Value::Object(fields)) => {
-            fields.iter().all(|(name, it)| has_shape(&actual[name], it))
+            fields.iter().all(|(name, expected)| has_shape(&actual[name], expected))
         }
-        (Value::Array(_), Value::Array(items)) => items.iter().all(|it| has_shape(&actual[0], it)),
+        (Value::Array(_), Value::Array(items)) => {
+            items.iter().all(|expected| has_shape(&actual[0], expected))
+        }
         _ => std::mem::discriminant(actual) == std::mem::discriminant(example),
     }
 }
 
 #[test]
-fn the_agent_responds_as_the_examples_of_the_page_show() {
+fn responses_match_the_documented_examples() {
     let (_dir, agent) = dev_agent();
     let page = fs::read_to_string(format!("{DOCS}/control-protocol.md")).expect("read");
     let examples: Vec<_> = page.split("```").filter_map(|block| block.strip_prefix("text\n")).collect();
@@ -93,7 +97,7 @@ fn the_agent_responds_as_the_examples_of_the_page_show() {
 }
 
 #[test]
-fn a_refusal_has_a_code_only_after_hello() {
+fn refusal_has_a_code_only_after_hello() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start(dir.path(), "a", &[]);
     let mut plain = Client::connect(&agent.control);
@@ -109,56 +113,56 @@ fn a_refusal_has_a_code_only_after_hello() {
         (&long_topic.to_string(), "too_large"),
         (r#"{"do":"roster"}"#, "failed"),
     ] {
-        let refusal = coded.ask(request);
+        let refusal = coded.request(request);
         assert_eq!(refusal["code"], code, "{refusal}");
-        assert_eq!(plain.ask(request), json!({ "refused": refusal["refused"] }));
+        assert_eq!(plain.request(request), json!({ "refused": refusal["refused"] }));
     }
 }
 
 #[test]
-fn a_write_without_a_value_deletes_only_without_a_ttl() {
+fn write_without_a_value_deletes_the_key_unless_it_has_a_ttl() {
     let (_dir, agent) = dev_agent();
     let mut client = Client::with_codes(&agent);
     agent.ask_ok(&["kv", "put", "k", "v"]);
 
-    let renewal = client.ask(r#"{"do":"kv_write","writes":[{"key":"k","ttl_ms":1000}]}"#);
+    let renewal = client.request(r#"{"do":"kv_write","writes":[{"key":"k","ttl_ms":1000}]}"#);
     assert_eq!(renewal["code"], "invalid_request");
-    assert!(client.ask(GET)["ok"]["kv_entry"].is_object());
+    assert!(client.request(GET)["ok"]["kv_entry"].is_object());
 
-    client.ask(r#"{"do":"kv_write","writes":[{"key":"k"}]}"#);
-    assert_eq!(client.ask(GET)["code"], "not_found");
+    client.request(r#"{"do":"kv_write","writes":[{"key":"k"}]}"#);
+    assert_eq!(client.request(GET)["code"], "not_found");
 }
 
 #[test]
-fn a_lock_survives_other_requests_and_each_is_refused() {
+fn lock_connection_refuses_other_requests_and_keeps_the_lock() {
     let (_dir, agent) = dev_agent();
     let mut client = Client::with_codes(&agent);
-    assert!(client.ask(LOCK)["ok"]["locked"].is_object());
+    assert!(client.request(LOCK)["ok"]["locked"].is_object());
 
     for request in [GET, LOCK, "", &"x".repeat(20_000)] {
-        assert_eq!(client.ask(request)["code"], "connection_busy");
+        assert_eq!(client.request(request)["code"], "connection_busy");
     }
     assert_eq!(lock(&agent, &["job", "--try", "--", "true"]).status.code(), Some(124));
 
-    assert!(client.ask(r#"{"do":"release_lock"}"#)["ok"]["done"].is_object());
-    assert_eq!(client.ask(GET)["code"], "not_found");
+    assert!(client.request(r#"{"do":"release_lock"}"#)["ok"]["done"].is_object());
+    assert_eq!(client.request(GET)["code"], "not_found");
 }
 
 #[test]
-fn a_watch_survives_other_requests_and_each_is_refused() {
+fn watch_connection_refuses_other_requests_and_keeps_watching() {
     let (_dir, agent) = dev_agent();
     let mut client = Client::with_codes(&agent);
 
-    assert!(client.ask(&format!("{WATCH}\n{GET}"))["ok"]["listening"].is_object());
+    assert!(client.request(&format!("{WATCH}\n{GET}"))["ok"]["listening"].is_object());
     assert_eq!(client.read()["code"], "connection_busy");
-    assert_eq!(client.ask(MEMBERS)["code"], "connection_busy");
+    assert_eq!(client.request(MEMBERS)["code"], "connection_busy");
 
     agent.ask_ok(&["kv", "put", "k", "v"]);
     assert_eq!(client.read()["ok"]["kv_changed"]["key"], "k");
 }
 
 #[test]
-fn a_request_without_a_line_break_gets_a_response() {
+fn unterminated_request_is_refused() {
     let (_dir, agent) = dev_agent();
     for (request, code) in [(MEMBERS, "invalid_request"), (&" ".repeat(1 << 20), "too_large")] {
         let mut client = Client::with_codes(&agent);
@@ -170,14 +174,14 @@ fn a_request_without_a_line_break_gets_a_response() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs more than 256 open files")]
-fn the_maximum_number_of_watchers_leaves_all_commands_working() {
+fn commands_still_work_at_the_subscription_limit() {
     let (_dir, agent) = dev_agent();
     let watch = || {
         let mut client = Client::with_codes(&agent);
-        client.ask(WATCH)["ok"]["listening"].is_object().then_some(client)
+        client.request(WATCH)["ok"]["listening"].is_object().then_some(client)
     };
     let mut watchers: Vec<_> = (0..256).map(|_| watch().expect("subscribed")).collect();
-    assert_eq!(Client::with_codes(&agent).ask(WATCH)["code"], "overloaded");
+    assert_eq!(Client::with_codes(&agent).request(WATCH)["code"], "overloaded");
 
     agent.ask_ok(&["locks"]);
     agent.ask_ok(&["broadcast", "--report", "10s", "hello"]);
@@ -192,29 +196,29 @@ fn the_maximum_number_of_watchers_leaves_all_commands_working() {
     drop(watchers);
 
     let _idle: Vec<_> = (0..256).map(|_| Client::with_codes(&agent)).collect();
-    assert_eq!(Client::connect(&agent.control).ask(r#"{"do":"hello"}"#)["code"], "overloaded");
+    assert_eq!(Client::connect(&agent.control).request(r#"{"do":"hello"}"#)["code"], "overloaded");
 }
 
 #[test]
-fn the_socket_can_be_given_to_a_group() {
+fn control_group_option_grants_access_to_the_socket() {
     let dir = tempfile::tempdir().expect("a directory");
     // Only root may choose a group that it is not in.
     let group =
         if rustix::process::geteuid().is_root() { 7_946 } else { rustix::process::getegid().as_raw() };
     let agent = Agent::start_as(dir.path(), "a", &[], &["--dev", "--control-group", &group.to_string()]);
-    let socket = fs::metadata(&agent.control).expect("it exists");
+    let socket = fs::metadata(&agent.control).expect("present");
     assert_eq!((socket.gid(), socket.mode() & 0o777), (group, 0o660));
 
     for (extra, reason) in [(&[][..], "needs --control"), (&["--control", "b.sock"], "unknown group")] {
         let words = ["agent", "--dev", "--control-group", "no-such-group"];
-        let output = bruit().current_dir(&dir).args(words).args(extra).output().expect("it runs");
+        let output = bruit().current_dir(&dir).args(words).args(extra).output().expect("the process runs");
         assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn the_python_example_passes_its_tests() {
+fn python_example_passes_its_tests() {
     let mut python = command("python3");
     python.args(["-B", &format!("{DOCS}/examples/python/test_bruit_client.py")]);
 

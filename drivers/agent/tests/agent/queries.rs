@@ -1,51 +1,53 @@
-//! Queries, and the commands that an agent runs for them and for events.
+//! End-to-end tests of queries, query handlers and event handlers.
 
 use std::process::Stdio;
 
 use crate::support::{Agent, Ended, bruit, three, until};
 
 #[test]
-fn members_answer_a_query_by_a_command_and_by_a_caller() {
+fn queries_are_answered_by_handlers_and_by_bruit_answer() {
     let dir = tempfile::tempdir().expect("a directory");
     let echo = "text=cat; echo \" for $BRUIT_FROM\"";
     let [a, b, _c] =
         three(dir.path(), &["--on-query", echo, "--on-query", "fails=echo secret >&2; exit 3"], "");
 
-    let asked = a.ask(&["query", "text", "$(id) `id`", "--within", "30s"]);
-    let (out, told) = (String::from_utf8_lossy(&asked.stdout), String::from_utf8_lossy(&asked.stderr));
+    let output = a.ask(&["query", "text", "$(id) `id`", "--within", "30s"]);
+    let out = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     let mut lines: Vec<&str> = out.lines().collect();
     lines.sort_unstable();
     let expected = ["a", "b", "c"].map(|name| format!("{name}: $(id) `id` for a"));
     assert_eq!(
-        (lines, asked.status.code()),
+        (lines, output.status.code()),
         (expected.iter().map(String::as_str).collect(), Some(0)),
-        "{told}"
+        "{stderr}"
     );
-    assert_eq!(told, "3 of 3 members responded\n");
+    assert_eq!(stderr, "3 of 3 members responded\n");
 
-    let nobody = a.ask(&["query", "txet", "--within", "1s"]);
-    assert_eq!((nobody.status.code(), nobody.stdout.len()), (Some(1), 0));
+    let unhandled = a.ask(&["query", "txet", "--within", "1s"]);
+    assert_eq!((unhandled.status.code(), unhandled.stdout.len()), (Some(1), 0));
     assert!(
-        String::from_utf8_lossy(&nobody.stderr).contains("no member has a handler for the query \"txet\"")
+        String::from_utf8_lossy(&unhandled.stderr).contains("no member has a handler for the query \"txet\"")
     );
+
     let failed = a.ask(&["query", "fails", "--within", "30s"]);
-    let told = String::from_utf8_lossy(&failed.stderr);
-    let mut lines: Vec<&str> = told.lines().collect();
+    let stderr = String::from_utf8_lossy(&failed.stderr);
+    let mut lines: Vec<&str> = stderr.lines().collect();
     assert_eq!(lines.pop(), Some("bruit: 0 of 3 members responded; failed: a, b, c"));
     lines.sort_unstable();
     let expected = ["a", "b", "c"].map(|name| format!("{name}: the handler failed (exit status 3)"));
     assert_eq!(lines, expected);
-    assert_eq!((failed.status.code(), failed.stdout.len()), (Some(1), 0), "a pipe gets answers alone");
-    let told = b.wait("a failed command", |line| line["event"] == "command");
-    assert_eq!(told["text"], "exit status 3: secret", "only the agent's operator reads the errors");
+    assert_eq!((failed.status.code(), failed.stdout.len()), (Some(1), 0), "failures go to standard error");
+    let logged = b.wait("a failed command", |line| line["event"] == "command");
+    assert_eq!(logged["text"], "exit status 3: secret", "only the agent's operator reads the errors");
 
     let long = "head -c 2000 /dev/zero";
     let mut answer = bruit();
     answer.args(["answer", "long", "--exec", long, "--control"]).arg(&b.control).stdout(Stdio::null());
-    let _answer = Ended(answer.spawn().expect("it runs"));
+    let _answer = Ended(answer.spawn().expect("the process runs"));
     until("the caller's command fails", || {
-        let asked = a.ask(&["--json", "query", "long", "--within", "1s"]);
-        let out = String::from_utf8_lossy(&asked.stdout);
+        let output = a.ask(&["--json", "query", "long", "--within", "1s"]);
+        let out = String::from_utf8_lossy(&output.stdout);
         let reason = "\"failed\":\"output too large: 2000 bytes, maximum 1024\"";
         (out.contains(reason) && out.contains("\"failed\":[\"b\"]")).then_some(())
     });
@@ -53,16 +55,16 @@ fn members_answer_a_query_by_a_command_and_by_a_caller() {
 
     let mut answer = bruit();
     answer.args(["answer", "--once", "job", "me", "--control"]).arg(&b.control).stdout(Stdio::null());
-    let mut answer = answer.spawn().expect("it runs");
+    let mut answer = answer.spawn().expect("the process runs");
     until("the caller answers", || {
-        let asked = a.ask(&["query", "job", "--within", "1s"]);
-        (asked.stdout == b"b: me\n").then_some(())
+        let output = a.ask(&["query", "job", "--within", "1s"]);
+        (output.stdout == b"b: me\n").then_some(())
     });
-    assert_eq!(answer.wait().expect("it ends").code(), Some(0));
+    assert_eq!(answer.wait().expect("the process exits").code(), Some(0));
 }
 
 #[test]
-fn a_command_runs_for_each_event_and_gets_texts_as_data() {
+fn event_handler_runs_for_each_event_without_interpreting_payloads() {
     let dir = tempfile::tempdir().expect("a directory");
     let out = dir.path().join("events");
     let command = format!(
@@ -71,33 +73,36 @@ fn a_command_runs_for_each_event_and_gets_texts_as_data() {
     );
     let a = Agent::start_with(dir.path(), "a", &[], &["--on-event", &command, "--elect", "bully"], "");
     a.wait_member("up", "a");
+
     a.ask_ok(&["broadcast", "--topic", "news", "$(id); rm -r x"]);
     let seen = until("all events", || {
         let text = std::fs::read_to_string(&out).unwrap_or_default();
-        let is_all = text.contains("delivered") && text.contains("leader  {\"leader\":\"a\"");
-        is_all.then_some(text).filter(|text| text.ends_with('\n'))
+        let is_complete = text.contains("delivered") && text.contains("leader  {\"leader\":\"a\"");
+        is_complete.then_some(text).filter(|text| text.ends_with('\n'))
     });
+
     let lines: Vec<&str> = seen.lines().collect();
     assert!(lines[0].starts_with("up a {\"id\":\"n"), "{seen}");
     assert!(lines.contains(&"delivered news $(id); rm -r x"), "{seen}");
 }
 
 #[test]
-fn a_command_that_fails_is_told_with_the_health() {
+fn failed_handler_causes_a_health_warning() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start_with(dir.path(), "a", &[], &["--on-event", "exit 3"], "");
     let _ = a.ask_ok(&["broadcast", "news"]);
     for words in [["health"], ["status"], ["info"]] {
-        let told = || String::from_utf8_lossy(&a.ask(&words).stdout).contains("--on-event \"exit 3\"");
-        until("it is told", || told().then_some(()));
+        let has_warning = || String::from_utf8_lossy(&a.ask(&words).stdout).contains("--on-event \"exit 3\"");
+        until("the warning", || has_warning().then_some(()));
     }
 }
 
 #[test]
-fn the_command_of_a_change_overtakes_broadcasts_and_what_is_dropped_at_the_end_is_told() {
+fn member_events_overtake_broadcasts_and_drops_at_shutdown_are_logged() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (out, gate) = (dir.path().join("events"), dir.path().join("gate"));
-    // A broadcast waits at the gate, so that others queue up behind it.
+    let out = dir.path().join("events");
+    let gate = dir.path().join("gate");
+    // The handler blocks on a broadcast until the file `gate` exists, so that later events queue up.
     let command = format!(
         "printf '%s %s ' \"$BRUIT_EVENT\" \"$BRUIT_TIME\" >> '{out}'; head -n 1 | tr -d '\\n' >> '{out}'; echo >> '{out}'
          while test \"$BRUIT_EVENT\" = delivered && test -e '{out}' && ! test -e '{gate}'; do sleep 0.02; done",
@@ -109,30 +114,39 @@ fn the_command_of_a_change_overtakes_broadcasts_and_what_is_dropped_at_the_end_i
     a.wait_member("up", "b");
     let lines = || std::fs::read_to_string(&out).unwrap_or_default();
     until("both are up", || (lines().matches("up ").count() >= 2).then_some(()));
-    (0..5).for_each(|number| drop(a.ask_ok(&["broadcast", &format!("message {number}")])));
+
+    for number in 0..5 {
+        a.ask_ok(&["broadcast", &format!("message {number}")]);
+    }
     until("a broadcast blocks the others", || lines().contains("message 0").then_some(()));
-    b.child.kill().expect("it runs");
+    b.child.kill().expect("the process runs");
     b.end();
     let down = a.wait_member("down", "b");
+
     std::fs::write(&gate, "").expect("written");
     let text = until("all have run", || Some(lines()).filter(|text| text.contains("message 4\n")));
-    let place = |what: &str| text.find(what).unwrap_or_else(|| panic!("{what}: {text}"));
-    assert!(place("message 0") < place("down ") && place("down ") < place("message 1"), "{text}");
-    let words: Vec<&str> = text[place("down ")..].lines().next().expect("a line").splitn(3, ' ').collect();
-    let member: serde_json::Value = serde_json::from_str(words[2]).expect("JSON");
-    assert_eq!((&member["name"], member["time_ms"].to_string().as_str()), (&"b".into(), words[1]));
-    let (told, printed) =
-        (member["time_ms"].as_u64().expect("a time"), down["time_ms"].as_u64().expect("a time"));
-    assert!(told.abs_diff(printed) < 10_000, "{told} and {printed}");
+    let position = |needle: &str| text.find(needle).unwrap_or_else(|| panic!("{needle}: {text}"));
+    assert!(position("message 0") < position("down ") && position("down ") < position("message 1"), "{text}");
+
+    let fields: Vec<&str> =
+        text[position("down ")..].lines().next().expect("a line").splitn(3, ' ').collect();
+    let member: serde_json::Value = serde_json::from_str(fields[2]).expect("JSON");
+    assert_eq!((&member["name"], member["time_ms"].to_string().as_str()), (&"b".into(), fields[1]));
+    let event_time = member["time_ms"].as_u64().expect("a time");
+    let log_time = down["time_ms"].as_u64().expect("a time");
+    assert!(event_time.abs_diff(log_time) < 10_000, "{event_time} and {log_time}");
 
     std::fs::remove_file(&gate).expect("removed");
-    (5..9).for_each(|number| drop(a.ask_ok(&["broadcast", &format!("message {number}")])));
+    for number in 5..9 {
+        a.ask_ok(&["broadcast", &format!("message {number}")]);
+    }
     until("a broadcast blocks the others", || lines().contains("message 5").then_some(()));
     a.signal("TERM");
     let dropped = a.wait("dropped events", |line| line["event"] == "command");
-    // The gate ends the command that is left.
+    // Creating the file unblocks the handler that is still running.
     std::fs::write(&gate, "").expect("written");
-    let text = dropped["text"].as_str().expect("a text");
+
+    let text = dropped["text"].as_str().expect("a string");
     let count = text.strip_prefix("events dropped at shutdown because the handler was busy: ");
     // The agent's own leave is an event as well.
     let count: u64 = count.and_then(|count| count.parse().ok()).unwrap_or_else(|| panic!("{text}"));
@@ -141,15 +155,16 @@ fn the_command_of_a_change_overtakes_broadcasts_and_what_is_dropped_at_the_end_i
 }
 
 #[test]
-fn a_query_with_to_runs_on_the_named_members_only_and_an_unchanged_put_is_skipped() {
+fn query_to_reaches_only_named_members_and_unchanged_put_is_skipped() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, _b, _c] = three(dir.path(), &["--on-query", "text=cat"], "");
-    let ask = |words: &[&str]| {
-        let asked = a.ask(words);
+    let run = |words: &[&str]| {
+        let output = a.ask(words);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        (asked.status.code(), text(&asked.stdout), text(&asked.stderr))
+        (output.status.code(), text(&output.stdout), text(&output.stderr))
     };
-    let query = |to: &[&str]| ask(&[&["query", "text", "hi", "--within", "30s"], to].concat());
+    let query = |to: &[&str]| run(&[&["query", "text", "hi", "--within", "30s"], to].concat());
+
     assert_eq!(query(&["--to", "b"]), (Some(0), "b: hi\n".into(), "1 of 1 members responded\n".into()));
     assert_eq!(query(&["--to", "a", "--to", "c"]).2, "2 of 2 members responded\n");
     for (to, reason) in [
@@ -157,12 +172,12 @@ fn a_query_with_to_runs_on_the_named_members_only_and_an_unchanged_put_is_skippe
         (vec!["--to", "n7"], "n7 is not a known member"),
         (["--to", "b"].repeat(65), "members named in the query: 65, but the limit is 64"),
     ] {
-        let (code, out, told) = query(&to);
-        assert!(code == Some(1) && out.is_empty() && told.contains(reason), "{code:?} {told}");
+        let (code, out, stderr) = query(&to);
+        assert!(code == Some(1) && out.is_empty() && stderr.contains(reason), "{code:?} {stderr}");
     }
 
     for put in [&["put"][..], &["kv", "put"]] {
-        let version = |value| ask(&[put, &["--if-changed", "k", value]].concat()).1;
+        let version = |value| run(&[put, &["--if-changed", "k", value]].concat()).1;
         let first = version("1");
         assert!(!first.is_empty() && version("1") == first && version("2") != first, "{put:?}");
     }

@@ -1,4 +1,4 @@
-//! A new key for an encrypted group, through the real binary.
+//! End-to-end tests of encryption key rotation.
 
 use std::fs;
 
@@ -7,19 +7,20 @@ use crate::support::{Agent, until};
 
 #[test]
 #[ignore = "long"]
-fn one_command_gives_all_members_a_new_key() {
+fn rotation_distributes_a_new_key_to_all_members() {
     let dir = tempfile::tempdir().expect("a directory");
     let (first, old) = keygen(dir.path(), "a.keyring");
     let files = ["b", "c"].map(|name| dir.path().join(format!("{name}.keyring")));
     for file in &files {
         fs::copy(&first, file).expect("copied");
     }
+
     let a = start(dir.path(), "a", &[], &first);
     let b = start(dir.path(), "b", &[&a.addr], &files[0]);
     let mut c = start(dir.path(), "c", &[&a.addr], &files[1]);
-    [(&a, "b"), (&a, "c"), (&b, "c")]
-        .into_iter()
-        .for_each(|(agent, other)| drop(agent.wait_member("up", other)));
+    for (agent, other) in [(&a, "b"), (&a, "c"), (&b, "c")] {
+        agent.wait_member("up", other);
+    }
     c.signal("KILL");
     c.end();
     a.wait_member("down", "c");
@@ -29,18 +30,19 @@ fn one_command_gives_all_members_a_new_key() {
     assert!(text.contains(&format!("which replaces {old}\n2 of 2 live members have it\n")), "{text}");
     let line = fs::read_to_string(&first).expect("read");
     assert!(line.contains(&format!("  replaces {old} since 20")), "the others write it into their files");
-    // Who was away has the old key only, and gets the new one.
-    let back = start(dir.path(), "c", &[&a.addr], &files[1]);
-    back.wait_member("up", "a");
+
+    // `c` was down during the rotation. It rejoins with the old key, and receives the new key.
+    let restarted = start(dir.path(), "c", &[&a.addr], &files[1]);
+    restarted.wait_member("up", "a");
     until("all have the new key", || (keys(&a) == [(new.clone(), 3), (old.clone(), 3)]).then_some(()));
 }
 
 #[test]
-fn an_agent_without_a_key_file_makes_no_key_and_says_what_to_do() {
+fn rotation_without_a_key_file_is_refused_with_a_remedy() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let refused = a.ask(&["keyring", "rotate"]);
     assert_eq!(refused.status.code(), Some(1));
-    let text = String::from_utf8(refused.stderr).expect("text");
+    let text = String::from_utf8(refused.stderr).expect("valid UTF-8");
     assert!(text.contains("has no key file") && text.contains("bruit keygen --add"), "{text}");
 }

@@ -1,4 +1,4 @@
-//! The agent as a service, and what an installation needs beside the program.
+//! Tests of the agent as a service: logging, service manager notifications, completions and manual pages.
 
 use std::os::unix::net::UnixDatagram;
 use std::process::{Child, Stdio};
@@ -7,25 +7,27 @@ use std::time::Duration;
 use crate::protocol::{Client, LOCK};
 use crate::support::{Agent, Ended, Lines, bruit, signal, two, until};
 
-/// Starts a command that prints JSON until it is ended.
+/// Starts a streaming command with JSON output.
 fn follow(agent: &Agent, words: &[&str]) -> (Ended, Lines) {
     let mut command = bruit();
     command.args(words).arg("--json").arg("--control").arg(&agent.control).stdout(Stdio::piped());
-    let mut child: Child = command.spawn().expect("it starts");
+    let mut child: Child = command.spawn().expect("the process starts");
     let lines = Lines::of(&mut child);
     (Ended(child), lines)
 }
 
 #[test]
-fn monitor_prints_changes_of_members_and_broadcasts_as_they_come() {
+fn monitor_streams_member_changes_and_broadcasts() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, mut b] = two(dir.path());
     let (_monitor, lines) = follow(&a, &["monitor"]);
     lines.wait("the start", |line| line["listening"].is_object());
+
     b.ask_ok(&["broadcast", "--topic", "news", "hello"]);
-    let told = lines.wait("the broadcast", |line| line["line"]["event"] == "delivered")["line"].clone();
-    assert_eq!((&told["level"], &told["agent"]), (&"info".into(), &"a".into()));
-    assert!(told["text"].as_str().is_some_and(|text| text.contains("hello")), "{told}");
+    let logged = lines.wait("the broadcast", |line| line["line"]["event"] == "delivered")["line"].clone();
+    assert_eq!((&logged["level"], &logged["agent"]), (&"info".into(), &"a".into()));
+    assert!(logged["text"].as_str().is_some_and(|text| text.contains("hello")), "{logged}");
+
     b.signal("TERM");
     assert_eq!(b.end(), Some(0));
     lines.wait("the leave", |line| {
@@ -34,7 +36,7 @@ fn monitor_prints_changes_of_members_and_broadcasts_as_they_come() {
 }
 
 #[test]
-fn an_agent_prints_only_what_is_urgent_enough() {
+fn log_level_filters_less_severe_lines() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let mut quiet = bruit();
@@ -51,14 +53,17 @@ fn an_agent_prints_only_what_is_urgent_enough() {
         "--json",
     ]);
     quiet.args(["--log-level", "warn", "--join", &a.addr, "--control"]).arg(dir.path().join("quiet.sock"));
-    let mut quiet = Ended(quiet.env("BRUIT_BNID", "x").stdout(Stdio::piped()).spawn().expect("it starts"));
+    let mut quiet =
+        Ended(quiet.env("BRUIT_BNID", "x").stdout(Stdio::piped()).spawn().expect("the process starts"));
+
     let lines = Lines::of(&mut quiet.0);
     let first = lines.wait("a line", |_| true);
     assert_eq!((&first["event"], &first["level"]), (&"trouble".into(), &"warn".into()), "{first}");
     assert!(first["text"].as_str().is_some_and(|text| text.contains("BRUIT_BNID has no effect")), "{first}");
+
     until("it has joined", || {
         let health = bruit().args(["health", "--control"]).arg(dir.path().join("quiet.sock")).output();
-        health.expect("it runs").status.success().then_some(())
+        health.expect("the process runs").status.success().then_some(())
     });
     drop(a);
     let next = lines.wait("the next line", |_| true);
@@ -66,10 +71,11 @@ fn an_agent_prints_only_what_is_urgent_enough() {
 }
 
 #[test]
-fn info_shows_an_agent_at_a_glance() {
+fn info_summarises_the_agent_within_80_columns() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, _b] = two(dir.path());
     until("they know the keys", || a.ask(&["health"]).status.success().then_some(()));
+
     let info = a.ask_ok(&["info"]);
     for part in [
         "member       a (n",
@@ -83,61 +89,67 @@ fn info_shows_an_agent_at_a_glance() {
 }
 
 #[test]
-fn a_service_manager_is_told_of_the_start_a_reload_and_the_end() {
+fn service_manager_is_notified_of_start_reload_and_stop() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("notify.sock");
     let manager = UnixDatagram::bind(&path).expect("bound");
-    manager.set_read_timeout(Some(Duration::from_secs(30))).expect("a limit");
+    manager.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
     let next = || {
         let mut bytes = [0; 512];
-        let len = manager.recv(&mut bytes).expect("the agent tells something");
+        let len = manager.recv(&mut bytes).expect("a notification");
         String::from_utf8_lossy(&bytes[..len]).into_owned()
     };
+
     let control = dir.path().join("a.sock");
     let mut command = bruit();
     command
         .args(["agent", "--cluster", "test", "--name", "a", "--bind", "127.0.0.1:0", "--control"])
         .arg(&control);
     let mut agent =
-        Ended(command.env("NOTIFY_SOCKET", &path).stdout(Stdio::null()).spawn().expect("it starts"));
+        Ended(command.env("NOTIFY_SOCKET", &path).stdout(Stdio::null()).spawn().expect("the process starts"));
     let ready = next();
     assert!(ready.contains("READY=1") && ready.contains("STATUS=member a of test"), "{ready}");
-    let reload = bruit().args(["reload", "--control"]).arg(&control).output().expect("it runs");
+
+    let reload = bruit().args(["reload", "--control"]).arg(&control).output().expect("the process runs");
     assert!(String::from_utf8_lossy(&reload.stderr).contains("without --config"), "{reload:?}");
     let reloading = next();
     assert!(reloading.contains("RELOADING=1") && reloading.contains("MONOTONIC_USEC="), "{reloading}");
     assert!(next().contains("READY=1"));
+
     signal(&agent.0, "TERM");
     assert!(next().contains("STOPPING=1"));
-    assert_eq!(agent.0.wait().expect("it ends").code(), Some(0));
+    assert_eq!(agent.0.wait().expect("the process exits").code(), Some(0));
 }
 
 #[test]
-fn completions_and_manual_pages_know_all_commands() {
+fn completions_and_manual_pages_include_subcommands_and_options() {
     let run = |words: &[&str]| {
-        let output = bruit().args(words).output().expect("it runs");
+        let output = bruit().args(words).output().expect("the process runs");
         assert!(output.status.success(), "{words:?}: {output:?}");
-        String::from_utf8(output.stdout).expect("text")
+        String::from_utf8(output.stdout).expect("valid UTF-8")
     };
+
     for shell in ["bash", "zsh", "fish"] {
         let text = run(&["completions", shell]);
         assert!(text.contains("force-leave") && text.contains("log-level"), "{shell}");
     }
+
     assert!(run(&["man"]).contains("force\\-leave"));
     assert!(run(&["man", "kv", "put"]).contains("if\\-absent"));
-    assert_eq!(bruit().args(["man", "nosuch"]).output().expect("it runs").status.code(), Some(3));
+    assert_eq!(bruit().args(["man", "nosuch"]).output().expect("the process runs").status.code(), Some(3));
+
     let dir = tempfile::tempdir().expect("a directory");
-    run(&["man", "--into", dir.path().to_str().expect("a path of text")]);
+    run(&["man", "--into", dir.path().to_str().expect("a UTF-8 path")]);
     assert!(dir.path().join("bruit.1").exists() && dir.path().join("bruit-members.1").exists());
     assert_eq!(run(&["version"]), run(&["--version"]));
 }
 
 #[test]
-fn the_stop_timeout_is_extended_by_the_time_that_a_job_gets_to_stop() {
+fn stop_timeout_is_extended_by_the_grace_period_of_lock_jobs() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("notify.sock");
     let manager = UnixDatagram::bind(&path).expect("bound");
-    manager.set_read_timeout(Some(Duration::from_secs(30))).expect("a limit");
+    manager.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
     let await_message = |start: &str| {
         let mut bytes = [0; 512];
         while !bytes.starts_with(start.as_bytes()) {
@@ -148,11 +160,12 @@ fn the_stop_timeout_is_extended_by_the_time_that_a_job_gets_to_stop() {
     let control = dir.path().join("a.sock");
     let mut command = bruit();
     command.args(["agent", "--dev", "--preset", "wan", "--control"]).arg(&control);
-    let agent = Ended(command.env("NOTIFY_SOCKET", &path).stdout(Stdio::null()).spawn().expect("it starts"));
+    let agent =
+        Ended(command.env("NOTIFY_SOCKET", &path).stdout(Stdio::null()).spawn().expect("the process starts"));
     await_message("READY=1");
 
     let mut holder = Client::connect(&control);
-    holder.ask(LOCK);
+    holder.request(LOCK);
     signal(&agent.0, "TERM");
     await_message("EXTEND_TIMEOUT_USEC=30000000\n");
 }

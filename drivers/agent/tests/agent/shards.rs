@@ -11,13 +11,13 @@ use crate::support::{Agent, until};
 /// A member of the agent's cluster. The member `a` is the only voter.
 fn member(agent: &Agent, name: &str) -> Bruit {
     let builder = Bruit::builder(name, Config::local("test")).voters(["a"]).new_cluster();
-    let (bruit, _notices) = builder.start("127.0.0.1:0").expect("it starts");
-    bruit.join([&agent.addr]).expect("it joins");
+    let (bruit, _notices) = builder.start("127.0.0.1:0").expect("the process starts");
+    bruit.join([&agent.addr]).expect("the join starts");
     bruit
 }
 
 #[test]
-fn the_agent_shows_shares_unowned_shards_other_counts_and_the_owner_of_a_key() {
+fn shards_command_shows_shares_unowned_shards_count_mismatches_and_key_owners() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start_as(dir.path(), "viewer", &[], &[]);
     assert_eq!(agent.ask_ok(&["shards"]), "no member has a shard set open\n");
@@ -28,16 +28,18 @@ fn the_agent_shows_shares_unowned_shards_other_counts_and_the_owner_of_a_key() {
     assert!(String::from_utf8_lossy(&agent.ask(&["shards", "--key", "apple"]).stderr).contains("<NAME>"));
 
     let [a, b] = ["a", "b"].map(|name| member(&agent, name));
-    let orders = a.shards(ShardSet::new("orders", 8).weight(3)).expect("it opens");
-    let _idle = a.shards(ShardSet::new("id\x1ble", 4).weight(0)).expect("it opens");
+    let orders = a.shards(ShardSet::new("orders", 8).weight(3)).expect("the set opens");
+    let _idle = a.shards(ShardSet::new("id\x1ble", 4).weight(0)).expect("the set opens");
     let _taken = orders.next_within(Duration::from_secs(30)).expect("a shard");
-    let _other = b.shards(ShardSet::new("orders", 16)).expect("it opens");
+    let _other = b.shards(ShardSet::new("orders", 16)).expect("the set opens");
+
     let expected = "orders: 8 shards, all owned\n\
         MEMBER  STATE  WEIGHT  SHARDS  SHARE  NOTE\n\
         a       alive  3       8       100%\n\
         b       alive  1       0       0%     different shard count: 16\n";
-    let all =
-        until("the records arrive", || Some(agent.ask_ok(&["shards"])).filter(|it| it.ends_with(expected)));
+    let all = until("the records arrive", || {
+        Some(agent.ask_ok(&["shards"])).filter(|output| output.ends_with(expected))
+    });
     assert!(all.contains(": 4 shards, 4 without a live owner: 0-3\n") && !all.contains('\x1b'), "{all}");
     await_metrics(&agent, &["shards_unowned"], 4);
 

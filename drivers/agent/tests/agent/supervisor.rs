@@ -39,7 +39,7 @@ pub(crate) fn code(agent: &Agent, words: &[&str]) -> Option<i32> {
 fn start(agent: &Agent, dir: &Path, script: &str) -> (Ended, String) {
     let mut wrapper = bruit();
     wrapper.current_dir(dir).args(["lock", "job", "--control"]).arg(&agent.control);
-    let wrapper = Ended(wrapper.args(["--", "sh", "-c", script]).spawn().expect("it runs"));
+    let wrapper = Ended(wrapper.args(["--", "sh", "-c", script]).spawn().expect("the process runs"));
     let pid = until("the job", || fs::read_to_string(dir.join("pid")).ok().filter(|pid| pid.ends_with('\n')));
     fs::remove_file(dir.join("pid")).expect("removed");
     (wrapper, pid.trim().to_owned())
@@ -84,21 +84,27 @@ impl Client {
 }
 
 #[test]
-fn a_job_keeps_the_callers_group_its_signals_and_its_exit_status() {
+fn job_shares_the_callers_process_group_and_propagates_signals_and_exit_status() {
     let (dir, one) = voter();
     let script = "trap 'sleep 1.5; exit 7' TERM; echo $$ > pid; while :; do sleep 0.05; done";
     let (mut wrapper, job) = start(&one, dir.path(), script);
-    let group = |pid: &str| stat(pid).expect("it runs")[2].clone();
+    let group = |pid: &str| stat(pid).expect("the process runs")[2].clone();
     assert_eq!(group(&job), group(&wrapper.0.id().to_string()));
     assert_eq!(code(&one, &["job", "--try", "--", "true"]), Some(124));
+
     signal(&wrapper.0, "TERM");
-    assert_eq!(wrapper.0.wait().expect("it exits").code(), Some(7), "the job may take longer than a lease");
+    assert_eq!(
+        wrapper.0.wait().expect("the process exits").code(),
+        Some(7),
+        "the job may take longer than a lease"
+    );
 
     assert_eq!(lock(&one, &["job", "--try", "--", "sh", "-c", "kill -TERM $$"]).status.signal(), Some(15));
-    let (program, control) = (env!("CARGO_BIN_EXE_bruit"), one.control.to_str().expect("a path"));
+    let program = env!("CARGO_BIN_EXE_bruit");
+    let control = one.control.to_str().expect("a path");
     let hostile =
         format!("trap '' CHLD; exec {program} lock job --control {control} -- no-such-command 2>/dev/full");
-    assert_eq!(command("bash").args(["-c", &hostile]).status().expect("it runs").code(), Some(127));
+    assert_eq!(command("bash").args(["-c", &hostile]).status().expect("the process runs").code(), Some(127));
 
     let nested =
         lock(&one, &["job", "--", program, "lock", "other", "--", program, "lock", "job", "--", "true"]);
@@ -115,26 +121,27 @@ fn no_descendant_outlives_the_wrapper_the_supervisor_or_the_agent() {
     // An orphan in another session, without the lock's variables, that ignores SIGTERM.
     let script = "trap '' TERM; echo $PPID > parent; (env -i setsid sh -c 'echo $$ > pid; exec sleep 60' &); exec sleep 60";
     let (mut wrapper, orphan) = start(&one, dir.path(), script);
-    wrapper.0.kill().expect("it runs");
+    wrapper.0.kill().expect("the process runs");
     assert_eq!((code(&one, &["job", "--", "true"]), runs(&orphan)), (Some(0), false));
 
     let (mut wrapper, orphan) = start(&one, dir.path(), script);
     let supervisor = fs::read_to_string(dir.path().join("parent")).expect("written");
     assert!(command("sh").args(["-c", &format!("kill -KILL {supervisor}")]).status().expect("sh").success());
-    assert_eq!((wrapper.0.wait().expect("it exits").code(), runs(&orphan)), (Some(143), false));
+    assert_eq!((wrapper.0.wait().expect("the process exits").code(), runs(&orphan)), (Some(143), false));
 
     let (mut wrapper, orphan) = start(&one, dir.path(), script);
     one.signal("TERM");
     assert_eq!((one.end(), runs(&orphan)), (Some(0), false), "a leaving agent waits for its jobs");
-    assert_eq!(wrapper.0.wait().expect("it exits").code(), Some(143));
+    assert_eq!(wrapper.0.wait().expect("the process exits").code(), Some(143));
 }
 
 #[test]
-fn a_lock_is_released_immediately_only_when_its_job_is_known_to_have_ended() {
+fn lock_of_a_disconnected_client_is_kept_while_its_job_may_run() {
     let (_dir, one) = voter();
     let mut vanishing = Client::lock(&one, false);
     vanishing.reply("lock_holds");
-    let (mut next, closed) = (Client::lock(&one, false), Instant::now());
+    let mut next = Client::lock(&one, false);
+    let closed = Instant::now();
     drop(vanishing);
     let user = next.reply("locked")["user"].clone();
     assert!(closed.elapsed() >= LEASE, "the job had only {:?} to stop", closed.elapsed());
@@ -142,7 +149,9 @@ fn a_lock_is_released_immediately_only_when_its_job_is_known_to_have_ended() {
     // A client of release 0.1.1 registers the process group of its job.
     let mut sleep = std::process::Command::new("sleep");
     let job = Ended(
-        std::os::unix::process::CommandExt::process_group(sleep.arg("60"), 0).spawn().expect("it runs"),
+        std::os::unix::process::CommandExt::process_group(sleep.arg("60"), 0)
+            .spawn()
+            .expect("the process runs"),
     );
     Client::request(&one, &json!({ "do": "guard_lock", "user": user, "group": job.0.id() })).reply("done");
     drop(next);
@@ -158,6 +167,7 @@ fn stalled_clients_block_neither_a_lock_nor_the_agent() {
     let mut stopped = Client::lock(&one, true);
     let withdrawn = stopped.reply("locked")["token"].clone();
     assert_eq!(code(&one, &["job", "--wait", "60s", "--", "true"]), Some(0));
+
     stopped.send(&json!({ "do": "accept_lock" }));
     assert_ne!(stopped.reply("locked")["token"], withdrawn);
     stopped.send(&json!({ "do": "release_lock" }));
@@ -171,12 +181,13 @@ fn stalled_clients_block_neither_a_lock_nor_the_agent() {
 }
 
 #[test]
-fn the_deadlines_of_a_lock_scale_with_its_ttl() {
+fn lock_deadlines_scale_with_the_ttl() {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = dir.path().join("long.toml");
     fs::write(&settings, "[election]\nlease = \"10m\"\n").expect("written");
     let one =
         Agent::start_as(dir.path(), "one", &[], &["--dev", "--config", settings.to_str().expect("a path")]);
+
     let request = json!({ "do": "lock", "name": "job", "try": false, "ttl_ms": 1_800 });
     let mut vanishing = Client::request(&one, &request);
     assert_eq!(vanishing.reply("locked")["ends_ms"], 300);

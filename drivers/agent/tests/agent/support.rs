@@ -16,15 +16,24 @@ use serde_json::Value;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 pub(crate) const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Reports that a test cannot run on this host. Panics instead if `BRUIT_NO_SKIP` is set.
+#[track_caller]
+pub(crate) fn skip(reason: &str) {
+    assert!(std::env::var_os("BRUIT_NO_SKIP").is_none(), "BRUIT_NO_SKIP is set, but {reason}");
+    eprintln!("skipped: {reason}");
+}
 
 pub(crate) fn bruit() -> Command {
     command(env!("CARGO_BIN_EXE_bruit"))
 }
 
-/// A program that begins with default signals, and ends with this test run at the latest, also if that is killed.
+/// Returns a command with default signal dispositions. Its process cannot outlive the test run, even if the
+/// run is killed.
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
-    /// It leads the process group of all that the tests start. Its input ends with this process, and then it ends the group.
+    /// The leader of the process group of all test children. It kills the group when its standard input
+    /// closes, which happens when the test process exits.
     static GUARD: LazyLock<Child> = LazyLock::new(|| {
         catch_ignored_signals();
         let mut guard = Command::new("sh");
@@ -32,22 +41,23 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
         guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("sh runs")
     });
     let mut command = Command::new(program);
-    command.process_group(GUARD.id().try_into().expect("an id of a process"));
+    command.process_group(GUARD.id().try_into().expect("a valid process id"));
     command
 }
 
-/// Catches the signals that this process ignores, and does nothing then. A process ignores what its parent ignores, as with `nohup`; what the
-/// parent catches has its default there. Signals that are not ignored go on ending the test run.
+/// Installs no-op handlers for the signals that this process ignores, for example under `nohup`. Children
+/// inherit ignored signals, but get the default action for handled signals. Other signals still terminate the
+/// test run.
 fn catch_ignored_signals() {
     for signal in [SIGHUP, SIGINT, SIGTERM] {
         let survives = Command::new("sh").args(["-c", &format!("kill -{signal} $$")]).status();
         if survives.expect("sh runs").success() {
-            signal_hook::flag::register(signal, Arc::default()).expect("it can be caught");
+            signal_hook::flag::register(signal, Arc::default()).expect("the signal can be caught");
         }
     }
 }
 
-/// A socket that answers nothing, and its address.
+/// Returns a UDP socket that never responds, and its address.
 pub(crate) fn silent() -> (UdpSocket, String) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("bound");
     let addr = socket.local_addr().expect("an address").to_string();
@@ -56,12 +66,12 @@ pub(crate) fn silent() -> (UdpSocket, String) {
 
 /// The lines of JSON that a process prints.
 pub(crate) struct Lines {
-    coming: Receiver<Value>,
-    /// The lines that a wait has passed over.
-    passed: RefCell<Vec<Value>>,
+    receiver: Receiver<Value>,
+    /// The lines that earlier waits have skipped.
+    skipped: RefCell<Vec<Value>>,
 }
 
-/// What a line is about: a member, or else its kind of event.
+/// Returns the member that a line concerns, or else the line's event name.
 fn subject(line: &Value) -> &Value {
     let name = &line["member"]["name"];
     if name.is_null() { &line["event"] } else { name }
@@ -79,37 +89,39 @@ impl Lines {
                 }
             }
         });
-        Self { coming: receiver, passed: RefCell::default() }
+        Self { receiver, skipped: RefCell::default() }
     }
 
-    /// Waits for a line. Those about different members, or of different events, may come in any order. Of one member, or one event, a line
-    /// is found only if it is later than the one that was found before.
+    /// Waits for a matching line. Lines with different [subjects](subject) may match in any order. Lines with
+    /// the same subject must match in the order in which they were printed.
     #[track_caller]
-    pub(crate) fn wait(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-        let (started, mut passed) = (Instant::now(), self.passed.borrow_mut());
-        let mut place = 0;
+    pub(crate) fn wait(&self, description: &str, is_match: impl Fn(&Value) -> bool) -> Value {
+        let started = Instant::now();
+        let mut skipped = self.skipped.borrow_mut();
+        let mut index = 0;
         loop {
-            if place == passed.len() {
-                let left = SOON.checked_sub(started.elapsed()).unwrap_or_default();
-                match self.coming.recv_timeout(left) {
-                    Ok(line) => passed.push(line),
-                    Err(error) => panic!("{what}: {error}; passed over: {passed:?}"),
+            if index == skipped.len() {
+                let remaining = TIMEOUT.checked_sub(started.elapsed()).unwrap_or_default();
+                match self.receiver.recv_timeout(remaining) {
+                    Ok(line) => skipped.push(line),
+                    Err(error) => panic!("{description}: {error}; passed over: {skipped:?}"),
                 }
             }
-            if wanted(&passed[place]) {
+            if is_match(&skipped[index]) {
                 break;
             }
-            place += 1;
+            index += 1;
         }
-        let later = passed.split_off(place + 1);
-        let found = passed.pop().expect("the line that is wanted");
-        passed.retain(|line| subject(line) != subject(&found));
-        passed.extend(later);
+
+        let later = skipped.split_off(index + 1);
+        let found = skipped.pop().expect("the matching line");
+        skipped.retain(|line| subject(line) != subject(&found));
+        skipped.extend(later);
         found
     }
 }
 
-/// A process that ends with the test, also if the test fails.
+/// A child process that is killed on drop, so that a failed test does not leak it.
 pub(crate) struct Ended(pub(crate) Child);
 
 impl Drop for Ended {
@@ -136,12 +148,12 @@ impl Agent {
 
     /// Starts an agent with more arguments and more settings.
     pub(crate) fn start_with(dir: &Path, name: &str, join: &[&str], extra: &[&str], settings: &str) -> Self {
-        let file = config(dir, settings);
+        let file = write_config(dir, settings);
         Self::start_as(
             dir,
             name,
             join,
-            &[&["--config", file.to_str().expect("a path of text")], extra].concat(),
+            &[&["--config", file.to_str().expect("a UTF-8 path")], extra].concat(),
         )
     }
 
@@ -157,10 +169,12 @@ impl Agent {
         command.args(["--name", name]);
         command.arg("--control").arg(&control).args(extra);
         command.args(join.iter().flat_map(|seed| ["--join", seed]));
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
+
+        let mut child = command.stdout(Stdio::piped()).spawn().expect("the process starts");
         let lines = Lines::of(&mut child);
         let name = name.to_owned();
         let mut agent = Self { name, child, lines, addr: String::new(), epoch: 0, control };
+
         let first = agent.wait("listening", |line| line["event"] == "listening");
         agent.addr = first["addr"].as_str().expect("an address").to_owned();
         agent.epoch = first["epoch"].as_str().and_then(|text| text.parse().ok()).expect("an epoch");
@@ -168,31 +182,33 @@ impl Agent {
     }
 
     #[track_caller]
-    pub(crate) fn wait(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-        self.lines.wait(what, wanted)
+    pub(crate) fn wait(&self, description: &str, is_match: impl Fn(&Value) -> bool) -> Value {
+        self.lines.wait(description, is_match)
     }
 
     #[track_caller]
     pub(crate) fn wait_member(&self, event: &str, name: &str) -> Value {
-        let wanted = |line: &Value| line["event"] == event && line["member"]["name"] == name;
-        self.wait(&format!("{event} {name}"), wanted)
+        let is_match = |line: &Value| line["event"] == event && line["member"]["name"] == name;
+        self.wait(&format!("{event} {name}"), is_match)
     }
 
     /// Waits until the agent has reported that each of these members is up.
     #[track_caller]
     pub(crate) fn wait_up(&self, names: &[&str]) {
-        names.iter().for_each(|name| drop(self.wait_member("up", name)));
+        for name in names {
+            self.wait_member("up", name);
+        }
     }
 
     pub(crate) fn ask(&self, words: &[&str]) -> Output {
-        bruit().args(words).arg("--control").arg(&self.control).output().expect("it runs")
+        bruit().args(words).arg("--control").arg(&self.control).output().expect("the process runs")
     }
 
     #[track_caller]
     pub(crate) fn ask_ok(&self, words: &[&str]) -> String {
         let output = self.ask(words);
         assert_eq!(output.status.code(), Some(0), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).expect("text")
+        String::from_utf8(output.stdout).expect("valid UTF-8")
     }
 
     pub(crate) fn signal(&self, name: &str) {
@@ -200,7 +216,7 @@ impl Agent {
     }
 
     pub(crate) fn end(&mut self) -> Option<i32> {
-        self.child.wait().expect("it ends").code()
+        self.child.wait().expect("the process exits").code()
     }
 }
 
@@ -211,33 +227,34 @@ impl Drop for Agent {
     }
 }
 
-/// Sends a signal. After STOP it waits until the process stands still: one of its threads takes the signal, and the others run until then.
+/// Sends a signal. After STOP, waits until the process is suspended, because its other threads keep running
+/// until one thread has received the signal.
 pub(crate) fn signal(child: &Child, name: &str) {
     let pid = child.id().to_string();
     let sent = Command::new("kill").args(["-s", name, &pid]).status().expect("kill runs");
     assert!(sent.success());
     if name == "STOP" {
-        let (id, options) =
-            (WaitId::Pid(Pid::from_child(child)), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG);
-        until("it stands still", || waitid(id.clone(), options).expect("it is a child"));
+        let id = WaitId::Pid(Pid::from_child(child));
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG;
+        until("the process is suspended", || waitid(id.clone(), options).expect("a child process"));
     }
 }
 
-/// Asks again and again, until there is an answer.
+/// Polls until `poll` returns a value. Panics with `description` after the timeout.
 #[track_caller]
-pub(crate) fn until<T>(what: &str, answer: impl Fn() -> Option<T>) -> T {
+pub(crate) fn until<T>(description: &str, poll: impl Fn() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
-        if let Some(answer) = answer() {
-            return answer;
+        if let Some(poll) = poll() {
+            return poll;
         }
-        assert!(started.elapsed() < SOON, "{what}");
+        assert!(started.elapsed() < TIMEOUT, "{description}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
 /// Writes a settings file with short intervals, so that the tests are quick.
-fn config(dir: &Path, settings: &str) -> PathBuf {
+fn write_config(dir: &Path, settings: &str) -> PathBuf {
     let path = dir.join("config.toml");
     let text = format!("[membership]\nprobe_interval = '200ms'\nprobe_timeout = '80ms'\n{settings}");
     std::fs::write(&path, text).expect("written");
@@ -247,17 +264,17 @@ fn config(dir: &Path, settings: &str) -> PathBuf {
 /// Starts two agents and waits until they know each other.
 #[track_caller]
 pub(crate) fn two(dir: &Path) -> [Agent; 2] {
-    two_by(|name, join| Agent::start(dir, name, join))
+    start_pair_with(|name, join| Agent::start(dir, name, join))
 }
 
-/// The same without a settings file, so that a hang-up ends them with and without a terminal.
+/// Like [`two`], but without a configuration file, so that SIGHUP stops the agents even without a terminal.
 #[track_caller]
 pub(crate) fn two_without_file(dir: &Path) -> [Agent; 2] {
-    two_by(|name, join| Agent::start_as(dir, name, join, &[]))
+    start_pair_with(|name, join| Agent::start_as(dir, name, join, &[]))
 }
 
 #[track_caller]
-fn two_by(start: impl Fn(&str, &[&str]) -> Agent) -> [Agent; 2] {
+fn start_pair_with(start: impl Fn(&str, &[&str]) -> Agent) -> [Agent; 2] {
     let a = start("a", &[]);
     let b = start("b", &[&a.addr]);
     a.wait_member("up", "b");
@@ -270,8 +287,8 @@ fn two_by(start: impl Fn(&str, &[&str]) -> Agent) -> [Agent; 2] {
 pub(crate) fn three(dir: &Path, extra: &[&str], settings: &str) -> [Agent; 3] {
     let a = Agent::start_with(dir, "a", &[], extra, settings);
     let [b, c] = ["b", "c"].map(|name| Agent::start_with(dir, name, &[&a.addr], extra, settings));
-    for (one, others) in [(&a, &["b", "c"][..]), (&b, &["c"]), (&c, &["b"])] {
-        one.wait_up(others);
+    for (agent, others) in [(&a, &["b", "c"][..]), (&b, &["c"]), (&c, &["b"])] {
+        agent.wait_up(others);
     }
     [a, b, c]
 }

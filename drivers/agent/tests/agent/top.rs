@@ -1,4 +1,4 @@
-//! The live table, in a terminal of its own.
+//! Tests of `bruit top` in a pseudo-terminal.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -10,11 +10,11 @@ use nix::sys::termios::{Termios, tcgetattr};
 
 use crate::support::{Agent, Ended, bruit, signal, until};
 
-/// A terminal with 80 columns, and all that was printed there.
+/// A pseudo-terminal with 80 columns, and its captured output.
 struct Terminal {
-    keys: File,
-    /// The end of the program, kept open so that its settings can be read after the program has ended.
-    inner: File,
+    master: File,
+    /// The application's end of the terminal. It stays open so that its settings can be read after the exit.
+    slave: File,
     printed: Arc<Mutex<Vec<u8>>>,
 }
 
@@ -22,43 +22,49 @@ impl Terminal {
     fn new() -> Self {
         let size = Winsize { ws_row: 24, ws_col: 80, ws_xpixel: 0, ws_ypixel: 0 };
         let pty = openpty(&size, None).expect("a terminal");
-        let (keys, inner) = (File::from(pty.master), File::from(pty.slave));
-        let (mut screen, printed) = (keys.try_clone().expect("a copy"), Arc::new(Mutex::new(Vec::new())));
-        let kept = Arc::clone(&printed);
+        let master = File::from(pty.master);
+        let slave = File::from(pty.slave);
+
+        let mut screen = master.try_clone().expect("a copy");
+        let printed = Arc::new(Mutex::new(Vec::new()));
+        let captured = Arc::clone(&printed);
         std::thread::spawn(move || {
             let mut block = [0; 4_096];
             while let Ok(len @ 1..) = screen.read(&mut block) {
-                kept.lock().expect("no panic").extend_from_slice(&block[..len]);
+                captured.lock().expect("not poisoned").extend_from_slice(&block[..len]);
             }
         });
-        Self { keys, inner, printed }
+        Self { master, slave, printed }
     }
 
     fn top(&self, agent: &Agent) -> Child {
-        let end = || Stdio::from(self.inner.try_clone().expect("a copy"));
+        let stdio = || Stdio::from(self.slave.try_clone().expect("a copy"));
         let mut top = bruit();
         top.args(["top", "--control"]).arg(&agent.control).env("TERM", "xterm");
-        top.stdin(end()).stdout(end()).stderr(end()).spawn().expect("it runs")
+        top.stdin(stdio()).stdout(stdio()).stderr(stdio()).spawn().expect("the process runs")
     }
 
     fn settings(&self) -> Termios {
-        tcgetattr(&self.inner).expect("a terminal")
+        tcgetattr(&self.slave).expect("a terminal")
     }
 
-    /// Waits until this was printed since the last call.
+    /// Waits until `text` appears in the output since the previous call.
     #[track_caller]
     fn wait(&self, text: &str) {
         until(text, || {
-            let mut printed = self.printed.lock().expect("no panic");
-            let place = String::from_utf8_lossy(&printed).contains(text);
-            place.then(|| printed.clear())
+            let mut printed = self.printed.lock().expect("not poisoned");
+            if !String::from_utf8_lossy(&printed).contains(text) {
+                return None;
+            }
+            printed.clear();
+            Some(())
         });
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn the_live_table_says_when_its_agent_is_silent_and_waits_for_one_that_has_gone() {
+fn top_reports_an_unresponsive_agent_reconnects_and_restores_the_terminal() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut agent = Agent::start(dir.path(), "a", &[]);
     agent.wait_member("up", "a");
@@ -66,11 +72,13 @@ fn the_live_table_says_when_its_agent_is_silent_and_waits_for_one_that_has_gone(
     let before = terminal.settings();
     let mut top = Ended(terminal.top(&agent));
     terminal.wait("healthy");
+
     agent.signal("STOP");
     terminal.wait("OLD");
     agent.signal("CONT");
     terminal.wait("healthy");
-    agent.child.kill().expect("it runs");
+
+    agent.child.kill().expect("the process runs");
     agent.end();
     terminal.wait("WAITING");
     let mut agent = Agent::start(dir.path(), "a", &[]);
@@ -78,25 +86,29 @@ fn the_live_table_says_when_its_agent_is_silent_and_waits_for_one_that_has_gone(
 
     agent.signal("STOP");
     terminal.wait("OLD");
-    terminal.keys.write_all(b"q").expect("a key");
-    assert_eq!(top.0.wait().expect("it ends").code(), Some(0), "keys work while the agent is silent");
+    terminal.master.write_all(b"q").expect("a key");
+    assert_eq!(
+        top.0.wait().expect("the process exits").code(),
+        Some(0),
+        "keys work while the agent is silent"
+    );
     terminal.wait("\u{1b}[?1049l");
     assert_eq!(terminal.settings(), before);
     agent.signal("CONT");
 
     let mut top = Ended(terminal.top(&agent));
     terminal.wait("healthy");
-    agent.child.kill().expect("it runs");
+    agent.child.kill().expect("the process runs");
     agent.end();
     terminal.wait("WAITING");
-    terminal.keys.write_all(b"\x03").expect("a key");
-    assert_eq!(top.0.wait().expect("it ends").code(), Some(0), "Ctrl-C works without an agent");
+    terminal.master.write_all(b"\x03").expect("a key");
+    assert_eq!(top.0.wait().expect("the process exits").code(), Some(0), "Ctrl-C works without an agent");
     assert_eq!(terminal.settings(), before);
 
     let agent = Agent::start(dir.path(), "a", &[]);
     let mut top = Ended(terminal.top(&agent));
     terminal.wait("healthy");
     signal(&top.0, "INT");
-    assert_eq!(top.0.wait().expect("it ends").code(), Some(0));
+    assert_eq!(top.0.wait().expect("the process exits").code(), Some(0));
     assert_eq!(terminal.settings(), before, "a signal from elsewhere restores the terminal as well");
 }

@@ -1,12 +1,12 @@
-//! State directories of earlier releases. Each fixture is the directory of the voter `a` after a crash, with the
-//! output of that release's `bruit kv export`.
+//! State directories of earlier releases. Each fixture is the directory of the voter `a` after a crash, with
+//! the output of that release's `bruit kv export`.
 
 use std::fs;
 use std::path::Path;
 
 use crate::support::{Agent, until};
 
-/// Starts `a` from the fixture, and expects its KV store and one entry of its map on a member with an empty disk.
+/// Starts `a` from the fixture, and checks that its KV store and one map entry replicate to a new member.
 fn assert_restores(release: &str, (key, value): (&str, &str)) {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(release);
     let dir = tempfile::tempdir().expect("a directory");
@@ -15,6 +15,7 @@ fn assert_restores(release: &str, (key, value): (&str, &str)) {
     for file in fs::read_dir(fixture.join("state-a")).expect("listed").flatten() {
         fs::copy(file.path(), state.join(file.file_name())).expect("copied");
     }
+
     let a = Agent::start_with(dir.path(), "a", &[], &["--cluster", "fixture"], "");
     let b = Agent::start_with(dir.path(), "b", &[&a.addr], &["--cluster", "fixture"], "");
 
@@ -25,11 +26,11 @@ fn assert_restores(release: &str, (key, value): (&str, &str)) {
 }
 
 #[test]
-fn a_store_in_one_file_is_restored_with_its_versions() {
+fn single_file_kv_store_is_restored_with_its_versions() {
     assert_restores("1d98d4a", ("key-20", "value 20"));
 }
 
 #[test]
-fn a_store_in_three_files_is_restored_with_its_latest_writes_and_deletes() {
+fn three_file_kv_store_is_restored_with_its_latest_writes_and_deletes() {
     assert_restores("2e71a09", ("role", "db"));
 }

@@ -10,52 +10,59 @@ fn stderr(output: &Output) -> String {
 }
 
 #[test]
-fn a_name_that_two_agents_have_is_told_to_both() {
-    let [one, two] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-    let a = Agent::start(one.path(), "a", &[]);
-    let twin = Agent::start(two.path(), "a", &[&a.addr]);
-    twin.wait("the holder", |line| line["event"] == "held" && line["addr"] == a.addr.as_str());
-    let told = a.wait("the twin", |line| line["event"] == "trouble");
-    let text = told["text"].as_str().expect("a text");
-    assert!(text.contains(&twin.addr) && text.contains("the name a") && text.contains("--name"), "{text}");
-    assert!(twin.ask_ok(&["members"]).contains("waiting for its name"), "there is no member to list");
+fn duplicate_name_is_logged_by_both_agents() {
+    let [dir, other_dir] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let a = Agent::start(dir.path(), "a", &[]);
+    let duplicate = Agent::start(other_dir.path(), "a", &[&a.addr]);
+    duplicate.wait("the holder", |line| line["event"] == "held" && line["addr"] == a.addr.as_str());
+    let logged = a.wait("the twin", |line| line["event"] == "trouble");
+    let text = logged["text"].as_str().expect("a string");
+    assert!(
+        text.contains(&duplicate.addr) && text.contains("the name a") && text.contains("--name"),
+        "{text}"
+    );
+    assert!(duplicate.ask_ok(&["members"]).contains("waiting for its name"), "there is no member to list");
 }
 
 #[test]
-fn the_level_debug_prints_what_its_help_names() {
+fn debug_level_logs_datagram_send_errors() {
     let dir = tempfile::tempdir().expect("a directory");
-    let help = bruit().args(["agent", "--help"]).output().expect("it runs");
-    let help = String::from_utf8(help.stdout).expect("text");
+    let help = bruit().args(["agent", "--help"]).output().expect("the process runs");
+    let help = String::from_utf8(help.stdout).expect("valid UTF-8");
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(help.contains("`debug` also logs datagram send errors to standard error"), "{help}");
-    for (level, is_told) in [("info", false), ("debug", true)] {
+
+    for (level, is_logged) in [("info", false), ("debug", true)] {
         let mut command = bruit();
         command.args(["agent", "--cluster", "test", "--preset", "local", "--bind", "127.0.0.1:0", "--json"]);
-        // A socket of IPv4 sends nothing to an address of IPv6.
+        // Sending to an IPv6 address from an IPv4 socket fails.
         command.args(["--join", "[::1]:9", "--log-level", level, "--control"]).arg(dir.path().join(level));
         let errors = dir.path().join(format!("{level}.errors"));
         command.stdout(Stdio::piped()).stderr(std::fs::File::create(&errors).expect("created"));
-        let mut child = Ended(command.spawn().expect("it starts"));
-        // It is alone only after it has tried to join.
+        let mut child = Ended(command.spawn().expect("the process starts"));
+
+        // The agent logs `up` only after it has tried to join.
         Lines::of(&mut child.0).wait("up", |line| line["event"] == "up");
         signal(&child.0, "TERM");
-        assert_eq!(child.0.wait().expect("it ends").code(), Some(0));
-        let told = std::fs::read_to_string(errors).expect("text");
-        assert_eq!(told.contains("a datagram could not be sent"), is_told, "{told}");
+        assert_eq!(child.0.wait().expect("the process exits").code(), Some(0));
+
+        let logged = std::fs::read_to_string(errors).expect("valid UTF-8");
+        assert_eq!(logged.contains("a datagram could not be sent"), is_logged, "{logged}");
     }
 }
 
 #[test]
-fn seeds_are_lists_with_spaces_and_one_of_the_other_family_is_told() {
+fn seed_lists_tolerate_whitespace_and_unusable_seeds_are_reported() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let b = Agent::start(dir.path(), "b", &[&format!(" {}, [::1]:9,", a.addr)]);
-    let told = b.wait("the other family", |line| line["event"] == "trouble");
-    let text = told["text"].as_str().expect("a text");
+    let logged = b.wait("the other family", |line| line["event"] == "trouble");
+    let text = logged["text"].as_str().expect("a string");
     assert!(text.contains("[::1]:9 has only IPv6 addresses") && text.contains("bind [::]:"), "{text}");
     b.wait_member("up", "a");
     let peers = b.ask_ok(&["peers", "list"]);
     assert!(peers.contains("[::1]:9 (not reachable from this agent's address)"), "{peers}");
+
     let c = Agent::start(dir.path(), "c", &[""]);
     c.wait("an empty list", |line| line["event"] == "no-seed");
     assert!(c.ask_ok(&["broadcast", "hello"]).contains("this is currently the only member"));
@@ -63,84 +70,93 @@ fn seeds_are_lists_with_spaces_and_one_of_the_other_family_is_told() {
     c.wait_member("up", "a");
     assert_eq!(c.ask(&["join", " ,"]).status.code(), Some(3));
 
-    let wrong =
+    let output =
         bruit().args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0", "--join", "web-1"]).output();
-    let wrong = wrong.expect("it runs");
+    let output = output.expect("the process runs");
     assert_eq!(
-        (wrong.status.code(), wrong.stdout.as_slice()),
+        (output.status.code(), output.stdout.as_slice()),
         (Some(3), &b""[..]),
-        "it does not start first"
+        "the agent fails before it starts"
     );
     assert!(
-        stderr(&wrong).contains("--join: \"web-1\" is not host:port: the port is missing"),
+        stderr(&output).contains("--join: \"web-1\" is not host:port: the port is missing"),
         "{}",
-        stderr(&wrong)
+        stderr(&output)
     );
 }
 
 /// A command whose default sockets are in this directory.
-fn in_runtime(dir: &Path) -> Command {
+fn with_runtime_dir(dir: &Path) -> Command {
     let mut command = bruit();
     command.env("XDG_RUNTIME_DIR", dir);
     command
 }
 
 #[test]
-fn default_sockets_fit_differ_and_are_found() {
+fn default_sockets_are_unique_and_found_by_member_name() {
     let dir = tempfile::tempdir().expect("a directory");
     let pod = "payments-api-5d9c7b6f4d-x2x9k.payments.svc.cluster.local";
     let pairs =
         [("payments-production-eu-central-1", pod), ("shop", "eu-1"), ("shop-eu", "1"), ("depot", "eu-1")];
     let start = |(cluster, name)| {
-        let mut agent = in_runtime(dir.path());
+        let mut agent = with_runtime_dir(dir.path());
         agent.args(["agent", "--bind", "127.0.0.1:0", "--json", "--cluster", cluster, "--name", name]);
-        let mut child = agent.stdout(Stdio::piped()).spawn().expect("it starts");
+        let mut child = agent.stdout(Stdio::piped()).spawn().expect("the process starts");
         let first = Lines::of(&mut child).wait("listening", |line| line["event"] == "listening");
         (child, first["control"].as_str().expect("a path").to_owned())
     };
     let mut agents = pairs.map(start);
+
     let members = |control: &str| {
-        let output =
-            in_runtime(dir.path()).args(["members", "--control", control]).output().expect("it runs");
-        String::from_utf8(output.stdout).expect("text")
+        let output = with_runtime_dir(dir.path())
+            .args(["members", "--control", control])
+            .output()
+            .expect("the process runs");
+        String::from_utf8(output.stdout).expect("valid UTF-8")
     };
     for ((_, control), (_, name)) in agents.iter().zip(pairs) {
         assert!(members(control).contains(name), "{control}");
     }
-    let by_name =
-        |name: &str| in_runtime(dir.path()).args(["members", "--control", name]).output().expect("it runs");
-    let two = by_name("eu-1");
+
+    let by_name = |name: &str| {
+        with_runtime_dir(dir.path()).args(["members", "--control", name]).output().expect("the process runs")
+    };
+    let ambiguous = by_name("eu-1");
     assert!(
-        stderr(&two).contains("several agents have the name eu-1; select one with --control: "),
-        "{two:?}"
+        stderr(&ambiguous).contains("several agents have the name eu-1; select one with --control: "),
+        "{ambiguous:?}"
     );
+
     let (depot, _) = &mut agents[3];
-    depot.kill().and_then(|()| depot.wait()).expect("it ends, and leaves its socket");
-    assert!(String::from_utf8_lossy(&by_name("eu-1").stdout).contains("eu-1"), "the name will do");
-    let unclear = by_name("nobody");
-    assert!(stderr(&unclear).contains("logs its socket path"), "{}", stderr(&unclear));
-    let several = in_runtime(dir.path()).arg("members").output().expect("it runs");
+    depot.kill().and_then(|()| depot.wait()).expect("the process exits");
+    assert!(String::from_utf8_lossy(&by_name("eu-1").stdout).contains("eu-1"), "the name is now unambiguous");
+    let unknown = by_name("nobody");
+    assert!(stderr(&unknown).contains("logs its socket path"), "{}", stderr(&unknown));
+
+    let several = with_runtime_dir(dir.path()).arg("members").output().expect("the process runs");
     assert!(
         agents[..3].iter().all(|(_, control)| stderr(&several).contains(control)),
         "{}",
         stderr(&several)
     );
-    agents
-        .iter_mut()
-        .for_each(|(child, _)| child.kill().and_then(|()| child.wait()).map(drop).expect("it ends"));
+
+    for (child, _) in &mut agents {
+        child.kill().and_then(|()| child.wait()).expect("the process exits");
+    }
 }
 
 #[test]
-fn a_socket_that_cannot_be_made_leads_to_the_option() {
+fn socket_path_errors_mention_the_control_option() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("file");
     std::fs::write(&file, "").expect("written");
     let agent = ["agent", "--cluster", "test", "--bind", "127.0.0.1:0"];
-    let nowhere = in_runtime(&file).args(agent).output().expect("it runs");
+    let nowhere = with_runtime_dir(&file).args(agent).output().expect("the process runs");
     assert!(stderr(&nowhere).contains("--control"), "{}", stderr(&nowhere));
+
     let long = dir.path().join("x".repeat(120));
     for words in [&agent[..], &["members"]] {
-        let long = bruit().args(words).arg("--control").arg(&long).output().expect("it runs");
+        let long = bruit().args(words).arg("--control").arg(&long).output().expect("the process runs");
         assert_eq!(long.status.code(), Some(3));
         assert!(stderr(&long).contains("socket path too long"), "{}", stderr(&long));
     }
@@ -148,7 +164,7 @@ fn a_socket_that_cannot_be_made_leads_to_the_option() {
 
 #[test]
 #[ignore = "long"]
-fn a_silent_member_has_its_name_and_a_frozen_agent_is_told_in_words() {
+fn timeouts_of_a_suspended_member_or_agent_are_explained() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, b] = two(dir.path());
     b.signal("STOP");
@@ -160,16 +176,17 @@ fn a_silent_member_has_its_name_and_a_frozen_agent_is_told_in_words() {
 }
 
 #[test]
-fn voters_that_have_left_are_named_and_so_is_the_way_out() {
+fn quorum_loss_message_names_departed_voters_and_suggests_force() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, b, c] = three(dir.path(), &["--elect", "lease"], "[election]\nlease = '1s'\n");
     let file = dir.path().join("voters");
     std::fs::write(&file, "a\nb\nc\n").expect("written");
-    let set = ["roster", "set", file.to_str().expect("a path of text")];
+    let set = ["roster", "set", file.to_str().expect("a UTF-8 path")];
     a.ask_ok(&set);
     let token = |agent: &Agent| agent.ask(&["leader", "--token"]).status.success();
     until("a leader", || [&a, &b, &c].into_iter().any(token).then_some(()));
-    let follower = [&a, &b, &c].into_iter().find(|agent| !token(agent)).expect("one leads");
+
+    let follower = [&a, &b, &c].into_iter().find(|agent| !token(agent)).expect("a follower exists");
     until("the others know it", || follower.ask_ok(&["leader"]).contains("token").then_some(()));
     std::fs::write(&file, "a\nb\n").expect("written");
     let refused = stderr(&follower.ask(&set));
@@ -182,9 +199,11 @@ fn voters_that_have_left_are_named_and_so_is_the_way_out() {
             "{left}"
         );
     }
+
     until("nobody leads", || a.ask_ok(&["leader"]).starts_with("none").then_some(()));
     let status = a.ask_ok(&["status"]);
     assert!(status.contains("b     left") && status.contains("b, c have left but still count"), "{status}");
+
     std::fs::write(&file, "a\n").expect("written");
     let refused = stderr(&a.ask(&set));
     assert!(
@@ -197,7 +216,7 @@ fn voters_that_have_left_are_named_and_so_is_the_way_out() {
 }
 
 #[test]
-fn an_empty_selection_and_an_estimate_without_a_name_are_no_trouble() {
+fn empty_member_filter_and_estimate_without_a_cluster_name_succeed() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     assert_eq!(
@@ -205,37 +224,44 @@ fn an_empty_selection_and_an_estimate_without_a_name_are_no_trouble() {
         "none of the 1 known members matches the filter\n"
     );
     assert!(a.ask_ok(&["members", "--status", "up"]).contains("this agent"));
+
     let settings = dir.path().join("settings.toml");
     std::fs::write(&settings, "\u{feff}[membership]\r\nprobe_interval = '1s'\r\n").expect("written");
-    let estimate =
-        bruit().args(["estimate", "--nodes", "9", "--config"]).arg(&settings).output().expect("it runs");
+    let estimate = bruit()
+        .args(["estimate", "--nodes", "9", "--config"])
+        .arg(&settings)
+        .output()
+        .expect("the process runs");
     assert_eq!(estimate.status.code(), Some(0), "{}", stderr(&estimate));
-    assert!(bruit().args(["help", "put"]).output().expect("it runs").status.success());
+    assert!(bruit().args(["help", "put"]).output().expect("the process runs").status.success());
 }
 
 #[test]
-fn a_container_that_is_recreated_keeps_the_name_of_its_directory() {
+fn recreated_container_takes_its_name_from_the_state_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut former = Agent::start(dir.path(), "old-host", &[]);
     former.ask_ok(&["leave"]);
     assert_eq!(former.end(), Some(0));
+
     let mut command = bruit();
     command.args(["agent", "--json", "--cluster", "test", "--bind", "127.0.0.1:0", "--control"]);
     command.arg(dir.path().join("new.sock")).arg("--state").arg(dir.path().join("old-host"));
-    let mut recreated = command.stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut recreated = command.stdout(Stdio::piped()).spawn().expect("the process starts");
     let lines = Lines::of(&mut recreated);
+
     let named = lines.wait("the name", |line| line["event"] == "named");
     assert!(
         named["text"].as_str().is_some_and(|text| text.starts_with("using the name old-host from")),
         "{named}"
     );
     lines.wait("up", |line| line["event"] == "up" && line["member"]["name"] == "old-host");
-    recreated.kill().expect("it runs");
-    recreated.wait().expect("it ends");
+
+    recreated.kill().expect("the process runs");
+    recreated.wait().expect("the process exits");
 }
 
 #[test]
-fn what_can_have_no_effect_is_refused_with_its_reason() {
+fn empty_key_and_zero_durations_are_usage_errors() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     for (words, reason) in [
@@ -251,11 +277,11 @@ fn what_can_have_no_effect_is_refused_with_its_reason() {
 }
 
 #[test]
-fn the_rosters_of_two_clusters_are_chosen_by_name() {
+fn archived_state_is_selected_by_cluster_name() {
     let dir = tempfile::tempdir().expect("a directory");
     let voters = dir.path().join("voters");
     std::fs::write(&voters, "a\n").expect("written");
-    let set = ["roster", "set", voters.to_str().expect("a path of text")];
+    let set = ["roster", "set", voters.to_str().expect("a UTF-8 path")];
     for cluster in ["staging", "test-2"] {
         let mut a = Agent::start_with(dir.path(), "a", &[], &["--cluster", cluster], "");
         a.ask_ok(&set);
@@ -264,50 +290,61 @@ fn the_rosters_of_two_clusters_are_chosen_by_name() {
         a.signal("TERM");
         assert_eq!(a.end(), Some(0));
     }
+
     let a = Agent::start_with(dir.path(), "a", &[], &["--cluster", "prod"], "");
-    let aside = |words: &[&str]| {
+    let archived = |words: &[&str]| {
         let output = bruit().args(["archived", "--state"]).arg(dir.path().join("a")).args(words).output();
-        output.expect("it runs")
+        output.expect("the process runs")
     };
-    let take = |listed: &Output| {
+    let restore = |listed: &Output| {
         std::fs::write(&voters, &listed.stdout).expect("written");
         a.ask(&set)
     };
+
     for words in [&[][..], &["--json"]] {
-        let refused = take(&aside(words));
+        let refused = restore(&archived(words));
         assert_eq!(refused.status.code(), Some(3));
         assert!(
             stderr(&refused).contains("select one with `bruit archived --state DIR --cluster "),
             "{refused:?}"
         );
-        let taken = take(&aside(&[words, &["--cluster", "staging"]].concat()));
-        assert_eq!(taken.status.code(), Some(0), "{}", stderr(&taken));
+        let restored = restore(&archived(&[words, &["--cluster", "staging"]].concat()));
+        assert_eq!(restored.status.code(), Some(0), "{}", stderr(&restored));
     }
-    assert_eq!(aside(&["--key", "both", "--cluster", "staging"]).stdout, b" in staging\n", "byte for byte");
-    assert_eq!(aside(&["--key", "only-test-2"]).stdout, b"x");
-    assert!(stderr(&aside(&["--key", "both"])).contains("select one with --cluster: "));
-    assert!(stderr(&aside(&["--key", "other"])).contains("key \"other\" not found in the archived state"));
-    let none = aside(&["--cluster", "stagin"]);
+
+    assert_eq!(
+        archived(&["--key", "both", "--cluster", "staging"]).stdout,
+        b" in staging\n",
+        "byte for byte"
+    );
+    assert_eq!(archived(&["--key", "only-test-2"]).stdout, b"x");
+    assert!(stderr(&archived(&["--key", "both"])).contains("select one with --cluster: "));
+    assert!(stderr(&archived(&["--key", "other"])).contains("key \"other\" not found in the archived state"));
+
+    let none = archived(&["--cluster", "stagin"]);
     assert_eq!(none.status.code(), Some(1));
     assert!(stderr(&none).contains("available: ") && stderr(&none).contains("staging"), "{}", stderr(&none));
 }
 
 #[test]
-fn json_is_json_whatever_else_is_asked_for() {
+fn json_flag_overrides_other_output_formats() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let stats = a.ask_ok(&["--json", "stats", "--format", "prometheus"]);
     let stats: serde_json::Value = serde_json::from_str(&stats).expect("JSON");
     assert_eq!(stats["stats"]["name"], "a");
-    // `aside` is the hidden alias of `archived`.
-    let aside =
-        bruit().args(["--json", "aside", "--state"]).arg(dir.path().join("a")).output().expect("it runs");
-    let aside: serde_json::Value = serde_json::from_slice(&aside.stdout).expect("JSON");
-    assert_eq!(aside, serde_json::json!({ "aside": [] }));
+    // `archived` is the hidden alias of `archived`.
+    let archived = bruit()
+        .args(["--json", "aside", "--state"])
+        .arg(dir.path().join("a"))
+        .output()
+        .expect("the process runs");
+    let archived: serde_json::Value = serde_json::from_slice(&archived.stdout).expect("JSON");
+    assert_eq!(archived, serde_json::json!({ "aside": [] }));
 }
 
 #[test]
-fn a_wrong_number_is_told_in_words_and_no_range_of_20_digits() {
+fn invalid_numbers_and_long_names_get_readable_errors() {
     let agent = ["agent", "--cluster", "test", "--bind", "127.0.0.1:0"];
     for (words, reason) in [
         (&["--id", "0"][..], "an id must be a positive integer, such as 42 or n42"),
@@ -316,37 +353,39 @@ fn a_wrong_number_is_told_in_words_and_no_range_of_20_digits() {
         (&["--priority", "-1"], "a priority must be a non-negative integer"),
         (&["--name", &"x".repeat(65)], "--name has 65 bytes, but must have 0 to 64"),
     ] {
-        let wrong = bruit().args(agent).args(words).output().expect("it runs");
-        assert!(stderr(&wrong).contains(reason), "{words:?}: {}", stderr(&wrong));
+        let output = bruit().args(agent).args(words).output().expect("the process runs");
+        assert!(stderr(&output).contains(reason), "{words:?}: {}", stderr(&output));
     }
-    let long = bruit().args(["agent", "--cluster", &"x".repeat(65)]).output().expect("it runs");
+
+    let long = bruit().args(["agent", "--cluster", &"x".repeat(65)]).output().expect("the process runs");
     assert!(stderr(&long).starts_with("bruit: --cluster has 65 bytes"), "{}", stderr(&long));
-    let none = bruit().args(["estimate", "--nodes", "0"]).output().expect("it runs");
+    let none = bruit().args(["estimate", "--nodes", "0"]).output().expect("the process runs");
     assert!(stderr(&none).contains("must be a positive integer"), "{}", stderr(&none));
 }
 
 #[test]
-fn a_file_in_place_of_a_directory_is_told_in_words() {
+fn file_passed_as_a_directory_gets_a_readable_error() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     for option in ["--state", "--journal"] {
         let mut agent = bruit();
         agent.args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0", option]).arg(file.path());
-        let refused = agent.output().expect("it runs");
+        let refused = agent.output().expect("the process runs");
         assert!(stderr(&refused).contains("it is a file, not a directory"), "{}", stderr(&refused));
     }
 }
 
 #[test]
-fn a_member_starts_with_a_damaged_file_and_tells_where_it_is() {
+fn agent_starts_with_a_damaged_epoch_file_and_logs_its_path() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = Agent::start(dir.path(), "a", &[]);
     a.ask_ok(&["put", "k", "v"]);
     a.signal("TERM");
     assert_eq!(a.end(), Some(0));
+
     std::fs::write(dir.path().join("a/epoch.slot"), "").expect("written");
     let a = Agent::start(dir.path(), "a", &[]);
-    let told = a.wait("the damage", |line| line["event"] == "trouble");
-    let text = told["text"].as_str().expect("a text");
+    let logged = a.wait("the damage", |line| line["event"] == "trouble");
+    let text = logged["text"].as_str().expect("a string");
     assert!(text.contains("epoch.slot is damaged") && text.ends_with("a/epoch.damaged.slot"), "{text}");
     assert_eq!(a.ask_ok(&["get", "k"]), "v\n");
 }
