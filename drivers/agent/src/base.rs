@@ -5,6 +5,8 @@ pub(crate) mod bytes;
 pub(crate) mod command;
 pub(crate) mod duration;
 pub(crate) mod failure;
+#[cfg(unix)]
+pub(crate) mod format;
 pub(crate) mod input;
 #[cfg(unix)]
 pub(crate) mod interface;
@@ -15,8 +17,6 @@ pub(crate) mod paths;
 #[cfg(unix)]
 pub(crate) mod process;
 pub(crate) mod roster;
-#[cfg(unix)]
-pub(crate) mod seats;
 pub(crate) mod table;
 #[cfg(unix)]
-pub(crate) mod units;
+pub(crate) mod voters;

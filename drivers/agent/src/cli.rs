@@ -38,7 +38,7 @@ pub(crate) const LOCK_REFUSED: u8 = 125;
 #[command(name = "bruit", version, max_term_width = 80, help_template = topics::help_template())]
 pub(crate) struct Cli {
     #[command(subcommand)]
-    pub(crate) does: CliCommand,
+    pub(crate) subcommand: CliCommand,
     /// The path of the agent's control socket. By default, the agent chooses a path. The other commands find
     /// that path if the current user runs only one agent. Set this option when the agent runs as a service,
     /// because the default directory is often removed when the user logs out.
@@ -64,7 +64,7 @@ pub(crate) enum CliCommand {
     )]
     Agent(Box<AgentArgs>),
     #[command(flatten)]
-    Ask(ClientCommand),
+    Client(ClientCommand),
     /// Estimate latency and traffic for a given cluster size.
     Estimate(EstimateArgs),
     /// Replay a journal and verify the recorded actions.

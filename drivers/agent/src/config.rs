@@ -35,7 +35,7 @@ use crate::base::failure::Failure;
 use crate::base::output::print_raw;
 use crate::cli::{ConfigArgs, Preset};
 
-pub(crate) use effective::{SettingView, in_force, text};
+pub(crate) use effective::{SettingView, effective_settings, text};
 pub(crate) use file::ConfigFile;
 pub(crate) use sources::{ArgsError, ResolvedOptions, read};
 
@@ -45,7 +45,7 @@ pub(crate) fn load(
     file: Option<&ConfigFile>,
 ) -> Result<(Config, ExtendedConfig), Failure> {
     let settings = file.map(|file| file.settings.clone()).unwrap_or_default();
-    let with_location = |error: &str| file.map_or_else(|| error.to_owned(), |file| file.blame(error));
+    let with_location = |error: &str| file.map_or_else(|| error.to_owned(), |file| file.with_source(error));
 
     // If `cluster` is not a string, it is rejected below, together with the other settings.
     let from_file = settings.get("cluster").map(|name| name.as_str().unwrap_or_default());
@@ -177,7 +177,7 @@ mod tests {
     fn option_names_do_not_collide_with_setting_names() {
         let settings = overlay::to_table(&Config::lan("any"), &ExtendedConfig::default())
             .expect("settings are plain data");
-        let is_option = |key: &&String| options::agent_options().iter().any(|option| option.is_called(key));
+        let is_option = |key: &&String| options::agent_options().iter().any(|option| option.matches_key(key));
         assert_eq!(settings.keys().find(is_option), None);
     }
 
@@ -186,7 +186,7 @@ mod tests {
         for config in [Config::lan("x"), Config::wan("x"), Config::local("x"), Config::memberlist_wan("x")] {
             for broadcast in [config.broadcast.clone(), BroadcastConfig::bimodal(), BroadcastConfig::pull()] {
                 let config = Config { broadcast, ..config.clone() };
-                let text = text(&in_force(
+                let text = text(&effective_settings(
                     &ResolvedOptions::default(),
                     "lan",
                     &config,

@@ -62,10 +62,10 @@ fn main() -> ExitCode {
 
     match config::read(std::env::args_os().collect(), &|name| std::env::var_os(name)) {
         // A failure to write the log does not change the agent's exit code.
-        Ok((cli, given)) if matches!(cli.does, CliCommand::Agent(_)) => finish(run(cli, &given)),
-        Ok((cli, given)) => finish(run(cli, &given).and_then(|()| output::end_output())),
-        Err(ArgsError::Rest(failure)) => finish(Err(failure)),
-        Err(ArgsError::Words(error)) => {
+        Ok((cli, options)) if matches!(cli.subcommand, CliCommand::Agent(_)) => finish(run(cli, &options)),
+        Ok((cli, options)) => finish(run(cli, &options).and_then(|()| output::flush_output())),
+        Err(ArgsError::Config(failure)) => finish(Err(failure)),
+        Err(ArgsError::CommandLine(error)) => {
             let args: Vec<_> = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
             let error = tips::with_tip(error, &args);
             let _ = error.print();
@@ -74,25 +74,25 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(cli: Cli, given: &ResolvedOptions) -> Result<(), Failure> {
-    let Cli { does, control, json } = cli;
-    match does {
-        CliCommand::Agent(args) => agent::run(&args, given, control, json),
-        CliCommand::Ask(ClientCommand::Config { example: true, .. }) => {
+fn run(cli: Cli, options: &ResolvedOptions) -> Result<(), Failure> {
+    let Cli { subcommand, control, json } = cli;
+    match subcommand {
+        CliCommand::Agent(args) => agent::run(&args, options, control, json),
+        CliCommand::Client(ClientCommand::Config { example: true, .. }) => {
             config::print_example();
             Ok(())
         }
         #[cfg(unix)]
-        CliCommand::Ask(ClientCommand::Config { check: Some(file), .. }) => {
+        CliCommand::Client(ClientCommand::Config { check: Some(file), .. }) => {
             offline::check::check(&file, json)
         }
         #[cfg(unix)]
-        CliCommand::Ask(ClientCommand::Top) => top::top(control, json),
-        CliCommand::Ask(command) => run_client(&command, control, json),
+        CliCommand::Client(ClientCommand::Top) => top::top(control, json),
+        CliCommand::Client(command) => run_client(&command, control, json),
         CliCommand::Estimate(mut args) => {
             // An estimate does not depend on the name of the cluster.
             args.config.cluster.get_or_insert_with(|| "any".to_owned());
-            tools::estimate(&args, given.file.as_ref(), json)
+            tools::estimate(&args, options.file.as_ref(), json)
         }
         CliCommand::Replay(args) => tools::replay(&args, json),
         CliCommand::Keygen { add, passphrase: _, as_typed, cluster } => {
@@ -125,7 +125,7 @@ fn finish(result: Result<(), Failure>) -> ExitCode {
         Err(failure) => {
             let text = failure.to_string();
             if !text.is_empty() {
-                output::warn(&label::without_keys(&text));
+                output::warn(&label::redact_keys(&text));
             }
             ExitCode::from(failure.code())
         }

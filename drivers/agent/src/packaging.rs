@@ -62,8 +62,8 @@ fn packaging_files_contain_only_valid_command_lines() {
 fn packaging_files_set_only_known_variables() {
     let known = variables();
     for (file, text) in files() {
-        let is_name = |letter: char| letter.is_ascii_uppercase() || letter == '_';
-        let names = text.split(|letter| !is_name(letter)).filter(|word| word.starts_with("BRUIT_"));
+        let is_name = |ch: char| ch.is_ascii_uppercase() || ch == '_';
+        let names = text.split(|ch| !is_name(ch)).filter(|word| word.starts_with("BRUIT_"));
         let names: Vec<_> = names.collect();
         assert!(!names.is_empty(), "{file} sets none");
         assert_eq!(names.iter().find(|name| !known.contains(&(**name).to_owned())), None, "{file}");

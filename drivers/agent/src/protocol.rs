@@ -22,10 +22,10 @@ pub(crate) mod refusal;
 pub(crate) mod reload;
 pub(crate) mod rotation;
 pub(crate) mod shards;
+pub(crate) mod tags;
 pub(crate) mod top;
 pub(crate) mod unknown_senders;
 pub(crate) mod warnings;
-pub(crate) mod words;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -46,16 +46,16 @@ use crate::protocol::keyring::KeyView;
 use crate::protocol::line::LineView;
 use crate::protocol::locks::{LockRequest, LockView, LockedView};
 use crate::protocol::maps::{KvView, SnapshotView, ValueView, WriteView};
-use crate::protocol::messages::{LevelView, LostView, MessageView};
-use crate::protocol::probation::ListedView;
-use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, ReplyView};
+use crate::protocol::messages::{LostView, MessageView, QueueUsageView};
+use crate::protocol::probation::MemberEntryView;
+use crate::protocol::queries::{IncomingQueryView, QuerySummaryView, QueryView, ReplyView, ResponseView};
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::refusal::{Refusal, RefusalFormat};
 use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
 use crate::protocol::shards::{ShardOwnerView, ShardSetView};
 use crate::protocol::top::TopView;
-use crate::protocol::unknown_senders::StrangerView;
+use crate::protocol::unknown_senders::UnknownSenderView;
 use crate::protocol::warnings::WarningView;
 
 /// The revision of the stable subset. It increases when requests or request fields are added.
@@ -70,12 +70,12 @@ pub(crate) const REQUEST_TOO_LARGE: &str =
     "request too large: the control socket accepts at most 1 MiB per request";
 
 /// How long a roster change waits for the previous change to be committed.
-pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(60);
+pub(crate) const ROSTER_COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a member that leaves permanently waits for its vote to be removed.
-pub(crate) const GIVES_UP_WITHIN: Duration = Duration::from_secs(60);
+pub(crate) const VOTE_REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a leave waits for acknowledgements by default.
-pub(crate) const LEAVES_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const DEFAULT_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -139,12 +139,12 @@ pub(crate) enum Request {
         id: String,
     },
     /// Replies with `Asked`, then one `Answered` per response, and finally `QueryEnded`.
-    Query(AskView),
+    Query(QueryView),
     /// Like `Query`, for these members only. It is a separate request because an older agent would ignore a
     /// new field of `Query`, and query all members.
     QueryTo {
         members: Vec<String>,
-        query: AskView,
+        query: QueryView,
     },
     /// Replies with `Listening`, then a stream of `Queried`, and finally `Ended`. The client sends `Respond`
     /// for each query.
@@ -290,10 +290,10 @@ pub(crate) enum Reply {
         protocol: u32,
         version: String,
     },
-    Members(Vec<ListedView>),
+    Members(Vec<MemberEntryView>),
     Peers(Vec<PeerView>),
     Keyring(Vec<KeyView>),
-    Strangers(Vec<StrangerView>),
+    Strangers(Vec<UnknownSenderView>),
     Rotated(RotatedView),
     Pong {
         member: String,
@@ -310,7 +310,7 @@ pub(crate) enum Reply {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         vote: Option<String>,
     },
-    Why(WhyView),
+    Why(DownReasonView),
     /// `alone` is set if there was no other member to receive the broadcast.
     Sent {
         id: String,
@@ -340,10 +340,10 @@ pub(crate) enum Reply {
     Asked {
         id: String,
     },
-    Answered(AnsweredView),
-    QueryEnded(EndView),
-    Queried(QueriedView),
-    Pending(Vec<LevelView>),
+    Answered(ResponseView),
+    QueryEnded(QuerySummaryView),
+    Queried(IncomingQueryView),
+    Pending(Vec<QueueUsageView>),
     /// `shown` is another member's value, if reads return that value after a delete.
     Written {
         version: String,
@@ -448,9 +448,9 @@ pub(crate) struct StatsView {
     pub(crate) id: String,
     pub(crate) cluster: String,
     /// Metrics that only increase.
-    pub(crate) counters: Vec<NumberView>,
+    pub(crate) counters: Vec<MetricView>,
     /// Metrics that can increase and decrease.
-    pub(crate) gauges: Vec<NumberView>,
+    pub(crate) gauges: Vec<MetricView>,
     /// The active health warnings.
     #[serde(default)]
     pub(crate) concerns: Vec<WarningView>,
@@ -458,13 +458,13 @@ pub(crate) struct StatsView {
 
 /// A metric with its help text.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct NumberView {
+pub(crate) struct MetricView {
     pub(crate) name: String,
     pub(crate) value: u64,
     pub(crate) help: String,
 }
 
-impl NumberView {
+impl MetricView {
     pub(crate) fn new(name: &str, value: u64, help: &str) -> Self {
         Self { name: name.to_owned(), value, help: help.to_owned() }
     }
@@ -472,7 +472,7 @@ impl NumberView {
 
 /// The reason why this node considers a member down.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct WhyView {
+pub(crate) struct DownReasonView {
     pub(crate) member: String,
     pub(crate) incarnation: String,
     pub(crate) declared_by: String,
@@ -484,7 +484,7 @@ pub(crate) struct WhyView {
     pub(crate) probation_ms: Option<u64>,
 }
 
-impl WhyView {
+impl DownReasonView {
     pub(crate) fn of(node: &Node, id: NodeId, obituary: &Obituary, now: Time) -> Self {
         let ago = |at: Time| millis(now.since(at));
         Self {
@@ -501,4 +501,4 @@ impl WhyView {
 }
 
 /// How long a KV request waits for the initial KV sync.
-pub(crate) const COMPLETE_WITHIN: Duration = Duration::from_secs(20);
+pub(crate) const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(20);

@@ -20,8 +20,8 @@ use ratatui::crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModif
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::base::failure::Failure;
-use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
-use crate::client::query::earlier;
+use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
+use crate::client::query::explain_unsupported;
 use crate::protocol::top::TopView;
 use crate::protocol::{Reply, Request};
 
@@ -60,7 +60,7 @@ pub(crate) fn top(control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     // Without --control, reconnect to the same socket instead of searching all of the user's agents again.
     let peer_path = || stream.peer_addr().ok()?.as_pathname().map(Path::to_owned);
     let control = control.or_else(peer_path);
-    let first = fetch_view(&stream, Some(ANSWER_WITHIN))?;
+    let first = fetch_view(&stream, Some(RESPONSE_TIMEOUT))?;
 
     spawn("bruit-top-ask", {
         let control = control.clone();
@@ -147,8 +147,8 @@ fn on_event(event: &Event, state: &mut State) -> bool {
 
 /// Requests the table's data. `within` is the timeout, if any.
 fn fetch_view(stream: &UnixStream, within: Option<Duration>) -> Result<TopView, Failure> {
-    let reply = Agent::ask(stream, &Request::Top {})?.reply(within);
-    let reply = reply.map_err(|failure| earlier(failure, "`bruit top`"))?;
+    let reply = Agent::send(stream, &Request::Top {})?.reply(within);
+    let reply = reply.map_err(|failure| explain_unsupported(failure, "`bruit top`"))?;
     let Reply::Top(view) = reply else {
         return Err(Failure::Refused(format!("unexpected response from the agent: {reply:?}")));
     };
@@ -213,7 +213,7 @@ fn ping_all(
     for id in ids {
         thread::sleep(PING_INTERVAL);
         let request = Request::TopPing { id: id.clone() };
-        let round_trip = match Agent::ask(stream, &request).and_then(|mut agent| agent.reply(None)) {
+        let round_trip = match Agent::send(stream, &request).and_then(|mut agent| agent.reply(None)) {
             Ok(Reply::Pong { round_trip_us, .. }) => RoundTrip::Took(Duration::from_micros(round_trip_us)),
             Ok(_) | Err(Failure::Refused(_)) => RoundTrip::TimedOut,
             Err(failure) => return Err(failure),

@@ -32,16 +32,16 @@ impl Bytes {
     }
 
     /// Formats the bytes as one line, with terminal control characters escaped.
-    pub(crate) fn shown(&self) -> String {
+    pub(crate) fn escaped(&self) -> String {
         match self {
-            Self::Text(text) => shown(text.as_bytes()),
-            Self::Hex(_) => self.to_vec().map(|bytes| shown(&bytes)).unwrap_or_default(),
+            Self::Text(text) => escaped(text.as_bytes()),
+            Self::Hex(_) => self.to_vec().map(|bytes| escaped(&bytes)).unwrap_or_default(),
         }
     }
 }
 
 /// Formats bytes as one line, with control characters and invalid UTF-8 escaped.
-pub(crate) fn shown(bytes: &[u8]) -> String {
+pub(crate) fn escaped(bytes: &[u8]) -> String {
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
         text.push_str(&harmless(chunk.valid()));
@@ -70,8 +70,8 @@ mod tests {
 
     #[test]
     fn control_characters_and_invalid_utf8_are_escaped() {
-        assert_eq!(Bytes::of(b"a\nb\x1b[2J").shown(), "a\\nb\\u{1b}[2J");
-        assert_eq!(Bytes::of(b"a\xffb").shown(), "a\\xffb");
-        assert_eq!(Bytes::of("gr\u{fc}n".as_bytes()).shown(), "gr\u{fc}n");
+        assert_eq!(Bytes::of(b"a\nb\x1b[2J").escaped(), "a\\nb\\u{1b}[2J");
+        assert_eq!(Bytes::of(b"a\xffb").escaped(), "a\\xffb");
+        assert_eq!(Bytes::of("gr\u{fc}n".as_bytes()).escaped(), "gr\u{fc}n");
     }
 }

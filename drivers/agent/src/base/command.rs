@@ -21,10 +21,10 @@ use std::{fmt, thread};
 use bruit_udp::core::limits::QUERY_BYTES_MAX;
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::harmless;
 
-pub(crate) use background::keep_reaping;
+pub(crate) use background::start_reaper;
 
 /// The bounds of the interval at which a running command is polled. The interval doubles after each poll.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
@@ -44,7 +44,7 @@ fn groups() -> MutexGuard<'static, Groups> {
 }
 
 /// Kills the process groups of all running commands. Called before this process exits.
-pub(crate) fn end_all() {
+pub(crate) fn kill_all() {
     for (group, exit_status) in groups().iter() {
         if exit_status.is_none() {
             kill(*group);
@@ -132,7 +132,7 @@ impl Run<'_> {
 
             let remaining = deadline.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
-                return Err(HookError::new(format!("timed out after {}", span(millis(self.within)))));
+                return Err(HookError::new(format!("timed out after {}", format_ms(millis(self.within)))));
             }
             thread::sleep(pause.min(remaining));
             pause = (pause * 2).min(POLL_INTERVAL_MAX);
@@ -302,7 +302,7 @@ impl CapturedOutput {
 const QUERY_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 /// Runs a query handler, and returns its output without the trailing newline.
-pub(crate) fn command_answer(
+pub(crate) fn run_query_handler(
     command: &str,
     name: &str,
     from: &str,

@@ -16,6 +16,6 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 }
 
 /// Formats milliseconds for display, such as `4.2s`, `3m 5s`, `2h 10m` or `4d 3h`.
-pub(crate) fn span(ms: u64) -> String {
+pub(crate) fn format_ms(ms: u64) -> String {
     bruit_driver::text::span(Duration::from_millis(ms))
 }

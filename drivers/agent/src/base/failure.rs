@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::fmt;
 
-use crate::base::label::{abridged, without_keys};
+use crate::base::label::{abridged, redact_keys};
 
 /// The reason why a command failed.
 #[derive(Debug)]
@@ -11,7 +11,7 @@ pub(crate) enum Failure {
     /// The command was understood and refused.
     Refused(String),
     /// The command has already printed a negative result, so only the exit code remains.
-    Told,
+    AlreadyReported,
     /// No agent could be reached.
     NoAgent(String),
     /// The command line or the settings are wrong.
@@ -25,7 +25,7 @@ impl Failure {
 
     pub(crate) const fn code(&self) -> u8 {
         match self {
-            Self::Refused(_) | Self::Told => 1,
+            Self::Refused(_) | Self::AlreadyReported => 1,
             Self::NoAgent(_) => 2,
             Self::Usage(_) => Self::USAGE,
             Self::Exit(code, _) => *code,
@@ -33,12 +33,12 @@ impl Failure {
     }
 
     pub(crate) fn refused(error: impl Error) -> Self {
-        Self::Refused(in_full(&error))
+        Self::Refused(error_chain(&error))
     }
 }
 
 /// Formats an error followed by its chain of sources.
-pub(crate) fn in_full(error: &dyn Error) -> String {
+pub(crate) fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
@@ -51,10 +51,10 @@ pub(crate) fn in_full(error: &dyn Error) -> String {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Told => Ok(()),
+            Self::AlreadyReported => Ok(()),
             Self::Refused(text) | Self::NoAgent(text) | Self::Usage(text) | Self::Exit(_, text) => {
                 // Keys are redacted first: abridging could split one.
-                f.write_str(&abridged(&without_keys(text)))
+                f.write_str(&abridged(&redact_keys(text)))
             }
         }
     }

@@ -17,13 +17,13 @@ pub(crate) fn node_label(node: &Node, id: NodeId) -> String {
 
 /// Redacts all encryption keys in a message. Errors quote their input, and users sometimes pass a key where a
 /// path is expected.
-pub(crate) fn without_keys(text: &str) -> String {
-    let is_base64 = |letter: char| letter.is_ascii_alphanumeric() || "+/=".contains(letter);
+pub(crate) fn redact_keys(text: &str) -> String {
+    let is_base64 = |ch: char| ch.is_ascii_alphanumeric() || "+/=".contains(ch);
     let mut redacted = String::with_capacity(text.len());
     let mut rest = text;
 
     while !rest.is_empty() {
-        let (word, tail) = rest.split_at(rest.find(|letter| !is_base64(letter)).unwrap_or(rest.len()));
+        let (word, tail) = rest.split_at(rest.find(|ch| !is_base64(ch)).unwrap_or(rest.len()));
         let is_key = word.len() == 44 && word.ends_with('=') && word.parse::<bruit_udp::Keyring>().is_ok();
         redacted.push_str(if is_key { "(a key)" } else { word });
 
@@ -42,8 +42,8 @@ mod tests {
     fn encryption_keys_are_redacted() {
         let key = bruit_udp::new_key().expect("a key").reveal();
         let text = format!("cannot read {key}: no such file; 1 | \"{key}\"\u{e9}");
-        assert_eq!(without_keys(&text), "cannot read (a key): no such file; 1 | \"(a key)\"\u{e9}");
-        assert_eq!(without_keys("a word, é and 10.0.0.1:7946"), "a word, é and 10.0.0.1:7946");
+        assert_eq!(redact_keys(&text), "cannot read (a key): no such file; 1 | \"(a key)\"\u{e9}");
+        assert_eq!(redact_keys("a word, é and 10.0.0.1:7946"), "a word, é and 10.0.0.1:7946");
     }
 
     #[test]

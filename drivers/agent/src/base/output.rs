@@ -38,7 +38,7 @@ fn record_write_error(written: std::io::Result<()>) {
 }
 
 /// Flushes standard output. Fails if any write has failed, because the output is then truncated.
-pub(crate) fn end_output() -> Result<(), Failure> {
+pub(crate) fn flush_output() -> Result<(), Failure> {
     record_write_error(std::io::stdout().flush());
     let failed = FIRST_WRITE_ERROR.lock().unwrap_or_else(PoisonError::into_inner).take();
     failed.map_or(Ok(()), |error| Err(Failure::Refused(format!("cannot write the output: {error}"))))

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use crate::base::failure::Failure;
-use crate::base::units::{HASH_DIGITS, hash, shortened};
+use crate::base::format::{HASH_DIGITS, hash, shortened};
 
 /// The maximum length of a socket path in bytes: the size of `sun_path` minus the terminating NUL.
 const PATH_BYTES_MAX: usize = if cfg!(any(target_os = "linux", target_os = "android")) { 107 } else { 103 };
@@ -71,7 +71,7 @@ fn sanitize(name: &str) -> String {
 }
 
 /// Rejects a path that is too long for a socket, with a message that states the limit.
-pub(crate) fn must_fit(path: &Path) -> Result<(), Failure> {
+pub(crate) fn check_socket_path_len(path: &Path) -> Result<(), Failure> {
     let len = path.as_os_str().as_bytes().len();
     if len <= PATH_BYTES_MAX {
         return Ok(());
@@ -93,7 +93,7 @@ pub(crate) fn sockets() -> Vec<PathBuf> {
 }
 
 /// Finds the default socket `CLUSTER+NAME.sock` when the user has passed `CLUSTER-NAME.sock`.
-pub(crate) fn with_plus(path: &Path) -> Option<PathBuf> {
+pub(crate) fn find_with_plus_separator(path: &Path) -> Option<PathBuf> {
     let wanted = path.file_name()?.to_str()?;
     if path.parent() != Some(&directory()) {
         return None;
@@ -106,7 +106,7 @@ pub(crate) fn with_plus(path: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the default sockets of all agents with this member name, at most one per cluster.
-pub(crate) fn of_member(name: &Path) -> Vec<PathBuf> {
+pub(crate) fn member_sockets(name: &Path) -> Vec<PathBuf> {
     let Some(name) = name.to_str().filter(|name| !name.is_empty() && !name.contains('/')) else {
         return Vec::new();
     };
@@ -120,7 +120,7 @@ pub(crate) fn of_member(name: &Path) -> Vec<PathBuf> {
 
 /// Ignores the error that some systems return when a timeout is set on a disconnected socket. The data that
 /// the peer has already sent can still be read.
-pub(crate) fn unless_gone(result: io::Result<()>) -> io::Result<()> {
+pub(crate) fn ignore_disconnect(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == io::ErrorKind::InvalidInput { Ok(()) } else { Err(error) })
 }
 

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stat {
     pub(crate) parent: i32,
-    pub(crate) runs: bool,
+    pub(crate) is_running: bool,
 }
 
 #[cfg(target_os = "linux")]
@@ -26,7 +26,7 @@ impl Stat {
         let threads = fields.nth(15)?;
 
         // The main thread is also a zombie if it has exited before the other threads.
-        Some(Self { parent, runs: !matches!(state, "Z" | "X") || threads != "1" })
+        Some(Self { parent, is_running: !matches!(state, "Z" | "X") || threads != "1" })
     }
 }
 
@@ -83,7 +83,7 @@ mod tests {
             let fields = format!(" {state} 7 8 9 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0\n");
             Stat::parse(&[b"12 (a) R \xff)", fields.as_bytes()].concat())
         };
-        let expected = [true, false, true].map(|runs| Some(Stat { parent: 7, runs }));
+        let expected = [true, false, true].map(|is_running| Some(Stat { parent: 7, is_running }));
         assert_eq!([stat("S", 1), stat("Z", 1), stat("Z", 2)], expected);
     }
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::base::label::quoted;
 
 /// The prefix of the heading of each archive in the output of `bruit archived`.
-pub(crate) const HEAD: &str = "# ";
+pub(crate) const ARCHIVE_HEADING_PREFIX: &str = "# ";
 
 /// A roster in its user-editable form.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -265,8 +265,9 @@ fn archived_roster_labels(text: &str) -> Vec<String> {
     let mut labels = Vec::new();
     let mut last = None;
     for line in text.lines() {
-        let head =
-            line.strip_prefix(HEAD).filter(|head| head.starts_with("of-") || head.starts_with("life-"));
+        let head = line
+            .strip_prefix(ARCHIVE_HEADING_PREFIX)
+            .filter(|head| head.starts_with("of-") || head.starts_with("life-"));
         if let Some(head) = head {
             last = Some(head.split_once(": of cluster ").map_or(head, |(_, cluster)| cluster));
         } else if line.starts_with("rule = ") {

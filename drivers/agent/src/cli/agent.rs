@@ -9,7 +9,7 @@ use tracing::level_filters::LevelFilter;
 use crate::cli::values::Kinds;
 
 use super::HookArgs;
-use super::values::{addr, id, kinds, own_addr, priority, tag, trimmed};
+use super::values::{addr, id, kinds, priority, tag, trimmed, unicast_addr};
 
 #[derive(Debug, Args)]
 pub(crate) struct AgentArgs {
@@ -40,7 +40,7 @@ pub(crate) struct AgentArgs {
     pub(crate) state: Option<PathBuf>,
     /// The address to advertise to other members. The default is the bound address. If the bound address is a
     /// wildcard, this member learns its address from the other members.
-    #[arg(long, value_name = "ADDR", value_parser = own_addr)]
+    #[arg(long, value_name = "ADDR", value_parser = unicast_addr)]
     pub(crate) advertise: Option<SocketAddr>,
     /// A multicast group in which members on the same network discover each other without --join. If the
     /// `broadcast.first` setting selects multicast, the group also carries broadcasts.

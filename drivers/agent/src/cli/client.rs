@@ -30,7 +30,7 @@ pub(crate) enum ClientCommand {
     /// Show or change member tags.
     Tags {
         #[command(subcommand)]
-        does: Option<Tags>,
+        subcommand: Option<Tags>,
     },
     /// Join the cluster through additional seeds.
     ///
@@ -46,7 +46,7 @@ pub(crate) enum ClientCommand {
     /// Add or list seed addresses.
     Peers {
         #[command(subcommand)]
-        does: Peers,
+        subcommand: Peers,
     },
     /// Measure the round-trip time to a member.
     Ping {
@@ -63,7 +63,7 @@ pub(crate) enum ClientCommand {
     /// datagrams, and reports each address at most once every ten minutes.
     Keyring {
         #[command(subcommand)]
-        does: Option<Keys>,
+        subcommand: Option<Keys>,
     },
     /// Print the agent's counters and gauges.
     Stats {
@@ -193,7 +193,7 @@ pub(crate) enum ClientCommand {
     /// as data centres. The roster is replicated to all members.
     Roster {
         #[command(subcommand)]
-        does: RosterCommand,
+        subcommand: RosterCommand,
     },
     /// List, activate or deactivate roster domains.
     ///
@@ -201,7 +201,7 @@ pub(crate) enum ClientCommand {
     /// leave the cluster, and rejoin when the domain is activated.
     Domains {
         #[command(subcommand)]
-        does: Option<Domains>,
+        subcommand: Option<Domains>,
     },
     /// Run a command while holding a cluster-wide lock.
     ///
@@ -265,7 +265,7 @@ pub(crate) enum ClientCommand {
     /// own key-value map, which is removed when the member leaves.
     Kv {
         #[command(subcommand)]
-        does: KvCommand,
+        subcommand: KvCommand,
     },
     /// Write a key to this member's map and print its new version.
     ///

@@ -87,7 +87,7 @@ pub(super) fn addr(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Parses a unicast address.
-pub(super) fn own_addr(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn unicast_addr(text: &str) -> Result<SocketAddr, String> {
     let addr = addr(text)?;
     let is_broadcast = matches!(addr, SocketAddr::V4(v4) if v4.ip().is_broadcast());
     if is_broadcast || addr.ip().is_multicast() { Err(MULTICAST_ERROR.to_owned()) } else { Ok(addr) }
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn multicast_address_is_rejected_as_member_or_seed_address() {
         for group in ["239.1.2.3:7000", "[ff02::1]:7000", "255.255.255.255:7000"] {
-            assert_eq!(own_addr(group), Err(MULTICAST_ERROR.to_owned()), "{group}");
+            assert_eq!(unicast_addr(group), Err(MULTICAST_ERROR.to_owned()), "{group}");
         }
         for group in ["239.1.2.3:7000", "[ff02::1]:7000", "[ff02::1%eth0]:7000"] {
             assert_eq!(seed(group).expect_err(group).reason, MULTICAST_ERROR);
@@ -137,7 +137,7 @@ mod tests {
         for member in ["10.0.0.1:7000", "[fe80::1%eth0]:7000", "web:7000"] {
             assert_eq!(seed(member).expect(member), member);
         }
-        assert!(own_addr("10.0.0.1:7000").is_ok());
+        assert!(unicast_addr("10.0.0.1:7000").is_ok());
     }
 
     #[test]

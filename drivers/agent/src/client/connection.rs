@@ -6,14 +6,14 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::failure::Failure;
 use crate::base::paths;
-use crate::base::paths::unless_gone;
+use crate::base::paths::ignore_disconnect;
 use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Response};
 
 /// The response timeout, in addition to the time that the request itself may take.
-pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connects to the given socket. By default, connects to this user's only running agent.
 pub(crate) fn connect(control: Option<PathBuf>) -> Result<UnixStream, Failure> {
@@ -27,14 +27,14 @@ pub(crate) fn connect(control: Option<PathBuf>) -> Result<UnixStream, Failure> {
         });
     };
 
-    paths::must_fit(&path)?;
+    paths::check_socket_path_len(&path)?;
     let stream = UnixStream::connect(&path)
-        .or_else(|error| paths::with_plus(&path).map_or(Err(error), UnixStream::connect));
+        .or_else(|error| paths::find_with_plus_separator(&path).map_or(Err(error), UnixStream::connect));
 
     // `--control` also accepts a member name.
     stream.or_else(|error| {
         let ambiguity_error = format!("several agents have the name {}", path.display());
-        connect_unique(&paths::of_member(&path), &ambiguity_error)?.ok_or_else(|| {
+        connect_unique(&paths::member_sockets(&path), &ambiguity_error)?.ok_or_else(|| {
             let advice = if error.kind() == io::ErrorKind::NotFound {
                 "; the agent logs its socket path at startup"
             } else {
@@ -81,14 +81,14 @@ pub(crate) struct Agent<'a> {
 
 impl<'a> Agent<'a> {
     /// Sends a request.
-    pub(crate) fn ask(stream: &'a UnixStream, request: &Request) -> Result<Self, Failure> {
+    pub(crate) fn send(stream: &'a UnixStream, request: &Request) -> Result<Self, Failure> {
         send(stream, request)?;
         Ok(Self { stream, reader: BufReader::new(stream) })
     }
 
     /// Waits for the next reply for at most `within`, or without limit.
     pub(crate) fn reply(&mut self, within: Option<Duration>) -> Result<Reply, Failure> {
-        unless_gone(self.stream.set_read_timeout(within))
+        ignore_disconnect(self.stream.set_read_timeout(within))
             .map_err(|error| connection_failure(&error, within))?;
         let mut line = String::new();
         self.reader.read_line(&mut line).map_err(|error| connection_failure(&error, within))?;
@@ -111,7 +111,7 @@ fn connection_failure(error: &io::Error, within: Option<Duration>) -> Failure {
         (io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut, Some(within)) => {
             format!(
                 "the agent did not respond within {}; it may be stopped or overloaded",
-                span(millis(within))
+                format_ms(millis(within))
             )
         }
         _ => format!("the agent did not respond: {error}"),
@@ -128,7 +128,7 @@ mod tests {
         let silent =
             connection_failure(&io::ErrorKind::WouldBlock.into(), Some(Duration::from_secs(10))).to_string();
         assert_eq!(silent, "the agent did not respond within 10.0s; it may be stopped or overloaded");
-        assert!(unless_gone(Err(io::ErrorKind::InvalidInput.into())).is_ok());
-        assert!(unless_gone(Err(io::ErrorKind::NotConnected.into())).is_err());
+        assert!(ignore_disconnect(Err(io::ErrorKind::InvalidInput.into())).is_ok());
+        assert!(ignore_disconnect(Err(io::ErrorKind::NotConnected.into())).is_err());
     }
 }

@@ -12,7 +12,7 @@ use signal_hook::iterator::Signals;
 
 use crate::base::command;
 use crate::base::failure::Failure;
-use crate::client::connection::{ANSWER_WITHIN, Agent};
+use crate::client::connection::{Agent, RESPONSE_TIMEOUT};
 use crate::client::text::text;
 use crate::protocol::Reply;
 
@@ -39,7 +39,7 @@ pub(crate) fn payload(arg: &OsStr) -> Result<Vec<u8>, Failure> {
 /// Prints the delivery reports of a broadcast, up to the final report.
 pub(crate) fn report(agent: &mut Agent<'_>, within: Duration, json: bool) -> Result<(), Failure> {
     loop {
-        let reply = agent.reply(Some(within.saturating_add(ANSWER_WITHIN)))?;
+        let reply = agent.reply(Some(within.saturating_add(RESPONSE_TIMEOUT)))?;
         // Standard output may be closed. The exit code still reports the result.
         let _ = show(&reply, json)?;
         if let Reply::All { .. } = reply {
@@ -53,7 +53,7 @@ pub(crate) fn report(agent: &mut Agent<'_>, within: Duration, json: bool) -> Res
 
 /// Prints replies until Ctrl-C, or until standard output is closed.
 pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
-    end_on_signals()?;
+    exit_on_signals()?;
     loop {
         let reply = agent.reply(None)?;
         if show(&reply, json)?.is_err() {
@@ -66,11 +66,11 @@ pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
 }
 
 /// Exits the process gracefully on Ctrl-C.
-pub(crate) fn end_on_signals() -> Result<(), Failure> {
+pub(crate) fn exit_on_signals() -> Result<(), Failure> {
     let mut signals = Signals::new([SIGINT, SIGTERM]).map_err(Failure::refused)?;
     let exit_on_signal = move || {
         if signals.forever().next().is_some() {
-            command::end_all();
+            command::kill_all();
             process::exit(0);
         }
     };

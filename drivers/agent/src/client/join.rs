@@ -11,11 +11,11 @@ use bruit_driver::split_list;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::failure::Failure;
 use crate::base::label::{harmless, label};
 use crate::base::output::print;
-use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
+use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::protocol::member::{MemberView, RouteView};
 use crate::protocol::{PeerView, Reply, Request};
 
@@ -99,7 +99,7 @@ pub(crate) fn join(
 
     let stream = connect(control)?;
     let known = live_members(&stream)?.into_iter().map(|member| member.id).collect();
-    ask(&stream, &Request::Join { seeds: seeds.clone() })?;
+    call(&stream, &Request::Join { seeds: seeds.clone() })?;
     let reports = poll(&stream, &seeds, &known, wait.unwrap_or(DEFAULT_WAIT))?;
 
     if json {
@@ -114,7 +114,7 @@ pub(crate) fn join(
         Some(wait) if !reports.iter().any(SeedReport::is_reached) => Err(Failure::Refused(format!(
             "no seed responded within {}; check the addresses, the cluster name, the encryption key and that UDP \
              is not blocked",
-            span(millis(wait))
+            format_ms(millis(wait))
         ))),
         Some(_) | None => Ok(()),
     }
@@ -132,7 +132,7 @@ fn poll(
     loop {
         let live = live_members(stream)?;
         let peers =
-            if let Reply::Peers(peers) = ask(stream, &Request::PeersList {})? { peers } else { Vec::new() };
+            if let Reply::Peers(peers) = call(stream, &Request::PeersList {})? { peers } else { Vec::new() };
         let reports: Vec<_> =
             seeds.iter().map(|seed| SeedReport::of(seed, seeds, &peers, &live, known)).collect();
 
@@ -150,10 +150,10 @@ fn poll(
 }
 
 fn live_members(stream: &UnixStream) -> Result<Vec<MemberView>, Failure> {
-    let Reply::Members(listed) = ask(stream, &Request::Members {})? else { return Ok(Vec::new()) };
+    let Reply::Members(listed) = call(stream, &Request::Members {})? else { return Ok(Vec::new()) };
     Ok(listed.into_iter().map(|listed| listed.member).filter(|member| member.state == "alive").collect())
 }
 
-fn ask(stream: &UnixStream, request: &Request) -> Result<Reply, Failure> {
-    Agent::ask(stream, request)?.reply(Some(ANSWER_WITHIN))
+fn call(stream: &UnixStream, request: &Request) -> Result<Reply, Failure> {
+    Agent::send(stream, request)?.reply(Some(RESPONSE_TIMEOUT))
 }

@@ -14,21 +14,21 @@ use crate::base::input;
 use crate::base::label::quoted;
 use crate::base::output::{print, print_bytes, print_raw};
 use crate::cli::KvCommand;
-use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
+use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::client::follow;
 use crate::client::text::text;
-use crate::client::writes::{delete_of, put_of};
+use crate::client::writes::{delete_write, put_write};
 use crate::protocol::maps::KvView;
-use crate::protocol::{COMPLETE_WITHIN, Reply, Request};
+use crate::protocol::{INITIAL_SYNC_TIMEOUT, Reply, Request};
 use backup::{Backup, batches};
 
 /// Sends a KV store request to the agent.
-pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let request = match does {
-        KvCommand::Put(put) => Request::KvWrite { writes: vec![put_of(put)?] },
+pub(crate) fn run(subcommand: &KvCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    let request = match subcommand {
+        KvCommand::Put(put) => Request::KvWrite { writes: vec![put_write(put)?] },
         KvCommand::Delete { key, prefix: true, .. } => return delete_prefix(key, control, json),
         KvCommand::Delete { key, if_version, prefix: false } => {
-            Request::KvWrite { writes: vec![delete_of(key, *if_version)] }
+            Request::KvWrite { writes: vec![delete_write(key, *if_version)] }
         }
         KvCommand::Get { key, .. } => Request::KvGet { key: key.clone() },
         KvCommand::List { prefix } | KvCommand::Export { prefix } => {
@@ -41,13 +41,13 @@ pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Res
     };
 
     let stream = connect(control)?;
-    let mut agent = Agent::ask(&stream, &request)?;
-    if let KvCommand::Watch { .. } = does {
+    let mut agent = Agent::send(&stream, &request)?;
+    if let KvCommand::Watch { .. } = subcommand {
         return follow::listen(&mut agent, json);
     }
 
     let reply = reply(&mut agent)?;
-    if let (Reply::KvEntries(entries), KvCommand::Export { .. }) = (&reply, does) {
+    if let (Reply::KvEntries(entries), KvCommand::Export { .. }) = (&reply, subcommand) {
         for entry in entries {
             print(serde_json::to_string(entry).map_err(Failure::refused)?);
         }
@@ -57,10 +57,10 @@ pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Res
     warn_of_older_members(&reply);
     if json {
         print(serde_json::to_string(&reply).map_err(Failure::refused)?);
-    } else if let (Reply::KvWritten { replaced, .. }, KvCommand::Delete { key, .. }) = (&reply, does) {
+    } else if let (Reply::KvWritten { replaced, .. }, KvCommand::Delete { key, .. }) = (&reply, subcommand) {
         print_deleted(key, *replaced);
     } else if let (Reply::KvEntry(KvView { value: Some(value), .. }), KvCommand::Get { raw, .. }) =
-        (&reply, does)
+        (&reply, subcommand)
         && (*raw || !stdout().is_terminal())
     {
         // Control characters need escaping only on a terminal.
@@ -77,15 +77,17 @@ pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Res
 
 /// Waits for the reply, and explains the refusal of an older agent that has no KV store.
 fn reply(agent: &mut Agent<'_>) -> Result<Reply, Failure> {
-    agent.reply(Some(COMPLETE_WITHIN + ANSWER_WITHIN)).map_err(|failure| match &failure {
+    agent.reply(Some(INITIAL_SYNC_TIMEOUT + RESPONSE_TIMEOUT)).map_err(|failure| match &failure {
         Failure::Refused(reason) if reason.starts_with("cannot read the request: unknown variant") => {
             Failure::Refused(
                 "the agent runs an older version that does not support the KV store; upgrade it".to_owned(),
             )
         }
-        Failure::Refused(_) | Failure::NoAgent(_) | Failure::Exit(..) | Failure::Usage(_) | Failure::Told => {
-            failure
-        }
+        Failure::Refused(_)
+        | Failure::NoAgent(_)
+        | Failure::Exit(..)
+        | Failure::Usage(_)
+        | Failure::AlreadyReported => failure,
     })
 }
 
@@ -113,12 +115,12 @@ fn print_deleted(key: &str, replaced: usize) {
 fn delete_prefix(prefix: &str, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let stream = connect(control)?;
     let list = Request::KvList { prefix: prefix.to_owned() };
-    let Reply::KvEntries(entries) = reply(&mut Agent::ask(&stream, &list)?)? else {
+    let Reply::KvEntries(entries) = reply(&mut Agent::send(&stream, &list)?)? else {
         return Err(unexpected_reply());
     };
 
     let mut deleted = 0;
-    for writes in batches(entries.iter().map(|entry| delete_of(&entry.key, None)).collect()) {
+    for writes in batches(entries.iter().map(|entry| delete_write(&entry.key, None)).collect()) {
         let reply = send_batch(&stream, &Request::KvWrite { writes }, deleted, "deleted")?;
         let Reply::KvWritten { replaced, .. } = reply else { return Err(unexpected_reply()) };
         deleted += replaced;
@@ -172,7 +174,7 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
 
 /// Sends one batch. `done` counts the keys of earlier batches, which stay in effect if this batch is refused.
 fn send_batch(stream: &UnixStream, request: &Request, done: usize, verb: &str) -> Result<Reply, Failure> {
-    match reply(&mut Agent::ask(stream, request)?) {
+    match reply(&mut Agent::send(stream, request)?) {
         Err(Failure::Refused(reason)) if done > 0 => {
             Err(Failure::Refused(format!("failed after {done} keys were {verb}: {reason}")))
         }

@@ -48,7 +48,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use crate::base::duration::millis;
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
-use crate::base::output::{end_output, print};
+use crate::base::output::{flush_output, print};
 use crate::cli::{LOCK_REFUSED, LockArgs};
 use crate::protocol::locks::LockRequest;
 pub(crate) use dispatch::run_internal;
@@ -96,7 +96,7 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
     #[cfg(target_os = "linux")]
     let inherited = internal::Inherited::list();
     #[cfg(target_os = "linux")]
-    let can_find_descendants = hidden::can_be_found();
+    let can_find_descendants = hidden::is_discovery_supported();
     let init_signals = InitSignals::install().map_err(Failure::refused)?;
 
     let enclosing = env::var(ENCLOSING_TOKENS).unwrap_or_default();
@@ -137,7 +137,7 @@ fn hold(mut session: Session, init_signals: InitSignals, json: bool) -> Result<(
     let timer = Timer::new().map_err(Failure::refused)?;
 
     print(if json { json!(session.grant()).to_string() } else { session.grant().token.clone() });
-    end_output()?;
+    flush_output()?;
 
     while session.update() && !signals.take() {
         timer.wait([session.source(), Some(signals.as_fd())], Some(session.deadline()));

@@ -7,20 +7,20 @@ use bruit_udp::core;
 use bruit_udp::core::limits::{QUERY_BYTES_MAX, QUERY_NAME_BYTES_MAX};
 
 use crate::base::bytes::Bytes;
-use crate::base::command::{HookError, command_answer};
+use crate::base::command::{HookError, run_query_handler};
 use crate::base::duration::millis;
 use crate::base::failure::Failure;
 use crate::base::label::quoted;
 use crate::cli::{AnswerArgs, QueryArgs};
-use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
-use crate::client::follow::{end_on_signals, payload, show};
-use crate::protocol::queries::{AnsweredView, AskView, QueriedView, ReplyView, failed};
+use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
+use crate::client::follow::{exit_on_signals, payload, show};
+use crate::protocol::queries::{IncomingQueryView, QueryView, ReplyView, ResponseView, failed};
 use crate::protocol::{Reply, Request};
 
 /// Sends a query, and prints the responses as they arrive. Missing responses are listed on standard error.
 pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let QueryArgs { name, text, to, tag, zone, within } = args;
-    let query = AskView {
+    let query = QueryView {
         name: name.clone(),
         payload: Bytes::of(&payload(text)?),
         zone: zone.clone(),
@@ -34,14 +34,14 @@ pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> R
     } else {
         (Request::QueryTo { members: to.clone(), query }, "--to")
     };
-    let mut agent = Agent::ask(&stream, &request)?;
+    let mut agent = Agent::send(&stream, &request)?;
 
     loop {
         let reply = agent
-            .reply(Some(within.saturating_add(ANSWER_WITHIN)))
-            .map_err(|failure| earlier(failure, feature))?;
+            .reply(Some(within.saturating_add(RESPONSE_TIMEOUT)))
+            .map_err(|failure| explain_unsupported(failure, feature))?;
 
-        if let Reply::Answered(answered @ AnsweredView { reply: ReplyView { failed: Some(_), .. }, .. }) =
+        if let Reply::Answered(answered @ ResponseView { reply: ReplyView { failed: Some(_), .. }, .. }) =
             &reply
             && !json
         {
@@ -55,7 +55,7 @@ pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> R
         if let Reply::QueryEnded(end) = reply {
             let text = end.text(name, feature);
             if end.answered == 0 {
-                return Err(if json { Failure::Told } else { Failure::Refused(text) });
+                return Err(if json { Failure::AlreadyReported } else { Failure::Refused(text) });
             }
             if !json {
                 eprintln!("{text}");
@@ -78,11 +78,11 @@ pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) ->
     }
 
     let stream = connect(control.clone())?;
-    let mut agent = Agent::ask(&stream, &Request::Queries { name: args.name.clone() })?;
-    end_on_signals()?;
+    let mut agent = Agent::send(&stream, &Request::Queries { name: args.name.clone() })?;
+    exit_on_signals()?;
 
     loop {
-        let reply = agent.reply(None).map_err(|failure| earlier(failure, "queries"))?;
+        let reply = agent.reply(None).map_err(|failure| explain_unsupported(failure, "queries"))?;
         let Reply::Queried(query) = &reply else {
             if let Reply::Ended {} = reply {
                 return Err(Failure::NoAgent("the agent has exited".to_owned()));
@@ -104,7 +104,7 @@ pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) ->
         // The subscription occupies the first connection.
         let response_stream = connect(control.clone())?;
         let request = Request::Respond { query: query.id.clone(), reply: ReplyView::of(&answer) };
-        match Agent::ask(&response_stream, &request)?.reply(Some(ANSWER_WITHIN)) {
+        match Agent::send(&response_stream, &request)?.reply(Some(RESPONSE_TIMEOUT)) {
             Ok(_) if show(&reply, json)?.is_err() => return Ok(()),
             Ok(_) if args.once && answer.payload().is_some() => return Ok(()),
             Ok(_) => {}
@@ -115,14 +115,18 @@ pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) ->
     }
 }
 
-fn run_handler(command: &str, query: &QueriedView, control: Option<&Path>) -> Result<Vec<u8>, HookError> {
-    let QueriedView { name, from, payload, within_ms, .. } = query;
+fn run_handler(
+    command: &str,
+    query: &IncomingQueryView,
+    control: Option<&Path>,
+) -> Result<Vec<u8>, HookError> {
+    let IncomingQueryView { name, from, payload, within_ms, .. } = query;
     let payload = payload.to_vec().unwrap_or_default();
-    command_answer(command, name, from, &payload, Duration::from_millis(*within_ms), control)
+    run_query_handler(command, name, from, &payload, Duration::from_millis(*within_ms), control)
 }
 
 /// Replaces an older agent's parse error with a message that names the unsupported feature.
-pub(crate) fn earlier(failure: Failure, feature: &str) -> Failure {
+pub(crate) fn explain_unsupported(failure: Failure, feature: &str) -> Failure {
     if let Failure::Refused(reason) = &failure
         && reason.starts_with("cannot read the request: unknown ")
     {

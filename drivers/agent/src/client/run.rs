@@ -11,39 +11,39 @@ use serde_json::json;
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::failure::Failure;
+use crate::base::format::state_name;
 use crate::base::input;
 use crate::base::output::{print, print_raw};
 use crate::base::roster::RosterFile;
-use crate::base::units::state_name;
 use crate::cli::{ClientCommand, Domains, Format, Keys, KvCommand, MembersArgs, Peers, RosterCommand, Tags};
-use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
+use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::client::text::{long_members_text, text};
-use crate::client::writes::{delete_of, payload, put_of};
+use crate::client::writes::{delete_write, payload, put_write};
 use crate::client::{follow, join, kv, lock, query};
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
 use crate::protocol::prometheus::{self, Labels};
-use crate::protocol::unknown_senders::strangers_text;
-use crate::protocol::{GIVES_UP_WITHIN, LEAVES_WITHIN, Reply, Request, SETTLES_WITHIN};
+use crate::protocol::unknown_senders::unknown_senders_text;
+use crate::protocol::{DEFAULT_LEAVE_TIMEOUT, ROSTER_COMMIT_TIMEOUT, Reply, Request, VOTE_REMOVAL_TIMEOUT};
 
 pub(crate) fn run(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let feature = if let ClientCommand::Watch { initial: true, .. }
-    | ClientCommand::Kv { does: KvCommand::Watch { initial: true, .. } } = command
+    | ClientCommand::Kv { subcommand: KvCommand::Watch { initial: true, .. } } = command
     {
         "--initial"
-    } else if let ClientCommand::Put(put) | ClientCommand::Kv { does: KvCommand::Put(put) } = command
+    } else if let ClientCommand::Put(put) | ClientCommand::Kv { subcommand: KvCommand::Put(put) } = command
         && put.if_changed
     {
         "--if-changed"
     } else {
         "this command"
     };
-    execute(command, control, json).map_err(|failure| query::earlier(failure, feature))
+    execute(command, control, json).map_err(|failure| query::explain_unsupported(failure, feature))
 }
 
 fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    if let ClientCommand::Kv { does } = command {
-        return kv::run(does, control, json);
+    if let ClientCommand::Kv { subcommand } = command {
+        return kv::run(subcommand, control, json);
     }
     if let ClientCommand::Join { seeds, wait } = command {
         return join::join(seeds, *wait, control, json);
@@ -60,7 +60,7 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
 
     let (request, processing_time) = request(command)?;
     let stream = connect(control)?;
-    let mut agent = Agent::ask(&stream, &request)?;
+    let mut agent = Agent::send(&stream, &request)?;
     if let ClientCommand::Listen { .. } | ClientCommand::Watch { .. } | ClientCommand::Monitor = command {
         return follow::listen(&mut agent, json);
     }
@@ -68,8 +68,8 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
         return follow::report(&mut agent, *within, json);
     }
 
-    let mut reply = agent.reply(Some(processing_time + ANSWER_WITHIN))?;
-    if let (Reply::Keyring(keys), ClientCommand::Keyring { does: None }) = (&reply, command) {
+    let mut reply = agent.reply(Some(processing_time + RESPONSE_TIMEOUT))?;
+    if let (Reply::Keyring(keys), ClientCommand::Keyring { subcommand: None }) = (&reply, command) {
         return keyring(keys, &stream, json);
     }
     if let (Reply::Members(members), ClientCommand::Members(args)) = (&mut reply, command) {
@@ -114,7 +114,7 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
     }
 
     if has_failed_check {
-        return Err(Failure::Told);
+        return Err(Failure::AlreadyReported);
     }
     incomplete.map_or(Ok(()), |incomplete| Err(Failure::Refused(incomplete.to_owned())))
 }
@@ -122,7 +122,7 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
 /// Prints the encryption keys, and the senders that use unknown keys.
 fn keyring(keys: &[KeyView], stream: &UnixStream, json: bool) -> Result<(), Failure> {
     let answer =
-        Agent::ask(stream, &Request::Strangers {}).and_then(|mut agent| agent.reply(Some(ANSWER_WITHIN)));
+        Agent::send(stream, &Request::Strangers {}).and_then(|mut agent| agent.reply(Some(RESPONSE_TIMEOUT)));
     let strangers = match answer {
         Ok(Reply::Strangers(strangers)) => strangers,
         // An older agent does not support this request.
@@ -133,7 +133,7 @@ fn keyring(keys: &[KeyView], stream: &UnixStream, json: bool) -> Result<(), Fail
     if json {
         print(json!({ "keyring": keys, "strangers": strangers }));
     } else {
-        print_raw(&(KeyView::table(keys) + &strangers_text(&strangers)));
+        print_raw(&(KeyView::table(keys) + &unknown_senders_text(&strangers)));
     }
     Ok(())
 }
@@ -149,19 +149,20 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
                  confirm"
             )));
         }
-        ClientCommand::Tags { does } => tags_request(does.as_ref()),
-        ClientCommand::Peers { does: Peers::Add { addr } } => Request::PeersAdd { addr: *addr },
-        ClientCommand::Peers { does: Peers::List } => Request::PeersList {},
+        ClientCommand::Tags { subcommand } => tags_request(subcommand.as_ref()),
+        ClientCommand::Peers { subcommand: Peers::Add { addr } } => Request::PeersAdd { addr: *addr },
+        ClientCommand::Peers { subcommand: Peers::List } => Request::PeersList {},
         ClientCommand::Ping { member, addr } => Request::Ping { member: member.clone(), addr: *addr },
-        ClientCommand::Keyring { does: None } => Request::Keyring {},
-        ClientCommand::Keyring { does: Some(Keys::Rotate { now, within }) } => {
+        ClientCommand::Keyring { subcommand: None } => Request::Keyring {},
+        ClientCommand::Keyring { subcommand: Some(Keys::Rotate { now, within }) } => {
             return Ok((Request::RotateKeys { now: *now, within_ms: millis(*within) }, *within));
         }
         ClientCommand::Stats { .. } => Request::Stats {},
         ClientCommand::Leave { for_good, within } => {
-            let within = within.unwrap_or(if *for_good { GIVES_UP_WITHIN } else { LEAVES_WITHIN });
+            let within =
+                within.unwrap_or(if *for_good { VOTE_REMOVAL_TIMEOUT } else { DEFAULT_LEAVE_TIMEOUT });
             let request = Request::Leave { within_ms: millis(within), for_good: *for_good };
-            return Ok((request, within.saturating_add(LEAVES_WITHIN)));
+            return Ok((request, within.saturating_add(DEFAULT_LEAVE_TIMEOUT)));
         }
         ClientCommand::Why { member } => Request::Why { member: member.clone() },
         ClientCommand::Broadcast { topic, report, text } => {
@@ -171,8 +172,8 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
         ClientCommand::Listen { topic } => Request::Listen { topic: topic.clone() },
         ClientCommand::Messages { topic, max } => Request::Messages { topic: topic.clone(), max: *max },
         ClientCommand::Pending => Request::Pending {},
-        ClientCommand::Put(put) => Request::Write(put_of(put)?),
-        ClientCommand::Delete { key, if_version } => Request::Write(delete_of(key, *if_version)),
+        ClientCommand::Put(put) => Request::Write(put_write(put)?),
+        ClientCommand::Delete { key, if_version } => Request::Write(delete_write(key, *if_version)),
         ClientCommand::Get { key, all: true, .. } => Request::GetAll { key: key.clone() },
         ClientCommand::Get { key, owner, all: false } => {
             Request::Get { key: key.clone(), owner: owner.clone() }
@@ -185,20 +186,20 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
         ClientCommand::Monitor => Request::Monitor {},
         ClientCommand::Config { .. } => Request::Config {},
         ClientCommand::Reload => Request::Reload {},
-        ClientCommand::Domains { does: None } => Request::Domains {},
-        ClientCommand::Roster { does: RosterCommand::Show } => Request::Roster {},
-        ClientCommand::Roster { does: RosterCommand::Set { file, force } } => {
-            return Ok((Request::SetRoster { roster: roster(file)?, force: *force }, SETTLES_WITHIN));
+        ClientCommand::Domains { subcommand: None } => Request::Domains {},
+        ClientCommand::Roster { subcommand: RosterCommand::Show } => Request::Roster {},
+        ClientCommand::Roster { subcommand: RosterCommand::Set { file, force } } => {
+            return Ok((Request::SetRoster { roster: roster(file)?, force: *force }, ROSTER_COMMIT_TIMEOUT));
         }
         ClientCommand::Leader { token: false } => Request::Leader {},
         ClientCommand::Leader { token: true } => Request::Token {},
         ClientCommand::Elect { priority } => Request::Elect { priority: *priority },
         ClientCommand::Resign => Request::Resign {},
-        ClientCommand::Domains { does: Some(Domains::Activate { domain }) } => {
-            return Ok((Request::SetDomain { domain: domain.clone(), active: true }, SETTLES_WITHIN));
+        ClientCommand::Domains { subcommand: Some(Domains::Activate { domain }) } => {
+            return Ok((Request::SetDomain { domain: domain.clone(), active: true }, ROSTER_COMMIT_TIMEOUT));
         }
-        ClientCommand::Domains { does: Some(Domains::Deactivate { domain }) } => {
-            return Ok((Request::SetDomain { domain: domain.clone(), active: false }, SETTLES_WITHIN));
+        ClientCommand::Domains { subcommand: Some(Domains::Deactivate { domain }) } => {
+            return Ok((Request::SetDomain { domain: domain.clone(), active: false }, ROSTER_COMMIT_TIMEOUT));
         }
         ClientCommand::Watch { prefix, initial } => {
             Request::Watch { prefix: prefix.clone(), initial: *initial }
@@ -237,8 +238,8 @@ fn roster(file: &Path) -> Result<RosterFile, Failure> {
     Ok(roster)
 }
 
-fn tags_request(does: Option<&Tags>) -> Request {
-    match does {
+fn tags_request(subcommand: Option<&Tags>) -> Request {
+    match subcommand {
         None => Request::Tags { member: None },
         Some(Tags::List { member }) => Request::Tags { member: member.clone() },
         Some(Tags::Set { tags }) => {

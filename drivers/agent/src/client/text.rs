@@ -4,22 +4,22 @@ use std::time::Duration;
 
 use bruit_driver::log;
 
-use crate::base::duration::span;
+use crate::base::duration::format_ms;
+use crate::base::format::versions;
 use crate::base::label::{escaped_lines, harmless, label};
 use crate::base::table::table;
-use crate::base::units::versions;
 use crate::config;
 use crate::protocol::keyring::KeyView;
 use crate::protocol::locks::locks_text;
 use crate::protocol::maps::{entries_text, values_text};
 use crate::protocol::member::{MemberView, RouteView};
-use crate::protocol::messages::{LevelView, MessageView, shortened};
-use crate::protocol::probation::ListedView;
+use crate::protocol::messages::{MessageView, QueueUsageView, shortened};
+use crate::protocol::probation::MemberEntryView;
 use crate::protocol::quorum::DomainView;
 use crate::protocol::shards::{owner_text, shards_text};
-use crate::protocol::unknown_senders::strangers_text;
-use crate::protocol::words::tags_text;
-use crate::protocol::{NumberView, PeerView, Reply, WhyView, probation};
+use crate::protocol::tags::tags_text;
+use crate::protocol::unknown_senders::unknown_senders_text;
+use crate::protocol::{DownReasonView, MetricView, PeerView, Reply, probation};
 
 /// Formats a reply, including the trailing newline. Returns an empty string for a reply without content.
 pub(crate) fn text(reply: &Reply) -> String {
@@ -37,7 +37,7 @@ fn unescaped_text(reply: &Reply) -> String {
         }
         Reply::Stats(stats) => {
             let row =
-                |number: &NumberView| [number.name.clone(), number.value.to_string(), number.help.clone()];
+                |number: &MetricView| [number.name.clone(), number.value.to_string(), number.help.clone()];
             let rows: Vec<_> = stats.gauges.iter().chain(&stats.counters).map(row).collect();
             table(["NAME", "VALUE", "MEANING"], &rows)
         }
@@ -55,7 +55,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::All { without, .. } => format!("all        {}\n", log::reached_all(without)),
         Reply::TimedOut { missing, .. } => format!("timed-out  {}\n", log::timed_out(missing)),
         Reply::Listening {} | Reply::Ended {} => String::new(),
-        Reply::Delivered(message) => format!("delivered  {}\n", message.line(&message.payload.shown())),
+        Reply::Delivered(message) => format!("delivered  {}\n", message.line(&message.payload.escaped())),
         Reply::Lost(lost) => format!("lost       {}\n", lost.line()),
         Reply::Missed { notices } => {
             format!(
@@ -75,7 +75,7 @@ fn unescaped_text(reply: &Reply) -> String {
             let text = text.unwrap_or_default();
             format!("written    {version}; reads now return the value from {owner}: {text}\n")
         }
-        Reply::Value(value) => value.value.as_ref().map_or_else(String::new, |value| value.shown() + "\n"),
+        Reply::Value(value) => value.value.as_ref().map_or_else(String::new, |value| value.escaped() + "\n"),
         Reply::Values(values) => values_text(values),
         Reply::Keys(keys) => keys.iter().map(|key| harmless(key) + "\n").collect(),
         Reply::Snapshot(maps) => {
@@ -99,7 +99,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Config(settings) => config::text(settings),
         Reply::Reloaded(done) => done.text() + "\n",
         Reply::Keyring(keys) => KeyView::table(keys),
-        Reply::Strangers(strangers) => strangers_text(strangers),
+        Reply::Strangers(strangers) => unknown_senders_text(strangers),
         Reply::Rotated(rotated) => rotated.text(),
         Reply::Domains(domains) => DomainView::table(domains),
         Reply::Leader(leader) => leader.text(),
@@ -126,7 +126,9 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Changed(value) => format!("changed    {}\n", value.line()),
         Reply::KvWritten { version, .. } => format!("written    {version}\n"),
         Reply::KvImported { .. } => String::new(),
-        Reply::KvEntry(entry) => entry.value.as_ref().map_or_else(String::new, |value| value.shown() + "\n"),
+        Reply::KvEntry(entry) => {
+            entry.value.as_ref().map_or_else(String::new, |value| value.escaped() + "\n")
+        }
         Reply::KvEntries(entries) => entries_text(entries),
         Reply::KvChanged(entry) => format!("changed    {}\n", entry.line()),
         Reply::Initial { values } => format!("initial    {values} current values follow\n"),
@@ -143,7 +145,7 @@ fn unescaped_text(reply: &Reply) -> String {
 
 const MEMBER_HEADERS: [&str; 8] = ["NAME", "STATE", "ADDRESS", "HEARD", "ZONE", "TAGS", "REACHED", "KEY"];
 
-fn members_text(members: &[ListedView]) -> String {
+fn members_text(members: &[MemberEntryView]) -> String {
     let rows: Vec<_> = members.iter().map(member_row).collect();
     if rows.is_empty() { NO_MEMBERS.to_owned() } else { table(MEMBER_HEADERS, &rows) }
 }
@@ -152,12 +154,12 @@ const NO_MEMBERS: &str = "no members yet: this agent is waiting for its name to 
                           seed to respond; see its log\n";
 
 /// The table of members with their metadata, ids, incarnations and boots.
-pub(crate) fn long_members_text(members: &[ListedView]) -> String {
+pub(crate) fn long_members_text(members: &[MemberEntryView]) -> String {
     if members.is_empty() {
         return NO_MEMBERS.to_owned();
     }
 
-    let row = |member: &ListedView| {
+    let row = |member: &MemberEntryView| {
         let [name, state, addr, heard, zone, tags, reached, key] = member_row(member);
         let MemberView { meta, id, incarnation, boot, protocol, .. } = member.member.clone();
         let protocol = protocol.map_or_else(String::new, versions);
@@ -170,12 +172,12 @@ pub(crate) fn long_members_text(members: &[ListedView]) -> String {
     table(headers, &members.iter().map(row).collect::<Vec<_>>())
 }
 
-fn member_row(listed: &ListedView) -> [String; 8] {
+fn member_row(listed: &MemberEntryView) -> [String; 8] {
     let member = &listed.member;
     let heard = match (member.heard_ms_ago, member.gone_ms_ago) {
         _ if member.oneself => "this agent".to_owned(),
-        (_, Some(gone)) => format!("{} {} ago", member.state, span(gone)),
-        (Some(heard), None) => format!("{} ago", span(heard)),
+        (_, Some(gone)) => format!("{} {} ago", member.state, format_ms(gone)),
+        (Some(heard), None) => format!("{} ago", format_ms(heard)),
         (None, None) => "never".to_owned(),
     };
     let reached = match member.route {
@@ -210,8 +212,8 @@ fn messages_text(messages: &[MessageView]) -> String {
     table(["FROM", "TOPIC", "BYTES", "PAYLOAD", "ID"], &messages.iter().map(row).collect::<Vec<_>>())
 }
 
-fn levels_text(levels: &[LevelView]) -> String {
-    let row = |level: &LevelView| {
+fn levels_text(levels: &[QueueUsageView]) -> String {
+    let row = |level: &QueueUsageView| {
         let max = level.max.map_or_else(String::new, |max| max.to_string());
         let name = level.name.strip_prefix("broadcasts_").unwrap_or(&level.name);
         [name.to_owned(), level.value.to_string(), max, level.help.clone()]
@@ -219,12 +221,16 @@ fn levels_text(levels: &[LevelView]) -> String {
     table(["NAME", "VALUE", "LIMIT", "MEANING"], &levels.iter().map(row).collect::<Vec<_>>())
 }
 
-fn why_text(why: &WhyView) -> String {
-    let since = |at: Option<u64>| at.map_or_else(|| "never".to_owned(), |ms| format!("{} ago", span(ms)));
+fn why_text(why: &DownReasonView) -> String {
+    let since =
+        |at: Option<u64>| at.map_or_else(|| "never".to_owned(), |ms| format!("{} ago", format_ms(ms)));
     let suspecters =
         if why.suspected_by.is_empty() { "no member".to_owned() } else { why.suspected_by.join(", ") };
     let mut rows = vec![
-        ["declared down".to_owned(), format!("{} ago by {}", span(why.declared_ms_ago), why.declared_by)],
+        [
+            "declared down".to_owned(),
+            format!("{} ago by {}", format_ms(why.declared_ms_ago), why.declared_by),
+        ],
         ["suspected".to_owned(), format!("{} by {suspecters}", since(why.suspected_ms_ago))],
         ["last heard".to_owned(), since(why.heard_ms_ago)],
         ["incarnation".to_owned(), why.incarnation.clone()],
@@ -233,7 +239,7 @@ fn why_text(why: &WhyView) -> String {
     if let Some(left) = why.probation_ms {
         rows.push([
             "on probation".to_owned(),
-            format!("{} unless it is suspected again (flap damping)", probation::meaning(left)),
+            format!("{} unless it is suspected again (flap damping)", probation::describe(left)),
         ]);
     }
     table(["MEMBER", &why.member], &rows)

@@ -22,7 +22,7 @@ pub(crate) fn payload(description: &str, arg: &OsStr) -> Result<Vec<u8>, Failure
 }
 
 /// The write for a key and its new value.
-pub(crate) fn put_of(put: &PutArgs) -> Result<WriteView, Failure> {
+pub(crate) fn put_write(put: &PutArgs) -> Result<WriteView, Failure> {
     let PutArgs { key, value, ttl, if_version, if_absent, if_changed } = put;
     let expect = if *if_absent { Some(String::new()) } else { if_version.map(|version| version.to_string()) };
     let value = Some(Bytes::of(&payload("value", value)?));
@@ -30,7 +30,7 @@ pub(crate) fn put_of(put: &PutArgs) -> Result<WriteView, Failure> {
 }
 
 /// The write that deletes a key.
-pub(crate) fn delete_of(key: &str, if_version: Option<Version>) -> WriteView {
+pub(crate) fn delete_write(key: &str, if_version: Option<Version>) -> WriteView {
     let expect = if_version.map(|version| version.to_string());
     WriteView { key: key.to_owned(), value: None, ttl_ms: None, expect, if_changed: false }
 }

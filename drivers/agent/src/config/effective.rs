@@ -10,7 +10,7 @@ use bruit_udp::core::{Config, ExtendedConfig};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
-use super::file::SAME;
+use super::file::SETTING_ALIASES;
 use super::options::{AgentOption, agent_options};
 use super::sources::{ResolvedOptions, Source};
 
@@ -30,7 +30,7 @@ pub(crate) struct SettingView {
 
 impl SettingView {
     /// Returns the `tag` setting for a member's current tags.
-    pub(crate) fn of_tags(tags: &BTreeMap<String, String>, source: &str) -> Self {
+    pub(crate) fn from_tags(tags: &BTreeMap<String, String>, source: &str) -> Self {
         let tags: Vec<_> = tags.iter().map(|(name, value)| quoted(&format!("{name}={value}"))).collect();
         let value = format!("[{}]", tags.join(", "));
         Self { name: "tag".to_owned(), value, source: source.to_owned(), default: false }
@@ -39,8 +39,8 @@ impl SettingView {
 
 /// Returns the agent's options, followed by the protocol settings. `defaults` contains the values that the
 /// agent has chosen for unset options.
-pub(crate) fn in_force(
-    given: &ResolvedOptions,
+pub(crate) fn effective_settings(
+    options: &ResolvedOptions,
     preset: &str,
     config: &Config,
     extended: &ExtendedConfig,
@@ -53,15 +53,15 @@ pub(crate) fn in_force(
         let name = option.name();
         // An option that is an alias of a setting is listed with the settings.
         let is_setting =
-            SAME.iter().any(|(alias, setting)| *alias == name && find(&table, setting).is_some());
-        if let Some((values, source)) = given.values.get(name)
+            SETTING_ALIASES.iter().any(|(alias, setting)| *alias == name && find(&table, setting).is_some());
+        if let Some((values, source)) = options.values.get(name)
             && !is_setting
         {
             let value = option_value(&option, values);
             settings.push(SettingView {
                 name: key(name),
                 value,
-                source: given.source(name, *source),
+                source: options.source(name, *source),
                 default: false,
             });
         } else if let Some((_, value)) = defaults.iter().find(|(option, _)| *option == name) {
@@ -72,7 +72,7 @@ pub(crate) fn in_force(
     }
 
     flatten(&table, "", &mut |name, value| {
-        let source = given.source_of_setting(name);
+        let source = options.source_of_setting(name);
         let default = source.is_none();
         let source = source.unwrap_or_else(|| format!("preset {preset}"));
         settings.push(SettingView { name: name.to_owned(), value: value_text(value), source, default });
@@ -99,7 +99,7 @@ impl ResolvedOptions {
         let is_nested = |setting: &str| {
             setting.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
-        let alias = SAME.iter().find(|(_, setting)| is_nested(setting)).map(|(option, _)| *option);
+        let alias = SETTING_ALIASES.iter().find(|(_, setting)| is_nested(setting)).map(|(option, _)| *option);
         let option = if name == "cluster" { Some(name) } else { alias };
         if let Some((option, (_, source))) =
             option.and_then(|option| Some((option, self.values.get(option)?)))
@@ -215,11 +215,11 @@ fn duration_text(duration: Duration) -> String {
 /// Quotes a string for TOML, and escapes its control characters.
 pub(super) fn quoted(text: &str) -> String {
     let mut quoted = String::from("\"");
-    for letter in text.chars() {
-        match letter {
-            '"' | '\\' => quoted.extend(['\\', letter]),
-            _ if !bruit_udp::core::text::needs_escape(letter) => quoted.push(letter),
-            _ => drop(write!(quoted, "\\U{:08x}", u32::from(letter))),
+    for ch in text.chars() {
+        match ch {
+            '"' | '\\' => quoted.extend(['\\', ch]),
+            _ if !bruit_udp::core::text::needs_escape(ch) => quoted.push(ch),
+            _ => drop(write!(quoted, "\\U{:08x}", u32::from(ch))),
         }
     }
     quoted + "\""

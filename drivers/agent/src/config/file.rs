@@ -15,7 +15,7 @@ use crate::base::label::abridged;
 use super::options::agent_options;
 
 /// Options that are aliases of settings. A file that contains both spellings is ambiguous, and is rejected.
-pub(super) const SAME: [(&str, &str); 3] = [
+pub(super) const SETTING_ALIASES: [(&str, &str); 3] = [
     ("elect", "election.mode"),
     ("priority", "election.priority"),
     ("multicast", "broadcast.first.multicast.group"),
@@ -80,7 +80,7 @@ impl ConfigFile {
                 return Err(with_line("a configuration file cannot include another file".to_owned()));
             }
 
-            let Some(option) = known.iter().find(|option| option.is_called(key)) else { continue };
+            let Some(option) = known.iter().find(|option| option.matches_key(key)) else { continue };
             let values = option.values(key, value.get_ref()).map_err(with_line)?;
             settings.remove(&**key);
             if options.insert(option.name().to_owned(), FileOption { values, line }).is_some() {
@@ -94,7 +94,7 @@ impl ConfigFile {
     }
 
     fn reject_duplicate_aliases(&self) -> Result<(), String> {
-        for (option, setting) in SAME {
+        for (option, setting) in SETTING_ALIASES {
             if let (Some(file_option), Some(line)) = (self.options.get(option), self.line_of(setting)) {
                 let line = line.max(file_option.line);
                 return Err(format!("line {line}: {option} and {setting} set the same value; remove one"));
@@ -112,19 +112,19 @@ impl ConfigFile {
     }
 
     /// Returns whether the file contains a setting.
-    pub(crate) fn names(&self, setting: &str) -> bool {
+    pub(crate) fn contains(&self, setting: &str) -> bool {
         self.line_of(setting).is_some()
     }
 
     /// Prefixes an error about a setting with the file's path and the setting's line number.
-    pub(super) fn blame(&self, error: &str) -> String {
+    pub(super) fn with_source(&self, error: &str) -> String {
         // The first setting that the message names is the invalid one. Later names only explain the error.
         let searched = abridged(error);
         let find_name = |name: &str| {
             let mut offsets = searched.match_indices(name).map(|(offset, _)| offset);
-            let is_word = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '-');
+            let is_word = |ch: char| ch.is_alphanumeric() || matches!(ch, '_' | '-');
             offsets.find(|offset| {
-                !searched[..*offset].ends_with(|letter| is_word(letter) || letter == '.')
+                !searched[..*offset].ends_with(|ch| is_word(ch) || ch == '.')
                     && !searched[offset + name.len()..].starts_with(is_word)
             })
         };
@@ -174,7 +174,7 @@ fn explain_unknown_key(error: &str) -> Option<String> {
     let (_, rest) = error.split_once("there is no setting ")?;
     let setting = rest.split(';').next()?;
     let Some((_, name)) = setting.rsplit_once('.') else { return Some(unknown_option_error(setting)) };
-    let option = agent_options().into_iter().find(|option| option.is_called(name) || name == "cluster")?;
+    let option = agent_options().into_iter().find(|option| option.matches_key(name) || name == "cluster")?;
     let name = if name == "cluster" { name } else { option.name() };
     Some(format!(
         "there is no setting {setting}; {name} is an agent option, so move it above the first [table]"

@@ -16,13 +16,13 @@ pub(crate) const FILE_VARIABLE: &str = "BRUIT_KEYRING";
 pub(crate) const TEXT_VARIABLE: &str = "BRUIT_KEYRING_TEXT";
 
 /// Returns the configured keys, and the name of their source for messages.
-pub(crate) fn given(option: Option<&PathBuf>) -> Result<Option<(Keys, String)>, Failure> {
+pub(crate) fn configured_keys(option: Option<&PathBuf>) -> Result<Option<(Keys, String)>, Failure> {
     select_source(option.cloned(), std::env::var_os(FILE_VARIABLE), std::env::var_os(TEXT_VARIABLE))
         .map_err(Failure::Usage)
 }
 
 /// Rejects an encryption key that was passed where the path of a key file is expected.
-pub(crate) fn must_be_a_path(path: &Path) -> Result<(), String> {
+pub(crate) fn reject_key_as_path(path: &Path) -> Result<(), String> {
     let is_key = path.to_str().is_some_and(|text| text.parse::<Keyring>().is_ok());
     if is_key {
         return Err(format!(
@@ -44,7 +44,7 @@ pub(crate) fn select_source(
             Err(format!("{from} is empty; set it to a key file, or omit it to run without encryption"))
         }
         (Some(path), None) => {
-            must_be_a_path(&path)?;
+            reject_key_as_path(&path)?;
             Ok(Some((Keys::File(path.clone()), path.display().to_string())))
         }
         (None, Some(text)) => {

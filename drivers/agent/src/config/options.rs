@@ -44,7 +44,7 @@ impl AgentOption {
     }
 
     /// Returns whether a key in a file refers to this option. Both `peers-file` and `peers_file` match.
-    pub(super) fn is_called(&self, name: &str) -> bool {
+    pub(super) fn matches_key(&self, name: &str) -> bool {
         let name = name.replace('_', "-");
         self.name() == name
             || self.0.get_all_aliases().is_some_and(|aliases| aliases.contains(&name.as_str()))
@@ -120,7 +120,7 @@ impl AgentOption {
 
     /// Parses the value of an environment variable. An empty variable counts as unset, because scripts and
     /// containers often pass unset variables that way.
-    pub(super) fn of_variable(&self, text: &str) -> Result<Option<Vec<String>>, String> {
+    pub(super) fn parse_variable(&self, text: &str) -> Result<Option<Vec<String>>, String> {
         let with_variable = |reason: String| format!("{}: {reason}", self.variable());
         if text.trim().is_empty() {
             return Ok(None);
@@ -246,7 +246,7 @@ mod tests {
         let options = agent_options();
         let values = |name: &str, text: &str| {
             let option = options.iter().find(|option| option.name() == name).expect("present");
-            option.of_variable(text).expect("valid").expect("given")
+            option.parse_variable(text).expect("valid").expect("given")
         };
         assert_eq!(values("tag", "role=web, ports=80,443,rack=7"), ["role=web", "ports=80,443", "rack=7"]);
         assert_eq!(values("on-query", "disk=df -h, A=b env"), ["disk=df -h, A=b env"]);

@@ -43,20 +43,20 @@ pub(crate) struct ResolvedOptions {
 #[derive(Debug)]
 pub(crate) enum ArgsError {
     /// The command line is invalid, or requests help.
-    Words(clap::Error),
+    CommandLine(clap::Error),
     /// An environment variable or the configuration file is invalid.
-    Rest(Failure),
+    Config(Failure),
 }
 
 impl From<clap::Error> for ArgsError {
     fn from(error: clap::Error) -> Self {
-        Self::Words(error)
+        Self::CommandLine(error)
     }
 }
 
 impl From<Failure> for ArgsError {
     fn from(failure: Failure) -> Self {
-        Self::Rest(failure)
+        Self::Config(failure)
     }
 }
 
@@ -110,7 +110,7 @@ fn fallback_value(
     if let Some(text) = variables(&option.variable()) {
         let text = text.into_string();
         let text = text.map_err(|_| Failure::Usage(format!("{} is not valid UTF-8", option.variable())))?;
-        if let Some(values) = option.of_variable(&text).map_err(Failure::Usage)? {
+        if let Some(values) = option.parse_variable(&text).map_err(Failure::Usage)? {
             return Ok(Some((values, Source::Variable)));
         }
     }
@@ -128,9 +128,9 @@ fn flag_values(flags: &ArgMatches, option: &AgentOption) -> Vec<String> {
 impl ResolvedOptions {
     /// Prefixes an error about an option, such as `--bind: ..`, with the variable or file line that set the
     /// option.
-    pub(crate) fn blame(&self, failure: Failure) -> Failure {
+    pub(crate) fn with_source(&self, failure: Failure) -> Failure {
         let location = |text: &str| {
-            let is_delimiter = |letter: char| letter != '-' && !letter.is_alphanumeric();
+            let is_delimiter = |ch: char| ch != '-' && !ch.is_alphanumeric();
             let name = text.strip_prefix("--")?.split(is_delimiter).next()?;
             match self.values.get(name)?.1 {
                 Source::Flag => None,
@@ -142,7 +142,7 @@ impl ResolvedOptions {
         match failure {
             Failure::Usage(text) => Failure::Usage(location(&text).unwrap_or_default() + &text),
             Failure::Refused(text) => Failure::Refused(location(&text).unwrap_or_default() + &text),
-            failure @ (Failure::NoAgent(_) | Failure::Exit(..) | Failure::Told) => failure,
+            failure @ (Failure::NoAgent(_) | Failure::Exit(..) | Failure::AlreadyReported) => failure,
         }
     }
 }

@@ -16,28 +16,28 @@ use bruit_udp::{Bruit, Builder, DriverNotice, JoinError, JournalSettings, Notice
 use serde_json::json;
 use tracing::Level;
 
-use crate::base::failure::{Failure, in_full};
-use crate::base::seats::{has_left, votes};
-use crate::base::units::shortened;
+use crate::base::failure::{Failure, error_chain};
+use crate::base::format::shortened;
+use crate::base::voters::{has_left, is_voter};
 use crate::base::{command, paths};
 use crate::cli::{AgentArgs, Kinds, Preset};
 use crate::config;
 use crate::config::{ResolvedOptions, key_source};
 use crate::member::control::{Caller, Connection, Control, Handler, Resume, SocketGroup};
 use crate::member::handler::RequestHandler;
-use crate::member::hooks::{Answered, LAST_WITHIN};
-use crate::member::hub::Hub;
+use crate::member::hooks::{DRAIN_TIMEOUT, QueryResponders};
+use crate::member::hub::NoticeHub;
 use crate::member::identity::Identity;
 use crate::member::live_config::LiveConfig;
+use crate::member::local_tags::{LocalTags, Tags};
 use crate::member::locks::Locks;
-use crate::member::log::Printer;
-use crate::member::log_format::{Known, Seen, line, reload_line};
+use crate::member::log::Logger;
+use crate::member::log_format::{LogContext, MemberDetails, line, reload_line};
 use crate::member::log_line::Line;
 use crate::member::metrics::EventCounters;
-use crate::member::own_tags::{OwnTags, Tags};
-use crate::member::plan::Plan;
-use crate::member::recent::Recent;
-use crate::member::signals::{End, Signals, signal_line};
+use crate::member::plan::StartupPlan;
+use crate::member::recent::RecentActivity;
+use crate::member::signals::{ShutdownReason, Signals, signal_line};
 use crate::member::unknown_senders::UnknownSenders;
 use crate::member::unsaved::UnsavedKeys;
 use crate::member::{dev, hooks, http, log, service};
@@ -58,11 +58,11 @@ const PANIC_MESSAGE: &str =
 /// Runs a member until a signal arrives, `bruit leave` completes, or the node stops itself.
 pub(crate) fn run(
     args: &AgentArgs,
-    given: &ResolvedOptions,
+    options: &ResolvedOptions,
     control: Option<PathBuf>,
     json: bool,
 ) -> Result<(), Failure> {
-    fail_on_panic(|| run_member(args, given, control, json))
+    fail_on_panic(|| run_member(args, options, control, json))
 }
 
 /// Turns a panic of this thread into a failure, so that the exit code is the same for every thread.
@@ -73,41 +73,41 @@ fn fail_on_panic(run: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failur
 
 fn run_member(
     args: &AgentArgs,
-    given: &ResolvedOptions,
+    options: &ResolvedOptions,
     control: Option<PathBuf>,
     json: bool,
 ) -> Result<(), Failure> {
-    let plan = Plan::of(args, given)?;
+    let plan = StartupPlan::of(args, options)?;
     log::start(args.log_level, json);
-    let Plan { config, multicast, identity, seeds, .. } = plan.clone();
+    let StartupPlan { config, multicast, identity, seeds, .. } = plan.clone();
 
     // With the random cluster name, every killed agent would leave another socket file behind.
     let cluster = if args.dev { dev::NAME } else { &config.cluster };
     let group = SocketGroup::resolve(args.control_group.as_deref(), control.as_deref())?;
     let path = control.map_or_else(|| paths::default_socket(cluster, &identity.name), Ok)?;
-    let keys = key_source::given(args.keyring.as_ref())?;
+    let keys = key_source::configured_keys(args.keyring.as_ref())?;
     let control = Control::bind(path)?;
     if let Some(group) = group {
         group.grant(control.path())?;
     }
     let http = args.hooks.http.map(http::bind).transpose()?;
-    let signals = Signals::register(given.file.is_some()).map_err(Failure::refused)?;
+    let signals = Signals::register(options.file.is_some()).map_err(Failure::refused)?;
 
-    let (tags, tags_warning) = OwnTags::at_start(args.state.as_deref(), args.tag.iter().cloned().collect());
+    let (tags, tags_warning) = LocalTags::load(args.state.as_deref(), args.tag.iter().cloned().collect());
     let started = start(args, &plan, tags.tags(), keys.clone());
-    let (bruit, notices) = started.map_err(|failure| given.blame(failure))?;
+    let (bruit, notices) = started.map_err(|failure| options.with_source(failure))?;
 
-    let printer = Printer { name: identity.name.clone() };
-    log_listening(&bruit, &control, &printer);
-    log_startup_notes(args, &plan, &bruit, &printer, tags_warning.or_else(|| tags.persist().err()));
+    let logger = Logger { name: identity.name.clone() };
+    log_listening(&bruit, &control, &logger);
+    log_startup_notes(args, &plan, &bruit, &logger, tags_warning.or_else(|| tags.persist().err()));
 
     let status = format!("member {} of {}", identity.name, config.cluster);
     let mut contacts = seeds;
     contacts.extend(multicast.map(|(group, _)| group.to_string()));
-    trace(&bruit, &args.trace, printer.clone()).map_err(Failure::refused)?;
+    trace(&bruit, &args.trace, logger.clone()).map_err(Failure::refused)?;
 
     let (shutdown_tx, shutdown_rx) = channel();
-    let hub = Arc::new(Hub::default());
+    let hub = Arc::new(NoticeHub::default());
     let counters = EventCounters::start(&hub).map_err(Failure::refused)?;
     let name_conflict = format!("another process is using {}; {}", identity.label(), identity.origin());
     let defaults = vec![
@@ -116,26 +116,24 @@ fn run_member(
         ("control", control.path().display().to_string()),
         ("preset", plan.preset.clone()),
     ];
-    let live_config = Arc::new(LiveConfig::new(given, &plan, tags, defaults));
+    let live_config = Arc::new(LiveConfig::new(options, &plan, tags, defaults));
 
     let keys = keys.map(|(_, from)| from);
     let has_disk = args.state.is_some() && !config.store.persist_after.is_zero();
     let settings = (identity, args.config.preset, config, keys);
-    let responders = Arc::new(Answered::default());
-    let recent = Arc::new(Recent::default());
-    let sinks: (&Hub, _) = (&hub, Arc::clone(&recent));
+    let responders = Arc::new(QueryResponders::default());
+    let recent = Arc::new(RecentActivity::default());
+    let sinks: (&NoticeHub, _) = (&hub, Arc::clone(&recent));
     let log_done =
-        log_notices(bruit.clone(), sinks, printer.clone(), settings, has_disk).map_err(Failure::refused)?;
+        log_notices(bruit.clone(), sinks, logger.clone(), settings, has_disk).map_err(Failure::refused)?;
 
-    let unsaved = UnsavedKeys::watch(&hub, printer.clone());
-    let hooks_done =
-        hooks::start(&args.hooks, &bruit, &hub, &responders, &printer, (control.path(), &recent))
-            .map_err(Failure::refused)?;
-    command::keep_reaping().map_err(Failure::refused)?;
+    let unsaved = UnsavedKeys::watch(&hub, logger.clone());
+    let hooks_done = hooks::start(&args.hooks, &bruit, &hub, &responders, &logger, (control.path(), &recent))
+        .map_err(Failure::refused)?;
+    command::start_reaper().map_err(Failure::refused)?;
 
     let unknown_senders = Arc::new(UnknownSenders::default());
-    let locks =
-        Locks::start(bruit.clone(), plan.voters.clone(), printer.clone()).map_err(Failure::refused)?;
+    let locks = Locks::start(bruit.clone(), plan.voters.clone(), logger.clone()).map_err(Failure::refused)?;
 
     // The readers above must subscribe to the hub before this point, or they would miss the first notices.
     forward_notices(
@@ -147,7 +145,7 @@ fn run_member(
     )
     .map_err(Failure::refused)?;
     signals
-        .watch(shutdown_tx.clone(), reloader(&bruit, &live_config, printer.clone()))
+        .watch(shutdown_tx.clone(), reloader(&bruit, &live_config, logger.clone()))
         .map_err(Failure::refused)?;
 
     bruit.join(&contacts).map_err(|error| {
@@ -159,7 +157,7 @@ fn run_member(
     }
 
     // Clients that have connected earlier wait in the listen backlog until this point.
-    let answerer = RequestHandler {
+    let handler = RequestHandler {
         bruit: bruit.clone(),
         seeds: Mutex::new(Vec::new()),
         hub,
@@ -171,34 +169,34 @@ fn run_member(
         locks: Arc::clone(&locks),
         voters: plan.voters,
     };
-    let answerer = serve(&control, answerer, &contacts, shutdown_tx).map_err(Failure::refused)?;
+    let handler = serve(&control, handler, &contacts, shutdown_tx).map_err(Failure::refused)?;
     if let Some(listener) = http {
-        http::serve(listener, answerer).map_err(Failure::refused)?;
+        http::serve(listener, handler).map_err(Failure::refused)?;
     }
     service::ready(&status);
 
-    let result = await_shutdown(&bruit, &shutdown_rx, &locks, printer).and_then(|()| unsaved.check(&bruit));
+    let result = await_shutdown(&bruit, &shutdown_rx, &locks, logger).and_then(|()| unsaved.check(&bruit));
     // The hook threads and the log thread close these channels when they exit.
-    let _ = hooks_done.recv_timeout(LAST_WITHIN + LOG_FLUSH_TIMEOUT);
-    command::end_all();
+    let _ = hooks_done.recv_timeout(DRAIN_TIMEOUT + LOG_FLUSH_TIMEOUT);
+    command::kill_all();
     let _ = log_done.recv_timeout(LOG_FLUSH_TIMEOUT);
     result
 }
 
 /// Returns the SIGHUP handler, which reloads the configuration and logs the result.
-fn reloader(bruit: &Bruit, live_config: &Arc<LiveConfig>, printer: Printer) -> impl Fn() + Send + use<> {
+fn reloader(bruit: &Bruit, live_config: &Arc<LiveConfig>, logger: Logger) -> impl Fn() + Send + use<> {
     let bruit = bruit.clone();
     let live_config = Arc::clone(live_config);
-    move || printer.print(&reload_line(&live_config.reload(&bruit)), bruit.clock().now())
+    move || logger.print(&reload_line(&live_config.reload(&bruit)), bruit.clock().now())
 }
 
 fn start(
     args: &AgentArgs,
-    plan: &Plan,
+    plan: &StartupPlan,
     tags: &Tags,
     keys: Option<(Keys, String)>,
 ) -> Result<(Bruit, Notices), Failure> {
-    let Plan { config, extended, bind, multicast, identity, voters, .. } = plan.clone();
+    let StartupPlan { config, extended, bind, multicast, identity, voters, .. } = plan.clone();
     let mut builder = Builder::new(&identity.name, config)
         .extended_config(extended)
         .zone(shortened(&args.zone, ZONE_BYTES_MAX))
@@ -260,7 +258,7 @@ pub(crate) fn full_address(bind: &str, group: Option<SocketAddr>) -> Option<Stri
 /// Converts a start-up error into a failure that names the relevant options.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other errors concern no option")]
 pub(crate) fn start_failure(error: &StartError, args: &AgentArgs) -> Failure {
-    let text = in_full(error);
+    let text = error_chain(error);
     match error {
         StartError::NoStateDir => Failure::Usage(format!("{text}: pass --state DIR")),
         StartError::Multicast { source, .. } => Failure::Refused(match &args.interface {
@@ -309,24 +307,24 @@ fn is_transient(error: &io::Error) -> bool {
 /// Logs start-up notes and warnings about the configuration.
 fn log_startup_notes(
     args: &AgentArgs,
-    plan: &Plan,
+    plan: &StartupPlan,
     bruit: &Bruit,
-    printer: &Printer,
+    logger: &Logger,
     tags_warning: Option<String>,
 ) {
     let log_line = |level, event, text: String| {
-        let line = Line::new(event, text.clone(), json!({ "text": text })).at(level);
-        printer.print(&line, bruit.clock().now());
+        let line = Line::new(event, text.clone(), json!({ "text": text })).with_level(level);
+        logger.print(&line, bruit.clock().now());
     };
 
-    if let Some(text) = plan.identity.taken_over(args) {
+    if let Some(text) = plan.identity.restored_name_message(args) {
         log_line(Level::INFO, "named", text);
     }
     if args.dev {
         let cluster = &plan.config.cluster;
         let text = format!("this is the only voter of the temporary cluster {cluster}; it persists nothing");
         let fields = json!({ "text": text, "cluster": cluster });
-        printer.print(&Line::new("dev", text, fields), bruit.clock().now());
+        logger.print(&Line::new("dev", text, fields), bruit.clock().now());
     }
 
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -347,21 +345,21 @@ fn log_startup_notes(
     }
 }
 
-fn log_listening(bruit: &Bruit, control: &Control, printer: &Printer) {
+fn log_listening(bruit: &Bruit, control: &Control, logger: &Logger) {
     let id = bruit.id().to_string();
     let addr = bruit.local_addr();
     let epoch = bruit.read(|node| node.incarnation().epoch);
     let socket = control.path().display().to_string();
     let text = format!("on {addr}, control socket {socket}");
-    let name = &printer.name;
+    let name = &logger.name;
     let fields =
         json!({ "addr": addr, "name": name, "id": id, "epoch": epoch.to_string(), "control": socket });
-    printer.print(&Line::new("listening", text, fields), bruit.clock().now());
+    logger.print(&Line::new("listening", text, fields), bruit.clock().now());
 }
 
 /// Logs traced datagrams on a separate thread, so that slow output cannot delay the node's thread. Datagrams
 /// are omitted from the trace while the queue is full.
-fn trace(bruit: &Bruit, selections: &[Kinds], printer: Printer) -> io::Result<()> {
+fn trace(bruit: &Bruit, selections: &[Kinds], logger: Logger) -> io::Result<()> {
     let kinds: Vec<_> = selections.iter().flat_map(|selection| selection.0.iter().copied()).collect();
     if kinds.is_empty() {
         return Ok(());
@@ -371,7 +369,7 @@ fn trace(bruit: &Bruit, selections: &[Kinds], printer: Printer) -> io::Result<()
     let print = move || {
         for (at, text) in lines {
             let fields = json!({ "text": text });
-            printer.print(&Line::new("trace", text, fields), at);
+            logger.print(&Line::new("trace", text, fields), at);
         }
     };
     thread::Builder::new().name("bruit-trace".to_owned()).spawn(print)?;
@@ -382,8 +380,8 @@ fn trace(bruit: &Bruit, selections: &[Kinds], printer: Printer) -> io::Result<()
 /// Logs notices on a separate thread, so that slow output does not delay the hub's other readers.
 fn log_notices(
     bruit: Bruit,
-    (hub, recent): (&Hub, Arc<Recent>),
-    printer: Printer,
+    (hub, recent): (&NoticeHub, Arc<RecentActivity>),
+    logger: Logger,
     (identity, preset, config, keys): (Identity, Preset, Config, Option<String>),
     has_disk: bool,
 ) -> io::Result<Receiver<()>> {
@@ -401,30 +399,30 @@ fn log_notices(
         Some(Notice::KvNotHandedOver { .. }) => !has_disk,
         _ => true,
     };
-    let notices = hub.read(is_logged);
+    let notices = hub.subscribe(is_logged);
 
     let print = move || {
         let _log_guard = log_guard;
         let member = |id| bruit.read(|node| member_details(node, id));
-        let context = Known { identity, id: bruit.id(), preset, config, keys, member };
+        let context = LogContext { identity, id: bruit.id(), preset, config, keys, member };
         for notice in notices {
-            if recent.is_quiet(&notice) {
+            if recent.take_top_ping(&notice) {
                 continue;
             }
             let line = line(&notice, &context);
             recent.record(&notice, &line);
-            printer.print(&line, bruit.clock().now());
+            logger.print(&line, bruit.clock().now());
         }
     };
     thread::Builder::new().name("bruit-print".to_owned()).spawn(print)?;
     Ok(log_done)
 }
 
-fn member_details(node: &Node, id: NodeId) -> Seen {
+fn member_details(node: &Node, id: NodeId) -> MemberDetails {
     let member = node.member(id);
     let addr = member.as_ref().map(|member| member.addr);
     let name = member.map(|member| member.name.into_owned()).unwrap_or_default();
-    Seen { name, addr, has_left: has_left(node, id), votes: votes(node, id) }
+    MemberDetails { name, addr, has_left: has_left(node, id), votes: is_voter(node, id) }
 }
 
 /// Forwards notices to the hub, and requests a shutdown after a fatal notice. `name_conflict` is the error
@@ -432,8 +430,8 @@ fn member_details(node: &Node, id: NodeId) -> Seen {
 fn forward_notices(
     bruit: Bruit,
     notices: Notices,
-    (hub, unknown_senders, locks): (Arc<Hub>, Arc<UnknownSenders>, Arc<Locks>),
-    shutdown_tx: Sender<End>,
+    (hub, unknown_senders, locks): (Arc<NoticeHub>, Arc<UnknownSenders>, Arc<Locks>),
+    shutdown_tx: Sender<ShutdownReason>,
     name_conflict: String,
 ) -> io::Result<()> {
     let forward = move || {
@@ -450,21 +448,21 @@ fn forward_notices(
         hub.end();
 
         if bruit.has_panicked() {
-            let _ = shutdown_tx.send(End::Stopped(PANIC_MESSAGE.to_owned()));
+            let _ = shutdown_tx.send(ShutdownReason::Stopped(PANIC_MESSAGE.to_owned()));
         } else if !departed {
             // After a leave, the thread that requested the leave triggers the shutdown.
-            let _ = shutdown_tx.send(End::Stopped("this member has stopped".to_owned()));
+            let _ = shutdown_tx.send(ShutdownReason::Stopped("this member has stopped".to_owned()));
         }
     };
     thread::Builder::new().name("bruit-notices".to_owned()).spawn(forward).map(drop)
 }
 
 /// Returns the shutdown reason if a notice is fatal.
-fn shutdown_reason(notice: &DriverNotice, name_conflict: &str) -> Option<End> {
+fn shutdown_reason(notice: &DriverNotice, name_conflict: &str) -> Option<ShutdownReason> {
     match notice {
-        DriverNotice::Node(Notice::Removed) => Some(End::Stopped(REMOVED.to_owned())),
+        DriverNotice::Node(Notice::Removed) => Some(ShutdownReason::Stopped(REMOVED.to_owned())),
         DriverNotice::Node(Notice::IdentityConflict { stopped: true, .. } | Notice::NameTaken { .. }) => {
-            Some(End::Stopped(name_conflict.to_owned()))
+            Some(ShutdownReason::Stopped(name_conflict.to_owned()))
         }
         DriverNotice::Node(_) | DriverNotice::Trouble(_) | DriverNotice::Lagged { .. } => None,
     }
@@ -472,46 +470,46 @@ fn shutdown_reason(notice: &DriverNotice, name_conflict: &str) -> Option<End> {
 
 fn serve(
     control: &Control,
-    answerer: RequestHandler,
+    handler: RequestHandler,
     seeds: &[String],
-    shutdown_tx: Sender<End>,
+    shutdown_tx: Sender<ShutdownReason>,
 ) -> io::Result<Arc<RequestHandler>> {
-    let answerer = Arc::new(answerer);
-    answerer.record_seeds(seeds.to_vec());
-    control.serve(RequestRouter { answerer: Arc::clone(&answerer), shutdown_tx })?;
-    Ok(answerer)
+    let handler = Arc::new(handler);
+    handler.record_seeds(seeds.to_vec());
+    control.serve(RequestRouter { handler: Arc::clone(&handler), shutdown_tx })?;
+    Ok(handler)
 }
 
 /// Routes the requests of the control socket, and ends the agent after it has answered `bruit leave`.
 struct RequestRouter {
-    answerer: Arc<RequestHandler>,
-    shutdown_tx: Sender<End>,
+    handler: Arc<RequestHandler>,
+    shutdown_tx: Sender<ShutdownReason>,
 }
 
 impl Handler for RequestRouter {
-    fn answer(&self, request: Request, caller: &Caller<'_>) -> Response {
-        self.answerer.answer(request, caller)
+    fn handle(&self, request: Request, caller: &Caller<'_>) -> Response {
+        self.handler.handle(request, caller)
     }
 
-    fn written(&self, response: &Response) {
+    fn on_response_sent(&self, response: &Response) {
         if matches!(response, Response::Ok(Reply::Left { .. })) {
-            let _ = self.shutdown_tx.send(End::Left);
+            let _ = self.shutdown_tx.send(ShutdownReason::Left);
         }
     }
 
     fn lock(&self, request: LockRequest, connection: Connection, resume: Resume) {
-        self.answerer.locks.serve(request, connection, resume);
+        self.handler.locks.serve(request, connection, resume);
     }
 }
 
 /// Logs a received signal on a separate thread, so that slow output does not delay the leave. The returned
 /// channel closes once the line is written.
-fn log_signal(signal: i32, bruit: &Bruit, printer: Printer) -> Receiver<()> {
+fn log_signal(signal: i32, bruit: &Bruit, logger: Logger) -> Receiver<()> {
     let (log_guard, log_done) = channel();
     let at = bruit.clock().now();
     let print = move || {
         let _log_guard: Sender<()> = log_guard;
-        printer.print(&signal_line(signal), at);
+        logger.print(&signal_line(signal), at);
     };
     // If the thread cannot start, the member leaves without logging the signal.
     let _ = thread::Builder::new().name("bruit-signal".to_owned()).spawn(print);
@@ -521,22 +519,27 @@ fn log_signal(signal: i32, bruit: &Bruit, printer: Printer) -> Receiver<()> {
 /// Waits for a shutdown request, and then stops the node.
 fn await_shutdown(
     bruit: &Bruit,
-    shutdown_rx: &Receiver<End>,
+    shutdown_rx: &Receiver<ShutdownReason>,
     locks: &Locks,
-    printer: Printer,
+    logger: Logger,
 ) -> Result<(), Failure> {
     let reason = shutdown_rx.recv();
     service::stopping();
-    fail_on_panic(|| shut_down(reason.ok(), bruit, locks, printer))?;
+    fail_on_panic(|| shut_down(reason.ok(), bruit, locks, logger))?;
 
     // Another thread may have panicked during the leave.
     if bruit.has_panicked() { Err(Failure::Refused(PANIC_MESSAGE.to_owned())) } else { Ok(()) }
 }
 
-fn shut_down(reason: Option<End>, bruit: &Bruit, locks: &Locks, printer: Printer) -> Result<(), Failure> {
+fn shut_down(
+    reason: Option<ShutdownReason>,
+    bruit: &Bruit,
+    locks: &Locks,
+    logger: Logger,
+) -> Result<(), Failure> {
     match reason {
-        Some(End::Signal(signal)) => {
-            let log_done = log_signal(signal, bruit, printer);
+        Some(ShutdownReason::Signal(signal)) => {
+            let log_done = log_signal(signal, bruit, logger);
             locks.stop_jobs();
             // The leave is rejected only if it is unnecessary: the node is already leaving or has stopped.
             let _ = bruit.leave(LEAVE_TIMEOUT);
@@ -544,11 +547,11 @@ fn shut_down(reason: Option<End>, bruit: &Bruit, locks: &Locks, printer: Printer
             let _ = log_done.recv_timeout(LOG_FLUSH_TIMEOUT);
             Ok(())
         }
-        Some(End::Left) => {
+        Some(ShutdownReason::Left) => {
             bruit.stop();
             Ok(())
         }
-        Some(End::Stopped(reason)) => {
+        Some(ShutdownReason::Stopped(reason)) => {
             locks.stop_jobs_after_failure(&reason);
             bruit.stop();
             Err(Failure::Refused(reason))
@@ -568,16 +571,16 @@ mod tests {
     /// Returns the message that an agent with these arguments prints for a start-up error.
     fn failure(args: &[&str], error: &StartError) -> String {
         let cli = Cli::parse_from([&["bruit", "agent"], args].concat());
-        let CliCommand::Agent(args) = cli.does else { panic!("expected the agent command") };
+        let CliCommand::Agent(args) = cli.subcommand else { panic!("expected the agent command") };
         start_failure(error, &args).to_string()
     }
 
     /// Runs the shutdown of an agent whose node panics at its next command, which `provoke` causes.
-    fn exit_after_panic(provoke: impl FnOnce(&Bruit, &Sender<End>)) -> (u8, String) {
+    fn exit_after_panic(provoke: impl FnOnce(&Bruit, &Sender<ShutdownReason>)) -> (u8, String) {
         let (bruit, notices) =
             Builder::new("one", Config::local("test")).start("127.0.0.1:0").expect("bound");
-        let printer = Printer { name: "one".to_owned() };
-        let locks = Locks::start(bruit.clone(), Vec::new(), printer.clone()).expect("a thread");
+        let logger = Logger { name: "one".to_owned() };
+        let locks = Locks::start(bruit.clone(), Vec::new(), logger.clone()).expect("a thread");
         let (shutdown_tx, shutdown_rx) = channel();
         let readers = (Arc::default(), Arc::default(), Arc::clone(&locks));
         forward_notices(bruit.clone(), notices, readers, shutdown_tx.clone(), String::new())
@@ -585,8 +588,7 @@ mod tests {
 
         bruit.inject_panic(|event| matches!(event, Event::Command(_)));
         provoke(&bruit, &shutdown_tx);
-        let failure =
-            await_shutdown(&bruit, &shutdown_rx, &locks, printer).expect_err("a panic is a failure");
+        let failure = await_shutdown(&bruit, &shutdown_rx, &locks, logger).expect_err("a panic is a failure");
         (failure.code(), failure.to_string())
     }
 
@@ -595,8 +597,8 @@ mod tests {
         let request = |bruit: &Bruit| {
             thread::scope(|scope| assert!(scope.spawn(|| bruit.command(Command::Stand)).join().is_err()));
         };
-        let terminate = |shutdown_tx: &Sender<End>| {
-            shutdown_tx.send(End::Signal(signal_hook::consts::SIGTERM)).expect("sent")
+        let terminate = |shutdown_tx: &Sender<ShutdownReason>| {
+            shutdown_tx.send(ShutdownReason::Signal(signal_hook::consts::SIGTERM)).expect("sent")
         };
         let expected = (1, PANIC_MESSAGE.to_owned());
 
@@ -612,9 +614,9 @@ mod tests {
     #[test]
     fn bind_address_without_a_host_is_the_wildcard() {
         let full = |bind| full_address(bind, None);
-        let given = [":7001", "::1", "[::]:7001", "10.0.0.1:0"];
+        let options = [":7001", "::1", "[::]:7001", "10.0.0.1:0"];
         assert_eq!(
-            given.map(full),
+            options.map(full),
             ["0.0.0.0:7001", "::1", "[::]:7001", "10.0.0.1:0"].map(|addr| Some(addr.to_owned()))
         );
         assert_eq!(full(""), None, "both families");
@@ -654,7 +656,7 @@ mod tests {
 
     #[test]
     fn failed_dns_lookup_is_not_a_usage_error() {
-        let CliCommand::Agent(args) = Cli::parse_from(["bruit", "agent"]).does else {
+        let CliCommand::Agent(args) = Cli::parse_from(["bruit", "agent"]).subcommand else {
             panic!("expected the agent command")
         };
         let code = |source| {

@@ -20,7 +20,7 @@ use crate::base::paths;
 use crate::protocol::locks::LockRequest;
 use crate::protocol::refusal::Refusal;
 use crate::protocol::{Request, Response};
-pub(crate) use caller::{Caller, Connection, DISCONNECTED, IDLE, LOOK_EVERY};
+pub(crate) use caller::{Caller, Connection, DISCONNECTED, IDLE_TIMEOUT, LIVENESS_CHECK_INTERVAL};
 use capacity::Capacity;
 pub(crate) use capacity::{CALLERS_MAX, SUBSCRIPTIONS_MAX};
 pub(crate) use group::SocketGroup;
@@ -31,10 +31,10 @@ pub(crate) type Resume = Box<dyn FnOnce(Connection) + Send>;
 /// Handles the requests of the control socket.
 pub(crate) trait Handler: Send + Sync + 'static {
     /// Returns the last response to a request, and may send others before it.
-    fn answer(&self, request: Request, caller: &Caller<'_>) -> Response;
+    fn handle(&self, request: Request, caller: &Caller<'_>) -> Response;
 
     /// Called after the attempt to send the final response, even if that attempt failed.
-    fn written(&self, response: &Response);
+    fn on_response_sent(&self, response: &Response);
 
     /// Takes over a connection for as long as it waits for a lock or holds it.
     fn lock(&self, request: LockRequest, connection: Connection, resume: Resume);
@@ -51,7 +51,7 @@ impl Control {
     /// Binds the socket with mode 0600. Must be called before any thread starts, because it briefly changes
     /// the process-wide umask.
     pub(crate) fn bind(path: PathBuf) -> Result<Self, Failure> {
-        paths::must_fit(&path)?;
+        paths::check_socket_path_len(&path)?;
         if UnixStream::connect(&path).is_ok() {
             let path = path.display();
             return Err(Failure::Refused(format!(
@@ -121,12 +121,12 @@ struct Server<H> {
 impl<H: Handler> Server<H> {
     fn admit(self: &Arc<Self>, stream: UnixStream) {
         let connection = Connection::new(stream);
-        if self.capacity.await_room() {
+        if self.capacity.await_free_slot() {
             return self.start(connection);
         }
 
         let text = format!("too many connections: the agent serves at most {CALLERS_MAX} commands at a time");
-        Caller::new(connection, &self.capacity).turn_away(text);
+        Caller::new(connection, &self.capacity).refuse(text);
     }
 
     fn start(self: &Arc<Self>, connection: Connection) {
@@ -147,7 +147,7 @@ impl<H: Handler> Server<H> {
             }
             Err(error) => {
                 let text = format!("too many connections: the agent cannot start a thread: {error}");
-                Caller::new(connection, &self.capacity).turn_away(text);
+                Caller::new(connection, &self.capacity).refuse(text);
             }
         }
     }
@@ -163,14 +163,14 @@ impl<H: Handler> Server<H> {
                     self.handler.lock(request, caller.into_connection(), resume);
                     break;
                 }
-                Ok(request) => self.handler.answer(request, &caller),
+                Ok(request) => self.handler.handle(request, &caller),
                 Err(error) => {
                     Response::Refused(Refusal::invalid(format!("cannot read the request: {error}")))
                 }
             };
 
             let result = caller.send(&response);
-            self.handler.written(&response);
+            self.handler.on_response_sent(&response);
             result?;
         }
         Ok(())

@@ -25,11 +25,14 @@ static CLUSTER: LazyLock<String> =
     LazyLock::new(|| format!("{NAME}-{:016x}", RandomState::new().hash_one(())));
 
 /// Refuses the options that contradict `--dev`, and returns the arguments for its settings.
-pub(super) fn config_args(args: &AgentArgs, given: &ResolvedOptions) -> Result<ConfigArgs, Failure> {
+pub(super) fn config_args(args: &AgentArgs, options: &ResolvedOptions) -> Result<ConfigArgs, Failure> {
     let has_cluster = args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
     let conflicts = [
         ("--cluster", has_cluster),
-        ("`cluster` in the --config file", given.file.as_ref().is_some_and(|file| file.names("cluster"))),
+        (
+            "`cluster` in the --config file",
+            options.file.as_ref().is_some_and(|file| file.contains("cluster")),
+        ),
         ("--join", !args.join.is_empty()),
         ("--peers-file", args.peers_file.is_some()),
         ("--multicast", args.multicast.is_some()),

@@ -7,12 +7,12 @@ use bruit_udp::core::quorum::{NodeStatus, Roster, RosterChange, Seat};
 use bruit_udp::core::{Node, NodeId, Rejected};
 
 use crate::base::label::{harmless, node_label};
-use crate::base::seats::{has_left, is_live, seat_label};
+use crate::base::voters::{has_left, is_live, roster_node_label};
 use crate::protocol::probation::PROBATION;
 
 /// Explains why a command was rejected.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other rejections name no member")]
-pub(crate) fn in_words(node: &Node, rejected: &Rejected) -> String {
+pub(crate) fn explain_rejection(node: &Node, rejected: &Rejected) -> String {
     let name = |id: &NodeId| node_label(node, *id);
     match rejected {
         Rejected::NotJoined => {
@@ -42,7 +42,7 @@ pub(crate) fn in_words(node: &Node, rejected: &Rejected) -> String {
 }
 
 /// Explains why a roster change was rejected.
-pub(crate) fn of_roster(node: &Node, change: &RosterChange, rejected: &Rejected) -> String {
+pub(crate) fn explain_roster_rejection(node: &Node, change: &RosterChange, rejected: &Rejected) -> String {
     let new = if let RosterChange::Replace(roster) = change { Some(roster) } else { None };
     match (rejected, new) {
         (Rejected::NotLeader, _) => not_leader(node),
@@ -59,8 +59,10 @@ pub(crate) fn of_roster(node: &Node, change: &RosterChange, rejected: &Rejected)
         (Rejected::VotersAtOnce, Some(roster)) => {
             let ids = |roster: &Roster| voters(roster).map(|(id, _)| *id).collect::<BTreeSet<_>>();
             let before = node.quorum().roster().map(ids).unwrap_or_default();
-            let mut changed: Vec<_> =
-                before.symmetric_difference(&ids(roster)).map(|id| seat_label(node, roster, *id)).collect();
+            let mut changed: Vec<_> = before
+                .symmetric_difference(&ids(roster))
+                .map(|id| roster_node_label(node, roster, *id))
+                .collect();
             changed.sort();
             format!(
                 "add or remove only one voter at a time, to prevent split brain; this change affects {}: {}",
@@ -68,7 +70,7 @@ pub(crate) fn of_roster(node: &Node, change: &RosterChange, rejected: &Rejected)
                 changed.join(", ")
             )
         }
-        (rejected, _) => in_words(node, rejected),
+        (rejected, _) => explain_rejection(node, rejected),
     }
 }
 

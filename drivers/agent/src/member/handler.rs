@@ -10,19 +10,19 @@ use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, Seat};
 use bruit_udp::core::{Broadcast, Command, MemberState, Node, NodeId, Readiness, Rejected};
 use bruit_udp::{Bruit, ElectionMode, Leadership, Retire};
 
-use crate::base::failure::in_full;
+use crate::base::failure::error_chain;
+use crate::base::format::state_name;
 use crate::base::label::node_label;
 use crate::base::label::quoted;
 use crate::base::roster::RosterFile;
-use crate::base::seats::votes;
-use crate::base::units::state_name;
+use crate::base::voters::is_voter;
 use crate::member::control::Caller;
-use crate::member::hooks::Answered;
-use crate::member::hub::Hub;
+use crate::member::hooks::QueryResponders;
+use crate::member::hub::NoticeHub;
 use crate::member::live_config::LiveConfig;
 use crate::member::locks::Locks;
 use crate::member::metrics::{self, EventCounters};
-use crate::member::recent::Recent;
+use crate::member::recent::RecentActivity;
 use crate::member::unknown_senders::UnknownSenders;
 use crate::member::{errors, rotation, vote};
 use crate::protocol::election::LeaderView;
@@ -30,16 +30,16 @@ use crate::protocol::health::HealthView;
 use crate::protocol::info::InfoView;
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
-use crate::protocol::messages::levels;
-use crate::protocol::probation::ListedView;
+use crate::protocol::messages::queue_usage;
+use crate::protocol::probation::MemberEntryView;
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::shards;
 use crate::protocol::top::TopView;
 use crate::protocol::warnings::WarningView;
 use crate::protocol::{
-    NumberView, PeerView, REVISION, Reply, Request, Response, SETTLES_WITHIN, StatsView, WhyView, probation,
-    warnings,
+    DownReasonView, MetricView, PeerView, REVISION, ROSTER_COMMIT_TIMEOUT, Reply, Request, Response,
+    StatsView, probation, warnings,
 };
 
 /// The maximum time that the response to a roster change waits for replication to all members.
@@ -53,10 +53,10 @@ pub(crate) struct RequestHandler {
     pub(crate) bruit: Bruit,
     /// The seeds from the command line and from requests, for `bruit peers list`.
     pub(crate) seeds: Mutex<Vec<String>>,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) hub: Arc<NoticeHub>,
     pub(crate) live_config: Arc<LiveConfig>,
-    pub(crate) responders: Arc<Answered>,
-    pub(crate) recent: Arc<Recent>,
+    pub(crate) responders: Arc<QueryResponders>,
+    pub(crate) recent: Arc<RecentActivity>,
     pub(crate) counters: Arc<EventCounters>,
     pub(crate) unknown_senders: Arc<UnknownSenders>,
     pub(crate) locks: Arc<Locks>,
@@ -67,7 +67,7 @@ pub(crate) struct RequestHandler {
 impl RequestHandler {
     /// Handles a request, and returns its final response. Intermediate responses are sent directly to
     /// `caller`.
-    pub(crate) fn answer(&self, request: Request, caller: &Caller<'_>) -> Response {
+    pub(crate) fn handle(&self, request: Request, caller: &Caller<'_>) -> Response {
         match self.reply(request, caller) {
             Ok(reply) => Response::Ok(reply),
             Err(reason) => Response::Refused(reason),
@@ -83,7 +83,7 @@ impl RequestHandler {
             }
             Request::Members {} => Ok(Reply::Members(self.listed())),
             Request::Join { seeds } => {
-                bruit.join(&seeds).map_err(|error| in_full(&error))?;
+                bruit.join(&seeds).map_err(|error| error_chain(&error))?;
                 self.record_seeds(seeds);
                 Ok(Reply::Done {})
             }
@@ -120,8 +120,8 @@ impl RequestHandler {
             }
             Request::TopPing { id } => self.quiet_ping(&id),
             Request::Top {} => Ok(Reply::Top(Box::new(self.top()))),
-            Request::Query(query) => self.ask_members(None, query, caller),
-            Request::QueryTo { members, query } => self.ask_members(Some(&members), query, caller),
+            Request::Query(query) => self.send_query(None, query, caller),
+            Request::QueryTo { members, query } => self.send_query(Some(&members), query, caller),
             Request::Queries { name } => self.queries(&name, caller),
             Request::Respond { query, reply } => self.respond(&query, reply),
             Request::Listen { topic } => self.listen(topic, caller),
@@ -130,11 +130,11 @@ impl RequestHandler {
             Request::ChangeTags { set, unset } => self.change_tags(set, &unset),
             Request::Status {} => {
                 let status = bruit.read(|node| StatusView::of(node, bruit.clock().now()));
-                Ok(Reply::Status(status.with(self.concerns())))
+                Ok(Reply::Status(status.with_warnings(self.health_warnings())))
             }
             Request::Info {} => {
                 let mut info = bruit.read(|node| InfoView::of(node, bruit.clock().now()));
-                info.health = info.health.with(&self.concerns());
+                info.health = info.health.with_warnings(&self.health_warnings());
                 Ok(Reply::Info(Box::new(info)))
             }
             Request::Monitor {} => self.monitor(caller),
@@ -194,7 +194,7 @@ impl RequestHandler {
             Request::KvGet { key } => self.kv_get(&key),
             Request::KvList { prefix } => self.kv_list(&prefix),
             Request::KvWatch { prefix, initial } => self.kv_watch(&prefix, initial.into(), caller),
-            Request::Pending {} => Ok(Reply::Pending(bruit.read(levels))),
+            Request::Pending {} => Ok(Reply::Pending(bruit.read(queue_usage))),
         }
     }
 
@@ -204,20 +204,20 @@ impl RequestHandler {
 
     /// Explains to the user why a command was rejected.
     pub(crate) fn refused(&self, rejected: &Rejected) -> Refusal {
-        Refusal::new(Code::of(rejected), self.bruit.read(|node| errors::in_words(node, rejected)))
+        Refusal::new(Code::of(rejected), self.bruit.read(|node| errors::explain_rejection(node, rejected)))
     }
 
     fn leave(&self, within: Duration) -> Result<Reply, Rejected> {
         self.locks.stop_jobs();
         let alone = self.is_alone();
-        let (votes, vote) = self.bruit.read(|node| (votes(node, node.id()), vote::describe_kept(node)));
+        let (votes, vote) = self.bruit.read(|node| (is_voter(node, node.id()), vote::describe_kept(node)));
         let acknowledged = self.bruit.leave(within).inspect_err(|_| self.locks.resume())?;
         Ok(Reply::Left { acknowledged, alone, votes, vote })
     }
 
     fn leave_permanently(&self, within: Duration) -> Result<Reply, Rejected> {
         let alone = self.is_alone();
-        let was_voter = self.bruit.read(|node| votes(node, node.id()));
+        let was_voter = self.bruit.read(|node| is_voter(node, node.id()));
         self.locks.stop_jobs();
         let left = self.bruit.leave_permanently(within).inspect_err(|_| self.locks.resume())?;
         let vote = was_voter.then(|| self.bruit.read(|node| vote::describe_removal(node, left)));
@@ -235,12 +235,15 @@ impl RequestHandler {
     /// Changes the roster. With leases, retries until the previous change is committed. A new leader starts
     /// to commit the previous change when it first receives such a request.
     fn change_roster(&self, change: RosterChange) -> Result<Reply, Refusal> {
-        let deadline = Instant::now() + SETTLES_WITHIN;
+        let deadline = Instant::now() + ROSTER_COMMIT_TIMEOUT;
         let version = loop {
             match self.bruit.change_roster(change.clone()) {
                 Err(Rejected::RosterUnsettled) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
                 Err(rejected) => {
-                    return Err(self.bruit.read(|node| errors::of_roster(node, &change, &rejected)).into());
+                    return Err(self
+                        .bruit
+                        .read(|node| errors::explain_roster_rejection(node, &change, &rejected))
+                        .into());
                 }
                 Ok(version) => break version,
             }
@@ -282,25 +285,27 @@ impl RequestHandler {
     }
 
     pub(crate) fn health(&self) -> HealthView {
-        self.bruit.read(|node| HealthView::of(node, self.bruit.clock().now())).with(&self.concerns())
+        self.bruit
+            .read(|node| HealthView::of(node, self.bruit.clock().now()))
+            .with_warnings(&self.health_warnings())
     }
 
     /// Returns the health warnings: the node's current conditions, and recent non-fatal errors.
-    fn concerns(&self) -> Vec<WarningView> {
-        let mut concerns = self.bruit.read(warnings::of);
+    fn health_warnings(&self) -> Vec<WarningView> {
+        let mut health_warnings = self.bruit.read(warnings::of);
         let now = self.bruit.clock().now();
-        concerns.extend(self.bruit.read(|node| warnings::replication(node, now)));
-        concerns.extend(self.bruit.read(|node| warnings::congestion(node, now)));
-        concerns.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
+        health_warnings.extend(self.bruit.read(|node| warnings::replication(node, now)));
+        health_warnings.extend(self.bruit.read(|node| warnings::congestion(node, now)));
+        health_warnings.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
 
-        concerns.extend(self.recent.troubles());
+        health_warnings.extend(self.recent.warnings());
         if let Readiness::Unstored(slot) = self.bruit.read(|node| node.readiness(now)) {
-            concerns.extend(self.recent.overdue_write(slot));
+            health_warnings.extend(self.recent.overdue_write(slot));
         }
         if !self.bruit.unwritten_slots().is_empty() {
-            concerns.extend(self.recent.write_failure());
+            health_warnings.extend(self.recent.write_failure());
         }
-        concerns
+        health_warnings
     }
 
     pub(crate) fn leader(&self) -> LeaderView {
@@ -353,7 +358,7 @@ impl RequestHandler {
     }
 
     /// Returns the members, each with its remaining flap damping time.
-    pub(crate) fn listed(&self) -> Vec<ListedView> {
+    pub(crate) fn listed(&self) -> Vec<MemberEntryView> {
         let now = self.bruit.clock().now();
         let on_probation: BTreeMap<String, u64> = self.bruit.read(|node| {
             let left = |id| Some((id, probation::left_ms(node, id, now)?));
@@ -363,7 +368,7 @@ impl RequestHandler {
 
         let listed = |member: MemberView| {
             let probation_ms = on_probation.get(&member.id).copied();
-            ListedView { member, probation_ms }
+            MemberEntryView { member, probation_ms }
         };
         self.members().into_iter().map(listed).collect()
     }
@@ -459,11 +464,11 @@ impl RequestHandler {
 
     pub(crate) fn stats(&self) -> StatsView {
         let driver = self.bruit.driver_stats();
-        let concerns = self.concerns();
+        let health_warnings = self.health_warnings();
         let now = self.bruit.clock().now();
 
         let stats = self.bruit.read(|node| {
-            let number = |(name, value, help): (&str, u64, &str)| NumberView::new(name, value, help);
+            let number = |(name, value, help): (&str, u64, &str)| MetricView::new(name, value, help);
             StatsView {
                 name: node.member(node.id()).map(|me| me.name.into_owned()).unwrap_or_default(),
                 id: node.id().to_string(),
@@ -475,28 +480,28 @@ impl RequestHandler {
                     .map(number)
                     .chain(self.counters.values())
                     .collect(),
-                gauges: metrics::gauges(node, now, &concerns),
+                gauges: metrics::gauges(node, now, &health_warnings),
                 concerns: Vec::new(),
             }
         });
-        StatsView { concerns, ..stats }
+        StatsView { concerns: health_warnings, ..stats }
     }
 
     fn why(&self, member: &str) -> Result<Reply, Refusal> {
         let id = self.find(member)?;
         let now = self.bruit.clock().now();
-        let concerns = if id == self.bruit.id() { self.concerns() } else { Vec::new() };
+        let health_warnings = if id == self.bruit.id() { self.health_warnings() } else { Vec::new() };
 
         self.bruit.read(|node| match node.why_down(id) {
-            Some(obituary) => Ok(Reply::Why(WhyView::of(node, id, obituary, now))),
+            Some(obituary) => Ok(Reply::Why(DownReasonView::of(node, id, obituary, now))),
             None => {
                 let label = node_label(node, id);
                 if let Some(left) = probation::left_ms(node, id, now) {
-                    return Err(format!("{label} is on probation: {}", probation::meaning(left)).into());
+                    return Err(format!("{label} is on probation: {}", probation::describe(left)).into());
                 }
 
                 let clock_skew = if id == node.id() { None } else { warnings::clock_ahead(node, id) };
-                let notes = concerns.into_iter().map(|concern| concern.text).chain(clock_skew);
+                let notes = health_warnings.into_iter().map(|concern| concern.text).chain(clock_skew);
                 let notes: String = notes.map(|text| format!("; {text}")).collect();
 
                 let text = match node.member(id).map(|member| member.state) {

@@ -17,15 +17,15 @@ use serde::Serialize;
 use serde_json::json;
 use tracing::Level;
 
-use crate::base::command::{Run, command_answer};
+use crate::base::command::{Run, run_query_handler};
 use crate::base::duration::millis;
 use crate::base::label::quoted;
 use crate::cli::HookArgs;
 use crate::member::backlog::{Backlog, QueuedEvent, Task};
-use crate::member::hub::Hub;
-use crate::member::log::Printer;
+use crate::member::hub::NoticeHub;
+use crate::member::log::Logger;
 use crate::member::log_line::Line;
-use crate::member::recent::Recent;
+use crate::member::recent::RecentActivity;
 use crate::protocol::member::MemberView;
 use crate::protocol::queries::failed;
 use crate::protocol::warnings::WarningView;
@@ -36,13 +36,13 @@ static RUNNING_QUERIES: AtomicUsize = AtomicUsize::new(0);
 /// The timeout of an event handler. Later events are queued while the handler runs.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the agent waits at shutdown for queued events to be handled.
-pub(crate) const LAST_WITHIN: Duration = Duration::from_secs(1);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of connected `bruit answer` clients for each query name.
 #[derive(Debug, Default)]
-pub(crate) struct Answered(Mutex<BTreeMap<String, usize>>);
+pub(crate) struct QueryResponders(Mutex<BTreeMap<String, usize>>);
 
-impl Answered {
+impl QueryResponders {
     fn change(&self, name: &str, update: impl FnOnce(&mut usize)) {
         let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         update(names.entry(name.to_owned()).or_default());
@@ -63,7 +63,7 @@ impl Answered {
 /// A guard that keeps a client registered as a responder.
 #[derive(Debug)]
 pub(crate) struct ResponderGuard {
-    registry: Arc<Answered>,
+    registry: Arc<QueryResponders>,
     name: String,
 }
 
@@ -78,18 +78,18 @@ impl Drop for ResponderGuard {
 pub(crate) fn start(
     args: &HookArgs,
     bruit: &Bruit,
-    hub: &Hub,
-    responders: &Arc<Answered>,
-    printer: &Printer,
-    (control, recent): (&Path, &Arc<Recent>),
+    hub: &NoticeHub,
+    responders: &Arc<QueryResponders>,
+    logger: &Logger,
+    (control, recent): (&Path, &Arc<RecentActivity>),
 ) -> io::Result<Receiver<()>> {
     // The path must be absolute, because a handler may change its working directory.
     let control = std::path::absolute(control)?;
-    let hooks = Hooks { bruit: bruit.clone(), printer: printer.clone(), recent: Arc::clone(recent), control };
+    let hooks = Hooks { bruit: bruit.clone(), logger: logger.clone(), recent: Arc::clone(recent), control };
 
     let commands: BTreeMap<String, String> = args.on_query.iter().cloned().collect();
     let is_query = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Query { .. }));
-    let queries = hub.read(is_query);
+    let queries = hub.subscribe(is_query);
     let responders = Arc::clone(responders);
     let query_hooks = hooks.clone();
     let answer = move || {
@@ -115,7 +115,7 @@ pub(crate) fn start(
                 Some(Notice::Member { .. } | Notice::Delivered { .. } | Notice::Leadership(_))
             )
         };
-        let events = hub.read(is_event);
+        let events = hub.subscribe(is_event);
         hooks.spawn_event_handler(command, events, running.clone())?;
     }
     Ok(done)
@@ -137,8 +137,8 @@ struct MemberEventView {
 #[derive(Clone, Debug)]
 struct Hooks {
     bruit: Bruit,
-    printer: Printer,
-    recent: Arc<Recent>,
+    logger: Logger,
+    recent: Arc<RecentActivity>,
     /// The socket of this agent.
     control: PathBuf,
 }
@@ -161,7 +161,7 @@ impl Hooks {
         let run = move || {
             let _permit = permit;
             let from = name_of(&hooks.bruit, id.origin);
-            let answer = command_answer(&command, &name, &from, &payload, within, Some(&hooks.control));
+            let answer = run_query_handler(&command, &name, &from, &payload, within, Some(&hooks.control));
             if let Err(error) = &answer {
                 hooks.report_failure("--on-query", &format!("{name}={command}"), &error.to_string());
             }
@@ -204,7 +204,7 @@ impl Hooks {
                 }
             }
 
-            let (dropped, lost) = backlog.close(LAST_WITHIN);
+            let (dropped, lost) = backlog.close(DRAIN_TIMEOUT);
             if lost > 0 {
                 hooks.report_dropped(&command, lost);
             }
@@ -223,7 +223,7 @@ impl Hooks {
 
     fn on_event(&self, command: &str, event: &QueuedEvent) {
         let QueuedEvent { notice, time_ms } = event;
-        let mut env = vec![("BRUIT_AGENT", self.printer.name.clone()), ("BRUIT_TIME", time_ms.to_string())];
+        let mut env = vec![("BRUIT_AGENT", self.logger.name.clone()), ("BRUIT_TIME", time_ms.to_string())];
         let mut input = Vec::new();
 
         if let Notice::Member { change, member } = notice {
@@ -242,7 +242,7 @@ impl Hooks {
             input = payload.to_vec();
         } else if let Notice::Leadership(leadership) = notice {
             let (leader, token) = match leadership {
-                Leadership::Leading { token } => (self.printer.name.clone(), token.to_string()),
+                Leadership::Leading { token } => (self.logger.name.clone(), token.to_string()),
                 Leadership::Following { leader, token, .. } => {
                     (name_of(&self.bruit, *leader), token.to_string())
                 }
@@ -267,9 +267,10 @@ impl Hooks {
     /// Reports a handler failure in the log and as a health warning.
     fn report_failure(&self, option: &str, command: &str, reason: &str) {
         let text = format!("{option} {}: {reason}", quoted(command));
-        self.recent.worry(WarningView::new("command", text.clone()));
+        self.recent.record_warning(WarningView::new("command", text.clone()));
         let fields = json!({ "option": option, "command": command, "text": reason });
-        self.printer.print(&Line::new("command", text, fields).at(Level::WARN), self.bruit.clock().now());
+        self.logger
+            .print(&Line::new("command", text, fields).with_level(Level::WARN), self.bruit.clock().now());
     }
 }
 

@@ -59,7 +59,7 @@ pub(crate) fn bind(addr: SocketAddr) -> Result<TcpListener, Failure> {
 }
 
 /// Serves HTTP on a new thread, until the process exits.
-pub(crate) fn serve(listener: TcpListener, answerer: Arc<RequestHandler>) -> io::Result<()> {
+pub(crate) fn serve(listener: TcpListener, handler: Arc<RequestHandler>) -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = {
         let _entered = runtime.enter();
@@ -67,12 +67,12 @@ pub(crate) fn serve(listener: TcpListener, answerer: Arc<RequestHandler>) -> io:
     };
     let serve = move || {
         let tasks = tokio::task::LocalSet::new();
-        tasks.block_on(&runtime, accept(listener, answerer));
+        tasks.block_on(&runtime, accept(listener, handler));
     };
     thread::Builder::new().name("bruit-http".to_owned()).spawn(serve).map(drop)
 }
 
-async fn accept(listener: tokio::net::TcpListener, answerer: Arc<RequestHandler>) {
+async fn accept(listener: tokio::net::TcpListener, handler: Arc<RequestHandler>) {
     let permits = Arc::new(Semaphore::new(CLIENTS_MAX));
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -82,9 +82,9 @@ async fn accept(listener: tokio::net::TcpListener, answerer: Arc<RequestHandler>
         };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
 
-        let answerer = Arc::clone(&answerer);
+        let handler = Arc::clone(&handler);
         let service = service_fn(move |request: Request<Incoming>| {
-            let response = route(request.method(), request.uri(), &answerer);
+            let response = route(request.method(), request.uri(), &handler);
             async move { Ok::<_, Infallible>(response) }
         });
         let mut server = http1::Builder::new();
@@ -103,11 +103,11 @@ async fn accept(listener: tokio::net::TcpListener, answerer: Arc<RequestHandler>
 }
 
 /// Returns the response to a request. HEAD is handled like GET, and hyper omits the body.
-fn route(method: &Method, uri: &Uri, answerer: &RequestHandler) -> Response<Full<Bytes>> {
+fn route(method: &Method, uri: &Uri, handler: &RequestHandler) -> Response<Full<Bytes>> {
     let allowed = HeaderValue::from_static("GET, HEAD, OPTIONS");
     if method == Method::OPTIONS {
         // Some load balancers use OPTIONS for health checks.
-        let mut response = route(&Method::HEAD, uri, answerer);
+        let mut response = route(&Method::HEAD, uri, handler);
         response.headers_mut().insert(ALLOW, allowed);
         *response.body_mut() = Full::default();
         return response;
@@ -130,7 +130,7 @@ fn route(method: &Method, uri: &Uri, answerer: &RequestHandler) -> Response<Full
     match uri.path() {
         "/" => respond(StatusCode::OK, TEXT, PATHS),
         "/health" => {
-            let health = answerer.health();
+            let health = handler.health();
             let status = if health.healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
             respond(status, TEXT, health.text())
         }
@@ -138,10 +138,10 @@ fn route(method: &Method, uri: &Uri, answerer: &RequestHandler) -> Response<Full
             let omit_labels =
                 uri.query().is_some_and(|query| query.split('&').any(|parameter| parameter == "labels=none"));
             let labels = if omit_labels { Labels::Scraper } else { Labels::Own };
-            respond(StatusCode::OK, METRICS, prometheus::render(&answerer.stats(), labels))
+            respond(StatusCode::OK, METRICS, prometheus::render(&handler.stats(), labels))
         }
-        "/members" => json(Reply::Members(answerer.listed())),
-        "/leader" => json(Reply::Leader(answerer.leader())),
+        "/members" => json(Reply::Members(handler.listed())),
+        "/leader" => json(Reply::Leader(handler.leader())),
         _ => respond(StatusCode::NOT_FOUND, TEXT, format!("not found; available paths:\n{PATHS}")),
     }
 }

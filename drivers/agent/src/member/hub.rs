@@ -8,18 +8,21 @@ use bruit_udp::{DriverNotice, Notices};
 
 /// The set of notice readers, shared by all threads of the agent.
 #[derive(Debug, Default)]
-pub(crate) struct Hub {
+pub(crate) struct NoticeHub {
     readers: Mutex<Readers>,
 }
 
-impl Hub {
+impl NoticeHub {
     fn lock(&self) -> MutexGuard<'_, Readers> {
         self.readers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a reader of the notices that `filter` accepts from now on. The limits on connections bound the
     /// number of readers.
-    pub(crate) fn read(&self, filter: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static) -> Notices {
+    pub(crate) fn subscribe(
+        &self,
+        filter: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static,
+    ) -> Notices {
         let mut readers = self.lock();
         // Counting removes the dropped readers, which would pile up while no notice arrives.
         readers.count();

@@ -5,8 +5,8 @@ use std::process;
 use bruit_driver::StateDir;
 use bruit_udp::core::limits::NAME_BYTES_MAX;
 
+use crate::base::format::shortened;
 use crate::base::label::harmless;
-use crate::base::units::shortened;
 use crate::cli::AgentArgs;
 use crate::member::dev;
 
@@ -53,7 +53,7 @@ impl Identity {
     }
 
     /// Returns the message to log if the name was restored from the state directory.
-    pub(crate) fn taken_over(&self, args: &AgentArgs) -> Option<String> {
+    pub(crate) fn restored_name_message(&self, args: &AgentArgs) -> Option<String> {
         let (Origin::Directory, Some(dir)) = (self.origin, &args.state) else { return None };
         let name = harmless(&self.name);
         let dir = dir.display();

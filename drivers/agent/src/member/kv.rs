@@ -10,7 +10,7 @@ use crate::member::control::Caller;
 use crate::member::handler::RequestHandler;
 use crate::protocol::maps::{KvView, WatchStart, WriteView};
 use crate::protocol::refusal::{Code, Refusal};
-use crate::protocol::{COMPLETE_WITHIN, Reply};
+use crate::protocol::{INITIAL_SYNC_TIMEOUT, Reply};
 
 impl RequestHandler {
     /// Writes to the KV store. A conditional write first waits for the initial KV sync.
@@ -22,7 +22,7 @@ impl RequestHandler {
 
         let writes = writes.into_iter().map(WriteView::write).collect::<Result<Vec<_>, _>>()?;
         if if_changed || writes.iter().any(|write| write.expect != Expect::Anything) {
-            self.bruit.kv().complete(COMPLETE_WITHIN);
+            self.bruit.kv().complete(INITIAL_SYNC_TIMEOUT);
         }
 
         let expects_absent = writes.iter().any(|write| write.expect == Expect::Nothing);
@@ -44,7 +44,7 @@ impl RequestHandler {
     /// Imports a batch of a backup. Put-if-absent writes to existing keys are skipped and counted.
     pub(crate) fn kv_import(&self, writes: Vec<WriteView>) -> Result<Reply, Refusal> {
         let writes = writes.into_iter().map(WriteView::write).collect::<Result<Vec<_>, _>>()?;
-        self.bruit.kv().complete(COMPLETE_WITHIN);
+        self.bruit.kv().complete(INITIAL_SYNC_TIMEOUT);
 
         let count = writes.len();
         let new: Vec<Write> = self.bruit.read(|node| {
@@ -64,7 +64,7 @@ impl RequestHandler {
         let kv = self.bruit.kv();
         // After a start, the key may still arrive with the initial KV sync.
         let entry = kv.entry(key).or_else(|| {
-            kv.complete(COMPLETE_WITHIN);
+            kv.complete(INITIAL_SYNC_TIMEOUT);
             kv.entry(key)
         });
 
@@ -80,7 +80,7 @@ impl RequestHandler {
     /// Lists the keys with this prefix. Fails instead of returning a partial list, which could become a
     /// backup.
     pub(crate) fn kv_list(&self, prefix: &str) -> Result<Reply, Refusal> {
-        self.bruit.kv().complete(COMPLETE_WITHIN);
+        self.bruit.kv().complete(INITIAL_SYNC_TIMEOUT);
         self.require_initial_sync()?;
         let entries =
             self.bruit.read(|node| node.kv().list(prefix).map(|entry| KvView::of(&entry)).collect());
@@ -102,14 +102,14 @@ impl RequestHandler {
     ) -> Result<Reply, Refusal> {
         if start == WatchStart::Values {
             // A client that mirrors the store would treat a key that is not yet synced as deleted.
-            self.bruit.kv().complete(COMPLETE_WITHIN);
+            self.bruit.kv().complete(INITIAL_SYNC_TIMEOUT);
             self.require_initial_sync()?;
         }
 
         let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::KvChanged));
-        let mut notices = self.hub.read(is_change);
+        let mut notices = self.hub.subscribe(is_change);
         let subscription = caller.subscribe()?;
-        caller.wait_without_limit()?;
+        caller.disable_write_timeout()?;
 
         let mut follower = KvFollower::new(prefix.to_owned());
         let current = self.bruit.read(|node| follower.next(node.kv()));
@@ -141,7 +141,7 @@ fn replies(update: KvUpdate) -> Vec<Reply> {
             let values = entries.iter().map(|entry| Reply::KvChanged(KvView::of(entry)));
             iter::once(missed).chain(values).collect()
         }
-        KvUpdate::Changed(change) => vec![Reply::KvChanged(KvView::of_change(&change))],
+        KvUpdate::Changed(change) => vec![Reply::KvChanged(KvView::from_change(&change))],
     }
 }
 

@@ -7,12 +7,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bruit_udp::Bruit;
 use bruit_udp::core::{Command, ElectionMode};
 
-use crate::base::failure::in_full;
+use crate::base::failure::error_chain;
 use crate::cli::{AgentArgs, Cli, CliCommand};
 use crate::config;
 use crate::config::{ArgsError, ResolvedOptions, SettingView};
-use crate::member::own_tags::OwnTags;
-use crate::member::plan::Plan;
+use crate::member::local_tags::LocalTags;
+use crate::member::plan::StartupPlan;
 use crate::member::{log, service};
 use crate::protocol::reload::ReloadView;
 
@@ -30,19 +30,20 @@ pub(crate) struct LiveConfig {
 /// overwrite each other.
 #[derive(Debug)]
 pub(crate) struct LiveState {
-    pub(crate) tags: OwnTags,
+    pub(crate) tags: LocalTags,
     settings: Vec<SettingView>,
     seeds: Vec<String>,
 }
 
 impl LiveConfig {
     pub(crate) fn new(
-        given: &ResolvedOptions,
-        plan: &Plan,
-        tags: OwnTags,
+        options: &ResolvedOptions,
+        plan: &StartupPlan,
+        tags: LocalTags,
         defaults: Vec<(&'static str, String)>,
     ) -> Self {
-        let settings = config::in_force(given, &plan.preset, &plan.config, &plan.extended, &defaults);
+        let settings =
+            config::effective_settings(options, &plan.preset, &plan.config, &plan.extended, &defaults);
         let state = LiveState { tags, settings, seeds: plan.seeds.clone() };
         Self { argv: std::env::args_os().collect(), defaults, state: Mutex::new(state) }
     }
@@ -56,8 +57,8 @@ impl LiveConfig {
         let state = self.lock();
         let mut settings = state.settings.clone();
 
-        if state.tags.are_changed() {
-            let view = SettingView::of_tags(state.tags.tags(), "bruit tags set");
+        if state.tags.has_runtime_changes() {
+            let view = SettingView::from_tags(state.tags.tags(), "bruit tags set");
             match settings.iter_mut().find(|setting| setting.name == view.name) {
                 Some(setting) => *setting = view,
                 None => settings.insert(0, view),
@@ -85,19 +86,20 @@ impl LiveConfig {
 
     fn reload_and_apply(&self, bruit: &Bruit) -> Result<ReloadView, String> {
         let read = config::read(self.argv.clone(), &|name| std::env::var_os(name));
-        let (cli, given) = read.map_err(|error| match error {
-            ArgsError::Words(error) => error.to_string(),
-            ArgsError::Rest(failure) => failure.to_string(),
+        let (cli, options) = read.map_err(|error| match error {
+            ArgsError::CommandLine(error) => error.to_string(),
+            ArgsError::Config(failure) => failure.to_string(),
         })?;
-        let Cli { does: CliCommand::Agent(args), .. } = cli else {
+        let Cli { subcommand: CliCommand::Agent(args), .. } = cli else {
             return Err("this is no agent".to_owned());
         };
-        if given.file.is_none() {
+        if options.file.is_none() {
             return Err("no configuration file to reload: the agent was started without --config".to_owned());
         }
 
-        let plan = Plan::of(&args, &given).map_err(|failure| failure.to_string())?;
-        let settings = config::in_force(&given, &plan.preset, &plan.config, &plan.extended, &self.defaults);
+        let plan = StartupPlan::of(&args, &options).map_err(|failure| failure.to_string())?;
+        let settings =
+            config::effective_settings(&options, &plan.preset, &plan.config, &plan.extended, &self.defaults);
 
         let mut state = self.lock();
         let mut outcome = ReloadView::default();
@@ -124,11 +126,17 @@ impl LiveConfig {
 
 impl LiveState {
     /// Applies a changed setting. Returns `false` if the change needs a restart.
-    fn apply(&mut self, name: &str, bruit: &Bruit, args: &AgentArgs, plan: &Plan) -> Result<bool, String> {
-        let refused = |error: &dyn std::error::Error| format!("{name}: {}", in_full(error));
+    fn apply(
+        &mut self,
+        name: &str,
+        bruit: &Bruit,
+        args: &AgentArgs,
+        plan: &StartupPlan,
+    ) -> Result<bool, String> {
+        let refused = |error: &dyn std::error::Error| format!("{name}: {}", error_chain(error));
         match name {
             "tag" => {
-                let tags = self.tags.with_given(args.tag.iter().cloned().collect());
+                let tags = self.tags.with_configured(args.tag.iter().cloned().collect());
                 self.set_tags(tags, bruit).map_err(|rejected| refused(&rejected))?;
             }
             "meta" => bruit.set_meta(args.meta.as_bytes()).map_err(|rejected| refused(&rejected))?,
@@ -156,7 +164,7 @@ impl LiveState {
     /// returned.
     pub(crate) fn set_tags(
         &mut self,
-        tags: OwnTags,
+        tags: LocalTags,
         bruit: &Bruit,
     ) -> Result<Option<String>, bruit_udp::core::Rejected> {
         bruit.set_tags(tags.tags().clone())?;

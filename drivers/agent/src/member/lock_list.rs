@@ -50,7 +50,7 @@ impl RequestHandler {
     /// Requests one page of the list from the leader, and retries after a timeout.
     fn fetch_lock_page(&self, from: &str, skip: u32) -> Result<Vec<LockLine>, Refusal> {
         let is_list = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::LockList { .. }));
-        let mut notices = self.hub.read(is_list);
+        let mut notices = self.hub.subscribe(is_list);
 
         for _ in 0..PAGE_ATTEMPTS {
             self.command(Command::ListLocks { from: from.to_owned(), skip })?;

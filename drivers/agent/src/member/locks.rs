@@ -26,7 +26,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::member::control::{CALLERS_MAX, Connection, Resume, SUBSCRIPTIONS_MAX};
-use crate::member::log::Printer;
+use crate::member::log::Logger;
 use crate::member::service;
 use crate::protocol::Response;
 use crate::protocol::locks::LockRequest;
@@ -48,8 +48,8 @@ pub(crate) struct Locks {
     /// When the agent started.
     started: Instant,
     /// The longest grace period for stopping a job: a third of the maximum TTL.
-    time_to_stop_max: Duration,
-    printer: Printer,
+    grace_period_max: Duration,
+    logger: Logger,
     runtime: runtime::Handle,
     clients: Arc<Semaphore>,
     clients_max: usize,
@@ -73,21 +73,21 @@ struct Task<'a> {
     client: Client,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock_mutex<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Locks {
     /// Starts the thread that runs the lock tasks.
-    pub(crate) fn start(bruit: Bruit, voters: Vec<String>, printer: Printer) -> io::Result<Arc<Self>> {
+    pub(crate) fn start(bruit: Bruit, voters: Vec<String>, logger: Logger) -> io::Result<Arc<Self>> {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let clients_max = reserve_descriptors();
         let locks = Self {
             started: Instant::now(),
-            time_to_stop_max: bruit.read(|node| node.config().election.lease),
+            grace_period_max: bruit.read(|node| node.config().election.lease),
             bruit,
             voters,
-            printer,
+            logger,
             runtime: runtime.handle().clone(),
             clients: Arc::new(Semaphore::new(clients_max)),
             clients_max,
@@ -110,12 +110,12 @@ impl Locks {
         let locks = Arc::clone(self);
         self.runtime.spawn(async move {
             let name = request.name.clone();
-            let changes = locked(&locks.wakers).entry(name.clone()).or_default().subscribe();
+            let changes = lock_mutex(&locks.wakers).entry(name.clone()).or_default().subscribe();
             if let Ok(client) = Client::new(connection, changes, resume) {
                 Task { locks: &locks, request, client }.run().await;
             }
 
-            let mut wakers = locked(&locks.wakers);
+            let mut wakers = lock_mutex(&locks.wakers);
             if wakers.get(&name).is_some_and(watch::Sender::is_closed) {
                 wakers.remove(&name);
             }
@@ -134,13 +134,13 @@ impl Locks {
     }
 
     fn wake(&self, name: &str) {
-        if let Some(waker) = locked(&self.wakers).get(name) {
+        if let Some(waker) = lock_mutex(&self.wakers).get(name) {
             waker.send_replace(());
         }
     }
 
     fn wake_all(&self) {
-        for waker in locked(&self.wakers).values() {
+        for waker in lock_mutex(&self.wakers).values() {
             waker.send_replace(());
         }
     }
@@ -151,12 +151,12 @@ impl Locks {
         self.is_leaving.store(true, Ordering::SeqCst);
         self.wake_all();
 
-        let has_jobs = *locked(&self.grants) > 0;
+        let has_jobs = *lock_mutex(&self.grants) > 0;
         if has_jobs {
-            service::delay_stop(self.time_to_stop_max);
+            service::delay_stop(self.grace_period_max);
         }
 
-        let grants = locked(&self.grants);
+        let grants = lock_mutex(&self.grants);
         drop(self.grant_ended.wait_while(grants, |grants| *grants > 0));
     }
 
@@ -182,7 +182,7 @@ impl Locks {
 
     /// Counts a grant until the returned guard is dropped. Returns `None` if the agent is leaving.
     fn count_grant(&self) -> Option<CountedGrant<'_>> {
-        let mut grants = locked(&self.grants);
+        let mut grants = lock_mutex(&self.grants);
         if self.is_leaving() {
             return None;
         }
@@ -196,7 +196,7 @@ struct CountedGrant<'a>(&'a Locks);
 
 impl Drop for CountedGrant<'_> {
     fn drop(&mut self) {
-        *locked(&self.0.grants) -= 1;
+        *lock_mutex(&self.0.grants) -= 1;
         self.0.grant_ended.notify_all();
     }
 }

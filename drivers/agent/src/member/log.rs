@@ -148,11 +148,11 @@ pub(crate) fn follow() -> MonitorReceiver {
 /// Writes an agent's log lines. Each line has the agent's name and a UTC timestamp, so that logs can be
 /// merged.
 #[derive(Clone, Debug)]
-pub(crate) struct Printer {
+pub(crate) struct Logger {
     pub(crate) name: String,
 }
 
-impl Printer {
+impl Logger {
     /// Logs a line. `at` is the time on the node's clock.
     pub(crate) fn print(&self, line: &Line, at: Time) {
         emit(&self.name, line, at.as_millis());

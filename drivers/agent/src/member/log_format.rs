@@ -15,8 +15,8 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 use tracing::Level;
 
-use crate::base::label::{harmless, label, without_keys};
-use crate::base::units::versions;
+use crate::base::format::versions;
+use crate::base::label::{harmless, label, redact_keys};
 use crate::cli::Preset;
 use crate::config;
 use crate::member::identity::Identity;
@@ -24,11 +24,11 @@ use crate::member::log_line::Line;
 use crate::protocol::member::MemberView;
 use crate::protocol::messages::{LostView, MessageView, shortened};
 use crate::protocol::reload::ReloadView;
-use crate::protocol::words::tags_text;
+use crate::protocol::tags::tags_text;
 
 /// The details of this agent and of other members that log lines include.
 #[derive(Debug)]
-pub(crate) struct Known<F> {
+pub(crate) struct LogContext<F> {
     pub(crate) identity: Identity,
     /// The id of this agent's own member.
     pub(crate) id: NodeId,
@@ -42,7 +42,7 @@ pub(crate) struct Known<F> {
 
 /// The details of a member that log lines include.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct MemberDetails {
     pub(crate) name: String,
     /// The member's advertised address.
     pub(crate) addr: Option<SocketAddr>,
@@ -50,7 +50,7 @@ pub(crate) struct Seen {
     pub(crate) votes: bool,
 }
 
-impl<F: Fn(NodeId) -> Seen> Known<F> {
+impl<F: Fn(NodeId) -> MemberDetails> LogContext<F> {
     fn name(&self, id: NodeId) -> String {
         (self.member)(id).name
     }
@@ -71,7 +71,7 @@ impl<F: Fn(NodeId) -> Seen> Known<F> {
 }
 
 /// Returns the log line for a notice. Levels below `info` are raised to `info`.
-pub(crate) fn line(notice: &DriverNotice, context: &Known<impl Fn(NodeId) -> Seen>) -> Line {
+pub(crate) fn line(notice: &DriverNotice, context: &LogContext<impl Fn(NodeId) -> MemberDetails>) -> Line {
     let Kind { event, level, .. } = Kind::of(notice);
     let (text, fields) = match notice {
         DriverNotice::Node(node_notice) => {
@@ -88,18 +88,21 @@ pub(crate) fn line(notice: &DriverNotice, context: &Known<impl Fn(NodeId) -> See
                      ({origin})"
                 )
             } else {
-                without_keys(&trouble.to_string())
+                redact_keys(&trouble.to_string())
             };
             (text.clone(), json!({ "text": text }))
         }
         DriverNotice::Lagged { missed } => (context.driver_message(notice), json!({ "missed": missed })),
     };
 
-    Line::new(event, text, fields).at(level.min(Level::INFO))
+    Line::new(event, text, fields).with_level(level.min(Level::INFO))
 }
 
 /// Returns the message for notices that the agent formats itself, to match the output of client commands.
-fn agent_message(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> Option<String> {
+fn agent_message(
+    notice: &Notice<'_>,
+    context: &LogContext<impl Fn(NodeId) -> MemberDetails>,
+) -> Option<String> {
     Some(match notice {
         Notice::Member { member, .. } => {
             let view = MemberView::of(member);
@@ -115,19 +118,19 @@ fn agent_message(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) 
             LostView::of(*origin, context.name(*origin), *epoch, *first, *last).line()
         }
         Notice::NodeStatus { id, .. } => match (context.member)(*id) {
-            Seen { has_left: true, votes: false, .. } => format!("{} has left", context.label(*id)),
-            Seen { has_left: true, votes: true, .. } => {
+            MemberDetails { has_left: true, votes: false, .. } => format!("{} has left", context.label(*id)),
+            MemberDetails { has_left: true, votes: true, .. } => {
                 format!("{} has left but still counts as a voter", context.label(*id))
             }
-            Seen { .. } => return None,
+            MemberDetails { .. } => return None,
         },
         _ => return None,
     })
 }
 
 /// Returns a remedy to append to the message, or an empty string.
-fn advice(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> String {
-    let Known { identity, id: own_id, preset, config, keys, member } = context;
+fn advice(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDetails>) -> String {
+    let LogContext { identity, id: own_id, preset, config, keys, member } = context;
     match notice {
         Notice::SeedSilent { .. } => {
             let key = match keys {
@@ -198,7 +201,7 @@ fn shared_setting(field: &str, config: &Config) -> (String, String) {
 }
 
 /// Returns the JSON fields of a log line. Applications parse them, so their names must not change.
-fn fields(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> Value {
+fn fields(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDetails>) -> Value {
     let name = |id: &NodeId| context.name(*id);
     match notice {
         Notice::Member { member, .. } => json!({ "member": MemberView::of(member) }),
@@ -256,7 +259,10 @@ fn fields(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> Valu
 }
 
 /// Returns the JSON fields for notices about the quorum, the roster, the leader and locks.
-fn quorum_fields(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> Option<Value> {
+fn quorum_fields(
+    notice: &Notice<'_>,
+    context: &LogContext<impl Fn(NodeId) -> MemberDetails>,
+) -> Option<Value> {
     Some(match notice {
         Notice::Standing { standing, reason } => {
             json!({ "standing": standing, "reason": reason.to_string() })
@@ -298,7 +304,7 @@ fn quorum_fields(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) 
 }
 
 /// Returns the JSON fields for notices about broadcasts, queries and the KV store.
-fn data_fields(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> Option<Value> {
+fn data_fields(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDetails>) -> Option<Value> {
     Some(match notice {
         Notice::Delivered { id, topic, payload, .. } => {
             json!({ "message": MessageView::of(*id, context.name(id.origin), topic, payload) })
@@ -344,7 +350,7 @@ pub(crate) fn reload_line(reloaded: &Result<ReloadView, String>) -> Line {
         }
         Err(error) => {
             let text = format!("reload failed, configuration unchanged: {}", error.trim_end());
-            Line::new("not-reloaded", text.clone(), json!({ "text": text })).at(Level::ERROR)
+            Line::new("not-reloaded", text.clone(), json!({ "text": text })).with_level(Level::ERROR)
         }
     }
 }
@@ -366,10 +372,10 @@ mod tests {
     /// Returns the message that an agent with these arguments logs for a notice.
     fn text(args: &[&str], notice: Notice<'static>) -> String {
         let cli = Cli::parse_from([&["bruit", "agent", "--cluster", "shop"], args].concat());
-        let CliCommand::Agent(args) = cli.does else { panic!("expected the agent command") };
+        let CliCommand::Agent(args) = cli.subcommand else { panic!("expected the agent command") };
         let (config, _) = config::load(&args.config, None).expect("valid");
 
-        let member = |id: NodeId| Seen {
+        let member = |id: NodeId| MemberDetails {
             name: format!("web-{}", id.0),
             addr: Some(addr(id.0)),
             has_left: id == NodeId(2),
@@ -377,7 +383,7 @@ mod tests {
         };
         let identity = Identity::of(&args, "host");
         let id = NodeId(9);
-        let context = Known {
+        let context = LogContext {
             identity,
             id,
             preset: args.config.preset,

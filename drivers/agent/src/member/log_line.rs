@@ -18,7 +18,7 @@ impl Line {
     }
 
     /// Sets the log level.
-    pub(crate) fn at(self, level: Level) -> Self {
+    pub(crate) fn with_level(self, level: Level) -> Self {
         Self { level, ..self }
     }
 }

@@ -7,11 +7,11 @@ use std::{io, thread};
 use bruit_udp::core::{MemberState, Node, Notice, Readiness, Time};
 use bruit_udp::{Leadership, LockState};
 
-use crate::member::hub::Hub;
-use crate::protocol::messages::levels;
+use crate::member::hub::NoticeHub;
+use crate::protocol::messages::queue_usage;
 use crate::protocol::quorum::StatusView;
 use crate::protocol::warnings::WarningView;
-use crate::protocol::{NumberView, shards};
+use crate::protocol::{MetricView, shards};
 
 /// Counts the events that a gauge would miss between two scrapes.
 #[derive(Debug, Default)]
@@ -28,9 +28,9 @@ struct Counts {
 
 impl EventCounters {
     /// Starts a thread that counts the hub's notices.
-    pub(crate) fn start(hub: &Hub) -> io::Result<Arc<Self>> {
-        let notices =
-            hub.read(|notice| matches!(notice.node(), Some(Notice::Leadership(_) | Notice::Lock { .. })));
+    pub(crate) fn start(hub: &NoticeHub) -> io::Result<Arc<Self>> {
+        let notices = hub
+            .subscribe(|notice| matches!(notice.node(), Some(Notice::Leadership(_) | Notice::Lock { .. })));
         let counters = Arc::new(Self::default());
 
         let shared = Arc::clone(&counters);
@@ -55,12 +55,12 @@ impl EventCounters {
         }
     }
 
-    pub(crate) fn values(&self) -> [NumberView; 3] {
+    pub(crate) fn values(&self) -> [MetricView; 3] {
         let counts = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         [
-            NumberView::new("leader_changes", counts.leader_changes, "Elected leaders seen by this member."),
-            NumberView::new("locks_acquired", counts.locks_acquired, "Locks granted to this member."),
-            NumberView::new(
+            MetricView::new("leader_changes", counts.leader_changes, "Elected leaders seen by this member."),
+            MetricView::new("locks_acquired", counts.locks_acquired, "Locks granted to this member."),
+            MetricView::new(
                 "locks_lost",
                 counts.locks_lost,
                 "Locks that this member lost while it held them.",
@@ -70,16 +70,17 @@ impl EventCounters {
 }
 
 /// Returns all gauges. `warnings` are the active health warnings.
-pub(crate) fn gauges(node: &Node, now: Time, warnings: &[WarningView]) -> Vec<NumberView> {
+pub(crate) fn gauges(node: &Node, now: Time, warnings: &[WarningView]) -> Vec<MetricView> {
     let mut gauges = membership_gauges(node);
-    gauges.extend(levels(node).iter().map(|level| NumberView::new(&level.name, level.value, &level.help)));
+    gauges
+        .extend(queue_usage(node).iter().map(|level| MetricView::new(&level.name, level.value, &level.help)));
     gauges.extend(coordination_gauges(node, now, warnings));
     gauges
 }
 
-fn coordination_gauges(node: &Node, now: Time, warnings: &[WarningView]) -> [NumberView; 7] {
+fn coordination_gauges(node: &Node, now: Time, warnings: &[WarningView]) -> [MetricView; 7] {
     let is_ready = node.readiness(now) == Readiness::Ready;
-    let has_quorum = StatusView::of(node, now).with(warnings.to_vec()).is_up();
+    let has_quorum = StatusView::of(node, now).with_warnings(warnings.to_vec()).is_up();
 
     // A lease or lock may have expired since the node's latest event. Only `token(now)` detects that.
     let is_leader = node.election().token(now).is_some();
@@ -101,32 +102,32 @@ fn coordination_gauges(node: &Node, now: Time, warnings: &[WarningView]) -> [Num
         ("locks_waiting", waiting, "Locks for which this member waits."),
         ("shards_unowned", shards::count_unowned(node), "Shards of all known sets without a live owner."),
     ]
-    .map(|(name, value, help)| NumberView::new(name, value as u64, help))
+    .map(|(name, value, help)| MetricView::new(name, value as u64, help))
 }
 
-fn membership_gauges(node: &Node) -> Vec<NumberView> {
+fn membership_gauges(node: &Node) -> Vec<MetricView> {
     let count = |state| node.members().filter(|member| member.state == state).count() as u64;
     vec![
-        NumberView::new(
+        MetricView::new(
             "members_alive",
             count(MemberState::Alive),
             "Members in the alive state, including this member.",
         ),
-        NumberView::new("members_suspect", count(MemberState::Suspect), "Members in the suspect state."),
-        NumberView::new("members_down", count(MemberState::Down), "Members in the down state."),
-        NumberView::new("members_left", count(MemberState::Left), "Members in the left state."),
-        NumberView::new(
+        MetricView::new("members_suspect", count(MemberState::Suspect), "Members in the suspect state."),
+        MetricView::new("members_down", count(MemberState::Down), "Members in the down state."),
+        MetricView::new("members_left", count(MemberState::Left), "Members in the left state."),
+        MetricView::new(
             "health",
             node.health().into(),
             "Local health multiplier (Lifeguard): 1 while this member is healthy.",
         ),
-        NumberView::new(
+        MetricView::new(
             "joined",
             node.is_joined().into(),
             "1 after the first contact with another member, otherwise 0.",
         ),
-        NumberView::new("epoch", node.incarnation().epoch, "The epoch of this boot."),
-        NumberView::new(
+        MetricView::new("epoch", node.incarnation().epoch, "The epoch of this boot."),
+        MetricView::new(
             "epoch_seconds",
             Duration::from_nanos(node.incarnation().epoch).as_secs(),
             "The epoch of this boot as Unix time in seconds, which Prometheus stores without rounding.",

@@ -22,7 +22,7 @@ pub(crate) type Group = (SocketAddr, Option<Interface>);
 
 /// The validated settings, identity and seeds of an agent.
 #[derive(Clone, Debug)]
-pub(crate) struct Plan {
+pub(crate) struct StartupPlan {
     pub(crate) config: Config,
     pub(crate) extended: ExtendedConfig,
     /// The value of `--bind`, or the default of `--dev`.
@@ -36,16 +36,16 @@ pub(crate) struct Plan {
     pub(crate) voters: Vec<String>,
 }
 
-impl Plan {
+impl StartupPlan {
     /// Checks the arguments, and loads the settings.
-    pub(crate) fn of(args: &AgentArgs, given: &ResolvedOptions) -> Result<Self, Failure> {
-        Self::build(args, given).map_err(|failure| given.blame(failure))
+    pub(crate) fn of(args: &AgentArgs, options: &ResolvedOptions) -> Result<Self, Failure> {
+        Self::build(args, options).map_err(|failure| options.with_source(failure))
     }
 
-    fn build(args: &AgentArgs, given: &ResolvedOptions) -> Result<Self, Failure> {
-        let dev_args = args.dev.then(|| dev::config_args(args, given)).transpose()?;
+    fn build(args: &AgentArgs, options: &ResolvedOptions) -> Result<Self, Failure> {
+        let dev_args = args.dev.then(|| dev::config_args(args, options)).transpose()?;
         let (mut config, extended) =
-            config::load(dev_args.as_ref().unwrap_or(&args.config), given.file.as_ref())?;
+            config::load(dev_args.as_ref().unwrap_or(&args.config), options.file.as_ref())?;
         if args.dev {
             config.election.mode = ElectionMode::Lease;
         }
@@ -157,9 +157,9 @@ mod tests {
         let argv = ["bruit", "agent", "--multicast", "239.1.2.4:7000", "--config"];
         let mut argv: Vec<_> = argv.map(std::ffi::OsString::from).into();
         argv.push(file.into());
-        let (cli, given) = config::read(argv, &|_| None).expect("the arguments are valid");
-        let CliCommand::Agent(args) = cli.does else { panic!("expected the agent command") };
-        let plan = Plan::of(&args, &given).expect("valid");
+        let (cli, options) = config::read(argv, &|_| None).expect("the arguments are valid");
+        let CliCommand::Agent(args) = cli.subcommand else { panic!("expected the agent command") };
+        let plan = StartupPlan::of(&args, &options).expect("valid");
 
         let group = "239.1.2.4:7000".parse().expect("an address");
         assert_eq!(plan.multicast.map(|(group, _)| group), Some(group));

@@ -8,22 +8,22 @@ use bruit_udp::{DriverNotice, core};
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::label::{label, node_label};
-use crate::member::control::{Caller, DISCONNECTED, LOOK_EVERY};
+use crate::member::control::{Caller, DISCONNECTED, LIVENESS_CHECK_INTERVAL};
 use crate::member::handler::RequestHandler;
-use crate::member::streams::ENDED;
+use crate::member::streams::MEMBER_STOPPED;
 use crate::protocol::Reply;
-use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, ReplyView};
+use crate::protocol::queries::{IncomingQueryView, QuerySummaryView, QueryView, ReplyView, ResponseView};
 use crate::protocol::refusal::{Code, Refusal};
 
 impl RequestHandler {
     /// Sends a query, streams each response to the client, and returns the summary.
-    pub(crate) fn ask_members(
+    pub(crate) fn send_query(
         &self,
         recipients: Option<&[String]>,
-        request: AskView,
+        request: QueryView,
         caller: &Caller<'_>,
     ) -> Result<Reply, Refusal> {
-        let AskView { name, payload, zone, tags, within_ms } = request;
+        let QueryView { name, payload, zone, tags, within_ms } = request;
         let payload = payload.to_vec().ok_or_else(|| Refusal::invalid("the payload is not hexadecimal"))?;
         let within = Duration::from_millis(within_ms);
         let query = Query { name, payload, zone, tags, within };
@@ -35,14 +35,14 @@ impl RequestHandler {
         let mut responses = responses.map_err(|rejected| self.refused(&rejected))?;
         caller.reply(Reply::Asked { id: responses.query().to_string() })?;
 
-        let mut end = EndView::default();
+        let mut end = QuerySummaryView::default();
         loop {
-            let Some(response) = responses.next_within(LOOK_EVERY) else {
+            let Some(response) = responses.next_within(LIVENESS_CHECK_INTERVAL) else {
                 if responses.end().is_some() {
                     break;
                 }
                 if self.bruit.is_stopped() {
-                    return Err(Refusal::new(Code::Stopping, ENDED));
+                    return Err(Refusal::new(Code::Stopping, MEMBER_STOPPED));
                 }
                 if !caller.is_connected() {
                     return Err(DISCONNECTED.into());
@@ -58,7 +58,7 @@ impl RequestHandler {
                 core::Reply::Failed(_) => end.failed.push(label(&member, &id)),
             }
             let reply = ReplyView::of(&response.reply);
-            caller.reply(Reply::Answered(AnsweredView { member, id, reply }))?;
+            caller.reply(Reply::Answered(ResponseView { member, id, reply }))?;
         }
 
         if let Some(ended) = responses.end() {
@@ -87,7 +87,7 @@ impl RequestHandler {
     pub(crate) fn queries(&self, name: &str, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let wanted = name.to_owned();
         let is_wanted = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Query { name, .. }) if *name == wanted);
-        let mut notices = self.hub.read(is_wanted);
+        let mut notices = self.hub.subscribe(is_wanted);
         let subscription = caller.subscribe()?;
         let _registration = self.responders.register(name);
         caller.reply(Reply::Listening {})?;
@@ -97,7 +97,8 @@ impl RequestHandler {
             let from = self.bruit.read(|node| node_label(node, id.origin));
             let name = name.into_owned();
             let payload = Bytes::of(&payload);
-            let view = QueriedView { id: id.to_string(), name, from, payload, within_ms: millis(within) };
+            let view =
+                IncomingQueryView { id: id.to_string(), name, from, payload, within_ms: millis(within) };
             caller.reply(Reply::Queried(view))?;
         }
         Ok(Reply::Ended {})
@@ -125,7 +126,7 @@ mod tests {
     fn response_text(bytes: &[u8]) -> String {
         let member = "web\x1b-1".to_owned();
         let id = "n1".to_owned();
-        AnsweredView { member, id, reply: ReplyView::of(&bytes.to_vec().into()) }.text()
+        ResponseView { member, id, reply: ReplyView::of(&bytes.to_vec().into()) }.text()
     }
 
     #[test]
@@ -145,7 +146,12 @@ mod tests {
     #[test]
     fn summary_lists_members_without_a_response_by_reason() {
         let names = |count: usize| (0..count).map(|number| format!("m{number}")).collect::<Vec<_>>();
-        let end = EndView { answered: 2, silent: names(10), unable: names(1), ..EndView::default() };
+        let end = QuerySummaryView {
+            answered: 2,
+            silent: names(10),
+            unable: names(1),
+            ..QuerySummaryView::default()
+        };
         assert_eq!(
             end.text("load", "queries"),
             "2 of 13 members responded; timed out: m0, m1, m2, m3, m4, m5, m6, m7 and 2 more; older \
@@ -153,11 +159,11 @@ mod tests {
         );
 
         assert!(
-            EndView { without: names(2), ..EndView::default() }
+            QuerySummaryView { without: names(2), ..QuerySummaryView::default() }
                 .text("laod", "queries")
                 .contains("no member has a handler for the query \"laod\"")
         );
-        assert!(EndView::default().text("load", "queries").contains("none was queried"));
+        assert!(QuerySummaryView::default().text("load", "queries").contains("none was queried"));
     }
 
     #[test]

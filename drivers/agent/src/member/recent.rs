@@ -48,14 +48,14 @@ fn warning_kind(notice: &DriverNotice) -> Option<&'static str> {
 
 /// The recent events, warnings and membership changes, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Recent(Mutex<History>);
+pub(crate) struct RecentActivity(Mutex<History>);
 
 #[derive(Debug, Default)]
 struct History {
     events: VecDeque<EventView>,
     changes: VecDeque<(Instant, NodeId)>,
     /// The warnings about recent non-fatal errors, each with the time of its latest occurrence.
-    troubles: VecDeque<(Instant, WarningView)>,
+    warnings: VecDeque<(Instant, WarningView)>,
     /// The latest failed write to the state directory.
     write_failure: Option<WarningView>,
     /// The latest warning about an unconfirmed write, for each slot.
@@ -64,7 +64,7 @@ struct History {
     pings: BTreeMap<NodeId, usize>,
 }
 
-impl Recent {
+impl RecentActivity {
     /// Records a notice and its log line.
     pub(crate) fn record(&self, notice: &DriverNotice, line: &Line) {
         match warning_kind(notice).map(|kind| WarningView::new(kind, line.text.clone())) {
@@ -72,7 +72,7 @@ impl Recent {
             {
                 self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure = Some(warning);
             }
-            Some(warning) => self.worry(warning),
+            Some(warning) => self.record_warning(warning),
             None => {}
         }
 
@@ -98,10 +98,10 @@ impl Recent {
     }
 
     /// Records a warning for [`RETENTION`]. A repeated warning replaces its earlier occurrence.
-    pub(crate) fn worry(&self, warning: WarningView) {
+    pub(crate) fn record_warning(&self, warning: WarningView) {
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        history.troubles.retain(|(_, earlier)| earlier.text != warning.text);
-        history.troubles.push_back((Instant::now(), warning));
+        history.warnings.retain(|(_, earlier)| earlier.text != warning.text);
+        history.warnings.push_back((Instant::now(), warning));
     }
 
     /// Registers a ping by `bruit top`, so that its result is not logged.
@@ -121,14 +121,14 @@ impl Recent {
     }
 
     /// Returns whether a notice is the result of a ping by `bruit top`, and if so unregisters that ping.
-    pub(crate) fn is_quiet(&self, notice: &DriverNotice) -> bool {
+    pub(crate) fn take_top_ping(&self, notice: &DriverNotice) -> bool {
         matches!(notice.node(), Some(Notice::Pong { id, .. } | Notice::PingFailed { id, .. }) if self.end_ping(*id))
     }
 
     /// Returns the newest warnings that have not expired.
-    pub(crate) fn troubles(&self) -> Vec<WarningView> {
+    pub(crate) fn warnings(&self) -> Vec<WarningView> {
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let history = &mut history.troubles;
+        let history = &mut history.warnings;
         while history.front().is_some_and(|(at, _)| at.elapsed() > RETENTION || history.len() > WARNINGS_MAX)
         {
             history.pop_front();
@@ -180,7 +180,7 @@ mod tests {
         let member = node.me().expect("the node has started").into_owned();
         let notice = DriverNotice::Node(Notice::Member { change: MemberChange::Up, member });
 
-        let recent = Recent::default();
+        let recent = RecentActivity::default();
         for number in 0..EVENTS_MAX + 3 {
             recent.record(&notice, &Line::new("up", number.to_string(), json!({})));
         }
@@ -193,24 +193,24 @@ mod tests {
     #[test]
     fn pings_by_top_are_not_logged() {
         let failed = |ping| DriverNotice::Node(Notice::PingFailed { ping: PingId(ping), id: NodeId(1) });
-        let recent = Recent::default();
-        assert!(!recent.is_quiet(&failed(1)));
+        let recent = RecentActivity::default();
+        assert!(!recent.take_top_ping(&failed(1)));
         recent.begin_ping(NodeId(1));
-        assert!(recent.is_quiet(&failed(2)) && !recent.is_quiet(&failed(3)));
+        assert!(recent.take_top_ping(&failed(2)) && !recent.take_top_ping(&failed(3)));
         recent.begin_ping(NodeId(1));
         assert!(
-            recent.end_ping(NodeId(1)) && !recent.is_quiet(&failed(4)),
+            recent.end_ping(NodeId(1)) && !recent.take_top_ping(&failed(4)),
             "a rejected ping is unregistered"
         );
     }
 
     #[test]
     fn overdue_write_is_not_retained_as_a_recent_warning() {
-        let recent = Recent::default();
+        let recent = RecentActivity::default();
         let notice = DriverNotice::Node(Notice::Unstored { slot: Slot::Epoch, messages: 0 });
         recent.record(&notice, &Line::new("unstored", "slow".to_owned(), json!({})));
 
-        assert!(recent.troubles().is_empty());
+        assert!(recent.warnings().is_empty());
         assert!(recent.overdue_write(Slot::Epoch).is_some_and(|warning| warning.text == "slow"));
     }
 }

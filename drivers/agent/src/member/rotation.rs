@@ -8,7 +8,7 @@ use bruit_udp::core::Time;
 use bruit_udp::core::limits::ENDS_KEYS_AFTER;
 use bruit_udp::{Bruit, Retire, RotateError};
 
-use crate::base::failure::in_full;
+use crate::base::failure::error_chain;
 use crate::protocol::rotation::RotatedView;
 
 /// The interval at which the key's distribution is polled.
@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) fn rotate(bruit: &Bruit, retire: Retire, within: Duration) -> Result<RotatedView, String> {
     let deadline = Instant::now() + within;
     let (key, replaces) = bruit.rotate_keys(retire).map_err(|error| {
-        let text = in_full(&error);
+        let text = error_chain(&error);
         let manual_steps =
             "add a new key to every key file with `bruit keygen --add`, and remove the old key once all \
              members have the new one";

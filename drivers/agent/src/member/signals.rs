@@ -60,7 +60,7 @@ impl Signals {
     /// counts as the second signal, because several processes send it when a terminal closes.
     pub(crate) fn watch(
         mut self,
-        shutdown_tx: Sender<End>,
+        shutdown_tx: Sender<ShutdownReason>,
         reload: impl Fn() + Send + 'static,
     ) -> io::Result<()> {
         let watch = move || {
@@ -77,7 +77,7 @@ impl Signals {
                 if signal != SIGHUP && first_at.elapsed() > DUPLICATE_WINDOW {
                     process::exit(EXIT_INTERRUPTED);
                 }
-                let _ = shutdown_tx.send(End::Signal(signal));
+                let _ = shutdown_tx.send(ShutdownReason::Signal(signal));
             }
         };
         thread::Builder::new().name("bruit-signals".to_owned()).spawn(watch).map(drop)
@@ -97,7 +97,7 @@ pub(crate) fn signal_line(signal: i32) -> Line {
 
 /// The reason why the agent shuts down.
 #[derive(Debug)]
-pub(crate) enum End {
+pub(crate) enum ShutdownReason {
     /// This signal arrived.
     Signal(i32),
     /// `bruit leave` has completed, and its response was sent.

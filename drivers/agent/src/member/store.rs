@@ -89,9 +89,9 @@ impl RequestHandler {
         caller: &Caller<'_>,
     ) -> Result<Reply, Refusal> {
         let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::StoreChanged));
-        let mut notices = self.hub.read(is_change);
+        let mut notices = self.hub.subscribe(is_change);
         let subscription = caller.subscribe()?;
-        caller.wait_without_limit()?;
+        caller.disable_write_timeout()?;
 
         let mut follower = Follower::new(prefix.to_owned());
         let current: Vec<_> = self.bruit.read(|node| match follower.next(node.store()) {

@@ -7,14 +7,14 @@ use bruit_udp::core::{Broadcast, MessageId, Notice};
 use bruit_udp::{DriverNotice, Notices};
 
 use crate::base::label::node_label;
-use crate::member::control::{Caller, DISCONNECTED, LOOK_EVERY};
+use crate::member::control::{Caller, DISCONNECTED, LIVENESS_CHECK_INTERVAL};
 use crate::member::handler::RequestHandler;
 use crate::member::log;
 use crate::protocol::Reply;
 use crate::protocol::messages::{LostView, MessageView};
 use crate::protocol::refusal::{Code, Refusal};
 
-pub(crate) const ENDED: &str = "this member has stopped";
+pub(crate) const MEMBER_STOPPED: &str = "this member has stopped";
 
 impl RequestHandler {
     /// Sends a broadcast. With a report, sends its replies to the caller and returns the last one.
@@ -28,7 +28,7 @@ impl RequestHandler {
 
         // The subscription precedes the broadcast, because the final report may arrive immediately.
         let is_report = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::Report { .. }));
-        let notices = self.hub.read(is_report);
+        let notices = self.hub.subscribe(is_report);
         let id = submit()?;
         caller.reply(Reply::Sent { id: id.to_string(), alone })?;
         self.report(id, notices, caller)
@@ -57,7 +57,7 @@ impl RequestHandler {
                 other => return Err(format!("unknown delivery report {other:?}").into()),
             }
         }
-        Err(Refusal::new(Code::Stopping, ENDED))
+        Err(Refusal::new(Code::Stopping, MEMBER_STOPPED))
     }
 
     /// Streams delivered broadcasts until the client disconnects or the node stops.
@@ -70,9 +70,9 @@ impl RequestHandler {
             DriverNotice::Node(_) | DriverNotice::Trouble(_) | DriverNotice::Lagged { .. } => false,
         };
 
-        let mut notices = self.hub.read(filter);
+        let mut notices = self.hub.subscribe(filter);
         let subscription = caller.subscribe()?;
-        caller.wait_without_limit()?;
+        caller.disable_write_timeout()?;
         caller.reply(Reply::Listening {})?;
 
         while let Some(notice) = subscription.next(&mut notices)? {
@@ -87,12 +87,12 @@ impl RequestHandler {
     pub(crate) fn monitor(&self, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let lines = log::follow();
         let subscription = caller.subscribe()?;
-        caller.wait_without_limit()?;
+        caller.disable_write_timeout()?;
         caller.reply(Reply::Listening {})?;
 
         loop {
             subscription.refuse_requests()?;
-            match lines.recv_timeout(LOOK_EVERY) {
+            match lines.recv_timeout(LIVENESS_CHECK_INTERVAL) {
                 Ok(line) => caller.reply(Reply::Line(line))?,
                 Err(RecvTimeoutError::Timeout) if caller.is_connected() => {}
                 Err(_) => return Err(DISCONNECTED.into()),

@@ -11,7 +11,7 @@ use bruit_udp::core::{KeyId, MemberState, Node, NodeId, Notice};
 
 use crate::base::duration::millis;
 use crate::base::label::node_label;
-use crate::protocol::unknown_senders::StrangerView;
+use crate::protocol::unknown_senders::UnknownSenderView;
 
 /// The maximum number of retained senders.
 const SENDERS_MAX: usize = 64;
@@ -50,13 +50,13 @@ impl UnknownSenders {
 
     /// Returns the senders, newest first. Omits a sender if this agent now has its key, or if it has since
     /// joined with another key.
-    pub(crate) fn all(&self, node: &Node) -> Vec<StrangerView> {
+    pub(crate) fn all(&self, node: &Node) -> Vec<UnknownSenderView> {
         let has_key = |key| node.key_ids(node.id()).is_some_and(|keys| keys.contains(key));
         let has_joined = |sender: &UnknownSender| {
             node.member(sender.id)
                 .is_some_and(|member| member.addr == sender.addr && member.state == MemberState::Alive)
         };
-        let view = |sender: &UnknownSender| StrangerView {
+        let view = |sender: &UnknownSender| UnknownSenderView {
             addr: sender.addr,
             key: sender.key.to_string(),
             id: sender.id.to_string(),

@@ -8,8 +8,8 @@ use serde_json::json;
 use tracing::Level;
 
 use crate::base::failure::Failure;
-use crate::member::hub::Hub;
-use crate::member::log::Printer;
+use crate::member::hub::NoticeHub;
+use crate::member::log::Logger;
 use crate::member::log_line::Line;
 
 /// The maximum wait for the last notices of a stopped node.
@@ -19,14 +19,14 @@ const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct UnsavedKeys {
     notices: Notices,
-    printer: Printer,
+    logger: Logger,
 }
 
 impl UnsavedKeys {
     /// Starts watching. The agent calls this before it accepts clients.
-    pub(crate) fn watch(hub: &Hub, printer: Printer) -> Self {
+    pub(crate) fn watch(hub: &NoticeHub, logger: Logger) -> Self {
         let filter = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::KvNotHandedOver { .. }));
-        Self { notices: hub.read(filter), printer }
+        Self { notices: hub.subscribe(filter), logger }
     }
 
     /// Logs and returns an error if keys may be lost. The node must have stopped.
@@ -46,8 +46,9 @@ impl UnsavedKeys {
              the last successful write may be lost. Check the state directory's disk before the restart",
             slot.file_name()
         );
-        let line = Line::new("kv-left", text.clone(), json!({ "keys": keys, "text": text })).at(Level::ERROR);
-        self.printer.print(&line, bruit.clock().now());
+        let line = Line::new("kv-left", text.clone(), json!({ "keys": keys, "text": text }))
+            .with_level(Level::ERROR);
+        self.logger.print(&line, bruit.clock().now());
         Err(Failure::Refused(text))
     }
 }

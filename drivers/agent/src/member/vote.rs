@@ -5,8 +5,8 @@ use bruit_udp::core::quorum::Reason;
 use bruit_udp::core::{Node, Rejected};
 
 use crate::base::label::node_label;
-use crate::base::seats::votes;
-use crate::member::errors::{in_words, missing_voters};
+use crate::base::voters::is_voter;
+use crate::member::errors::{explain_rejection, missing_voters};
 
 /// Describes the vote that a member keeps after an ordinary leave. Returns `None` for a non-voter.
 pub(crate) fn describe_kept(node: &Node) -> Option<String> {
@@ -18,7 +18,7 @@ pub(crate) fn describe_kept(node: &Node) -> Option<String> {
         String::new()
     };
 
-    votes(node, node.id()).then(|| {
+    is_voter(node, node.id()).then(|| {
         let name = node_label(node, node.id());
         if other_voters(node) == 0 {
             return format!("{name} is still a voter, because it is the only one");
@@ -62,6 +62,6 @@ pub(crate) fn refused(node: &Node, rejected: &Rejected) -> String {
              {alternative}",
             missing_voters(node).join(", ")
         ),
-        other => in_words(node, other),
+        other => explain_rejection(node, other),
     }
 }

@@ -11,7 +11,7 @@ use crate::base::failure::Failure;
 use crate::base::label::harmless;
 use crate::base::label::quoted;
 use crate::base::output::{print, print_raw};
-use crate::base::roster::{HEAD, RosterFile};
+use crate::base::roster::{ARCHIVE_HEADING_PREFIX, RosterFile};
 
 /// Prints each archived roster in the TOML format of `bruit roster set`, preceded by the archived keys as
 /// comments. With `key`, prints only that key's value.
@@ -69,7 +69,7 @@ fn print_value(archives: &[Aside], key: &str, json: bool) -> Result<(), Failure>
     if json {
         print(json!({ "value": { "key": key, "value": value } }));
     } else if stdout().is_terminal() {
-        print(value.shown());
+        print(value.escaped());
     } else {
         stdout().write_all(bytes).map_err(Failure::refused)?;
     }
@@ -90,8 +90,8 @@ fn label(aside: &Aside) -> String {
 fn text(aside: &Aside) -> String {
     let Aside { mark, cluster, roster, keys, kv, damaged, .. } = aside;
     let mut text = match cluster {
-        Some(cluster) => format!("{HEAD}{mark}: of cluster {}\n", harmless(cluster)),
-        None => format!("{HEAD}{mark}\n"),
+        Some(cluster) => format!("{ARCHIVE_HEADING_PREFIX}{mark}: of cluster {}\n", harmless(cluster)),
+        None => format!("{ARCHIVE_HEADING_PREFIX}{mark}\n"),
     };
     for path in damaged {
         text += &format!("# damaged: {}\n", path.display());

@@ -18,36 +18,36 @@ use crate::cli::{AgentArgs, Cli, CliCommand};
 use crate::config;
 use crate::config::{ArgsError, key_source};
 use crate::member::agent::{full_address, start_failure};
-use crate::member::plan::Plan;
+use crate::member::plan::StartupPlan;
 
 /// Validates a file together with the environment, and prints the resulting settings. Required options may be
 /// missing, because the agent can still get them as flags.
 pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     let argv = ["bruit".into(), "agent".into(), "--config".into(), OsString::from(file)];
     let read = config::read(argv.into(), &|name| std::env::var_os(name));
-    let (cli, given) = read.map_err(|error| match error {
-        ArgsError::Words(error) => Failure::Usage(error.to_string()),
-        ArgsError::Rest(failure) => failure,
+    let (cli, options) = read.map_err(|error| match error {
+        ArgsError::CommandLine(error) => Failure::Usage(error.to_string()),
+        ArgsError::Config(failure) => failure,
     })?;
-    let Cli { does: CliCommand::Agent(mut args), .. } = cli else {
+    let Cli { subcommand: CliCommand::Agent(mut args), .. } = cli else {
         unreachable!("the arguments select the agent command")
     };
 
     let is_named = args.dev || args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
-    let has_cluster = is_named || given.file.as_ref().is_some_and(|file| file.names("cluster"));
+    let has_cluster = is_named || options.file.as_ref().is_some_and(|file| file.contains("cluster"));
     if !has_cluster {
         args.config.cluster = Some("any".to_owned());
     }
 
-    let plan = Plan::of(&args, &given).map_err(into_usage_error)?;
-    let keys = key_source::given(args.keyring.as_ref())?;
+    let plan = StartupPlan::of(&args, &options).map_err(into_usage_error)?;
+    let keys = key_source::configured_keys(args.keyring.as_ref())?;
     let read = keys.map(|(keys, _)| keys.read()).transpose().map_err(StartError::from);
     let node = read
         .and_then(|_| dry_run(&args, &plan))
-        .map_err(|error| into_usage_error(given.blame(start_failure(&error, &args))))?;
-    check_voters(node, &plan.voters).map_err(|failure| given.blame(failure))?;
+        .map_err(|error| into_usage_error(options.with_source(start_failure(&error, &args))))?;
+    check_voters(node, &plan.voters).map_err(|failure| options.with_source(failure))?;
 
-    let mut settings = config::in_force(&given, &plan.preset, &plan.config, &plan.extended, &[]);
+    let mut settings = config::effective_settings(&options, &plan.preset, &plan.config, &plan.extended, &[]);
     settings.retain(|setting| !setting.default);
     if json {
         print(json!({ "valid": true, "settings": settings }));
@@ -75,7 +75,7 @@ fn into_usage_error(failure: Failure) -> Failure {
 }
 
 /// Runs the start-up checks that need no socket and no state directory.
-fn dry_run(args: &AgentArgs, plan: &Plan) -> Result<Node, StartError> {
+fn dry_run(args: &AgentArgs, plan: &StartupPlan) -> Result<Node, StartError> {
     if let Some(addr) = full_address(&plan.bind, plan.multicast.map(|(group, _)| group)) {
         let unusable = |source| StartError::Address { addr: addr.clone(), source };
         addr.to_socket_addrs().map_err(|error| match addr.parse::<Seed>() {

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::base::failure::Failure;
 use crate::base::output::print;
-use crate::config::key_source::must_be_a_path;
+use crate::config::key_source::reject_key_as_path;
 use crate::offline::passphrase;
 
 /// Generates a key, and adds it to a file or prints it. If `cluster` is set, the key is derived from a
@@ -34,7 +34,7 @@ pub(crate) fn keygen(
         return Ok(());
     };
 
-    must_be_a_path(path).map_err(Failure::Usage)?;
+    reject_key_as_path(path).map_err(Failure::Usage)?;
     KeyFile::new(path).add(&key).map_err(Failure::refused)?;
     if json {
         print(json!({ "id": id.to_string(), "file": path }));

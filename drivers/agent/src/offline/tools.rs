@@ -5,7 +5,7 @@ use bruit_driver::journal::{Item, JournalError, Listing, Report, replay_or_list_
 use bruit_udp::core::{Estimate, Event, Keyring, Time};
 use serde_json::{Value, json};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::failure::Failure;
 use crate::base::output::{print, print_raw};
 use crate::base::table::table;
@@ -66,7 +66,7 @@ pub(crate) fn estimate(args: &EstimateArgs, file: Option<&ConfigFile>, json: boo
 
 /// Formats a duration with few significant digits.
 fn format_duration(duration: std::time::Duration) -> String {
-    if duration.as_secs() < 60 { format!("{duration:.1?}") } else { span(millis(duration)) }
+    if duration.as_secs() < 60 { format!("{duration:.1?}") } else { format_ms(millis(duration)) }
 }
 
 /// Replays a journal and prints the result. Segments of other versions cannot be replayed; with `--events`

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bruit_udp::core::{MemberState, Node, Readiness, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::protocol::probation;
 use crate::protocol::warnings::WarningView;
 
@@ -29,7 +29,7 @@ impl HealthView {
     /// Evaluates the local member's health. `now` is the time on the node's clock.
     pub(crate) fn of(node: &Node, now: Time) -> Self {
         let on_probation: String =
-            probation::sentences(node, now).iter().map(|note| format!("; {note}")).collect();
+            probation::notes(node, now).iter().map(|note| format!("; {note}")).collect();
 
         let reason = match node.readiness(now) {
             Readiness::Ready => return Self { healthy: true, reason: healthy_reason(node) + &on_probation },
@@ -57,7 +57,7 @@ impl HealthView {
     }
 
     /// Appends health warnings to the reason.
-    pub(crate) fn with(mut self, warnings: &[WarningView]) -> Self {
+    pub(crate) fn with_warnings(mut self, warnings: &[WarningView]) -> Self {
         for warning in warnings {
             self.reason += &format!("; {}", warning.text);
         }
@@ -92,7 +92,7 @@ fn healthy_reason(node: &Node) -> String {
 fn isolated_reason(node: &Node, silence: Option<Duration>) -> String {
     let others =
         || node.members().filter(|member| member.id != node.id() && member.state != MemberState::Left);
-    let since = silence.map_or_else(String::new, |silence| format!(" for {}", span(millis(silence))));
+    let since = silence.map_or_else(String::new, |silence| format!(" for {}", format_ms(millis(silence))));
     let remedy = if others().all(|member| member.state == MemberState::Down) {
         "; only if all other members are permanently lost, remove them with `bruit force-leave NAME --yes`"
     } else {

@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use bruit_udp::core::{Node, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::harmless;
 use crate::protocol::election::LeaderView;
 use crate::protocol::health::HealthView;
 use crate::protocol::probation::state_of;
-use crate::protocol::words::tags_text;
+use crate::protocol::tags::tags_text;
 
 /// The most important facts about an agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ impl InfoView {
             ("zone", harmless(&self.zone)),
             ("tags", tags_text(&self.tags)),
             ("version", self.version.clone()),
-            ("running for", span(self.up_ms)),
+            ("running for", format_ms(self.up_ms)),
             ("health", self.health.text().trim_end().to_owned()),
             ("members", counts.collect::<Vec<_>>().join(", ")),
             ("leader", self.leader.text().trim_end().to_owned()),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::span;
+use crate::base::duration::format_ms;
 use crate::base::label::{harmless, label};
 use crate::base::table::table;
 
@@ -59,7 +59,7 @@ pub(crate) fn locks_text(locks: &[LockView]) -> String {
     for view in locks {
         let name = harmless(&view.lock);
         let member = label(&view.name, &view.id);
-        let age = span(view.asked_ms);
+        let age = format_ms(view.asked_ms);
         match rows.last_mut().filter(|row| row[0] == name) {
             Some(row) if view.token.is_none() => {
                 let separator = if row[4].is_empty() { "" } else { ", " };

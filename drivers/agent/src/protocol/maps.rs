@@ -9,10 +9,10 @@ use bruit_udp::core::{Expect, MemberState, Node, NodeId, Write};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
+use crate::base::format::state_name;
 use crate::base::label::{harmless, label, quoted};
 use crate::base::table::table;
-use crate::base::units::state_name;
 use crate::cli::version;
 use crate::protocol::messages::shortened;
 use crate::protocol::probation::ON_PROBATION;
@@ -65,7 +65,7 @@ impl ValueView {
 pub(crate) fn values_text(values: &[ValueView]) -> String {
     let row = |value: &ValueView| {
         let bytes = value.value.as_ref().map_or_else(String::new, shortened);
-        let ttl = value.life_ms.map_or_else(String::new, span);
+        let ttl = value.life_ms.map_or_else(String::new, format_ms);
         let state = if value.on_probation { ON_PROBATION } else { &value.state };
         [label(&value.name, &value.owner), state.to_owned(), bytes, ttl, value.version.clone()]
     };
@@ -140,7 +140,7 @@ impl KvView {
         }
     }
 
-    pub(crate) fn of_change(Change { key, value }: &Change<'_>) -> Self {
+    pub(crate) fn from_change(Change { key, value }: &Change<'_>) -> Self {
         let deleted =
             || Self { key: key.clone().into_owned(), value: None, version: String::new(), life_ms: None };
         value.as_ref().map_or_else(deleted, Self::of)
@@ -157,7 +157,7 @@ impl KvView {
 pub(crate) fn entries_text(entries: &[KvView]) -> String {
     let row = |entry: &KvView| {
         let value = entry.value.as_ref().map_or_else(String::new, shortened);
-        [harmless(&entry.key), value, entry.life_ms.map_or_else(String::new, span)]
+        [harmless(&entry.key), value, entry.life_ms.map_or_else(String::new, format_ms)]
     };
     table(["KEY", "VALUE", "EXPIRES IN"], &entries.iter().map(row).collect::<Vec<_>>())
 }

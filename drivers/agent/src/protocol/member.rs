@@ -7,8 +7,8 @@ use bruit_udp::core::{Member, MemberState, Node, Route, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::millis;
+use crate::base::format::{printable, state_name};
 use crate::base::label::label;
-use crate::base::units::{printable, state_name};
 
 /// A member, for display.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use bruit_udp::core::{MessageId, Node, NodeId, limits};
 use serde::{Deserialize, Serialize};
 
-use crate::base::bytes::{Bytes, shown};
+use crate::base::bytes::{Bytes, escaped};
 use crate::base::label::label;
 
 /// The maximum number of payload characters in human-readable output.
@@ -11,10 +11,10 @@ const PAYLOAD_CHARS_MAX: usize = 100;
 
 /// Formats a payload as one line, and truncates it if it is long.
 pub(crate) fn shortened(payload: &Bytes) -> String {
-    let shown = payload.shown();
-    match shown.char_indices().nth(PAYLOAD_CHARS_MAX) {
-        Some((end, _)) => format!("{} …", &shown[..end]),
-        None => shown,
+    let escaped = payload.escaped();
+    match escaped.char_indices().nth(PAYLOAD_CHARS_MAX) {
+        Some((end, _)) => format!("{} …", &escaped[..end]),
+        None => escaped,
     }
 }
 
@@ -44,7 +44,7 @@ impl MessageView {
 
     /// A line with the sender, the topic and the given text of the payload.
     pub(crate) fn line(&self, payload: &str) -> String {
-        let topic = if self.topic.is_empty() { "-".to_owned() } else { shown(self.topic.as_bytes()) };
+        let topic = if self.topic.is_empty() { "-".to_owned() } else { escaped(self.topic.as_bytes()) };
         format!("{}  {topic}  {payload}", label(&self.name, &self.origin))
     }
 }
@@ -78,7 +78,7 @@ impl LostView {
 
 /// The usage of a queue or cache, and its limit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LevelView {
+pub(crate) struct QueueUsageView {
     pub(crate) name: String,
     pub(crate) value: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -87,11 +87,11 @@ pub(crate) struct LevelView {
 }
 
 /// Returns the current sizes of the broadcast queues and caches.
-pub(crate) fn levels(node: &Node) -> Vec<LevelView> {
+pub(crate) fn queue_usage(node: &Node) -> Vec<QueueUsageView> {
     let pending = node.pending();
     let usage = node.usage();
     let settings = &node.config().broadcast;
-    let level = |name: &str, value: usize, max: Option<u64>, help: &str| LevelView {
+    let level = |name: &str, value: usize, max: Option<u64>, help: &str| QueueUsageView {
         name: format!("broadcasts_{name}"),
         value: value as u64,
         max,

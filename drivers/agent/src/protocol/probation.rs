@@ -4,9 +4,9 @@
 use bruit_udp::core::{Member, Node, NodeId, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
+use crate::base::format::state_name;
 use crate::base::label::node_label;
-use crate::base::units::state_name;
 use crate::protocol::member::MemberView;
 
 /// The text in a table's state column for a member on probation.
@@ -16,7 +16,7 @@ pub(crate) const PROBATION: &str = "on probation";
 
 /// An entry in the member list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ListedView {
+pub(crate) struct MemberEntryView {
     #[serde(flatten)]
     pub(crate) member: MemberView,
     /// Milliseconds until the member is reported as up again, if it is on probation.
@@ -24,7 +24,7 @@ pub(crate) struct ListedView {
     pub(crate) probation_ms: Option<u64>,
 }
 
-impl ListedView {
+impl MemberEntryView {
     /// Returns the text for a table's state column.
     pub(crate) fn state(&self) -> String {
         if self.probation_ms.is_some() { ON_PROBATION.to_owned() } else { self.member.state.clone() }
@@ -42,15 +42,15 @@ pub(crate) fn left_ms(node: &Node, id: NodeId, now: Time) -> Option<u64> {
 }
 
 /// Explains a probation that ends in `left_ms`.
-pub(crate) fn meaning(left_ms: u64) -> String {
-    format!("it is alive, and will be shown as up in {}", span(left_ms))
+pub(crate) fn describe(left_ms: u64) -> String {
+    format!("it is alive, and will be shown as up in {}", format_ms(left_ms))
 }
 
 /// Returns a note about each member on probation, sorted by name.
-pub(crate) fn sentences(node: &Node, now: Time) -> Vec<String> {
+pub(crate) fn notes(node: &Node, now: Time) -> Vec<String> {
     let notes = node.members().filter_map(|member| {
         let left = left_ms(node, member.id, now)?;
-        Some(format!("{} is on probation: {}", node_label(node, member.id), meaning(left)))
+        Some(format!("{} is on probation: {}", node_label(node, member.id), describe(left)))
     });
     let mut notes: Vec<_> = notes.collect();
     notes.sort();

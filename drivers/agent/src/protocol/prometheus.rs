@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use crate::protocol::{NumberView, StatsView};
+use crate::protocol::{MetricView, StatsView};
 
 /// The source of the labels that identify the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,10 +31,10 @@ pub(crate) fn render(stats: &StatsView, label_source: Labels) -> String {
         printed.expect("printing into a string cannot fail");
     };
 
-    for NumberView { name, value, help } in &stats.counters {
+    for MetricView { name, value, help } in &stats.counters {
         push(&format!("{name}_total"), "counter", help, &[(labels.to_owned(), *value)]);
     }
-    for NumberView { name, value, help } in &stats.gauges {
+    for MetricView { name, value, help } in &stats.gauges {
         push(name, "gauge", help, &[(labels.to_owned(), *value)]);
     }
     let version = env!("CARGO_PKG_VERSION");
@@ -84,8 +84,8 @@ mod tests {
             name: "a\"b".to_owned(),
             id: "n1".to_owned(),
             cluster: "docs".to_owned(),
-            counters: vec![NumberView::new("probes", 3, "Probes started.")],
-            gauges: vec![NumberView::new("health", 1, "One when well.")],
+            counters: vec![MetricView::new("probes", 3, "Probes started.")],
+            gauges: vec![MetricView::new("health", 1, "One when well.")],
             concerns: vec![WarningView::new("disk", "it is full".to_owned())],
         };
 

@@ -53,7 +53,7 @@ pub(crate) fn failed(mut reason: String) -> core::Reply {
 
 /// A query, and the filters that select its recipients.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct AskView {
+pub(crate) struct QueryView {
     pub(crate) name: String,
     pub(crate) payload: Bytes,
     pub(crate) zone: String,
@@ -63,7 +63,7 @@ pub(crate) struct AskView {
 
 /// An incoming query that awaits this member's response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct QueriedView {
+pub(crate) struct IncomingQueryView {
     pub(crate) id: String,
     pub(crate) name: String,
     /// The member that sent the query.
@@ -74,14 +74,14 @@ pub(crate) struct QueriedView {
 
 /// A response, and the member that sent it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct AnsweredView {
+pub(crate) struct ResponseView {
     pub(crate) member: String,
     pub(crate) id: String,
     #[serde(flatten)]
     pub(crate) reply: ReplyView,
 }
 
-impl AnsweredView {
+impl ResponseView {
     /// Formats the response after the member's name. A multi-line response is indented.
     pub(crate) fn text(&self) -> String {
         let name = label(&self.member, &self.id);
@@ -91,7 +91,7 @@ impl AnsweredView {
 
         let Some(answer) = &self.reply.answer else { return String::new() };
         let bytes = answer.to_vec().unwrap_or_default();
-        let Ok(text) = str::from_utf8(&bytes) else { return format!("{name}: {}\n", answer.shown()) };
+        let Ok(text) = str::from_utf8(&bytes) else { return format!("{name}: {}\n", answer.escaped()) };
         if !text.trim_end().contains('\n') {
             return format!("{name}: {}\n", harmless(text.trim_end()));
         }
@@ -104,7 +104,7 @@ impl AnsweredView {
 
 /// The summary of a completed query.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct EndView {
+pub(crate) struct QuerySummaryView {
     /// The number of members that have answered.
     pub(crate) answered: usize,
     /// The members that have no handler for the query.
@@ -118,7 +118,7 @@ pub(crate) struct EndView {
     pub(crate) unable: Vec<String>,
 }
 
-impl EndView {
+impl QuerySummaryView {
     /// Formats the summary as one human-readable line.
     pub(crate) fn text(&self, name: &str, feature: &str) -> String {
         let Self { answered, without, failed, silent, unable } = self;

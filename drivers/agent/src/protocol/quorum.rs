@@ -6,10 +6,10 @@ use bruit_udp::core::quorum::{NodeStatus, QuorumState};
 use bruit_udp::core::{Node, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::harmless;
-use crate::base::seats::{has_left, left_voters};
 use crate::base::table::table;
+use crate::base::voters::{departed_voters_hint, has_left};
 use crate::protocol::probation;
 use crate::protocol::probation::ON_PROBATION;
 use crate::protocol::warnings::{NO_VOTERS_YET, WarningView};
@@ -76,14 +76,14 @@ impl StatusView {
             left_ms: quorum.lost_at().map(|at| millis(at.since(now))),
             roster: quorum.version().to_string(),
             nodes,
-            on_probation: probation::sentences(node, now),
-            advice: left_voters(node),
+            on_probation: probation::notes(node, now),
+            advice: departed_voters_hint(node),
             concerns: Vec::new(),
         }
     }
 
     /// Adds the health warnings.
-    pub(crate) fn with(mut self, concerns: Vec<WarningView>) -> Self {
+    pub(crate) fn with_warnings(mut self, concerns: Vec<WarningView>) -> Self {
         self.concerns = concerns.into_iter().map(|concern| concern.text).collect();
         self
     }
@@ -99,8 +99,9 @@ impl StatusView {
     }
 
     pub(crate) fn text(&self) -> String {
-        let since = self.for_ms.map_or_else(String::new, |ms| format!(" for {}", span(ms)));
-        let left = self.left_ms.map_or_else(String::new, |ms| format!("; not-in-quorum in {}", span(ms)));
+        let since = self.for_ms.map_or_else(String::new, |ms| format!(" for {}", format_ms(ms)));
+        let left =
+            self.left_ms.map_or_else(String::new, |ms| format!("; not-in-quorum in {}", format_ms(ms)));
         let mut text = if self.waits_for_voters() {
             "no roster yet: no majority of --voters is alive\n".to_owned()
         } else {

@@ -5,7 +5,7 @@ use bruit_udp::core::wire::KeyIds;
 use bruit_udp::core::{KeyId, Member, MemberState, Node};
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::node_label;
 
 /// A new encryption key, and the progress of its distribution.
@@ -64,7 +64,7 @@ impl RotatedView {
                 text += &format!(
                     "\nOffline members can rejoin automatically for another {}. New members need a copy of \
                      a current member's key file.\n",
-                    span(*left)
+                    format_ms(*left)
                 );
             }
         }

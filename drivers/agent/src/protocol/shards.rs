@@ -6,9 +6,9 @@ use bruit_udp::core::shards::Participant;
 use bruit_udp::core::{MemberState, Node};
 use serde::{Deserialize, Serialize};
 
+use crate::base::format::state_name;
 use crate::base::label::{harmless, label, quoted};
 use crate::base::table::table;
-use crate::base::units::state_name;
 use crate::protocol::Reply;
 
 /// A shard set and its participants.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::event::EventView;
 use crate::protocol::health::HealthView;
-use crate::protocol::probation::ListedView;
+use crate::protocol::probation::MemberEntryView;
 
 /// All data on the screen of `bruit top`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub(crate) struct TopView {
     /// The leader's name, if there is a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<String>,
-    pub(crate) members: Vec<ListedView>,
+    pub(crate) members: Vec<MemberEntryView>,
     /// How often each member has changed in the last ten minutes, by id.
     pub(crate) changes: BTreeMap<String, u32>,
     pub(crate) events: Vec<EventView>,

@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::span;
+use crate::base::duration::format_ms;
 use crate::base::table::table;
 
 /// A sender whose datagrams are dropped, formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StrangerView {
+pub(crate) struct UnknownSenderView {
     pub(crate) addr: SocketAddr,
     /// The id of the sender's key, or `unsealed` for unencrypted datagrams.
     pub(crate) key: String,
@@ -21,13 +21,13 @@ pub(crate) struct StrangerView {
 }
 
 /// Formats the second table of `bruit keyring`. Returns an empty string if there are no unknown senders.
-pub(crate) fn strangers_text(senders: &[StrangerView]) -> String {
+pub(crate) fn unknown_senders_text(senders: &[UnknownSenderView]) -> String {
     if senders.is_empty() {
         return String::new();
     }
 
-    let row = |sender: &StrangerView| {
-        let ago = format!("{} ago", span(sender.noticed_ms_ago));
+    let row = |sender: &UnknownSenderView| {
+        let ago = format!("{} ago", format_ms(sender.noticed_ms_ago));
         [sender.addr.to_string(), sender.key.clone(), ago, sender.name.clone()]
     };
     let rows: Vec<_> = senders.iter().map(row).collect();

@@ -10,7 +10,7 @@ use bruit_udp::core::quorum::FirstRoster;
 use bruit_udp::core::{Member, Node, NodeId, Phase, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::{harmless, node_label};
 
 /// A member's wall clock causes a warning if it is ahead by more than this.
@@ -42,14 +42,14 @@ impl WarningView {
 /// Returns the warnings about missing election candidates and clock skew.
 pub(crate) fn of(node: &Node) -> Vec<WarningView> {
     let latest = node.live_members().max_by_key(|member| member.incarnation.epoch).map(|member| member.id);
-    let no_candidates = nobody_stands(node).map(|text| WarningView::new("leader", text));
+    let no_candidates = no_candidates_warning(node).map(|text| WarningView::new("leader", text));
     let clock = latest.and_then(|id| clock_ahead(node, id)).map(|text| WarningView::new("clock", text));
     no_candidates.into_iter().chain(clock).collect()
 }
 
 /// The warning that this member's confirmed writes exist nowhere else.
 pub(crate) fn replication(node: &Node, now: Time) -> Option<WarningView> {
-    let stall = span(millis(node.replication_stall(now)?));
+    let stall = format_ms(millis(node.replication_stall(now)?));
     let text = format!(
         "replication stalled: writes have reached no other member for {stall}, and are lost if this member \
          fails; check the network for loss of large datagrams (`mtu`), and `broadcast.rate_bytes_max`"
@@ -64,7 +64,7 @@ pub(crate) fn congestion(node: &Node, now: Time) -> Option<WarningView> {
 
 pub(super) fn congestion_of(mut peers: Vec<(String, Duration)>) -> Option<WarningView> {
     peers.sort_by_key(|(_, duration)| Reverse(*duration));
-    let longest = span(millis(peers.first()?.1));
+    let longest = format_ms(millis(peers.first()?.1));
     let peers: Vec<String> = peers.into_iter().map(|(name, _)| name).collect();
 
     let (named, others) = peers.split_at(peers.len().min(NAMED_PEERS_MAX));
@@ -120,7 +120,7 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<WarningView> {
 }
 
 /// Returns a warning if there is no leader because all candidates have resigned.
-pub(crate) fn nobody_stands(node: &Node) -> Option<String> {
+pub(crate) fn no_candidates_warning(node: &Node) -> Option<String> {
     let is_vacant = matches!(node.election().leadership(), Leadership::Vacant);
     let has_elections = node.config().election.mode != ElectionMode::Off;
     let is_running = node.phase() == Phase::Running;
@@ -137,7 +137,7 @@ pub(crate) fn clock_ahead(node: &Node, id: NodeId) -> Option<String> {
     let ahead =
         Duration::from_nanos(incarnation.epoch).checked_sub(now).filter(|ahead| *ahead > CLOCK_SKEW_MAX)?;
     let name = node_label(node, id);
-    let ahead = span(millis(ahead));
+    let ahead = format_ms(millis(ahead));
     Some(format!(
         "clock skew: the wall clock of {name} is {ahead} ahead of this host's; check both clocks, unless \
          that clock has already been corrected"

@@ -8,10 +8,10 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Table};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::{harmless, label};
 use crate::protocol::event::EventView;
-use crate::protocol::probation::ListedView;
+use crate::protocol::probation::MemberEntryView;
 
 use super::state::{AgentStatus, Order, RoundTrip, State};
 
@@ -74,8 +74,10 @@ fn draw_header(frame: &mut Frame<'_>, area: Rect, state: &State) {
         AgentStatus::Live if view.health.healthy => ("healthy", Color::Green, harmless(&view.health.reason)),
         AgentStatus::Live => ("NOT HEALTHY", Color::Red, harmless(&view.health.reason)),
         AgentStatus::Unresponsive(time) => {
-            let text =
-                format!("no response from the agent for {}; the data below is stale", span(millis(*time)));
+            let text = format!(
+                "no response from the agent for {}; the data below is stale",
+                format_ms(millis(*time))
+            );
             ("OLD", Color::Red, text)
         }
         AgentStatus::Disconnected(reason) => ("WAITING", Color::Red, harmless(reason)),
@@ -118,11 +120,11 @@ fn truncate(name: String, width: usize) -> String {
 }
 
 /// Returns the text of a member's STATE column.
-fn state_of(listed: &ListedView) -> &str {
+fn state_of(listed: &MemberEntryView) -> &str {
     if listed.probation_ms.is_some() { PROBATION } else { &listed.member.state }
 }
 
-fn row(listed: &ListedView, width: usize, state: &State) -> Row<'static> {
+fn row(listed: &MemberEntryView, width: usize, state: &State) -> Row<'static> {
     let member = &listed.member;
     let color = match state_of(listed) {
         "alive" => Color::Green,
@@ -132,7 +134,7 @@ fn row(listed: &ListedView, width: usize, state: &State) -> Row<'static> {
     };
     let heard = match (member.oneself, member.gone_ms_ago.or(member.heard_ms_ago)) {
         (true, _) => "itself".to_owned(),
-        (false, Some(ms)) => span(ms),
+        (false, Some(ms)) => format_ms(ms),
         (false, None) => "never".to_owned(),
     };
     let ping = match state.round_trip(listed) {
@@ -195,7 +197,7 @@ mod tests {
     use crate::protocol::member::MemberView;
     use crate::top::TopView;
 
-    fn member(number: u16, name: &str, state: &str) -> ListedView {
+    fn member(number: u16, name: &str, state: &str) -> MemberEntryView {
         let is_gone = matches!(state, "down" | "left");
         let member = MemberView {
             id: format!("n{number}"),
@@ -214,10 +216,10 @@ mod tests {
             route: None,
             key: None,
         };
-        ListedView { member, probation_ms: None }
+        MemberEntryView { member, probation_ms: None }
     }
 
-    fn state(members: Vec<ListedView>) -> State {
+    fn state(members: Vec<MemberEntryView>) -> State {
         let event = |event: &str, text: &str| EventView {
             time_ms: 47_165_000,
             event: event.to_owned(),

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::protocol::probation::ListedView;
+use crate::protocol::probation::MemberEntryView;
 
 use super::TopView;
 
@@ -90,11 +90,11 @@ impl State {
         self.round_trips.insert(id, round_trip);
     }
 
-    pub(super) fn round_trip(&self, listed: &ListedView) -> Option<RoundTrip> {
+    pub(super) fn round_trip(&self, listed: &MemberEntryView) -> Option<RoundTrip> {
         if is_live(listed) { self.round_trips.get(&listed.member.id).copied() } else { None }
     }
 
-    pub(super) fn changes(&self, listed: &ListedView) -> u32 {
+    pub(super) fn changes(&self, listed: &MemberEntryView) -> u32 {
         self.view.changes.get(&listed.member.id).copied().unwrap_or(0)
     }
 
@@ -106,11 +106,12 @@ impl State {
 
     fn sort(&mut self) {
         let TopView { members, changes, .. } = &mut self.view;
-        members.sort_by(|ListedView { member: a, .. }, ListedView { member: b, .. }| {
+        members.sort_by(|MemberEntryView { member: a, .. }, MemberEntryView { member: b, .. }| {
             (&a.name, &a.id).cmp(&(&b.name, &b.id))
         });
         if self.order == Order::UnhealthyFirst {
-            let change_count = |listed: &ListedView| changes.get(&listed.member.id).copied().unwrap_or(0);
+            let change_count =
+                |listed: &MemberEntryView| changes.get(&listed.member.id).copied().unwrap_or(0);
             members.sort_by_key(|listed| (rank(listed), Reverse(change_count(listed))));
         }
     }
@@ -128,7 +129,7 @@ impl State {
     }
 
     /// Returns the index of the first visible member, and the members that fit into `rows` rows.
-    pub(super) fn visible(&mut self, rows: usize) -> (usize, &[ListedView]) {
+    pub(super) fn visible(&mut self, rows: usize) -> (usize, &[MemberEntryView]) {
         self.rows = rows;
         self.scroll_offset = self.scroll_offset.min(self.scroll_offset_max());
         let end = (self.scroll_offset + rows).min(self.view.members.len());
@@ -143,11 +144,11 @@ impl State {
     }
 }
 
-fn is_live(listed: &ListedView) -> bool {
+fn is_live(listed: &MemberEntryView) -> bool {
     listed.probation_ms.is_some() || matches!(listed.member.state.as_str(), "alive" | "suspect")
 }
 
-fn rank(listed: &ListedView) -> u8 {
+fn rank(listed: &MemberEntryView) -> u8 {
     match listed.member.state.as_str() {
         "suspect" => 0,
         "down" => 1,

@@ -7,20 +7,20 @@ use std::process::{Child, Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Lines, bruit, signal, silent, skip, three, until};
+use crate::support::{Agent, JsonLines, bruit, signal, silent_socket, skip, start_trio, wait_until};
 
 /// A running `bruit listen` process.
 struct Listener {
     child: Child,
-    lines: Lines,
+    lines: JsonLines,
 }
 
 impl Listener {
-    fn start(agent: &Agent, words: &[&str]) -> Self {
+    fn start(agent: &Agent, args: &[&str]) -> Self {
         let mut command = bruit();
-        command.args(["listen", "--json"]).args(words).arg("--control").arg(&agent.control);
+        command.args(["listen", "--json"]).args(args).arg("--control").arg(&agent.control);
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the process starts");
-        let lines = Lines::of(&mut child);
+        let lines = JsonLines::of(&mut child);
         lines.wait("listening", |line| line.get("listening").is_some());
         Self { child, lines }
     }
@@ -38,9 +38,9 @@ impl Drop for Listener {
     }
 }
 
-fn cli_with_input(agent: &Agent, words: &[&str], input: &[u8]) -> Output {
+fn cli_with_input(agent: &Agent, args: &[&str], input: &[u8]) -> Output {
     let mut command = bruit();
-    command.args(words).arg("--control").arg(&agent.control);
+    command.args(args).arg("--control").arg(&agent.control);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the process starts");
     let mut stdin = child.stdin.take().expect("piped");
@@ -60,11 +60,11 @@ fn assert_refused(output: &Output, code: i32, part: &str) {
 #[test]
 fn broadcast_is_delivered_to_every_listener_of_its_topic() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, b, c] = three(dir.path(), &[], "");
+    let [a, b, c] = start_trio(dir.path(), &[], "");
     let all = Listener::start(&b, &[]);
     let news = Listener::start(&c, &["--topic", "news"]);
 
-    let sent = a.ask_ok(&["broadcast", "--topic", "weather", "rain\nlater"]);
+    let sent = a.cli_ok(&["broadcast", "--topic", "weather", "rain\nlater"]);
     let id = sent.trim_end().strip_prefix("sent       ").expect("a message id").to_owned();
     let delivery = all.delivered();
     assert_eq!((delivery["id"].as_str(), delivery["name"].as_str()), (Some(id.as_str()), Some("a")));
@@ -80,14 +80,14 @@ fn broadcast_is_delivered_to_every_listener_of_its_topic() {
     assert_eq!(news.delivered()["payload"]["hex"], "ff000a", "other topics are filtered out");
     a.wait("its own", |line| line["event"] == "delivered" && line["message"]["topic"] == "news");
 
-    let table = c.ask_ok(&["messages"]);
+    let table = c.cli_ok(&["messages"]);
     assert!(
         table.starts_with("FROM") && table.contains("rain\\nlater") && table.contains("\\xff"),
         "{table}"
     );
 
     let json =
-        |words: &[&str]| serde_json::from_str::<Value>(&c.ask_ok(words)).expect("JSON")["messages"].clone();
+        |args: &[&str]| serde_json::from_str::<Value>(&c.cli_ok(args)).expect("JSON")["messages"].clone();
     let messages = json(&["messages", "--json"]);
     assert_eq!((&messages[0]["topic"], &messages[1]["topic"]), (&"news".into(), &"weather".into()));
     assert_eq!(json(&["messages", "--json", "-n", "1"]).as_array().map(Vec::len), Some(1));
@@ -104,7 +104,7 @@ fn listener_exits_on_ctrl_c_or_when_the_agent_leaves() {
     assert_eq!(listener.child.wait().expect("the process exits").code(), Some(0));
 
     let mut listener = Listener::start(&a, &[]);
-    a.ask_ok(&["leave"]);
+    a.cli_ok(&["leave"]);
     assert_eq!(listener.child.wait().expect("the process exits").code(), Some(2));
 }
 
@@ -126,7 +126,7 @@ fn paused_listener_does_not_block_senders_and_gets_a_missed_count() {
         let response = responses.next().expect("a response").expect("a line");
         assert!(response.contains("sent"), "{response}");
     }
-    a.ask_ok(&["broadcast", "the last"]);
+    a.cli_ok(&["broadcast", "the last"]);
 
     signal(&listener.child, "CONT");
     let mut delivered = 0;
@@ -147,37 +147,37 @@ fn paused_listener_does_not_block_senders_and_gets_a_missed_count() {
 #[test]
 fn delivery_report_lists_missing_members_and_sets_the_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, _b, mut c] = three(dir.path(), &[], "");
-    let text = a.ask_ok(&["broadcast", "--report", "30s", "hello"]);
+    let [a, _b, mut c] = start_trio(dir.path(), &[], "");
+    let text = a.cli_ok(&["broadcast", "--report", "30s", "hello"]);
     let stages: Vec<_> =
         text.lines().map(|line| line.split_whitespace().next().unwrap_or_default()).collect();
     assert_eq!(stages, ["sent", "majority", "all"], "{text}");
 
-    let json = a.ask_ok(&["broadcast", "--report", "30s", "--json", "hello"]);
+    let json = a.cli_ok(&["broadcast", "--report", "30s", "--json", "hello"]);
     let last: Value = serde_json::from_str(json.lines().last().expect("a line")).expect("JSON");
     assert_eq!(last["all"]["without"].as_array().map(Vec::len), Some(0), "{json}");
 
     c.signal("STOP");
-    let late = until("only c has not acknowledged it", || {
-        let late = a.ask(&["broadcast", "--report", "100ms", "hello"]);
+    let late = wait_until("only c has not acknowledged it", || {
+        let late = a.cli(&["broadcast", "--report", "100ms", "hello"]);
         let text = String::from_utf8_lossy(&late.stdout);
         (text.contains("timed-out") && text.contains("not acknowledged by: c")).then_some(late)
     });
     assert_refused(&late, 1, "in time");
     c.signal("KILL");
-    c.end();
+    c.wait_exit();
 }
 
 #[test]
 fn invalid_or_premature_broadcast_is_refused_with_a_reason() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (_socket, silent_addr) = silent();
+    let (_socket, silent_addr) = silent_socket();
     let alone = Agent::start(dir.path(), "alone", &[&silent_addr]);
-    assert_refused(&alone.ask(&["broadcast", "hello"]), 1, "no member has been contacted yet");
+    assert_refused(&alone.cli(&["broadcast", "hello"]), 1, "no member has been contacted yet");
 
     let a = Agent::start(dir.path(), "a", &[]);
-    assert_refused(&a.ask(&["broadcast", "--topic", "bruit.x", "hello"]), 1, "reserved");
-    assert_refused(&a.ask(&["broadcast", "--topic", &"t".repeat(65), "hello"]), 1, "the limit is 64");
+    assert_refused(&a.cli(&["broadcast", "--topic", "bruit.x", "hello"]), 1, "reserved");
+    assert_refused(&a.cli(&["broadcast", "--topic", &"t".repeat(65), "hello"]), 1, "the limit is 64");
     assert_refused(&cli_with_input(&a, &["broadcast", "-"], &[1; 65_537]), 1, "the limit is 65536");
     assert_refused(
         &cli_with_input(&a, &["broadcast", "-"], &[1; 1 << 20]),
@@ -185,15 +185,15 @@ fn invalid_or_premature_broadcast_is_refused_with_a_reason() {
         "the maximum for any configuration",
     );
     assert_eq!(cli_with_input(&a, &["broadcast", "-"], &[1; 65_536]).status.code(), Some(0));
-    assert_refused(&a.ask(&["broadcast"]), 3, "TEXT");
-    assert_refused(&a.ask(&["broadcast", "--report", "soon", "hello"]), 3, "soon");
+    assert_refused(&a.cli(&["broadcast"]), 3, "TEXT");
+    assert_refused(&a.cli(&["broadcast", "--report", "soon", "hello"]), 3, "soon");
 }
 
 #[test]
 fn full_send_queue_refuses_broadcasts_and_its_usage_is_reported() {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = "[broadcast]\nrate_bytes_max = 65536\npending_bytes_max = 65536\n";
-    let [a, _b, _c] = three(dir.path(), &[], settings);
+    let [a, _b, _c] = start_trio(dir.path(), &[], settings);
 
     let mut busy = None;
     for _ in 0..20 {
@@ -205,21 +205,21 @@ fn full_send_queue_refuses_broadcasts_and_its_usage_is_reported() {
     }
     assert_refused(&busy.expect("the queue fills up"), 1, "retry later");
 
-    let pending = a.ask_ok(&["pending"]);
+    let pending = a.cli_ok(&["pending"]);
     assert!(pending.contains("pending_bytes") && pending.contains("65536"), "{pending}");
-    let json: Value = serde_json::from_str(&a.ask_ok(&["pending", "--json"])).expect("JSON");
+    let json: Value = serde_json::from_str(&a.cli_ok(&["pending", "--json"])).expect("JSON");
     let level = |name: &str| {
         let levels = json["pending"].as_array().expect("a list");
         levels.iter().find(|level| level["name"] == name).cloned().unwrap_or_default()
     };
     assert!(level("broadcasts_cached")["value"].as_u64() > Some(0), "{json}");
 
-    let prometheus = a.ask_ok(&["stats", "--format", "prometheus"]);
+    let prometheus = a.cli_ok(&["stats", "--format", "prometheus"]);
     let counter = "bruit_broadcasts_submitted_total{cluster=\"test\",node=\"a\"} ";
     assert!(
         prometheus.contains(counter) && prometheus.contains("# TYPE bruit_broadcasts_cached_bytes gauge")
     );
-    assert!(a.ask_ok(&["stats"]).contains("broadcasts_delivered"));
+    assert!(a.cli_ok(&["stats"]).contains("broadcasts_delivered"));
 }
 
 #[test]
@@ -260,9 +260,9 @@ fn broadcast_is_delivered_by_multicast() {
 
     let dir = tempfile::tempdir().expect("a directory");
     let extra = ["--multicast", &group, "--interface", "127.0.0.1", "--trace", "publish"];
-    let [a, b, c] = three(dir.path(), &extra, "[broadcast]\npreset = 'bimodal'\n");
+    let [a, b, c] = start_trio(dir.path(), &extra, "[broadcast]\npreset = 'bimodal'\n");
 
-    a.ask_ok(&["broadcast", "hello"]);
+    a.cli_ok(&["broadcast", "hello"]);
     for node in [&b, &c] {
         node.wait("the broadcast", |line| {
             line["event"] == "delivered" && line["message"]["payload"]["text"] == "hello"

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Agent, Lines, bruit, silent, two, two_without_file};
+use crate::support::{Agent, JsonLines, bruit, silent_socket, start_pair, start_pair_without_config};
 
 #[test]
 fn crash_restart_and_leave_are_reported_as_down_up_and_left() {
@@ -18,10 +18,10 @@ fn crash_restart_and_leave_are_reported_as_down_up_and_left() {
     b.wait_member("up", "c");
 
     c.signal("KILL");
-    assert_eq!(c.end(), None);
+    assert_eq!(c.wait_exit(), None);
     a.wait_member("down", "c");
     b.wait_member("down", "c");
-    let why = a.ask_ok(&["why", "c"]);
+    let why = a.cli_ok(&["why", "c"]);
     assert!(why.contains("declared down"), "{why}");
 
     let restarted = Agent::start(dir.path(), "c", &[&b.addr]);
@@ -36,7 +36,7 @@ fn crash_restart_and_leave_are_reported_as_down_up_and_left() {
     b.wait_member("up", "c");
 
     b.signal("INT");
-    assert_eq!(b.end(), Some(0));
+    assert_eq!(b.wait_exit(), Some(0));
     b.wait("departed", |line| line["event"] == "departed" && line["acknowledged"] == true);
     a.wait_member("left", "b");
     restarted.wait_member("left", "b");
@@ -48,21 +48,21 @@ fn basic_commands_print_the_expected_output_and_exit_codes() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let mut b = Agent::start(dir.path(), "b", &[]);
-    assert_eq!(a.ask_ok(&["join", &b.addr, "--wait", "30s"]), format!("reached    {}: b\n", b.addr));
+    assert_eq!(a.cli_ok(&["join", &b.addr, "--wait", "30s"]), format!("reached    {}: b\n", b.addr));
     a.wait_member("up", "b");
 
     // The route to a member is unknown until the member has responded to a probe.
     let probed = (0..200).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(50));
-        !a.ask_ok(&["members"]).contains("not known yet")
+        !a.cli_ok(&["members"]).contains("not known yet")
     });
     assert!(probed, "b answers");
 
-    let members = a.ask_ok(&["members"]);
+    let members = a.cli_ok(&["members"]);
     assert!(members.starts_with("NAME  STATE  ADDRESS") && members.contains("this agent"), "{members}");
     assert!(members.lines().all(|line| line.chars().count() <= 60), "{members}");
-    assert!(a.ask_ok(&["members", "--long"]).contains("INCARNATION"));
-    let json: Value = serde_json::from_str(&a.ask_ok(&["members", "--json"])).expect("JSON");
+    assert!(a.cli_ok(&["members", "--long"]).contains("INCARNATION"));
+    let json: Value = serde_json::from_str(&a.cli_ok(&["members", "--json"])).expect("JSON");
     assert_eq!(json["members"].as_array().map(Vec::len), Some(2));
     assert!(members.contains("REACHED\n") && members.trim_end().ends_with("direct"), "{members}");
     assert_eq!(
@@ -70,28 +70,28 @@ fn basic_commands_print_the_expected_output_and_exit_codes() {
         (&Value::Null, &"direct".into())
     );
 
-    assert!(a.ask_ok(&["ping", "b"]).contains("responded in"));
-    assert_eq!(a.ask_ok(&["peers", "add", &b.addr]), "");
-    assert!(a.ask_ok(&["peers", "list"]).contains(&b.addr));
-    assert!(a.ask_ok(&["stats"]).contains("datagrams_sent"));
+    assert!(a.cli_ok(&["ping", "b"]).contains("responded in"));
+    assert_eq!(a.cli_ok(&["peers", "add", &b.addr]), "");
+    assert!(a.cli_ok(&["peers", "list"]).contains(&b.addr));
+    assert!(a.cli_ok(&["stats"]).contains("datagrams_sent"));
     assert!(
-        a.ask_ok(&["stats", "--format", "prometheus"])
+        a.cli_ok(&["stats", "--format", "prometheus"])
             .contains("bruit_members_alive{cluster=\"test\",node=\"a\"} 2")
     );
-    let json: Value = serde_json::from_str(&a.ask_ok(&["stats", "--format", "json"])).expect("JSON");
+    let json: Value = serde_json::from_str(&a.cli_ok(&["stats", "--format", "json"])).expect("JSON");
     assert_eq!(json["stats"]["name"], "a");
 
-    let refused = a.ask(&["ping", "nobody"]);
+    let refused = a.cli(&["ping", "nobody"]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("nobody"));
-    assert_eq!(a.ask(&["why", "b"]).status.code(), Some(1));
-    assert_eq!(a.ask(&["join", "nonsense"]).status.code(), Some(1));
+    assert_eq!(a.cli(&["why", "b"]).status.code(), Some(1));
+    assert_eq!(a.cli(&["join", "nonsense"]).status.code(), Some(1));
 
-    assert_eq!(b.ask_ok(&["leave"]), "left; acknowledged by the other members\n");
-    assert_eq!(b.end(), Some(0));
+    assert_eq!(b.cli_ok(&["leave"]), "left; acknowledged by the other members\n");
+    assert_eq!(b.wait_exit(), Some(0));
     a.wait_member("left", "b");
-    assert_eq!(b.ask(&["members"]).status.code(), Some(2));
-    let members = a.ask_ok(&["members", "--status", "left"]);
+    assert_eq!(b.cli(&["members"]).status.code(), Some(2));
+    let members = a.cli_ok(&["members", "--status", "left"]);
     assert!(members.contains("s ago") && !members.contains("never"), "{members}");
 }
 
@@ -106,8 +106,8 @@ fn members_are_sorted_by_name_and_filtered_by_state_zone_and_tag() {
         agent.wait_up(&others);
     }
 
-    let names = |words: &[&str]| -> Vec<String> {
-        let json: Value = serde_json::from_str(&b.ask_ok(&[words, &["--json"]].concat())).expect("JSON");
+    let names = |args: &[&str]| -> Vec<String> {
+        let json: Value = serde_json::from_str(&b.cli_ok(&[args, &["--json"]].concat())).expect("JSON");
         let members = json["members"].as_array().expect("members");
         members.iter().map(|member| member["name"].as_str().expect("a name").to_owned()).collect()
     };
@@ -118,21 +118,21 @@ fn members_are_sorted_by_name_and_filtered_by_state_zone_and_tag() {
     assert_eq!(names(&["members", "--status", "down,suspect"]), [""; 0]);
     assert_eq!(names(&["members", "--status", "alive", "--zone", "r2"]), ["c"]);
 
-    assert_eq!(c.ask_ok(&["tags", "set", "role=db", "v=1=2"]), "");
+    assert_eq!(c.cli_ok(&["tags", "set", "role=db", "v=1=2"]), "");
     let updated = b.wait("new tags", |line| line["event"] == "updated" && line["member"]["name"] == "c");
     assert_eq!(updated["member"]["tags"], serde_json::json!({ "role": "db", "v": "1=2" }));
     c.wait_member("updated", "c");
-    assert_eq!(b.ask_ok(&["tags", "list", "c"]), "role=db\nv=1=2\n");
-    assert_eq!(c.ask_ok(&["tags", "unset", "role"]), "");
-    assert_eq!(c.ask_ok(&["tags"]), "v=1=2\n");
+    assert_eq!(b.cli_ok(&["tags", "list", "c"]), "role=db\nv=1=2\n");
+    assert_eq!(c.cli_ok(&["tags", "unset", "role"]), "");
+    assert_eq!(c.cli_ok(&["tags"]), "v=1=2\n");
 
-    assert_eq!(c.ask(&["tags", "unset", "role"]).status.code(), Some(1));
-    assert_eq!(c.ask(&["tags", "set", "role"]).status.code(), Some(3));
-    let refused = c.ask(&["tags", "set", &format!("k={}", "x".repeat(190))]);
+    assert_eq!(c.cli(&["tags", "unset", "role"]).status.code(), Some(1));
+    assert_eq!(c.cli(&["tags", "set", "role"]).status.code(), Some(3));
+    let refused = c.cli(&["tags", "set", &format!("k={}", "x".repeat(190))]);
     assert_eq!(refused.status.code(), Some(1));
     let reason = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(reason.contains("tags: 199 bytes, but the limit is 192"), "{reason}");
-    assert!(a.ask_ok(&["members"]).contains("dc=eu,role=db"));
+    assert!(a.cli_ok(&["members"]).contains("dc=eu,role=db"));
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn failed_join_logs_its_cause_and_the_member_leaves_alone() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     // Keeping the socket open ensures that no other process responds at this address.
-    let (_socket, silent_addr) = silent();
+    let (_socket, silent_addr) = silent_socket();
     let other = ["--cluster", "other"];
     let mut b = Agent::start_with(dir.path(), "b", &[&a.addr, &silent_addr], &other, "");
 
@@ -151,16 +151,16 @@ fn failed_join_logs_its_cause_and_the_member_leaves_alone() {
     assert!(warning["tries"].as_u64().is_some_and(|tries| tries > 3), "{warning}");
 
     b.signal("TERM");
-    assert_eq!(b.end(), Some(0));
+    assert_eq!(b.wait_exit(), Some(0));
     b.wait("departed", |line| line["event"] == "departed" && line["alone"] == true);
 }
 
 #[test]
 fn sighup_without_a_config_file_leaves_the_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, mut b] = two_without_file(dir.path());
+    let [a, mut b] = start_pair_without_config(dir.path());
     b.signal("HUP");
-    assert_eq!(b.end(), Some(0));
+    assert_eq!(b.wait_exit(), Some(0));
     a.wait_member("left", "b");
 }
 
@@ -176,7 +176,7 @@ fn text_log_lines_have_a_timestamp_and_an_escaped_agent_name() {
 
     a.wait_member("up", evil);
     let escaped = "e\\u{1b}[31mvil\\nup two";
-    assert!(a.ask_ok(&["members"]).contains(escaped));
+    assert!(a.cli_ok(&["members"]).contains(escaped));
 
     crate::support::signal(&child, "INT");
     let mut printed = String::new();
@@ -195,13 +195,13 @@ fn text_log_lines_have_a_timestamp_and_an_escaped_agent_name() {
 #[test]
 fn force_leave_makes_the_removed_agent_exit_with_1() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, mut b] = two(dir.path());
-    let refused = a.ask(&["force-leave", "b"]);
+    let [a, mut b] = start_pair(dir.path());
+    let refused = a.cli(&["force-leave", "b"]);
     assert_eq!(refused.status.code(), Some(3));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("add --yes"));
-    a.ask_ok(&["force-leave", "b", "--yes"]);
+    a.cli_ok(&["force-leave", "b", "--yes"]);
     b.wait("removed", |line| line["event"] == "removed");
-    assert_eq!(b.end(), Some(1));
+    assert_eq!(b.wait_exit(), Some(1));
 }
 
 #[test]
@@ -236,17 +236,13 @@ fn failed_start_reports_its_reason_and_exit_code() {
     let text = String::from_utf8_lossy(&wrong.stderr).into_owned();
     assert!(text.contains("mtu is 9") && text.contains("1200"), "{text}");
 
-    for words in [
+    for args in [
         &["agent", "--trace", "pong"][..],
         &["nonsense"],
         &["agent", "--bind", "127.0.0.1:0"],
         &["leave", "--within", "5"],
     ] {
-        assert_eq!(
-            bruit().args(words).output().expect("the process runs").status.code(),
-            Some(3),
-            "{words:?}"
-        );
+        assert_eq!(bruit().args(args).output().expect("the process runs").status.code(), Some(3), "{args:?}");
     }
     assert_eq!(bruit().arg("--help").output().expect("the process runs").status.code(), Some(0));
     let alone = bruit().args(["members", "--control", &socket]).output().expect("the process runs");
@@ -262,12 +258,12 @@ fn control_socket_is_private_and_a_stale_socket_is_replaced() {
     assert_eq!(mode & 0o777, 0o600);
 
     a.signal("KILL");
-    a.end();
+    a.wait_exit();
     assert!(a.control.exists(), "left behind");
 
     let again = Agent::start(dir.path(), "a", &[]);
     assert!(again.epoch > a.epoch);
-    again.ask_ok(&["members"]);
+    again.cli_ok(&["members"]);
 }
 
 #[test]
@@ -300,14 +296,14 @@ fn estimate_and_replay_work_without_an_agent() {
         .arg(dir.path().join("b.sock"));
     let mut child =
         command.args(["--trace", "ping,join"]).stdout(Stdio::piped()).spawn().expect("the process starts");
-    let lines = Lines::of(&mut child);
+    let lines = JsonLines::of(&mut child);
     let control = dir.path().join("b.sock");
     let b = Agent { name: "b".to_owned(), child, lines, addr: String::new(), epoch: 0, control };
 
     b.wait("a traced ping", |line| {
         line["event"] == "trace" && line["text"].as_str().is_some_and(|text| text.contains("ping"))
     });
-    b.ask_ok(&["leave"]);
+    b.cli_ok(&["leave"]);
 
     let output = bruit().arg("replay").arg(&journal).arg("--events").output().expect("the process runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -366,9 +362,9 @@ fn journal_of_another_release_is_listed_but_not_replayed() {
 fn unanswered_join_is_pending_and_fails_only_with_wait() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
-    let (_socket, addr) = silent();
-    assert!(a.ask_ok(&["join", &addr]).starts_with(&format!("pending    {addr}")));
-    let waited = a.ask(&["join", &addr, &a.addr, "--wait", "50ms", "--json"]);
+    let (_socket, addr) = silent_socket();
+    assert!(a.cli_ok(&["join", &addr]).starts_with(&format!("pending    {addr}")));
+    let waited = a.cli(&["join", &addr, &a.addr, "--wait", "50ms", "--json"]);
     let json: Value = serde_json::from_slice(&waited.stdout).expect("JSON");
     assert_eq!((waited.status.code(), &json["done"]["seeds"][0]["seed"]), (Some(1), &addr.into()));
 }

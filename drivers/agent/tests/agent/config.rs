@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Output, Stdio};
 
-use crate::support::{Agent, Ended, Lines, bruit, signal, until};
+use crate::support::{Agent, JsonLines, KillOnDrop, bruit, signal, wait_until};
 
 fn write_config(dir: &Path, text: &str) -> String {
     let path = dir.join("bruit.toml");
@@ -22,12 +22,12 @@ fn check(file: &str) -> Output {
 }
 
 /// Starts an agent with only this configuration file, these variables and these arguments.
-fn start(file: &str, variables: &[(&str, &str)], words: &[&str]) -> (Ended, Lines) {
+fn start(file: &str, variables: &[(&str, &str)], args: &[&str]) -> (KillOnDrop, JsonLines) {
     let mut command = bruit();
-    command.args(["agent", "--config", file]).args(words).envs(variables.iter().copied());
+    command.args(["agent", "--config", file]).args(args).envs(variables.iter().copied());
     let mut child = command.stdout(Stdio::piped()).spawn().expect("the process starts");
-    let lines = Lines::of(&mut child);
-    (Ended(child), lines)
+    let lines = JsonLines::of(&mut child);
+    (KillOnDrop(child), lines)
 }
 
 #[test]
@@ -140,13 +140,9 @@ fn config_check_reads_variables_and_reports_the_same_errors_as_the_agent() {
         ("keyring = '/missing/keys'\nbind = '127.0.0.1:0'", ("BRUIT_ZONE", "a")),
     ] {
         let file = write_config(dir.path(), &format!("cluster = 'shop'\n{line}\n"));
-        let run = |words: &[&str]| {
-            let output = bruit()
-                .args(words)
-                .arg(&file)
-                .env(variable.0, variable.1)
-                .output()
-                .expect("the process runs");
+        let run = |args: &[&str]| {
+            let output =
+                bruit().args(args).arg(&file).env(variable.0, variable.1).output().expect("the process runs");
             (output.status.code(), String::from_utf8(output.stderr).expect("valid UTF-8"))
         };
         let (code, checked) = run(&["config", "--check"]);
@@ -191,8 +187,8 @@ fn estimate_reads_the_preset_from_the_config_file() {
         dir.path(),
         "preset = 'wan'\njson = true\nbind = ':1'\nelect = 'lease'\ntags = ['a=b']\n",
     );
-    let estimate = |words: &[&str]| {
-        text(&bruit().args(["estimate", "--nodes", "9"]).args(words).output().expect("the process runs"))
+    let estimate = |args: &[&str]| {
+        text(&bruit().args(["estimate", "--nodes", "9"]).args(args).output().expect("the process runs"))
     };
     assert_eq!(estimate(&["--config", &file]), estimate(&["--preset", "wan"]));
     assert_eq!(estimate(&["--config", &file, "--preset", "lan"]), estimate(&[]));
@@ -222,9 +218,8 @@ fn reload_applies_live_settings_and_lists_those_that_need_a_restart() {
     let file = write_config(dir.path(), &format!("{head}tags = ['role=db', 'rack=1']\n"));
     let (mut child, lines) = start(&file, &[], &["--control", control.to_str().expect("valid UTF-8")]);
     lines.wait("up", |line| line["event"] == "up");
-    let client = |words: &[&str]| {
-        bruit().args(words).arg("--control").arg(&control).output().expect("the process runs")
-    };
+    let client =
+        |args: &[&str]| bruit().args(args).arg("--control").arg(&control).output().expect("the process runs");
     assert_eq!(text(&client(&["reload"])), "nothing has changed\n");
     text(&client(&["tags", "set", "role=web"]));
 
@@ -265,9 +260,9 @@ fn sighup_reloads_a_service_with_a_config_file_and_otherwise_stops_it() {
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the process starts");
         let input = child.stdin.take().expect("piped");
-        let lines = Lines::of(&mut child);
+        let lines = JsonLines::of(&mut child);
         lines.wait("up", |line| line["event"] == "up");
-        (Ended(child), lines, input)
+        (KillOnDrop(child), lines, input)
     };
 
     let (mut with, lines, _input) = start("with.sock", &["--config", &file]);
@@ -294,20 +289,21 @@ fn tags_set_at_run_time_survive_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let start = |role| Agent::start_with(dir.path(), "a", &[], &["--tag", role, "--tag", "rack=1"], "");
     let stop = |mut agent: Agent| {
-        agent.ask_ok(&["leave"]);
-        assert_eq!(agent.end(), Some(0));
+        agent.cli_ok(&["leave"]);
+        assert_eq!(agent.wait_exit(), Some(0));
     };
-    let tags =
-        |agent: &Agent| until("the tags", || Some(agent.ask_ok(&["tags"])).filter(|tags| !tags.is_empty()));
+    let tags = |agent: &Agent| {
+        wait_until("the tags", || Some(agent.cli_ok(&["tags"])).filter(|tags| !tags.is_empty()))
+    };
 
     let a = start("role=db");
     assert_eq!(tags(&a), "rack=1\nrole=db\n");
-    a.ask_ok(&["tags", "set", "role=web", "extra=yes"]);
+    a.cli_ok(&["tags", "set", "role=web", "extra=yes"]);
     stop(a);
 
     let a = start("role=db");
     assert_eq!(tags(&a), "extra=yes\nrack=1\nrole=web\n");
-    assert!(a.ask_ok(&["config"]).contains("# bruit tags set"));
+    assert!(a.cli_ok(&["config"]).contains("# bruit tags set"));
     stop(a);
 
     let a = start("role=cache");
@@ -346,9 +342,9 @@ fn lease_term_is_passed_to_the_node_and_recorded_in_the_journal() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = write_config(dir.path(), "[election]\nlease_term = '1s'\n");
     let journal = dir.path().join("recorded");
-    let words = ["--config", &file, "--journal", journal.to_str().expect("a UTF-8 path")];
-    let agent = Agent::start_as(dir.path(), "a", &[], &words);
-    assert!(agent.ask_ok(&["config"]).contains("lease_term = \"1s\""));
+    let args = ["--config", &file, "--journal", journal.to_str().expect("a UTF-8 path")];
+    let agent = Agent::start_with_args(dir.path(), "a", &[], &args);
+    assert!(agent.cli_ok(&["config"]).contains("lease_term = \"1s\""));
 
     let mut term = None;
     bruit_driver::journal::replay(&journal, |step| term = step.node.extended_config().election.lease_term)

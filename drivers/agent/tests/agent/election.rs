@@ -4,19 +4,19 @@ use std::process::{Output, Stdio};
 
 use serde_json::Value;
 
-use crate::multicast::in_group;
-use crate::support::{Agent, bruit, three, until};
+use crate::multicast::multicast_args;
+use crate::support::{Agent, bruit, start_trio, wait_until};
 
 /// Returns the leader's name and token, if all these agents agree on a leader that is among them.
 fn leader(agents: &[&Agent]) -> Option<(String, u64)> {
     let reported_leader = |agent: &&Agent| {
-        let json: Value = serde_json::from_str(&agent.ask_ok(&["leader", "--json"])).expect("JSON");
+        let json: Value = serde_json::from_str(&agent.cli_ok(&["leader", "--json"])).expect("JSON");
         let leader = &json["leader"];
         Some((leader["leader"].as_str()?.to_owned(), leader["token"].as_str()?.parse().expect("a number")))
     };
     let (name, token) = reported_leader(agents.first()?)?;
     let leader = agents.iter().find(|agent| agent.name == name)?;
-    let own = leader.ask(&["leader", "--token"]);
+    let own = leader.cli(&["leader", "--token"]);
     let agree = agents.iter().all(|agent| reported_leader(agent).as_ref() == Some(&(name.clone(), token)));
     (agree && own.stdout == format!("{token}\n").as_bytes()).then_some((name, token))
 }
@@ -30,7 +30,7 @@ fn assert_does_not_lead(output: &Output) {
 
 #[test]
 fn bully_elects_the_highest_priority_and_fails_over_after_a_crash() {
-    let Some(group) = in_group() else { return };
+    let Some(group) = multicast_args() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let start = |name, priority| {
         let group = group.iter().map(String::as_str);
@@ -38,14 +38,14 @@ fn bully_elects_the_highest_priority_and_fails_over_after_a_crash() {
         Agent::start_with(dir.path(), name, &[], &extra, "")
     };
     let wait_leader = |name: &str, agents: &[&Agent]| {
-        until(&format!("{name} leads"), || leader(agents).filter(|leader| leader.0 == name)).1
+        wait_until(&format!("{name} leads"), || leader(agents).filter(|leader| leader.0 == name)).1
     };
 
     let [mut a, b, c] = [start("a", "3"), start("b", "2"), start("c", "1")];
     let first = wait_leader("a", &[&a, &b, &c]);
 
     a.signal("KILL");
-    a.end();
+    a.wait_exit();
     let second = wait_leader("b", &[&b, &c]);
     assert!(second > first, "{second} after {first}");
     let token = second.to_string();
@@ -62,30 +62,30 @@ fn elect_and_resign_fail_when_elections_are_disabled() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     for command in ["elect", "resign"] {
-        let refused = a.ask(&[command]);
+        let refused = a.cli(&[command]);
         assert_eq!(refused.status.code(), Some(1));
         assert!(String::from_utf8_lossy(&refused.stderr).contains("start it with --elect"));
     }
-    assert_eq!(a.ask_ok(&["leader"]), "none: no leader\n");
+    assert_eq!(a.cli_ok(&["leader"]), "none: no leader\n");
 }
 
 #[test]
 #[ignore = "long"]
 fn leader_suspended_past_its_lease_returns_no_token() {
     let dir = tempfile::tempdir().expect("a directory");
-    let agents = three(dir.path(), &["--elect", "lease"], "");
+    let agents = start_trio(dir.path(), &["--elect", "lease"], "");
     let all = agents.each_ref();
-    assert!(all[0].ask_ok(&["leader"]).contains("set the voters with `bruit roster set`"));
+    assert!(all[0].cli_ok(&["leader"]).contains("set the voters with `bruit roster set`"));
     let named = |name: &str| *all.iter().find(|agent| agent.name == name).expect("a known agent");
     let without = |name: &str| all.into_iter().filter(|agent| agent.name != name).collect::<Vec<_>>();
 
     let file = dir.path().join("roster.toml");
     std::fs::write(&file, "[nodes]\na.voter = true\nb.voter = true\nc.voter = true\n").expect("written");
-    all[0].ask_ok(&["roster", "set", file.to_str().expect("a UTF-8 path")]);
-    let (old, first) = until("one leads", || leader(&all));
+    all[0].cli_ok(&["roster", "set", file.to_str().expect("a UTF-8 path")]);
+    let (old, first) = wait_until("one leads", || leader(&all));
 
     named(&old).signal("STOP");
-    let (new, second) = until("another one leads", || leader(&without(&old)));
+    let (new, second) = wait_until("another one leads", || leader(&without(&old)));
     assert!(second > first, "{second} after {first}");
 
     // The request is queued at the old leader, which resumes without knowing of its successor.
@@ -94,23 +94,23 @@ fn leader_suspended_past_its_lease_returns_no_token() {
     let request = request.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the process starts");
     named(&old).signal("CONT");
     assert_does_not_lead(&request.wait_with_output().expect("the process exits"));
-    assert_eq!(until("all agree", || leader(&all)), (new.clone(), second));
+    assert_eq!(wait_until("all agree", || leader(&all)), (new.clone(), second));
 
-    named(&new).ask_ok(&["resign"]);
-    assert_does_not_lead(&named(&new).ask(&["leader", "--token"]));
-    let (successor, third) = until("a successor is elected", || leader(&all));
+    named(&new).cli_ok(&["resign"]);
+    assert_does_not_lead(&named(&new).cli(&["leader", "--token"]));
+    let (successor, third) = wait_until("a successor is elected", || leader(&all));
     assert!(successor != new && third > second, "{successor} with {third} after {new} with {second}");
 
-    named(&new).ask_ok(&["elect"]);
+    named(&new).cli_ok(&["elect"]);
     for other in without(&new) {
-        assert_eq!(other.ask_ok(&["resign"]), "");
+        assert_eq!(other.cli_ok(&["resign"]), "");
     }
-    let (last, fourth) = until("the one that stands again leads", || leader(&all));
+    let (last, fourth) = wait_until("the one that stands again leads", || leader(&all));
     assert!(last == new && fourth > third, "{last} with {fourth} after {successor} with {third}");
 
     // The new leader's first change of voters waits until the previous leader's roster is committed.
-    let shown = named(&last).ask_ok(&["roster", "show", "--json"]);
+    let shown = named(&last).cli_ok(&["roster", "show", "--json"]);
     std::fs::write(&file, shown.replace(r#""nodes":{"#, r#""nodes":{"d":{"voter":true},"#)).expect("written");
-    named(&last).ask_ok(&["roster", "set", file.to_str().expect("a UTF-8 path")]);
-    assert!(named(&last).ask_ok(&["status"]).contains("\nd "));
+    named(&last).cli_ok(&["roster", "set", file.to_str().expect("a UTF-8 path")]);
+    assert!(named(&last).cli_ok(&["status"]).contains("\nd "));
 }

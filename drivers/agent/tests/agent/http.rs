@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Agent, bruit, until};
+use crate::support::{Agent, bruit, wait_until};
 
 fn free_addr() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port")
@@ -31,19 +31,19 @@ fn http_serves_health_metrics_members_and_leader_read_only() {
     let a = Agent::start_with(dir.path(), "a", &[], &["--http", &addr.to_string()], "");
     a.wait_member("up", "a");
     let health = || http_request(addr, "GET /health").filter(|(status, ..)| *status == 200);
-    assert_eq!(until("it is healthy", health).2, "healthy: this is the only member\n");
+    assert_eq!(wait_until("it is healthy", health).2, "healthy: this is the only member\n");
 
     let (status, head, body) = http_request(addr, "GET /metrics").expect("a response");
     assert!(status == 200 && head.contains("content-type: text/plain; version=0.0.4"), "{head}");
     let names = |text: &str| -> Vec<String> {
         text.lines().filter(|line| line.starts_with("# TYPE")).map(str::to_owned).collect()
     };
-    assert_eq!(names(&body), names(&a.ask_ok(&["stats", "--format", "prometheus"])));
+    assert_eq!(names(&body), names(&a.cli_ok(&["stats", "--format", "prometheus"])));
 
     for (path, command) in [("members", "members"), ("leader", "leader")] {
         let (_, head, body) = http_request(addr, &format!("GET /{path}")).expect("a response");
         let from_http: Value = serde_json::from_str(&body).expect("JSON");
-        let from_cli: Value = serde_json::from_str(&a.ask_ok(&[command, "--json"])).expect("JSON");
+        let from_cli: Value = serde_json::from_str(&a.cli_ok(&[command, "--json"])).expect("JSON");
         assert_eq!(
             from_http.as_object().map(|object| object.keys().cloned().collect::<Vec<_>>()),
             Some(vec![path.to_owned()])
@@ -80,8 +80,10 @@ fn idle_http_clients_time_out_and_free_their_slots() {
     let a = Agent::start_with(dir.path(), "a", &[], &["--http", &addr.to_string()], "");
     a.wait_member("up", "a");
     let idle: Vec<TcpStream> = (0..100).map(|_| TcpStream::connect(addr).expect("connected")).collect();
-    a.ask_ok(&["members"]);
-    until("there is room again", || http_request(addr, "GET /health").filter(|(status, ..)| *status == 200));
+    a.cli_ok(&["members"]);
+    wait_until("there is room again", || {
+        http_request(addr, "GET /health").filter(|(status, ..)| *status == 200)
+    });
     drop(idle);
 }
 
@@ -89,7 +91,7 @@ fn idle_http_clients_time_out_and_free_their_slots() {
 fn half_closed_client_gets_its_response() {
     let dir = tempfile::tempdir().expect("a directory");
     let addr = free_addr();
-    let agent = Agent::start_as(dir.path(), "a", &[], &["--dev", "--http", &addr.to_string()]);
+    let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev", "--http", &addr.to_string()]);
 
     // The pause makes the request and the end of the stream arrive together.
     agent.signal("STOP");

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use crate::support::{Agent, Ended, Lines, bruit, command};
+use crate::support::{Agent, JsonLines, KillOnDrop, bruit, command};
 
 #[test]
 fn oversized_input_gets_a_short_refusal() {
@@ -10,14 +10,14 @@ fn oversized_input_gets_a_short_refusal() {
     let line = dir.path().join("line.toml");
     std::fs::write(&line, "x".repeat(100_000)).expect("written");
 
-    for (words, reason) in [
+    for (args, reason) in [
         (["config", "--check", "/dev/zero"], "input too large"),
         (["roster", "set", "/dev/zero"], "input too large"),
         (["kv", "import", "/dev/zero"], "line too long"),
         (["config", "--check", line.to_str().expect("valid UTF-8")], "characters omitted"),
     ] {
         let output = bruit()
-            .args(words)
+            .args(args)
             .arg("--control")
             .arg(dir.path().join("none"))
             .output()
@@ -25,7 +25,7 @@ fn oversized_input_gets_a_short_refusal() {
         let text = String::from_utf8_lossy(&output.stderr);
         assert!(
             output.status.code() == Some(3) && text.contains(reason) && text.len() < 4_000,
-            "{words:?}: {text}"
+            "{args:?}: {text}"
         );
     }
 }
@@ -33,10 +33,10 @@ fn oversized_input_gets_a_short_refusal() {
 #[test]
 fn messages_keep_combining_marks_and_escape_control_characters() {
     let dir = tempfile::tempdir().expect("a directory");
-    let a = Agent::start_as(dir.path(), "a", &[], &["--voters", "मुंबई,\u{1b}[31m"]);
-    let status = a.ask_ok(&["status"]);
+    let a = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "मुंबई,\u{1b}[31m"]);
+    let status = a.cli_ok(&["status"]);
     assert!(status.contains("मुंबई, \\u{1b}[31m"), "{status}");
-    let refusal = String::from_utf8(a.ask(&["get", "मुंबई\u{1b}"]).stderr).expect("valid UTF-8");
+    let refusal = String::from_utf8(a.cli(&["get", "मुंबई\u{1b}"]).stderr).expect("valid UTF-8");
     assert!(refusal.contains("\"मुंबई\\u{1b}\""), "{refusal}");
 }
 
@@ -48,8 +48,9 @@ fn query_handler_works_when_the_agent_inherits_an_ignored_sigchld() {
     let mut shell = command("bash");
     shell.args(["-c", "trap '' CHLD; exec \"$@\"", "bash", env!("CARGO_BIN_EXE_bruit"), "agent", "--json"]);
     shell.args(["--cluster", "test", "--bind", "127.0.0.1:0", "--on-query", "ping=echo pong", "--control"]);
-    let mut agent = Ended(shell.arg(&control).stdout(Stdio::piped()).spawn().expect("the process starts"));
-    let lines = Lines::of(&mut agent.0);
+    let mut agent =
+        KillOnDrop(shell.arg(&control).stdout(Stdio::piped()).spawn().expect("the process starts"));
+    let lines = JsonLines::of(&mut agent.0);
     lines.wait("the start", |line| line["event"] == "up");
 
     let output =

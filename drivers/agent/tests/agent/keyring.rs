@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::support::{Agent, bruit, until};
+use crate::support::{Agent, bruit, wait_until};
 
 /// Creates a key file, and returns its path and the id of its key.
 pub(crate) fn keygen(dir: &Path, name: &str) -> (PathBuf, String) {
@@ -23,7 +23,7 @@ pub(crate) fn start(dir: &Path, name: &str, join: &[&str], keyring: &Path) -> Ag
 
 /// The keys as `bruit keyring --json` lists them: the key, and the number of members that have it.
 pub(crate) fn keys(agent: &Agent) -> Vec<(String, u64)> {
-    let json: Value = serde_json::from_str(&agent.ask_ok(&["keyring", "--json"])).expect("JSON");
+    let json: Value = serde_json::from_str(&agent.cli_ok(&["keyring", "--json"])).expect("JSON");
     let row = |key: &Value| {
         (key["key"].as_str().expect("an id").to_owned(), key["members"].as_u64().expect("a number"))
     };
@@ -39,12 +39,12 @@ fn members_with_the_key_join_and_unknown_senders_are_listed() {
     a.wait_member("up", "b");
     b.wait_member("up", "a");
 
-    let members = a.ask_ok(&["members"]);
+    let members = a.cli_ok(&["members"]);
     assert!(
         members.lines().next().is_some_and(|head| head.ends_with("KEY")) && members.contains(&id),
         "{members}"
     );
-    assert_eq!(a.ask_ok(&["keyring"]), format!("KEY       MEMBERS\n{id}  2 of 2\n"));
+    assert_eq!(a.cli_ok(&["keyring"]), format!("KEY       MEMBERS\n{id}  2 of 2\n"));
 
     let (other, other_id) = keygen(dir.path(), "other");
     let wrong_key = start(dir.path(), "c", &[&a.addr], &other);
@@ -54,13 +54,13 @@ fn members_with_the_key_join_and_unknown_senders_are_listed() {
     a.wait("no key", |line| line["event"] == "unsealed");
     assert_eq!(keys(&a), [(id, 2)]);
 
-    let shown = a.ask_ok(&["keyring"]);
+    let shown = a.cli_ok(&["keyring"]);
     let row = |addr: &str, key: &str| {
         let is_match = |line: &&str| line.starts_with(addr) && line.contains(key) && line.contains(" ago");
         shown.lines().filter(is_match).count()
     };
     assert_eq!((row(&wrong_key.addr, &other_id), row(&unencrypted.addr, "unsealed")), (1, 1), "{shown}");
-    let json: Value = serde_json::from_str(&a.ask_ok(&["keyring", "--json"])).expect("JSON");
+    let json: Value = serde_json::from_str(&a.cli_ok(&["keyring", "--json"])).expect("JSON");
     let listed = json["strangers"].as_array().expect("a list");
     assert!(
         listed
@@ -71,7 +71,7 @@ fn members_with_the_key_join_and_unknown_senders_are_listed() {
     // Once `c` has the right key, it is no longer listed as an unknown sender.
     fs::copy(&file, &other).expect("copied");
     a.wait_member("up", "c");
-    assert!(!a.ask_ok(&["keyring"]).contains(&other_id));
+    assert!(!a.cli_ok(&["keyring"]).contains(&other_id));
 }
 
 #[test]
@@ -100,16 +100,16 @@ fn encryption_is_enabled_and_disabled_without_a_restart() {
     write(&format!("{key}unsealed\n"));
     let listed = |agent: &Agent, expected: &[(&str, u64)]| {
         let expected: Vec<_> = expected.iter().map(|(key, members)| ((*key).to_owned(), *members)).collect();
-        until("the keys are listed", || (keys(agent) == expected).then_some(()));
+        wait_until("the keys are listed", || (keys(agent) == expected).then_some(()));
     };
     listed(&a, &[(&id, 2), ("unsealed", 3)]);
     listed(&b, &[(&id, 2), ("unsealed", 3)]);
-    assert!(a.ask_ok(&["keyring"]).contains("missing on: c"));
+    assert!(a.cli_ok(&["keyring"]).contains("missing on: c"));
 
-    assert!(c.ask_ok(&["leave"]).starts_with("left"));
-    assert_eq!(c.end(), Some(0));
+    assert!(c.cli_ok(&["leave"]).starts_with("left"));
+    assert_eq!(c.wait_exit(), Some(0));
     a.wait_member("left", "c");
-    assert!(a.ask_ok(&["keyring"]).contains("delete this line"));
+    assert!(a.cli_ok(&["keyring"]).contains("delete this line"));
 
     write(&key);
     listed(&a, &[(&id, 2)]);
@@ -117,7 +117,7 @@ fn encryption_is_enabled_and_disabled_without_a_restart() {
 
     write("unsealed\n");
     listed(&a, &[("unsealed", 2)]);
-    assert!(a.ask_ok(&["ping", "b"]).contains("responded in"));
+    assert!(a.cli_ok(&["ping", "b"]).contains("responded in"));
 
     a.signal("INT");
     b.wait("the end", |line| {
@@ -171,7 +171,7 @@ fn encrypted_journal_replays_only_with_its_keys() {
     a.wait_member("up", "b");
     b.wait_member("up", "a");
     a.signal("INT");
-    assert_eq!(a.end(), Some(0));
+    assert_eq!(a.wait_exit(), Some(0));
 
     let replay =
         |more: &[&str]| bruit().args(["replay", journal]).args(more).output().expect("the process runs");

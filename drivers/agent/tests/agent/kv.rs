@@ -3,48 +3,49 @@
 use std::io::Write;
 use std::process::Stdio;
 
-use crate::support::{Agent, Ended, Lines, bruit, skip, two, until};
+use crate::support::{Agent, JsonLines, KillOnDrop, bruit, skip, start_pair, wait_until};
 
 #[test]
 fn any_member_can_change_a_kv_key_and_the_key_outlives_its_writer() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [mut a, b] = two(dir.path());
+    let [mut a, b] = start_pair(dir.path());
     let mut watcher = bruit();
     watcher.args(["kv", "watch", "flags/", "--json", "--control"]).arg(&b.control);
     let mut watcher = watcher.stdout(Stdio::piped()).spawn().expect("the process starts");
-    let lines = Lines::of(&mut watcher);
+    let lines = JsonLines::of(&mut watcher);
     lines.wait("listening", |line| line["listening"].is_object());
 
-    let written = a.ask_ok(&["kv", "put", "flags/dark", "on"]);
+    let written = a.cli_ok(&["kv", "put", "flags/dark", "on"]);
     let version = written.strip_prefix("written    ").expect("a version").trim_end().to_owned();
     lines.wait("the change", |line| line["kv_changed"]["value"]["text"] == "on");
-    assert_eq!(b.ask_ok(&["kv", "get", "flags/dark"]), "on\n");
+    assert_eq!(b.cli_ok(&["kv", "get", "flags/dark"]), "on\n");
     let json: serde_json::Value =
-        serde_json::from_str(&b.ask_ok(&["kv", "get", "flags/dark", "--json"])).expect("JSON");
+        serde_json::from_str(&b.cli_ok(&["kv", "get", "flags/dark", "--json"])).expect("JSON");
     assert_eq!(json["kv_entry"]["version"], version.as_str());
 
-    let refused = |words: &[&str]| {
-        let output = b.ask(words);
-        assert_eq!((output.status.code(), output.stdout.as_slice()), (Some(1), &b""[..]), "{words:?}");
+    let refused = |args: &[&str]| {
+        let output = b.cli(args);
+        assert_eq!((output.status.code(), output.stdout.as_slice()), (Some(1), &b""[..]), "{args:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     assert!(refused(&["kv", "get", "taste"]).contains("key \"taste\" not found in the KV store"));
     assert!(refused(&["kv", "put", "flags/dark", "off", "--if-absent"]).contains("already has a value"));
     assert!(refused(&["kv", "put", "flags/dark", "off", "--if-version", "1.1"]).contains(&version));
-    b.ask_ok(&["kv", "put", "flags/dark", "off", "--if-version", &version]);
+    b.cli_ok(&["kv", "put", "flags/dark", "off", "--if-version", &version]);
 
     // Member maps and the KV store have separate key spaces.
-    a.ask_ok(&["put", "role", "db"]);
-    assert_eq!(a.ask_ok(&["keys"]), "role\n");
-    let list =
-        until("a has the change", || Some(a.ask_ok(&["kv", "list"])).filter(|list| list.contains("off")));
+    a.cli_ok(&["put", "role", "db"]);
+    assert_eq!(a.cli_ok(&["keys"]), "role\n");
+    let list = wait_until("a has the change", || {
+        Some(a.cli_ok(&["kv", "list"])).filter(|list| list.contains("off"))
+    });
     assert!(list.contains("flags/dark") && !list.contains("role"), "{list}");
 
     a.signal("INT");
-    assert_eq!(a.end(), Some(0));
-    assert_eq!(b.ask_ok(&["kv", "get", "flags/dark"]), "off\n", "its writer has left");
-    assert_eq!(b.ask_ok(&["kv", "delete", "flags/dark"]), "deleted\n");
-    assert_eq!(b.ask_ok(&["kv", "delete", "flags/dark"]), "deleted; the key had no value on this member\n");
+    assert_eq!(a.wait_exit(), Some(0));
+    assert_eq!(b.cli_ok(&["kv", "get", "flags/dark"]), "off\n", "its writer has left");
+    assert_eq!(b.cli_ok(&["kv", "delete", "flags/dark"]), "deleted\n");
+    assert_eq!(b.cli_ok(&["kv", "delete", "flags/dark"]), "deleted; the key had no value on this member\n");
     lines.wait("the deletion", |line| line["kv_changed"]["value"].is_null());
     watcher.kill().and_then(|()| watcher.wait()).expect("the process exits");
 }
@@ -54,23 +55,23 @@ fn kv_backup_is_restored_and_keys_survive_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = Agent::start(dir.path(), "a", &[]);
     for (key, value) in [("a", "1"), ("b", "two\nlines"), ("c/\u{1b}", "\u{1b}[31m")] {
-        a.ask_ok(&["kv", "put", key, value]);
+        a.cli_ok(&["kv", "put", key, value]);
     }
-    let backup = a.ask_ok(&["kv", "export"]);
+    let backup = a.cli_ok(&["kv", "export"]);
     assert_eq!(backup.lines().count(), 3, "{backup}");
-    let list = a.ask_ok(&["kv", "list", "c/"]);
+    let list = a.cli_ok(&["kv", "list", "c/"]);
     assert!(!list.contains('\u{1b}'), "a value does not control the terminal: {list:?}");
 
-    a.ask_ok(&["kv", "delete", "a"]);
-    a.ask_ok(&["kv", "put", "b", "new"]);
+    a.cli_ok(&["kv", "delete", "a"]);
+    a.cli_ok(&["kv", "put", "b", "new"]);
     let file = dir.path().join("backup");
     std::fs::write(&file, &backup).expect("written");
     let file = file.to_str().expect("valid UTF-8");
     assert_eq!(
-        a.ask_ok(&["kv", "import", "--if-absent", file]),
+        a.cli_ok(&["kv", "import", "--if-absent", file]),
         "written    1 keys; skipped 2 that already had a value\n"
     );
-    assert_eq!(a.ask_ok(&["kv", "get", "b"]), "new\n");
+    assert_eq!(a.cli_ok(&["kv", "get", "b"]), "new\n");
 
     let mut import = bruit();
     import
@@ -81,28 +82,28 @@ fn kv_backup_is_restored_and_keys_survive_a_restart() {
     let mut import = import.spawn().expect("the process starts");
     import.stdin.take().expect("piped").write_all(backup.as_bytes()).expect("read");
     assert!(import.wait_with_output().expect("the process exits").status.success());
-    assert_eq!(a.ask_ok(&["kv", "export"]).lines().count(), 3);
-    assert_eq!(a.ask_ok(&["kv", "get", "b"]), "two\nlines\n");
+    assert_eq!(a.cli_ok(&["kv", "export"]).lines().count(), 3);
+    assert_eq!(a.cli_ok(&["kv", "get", "b"]), "two\nlines\n");
 
     std::fs::write(file, "{\"key\":\"a\"}\n").expect("written");
-    let wrong = a.ask(&["kv", "import", file]);
+    let wrong = a.cli(&["kv", "import", file]);
     assert_eq!(wrong.status.code(), Some(3));
     assert!(String::from_utf8_lossy(&wrong.stderr).contains("line 1: the value is missing"));
 
     a.signal("INT");
-    assert_eq!(a.end(), Some(0));
+    assert_eq!(a.wait_exit(), Some(0));
     let restarted = Agent::start(dir.path(), "a", &[]);
-    until("the disk is read", || restarted.ask(&["kv", "get", "a"]).status.success().then_some(()));
-    assert_eq!(restarted.ask_ok(&["kv", "get", "a"]), "1\n");
+    wait_until("the disk is read", || restarted.cli(&["kv", "get", "a"]).status.success().then_some(()));
+    assert_eq!(restarted.cli_ok(&["kv", "get", "a"]), "1\n");
 }
 
 #[test]
 fn kv_get_prints_exact_bytes_and_truncated_export_fails() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
-    a.ask_ok(&["kv", "put", "config", "one\ntwo\u{e9}"]);
-    assert_eq!(a.ask(&["kv", "get", "--raw", "config"]).stdout, "one\ntwo\u{e9}".as_bytes());
-    assert_eq!(a.ask(&["kv", "get", "config"]).stdout, "one\ntwo\u{e9}\n".as_bytes());
+    a.cli_ok(&["kv", "put", "config", "one\ntwo\u{e9}"]);
+    assert_eq!(a.cli(&["kv", "get", "--raw", "config"]).stdout, "one\ntwo\u{e9}".as_bytes());
+    assert_eq!(a.cli(&["kv", "get", "config"]).stdout, "one\ntwo\u{e9}\n".as_bytes());
 
     let full = std::fs::File::options().write(true).open("/dev/full");
     let Ok(full) = full else { return skip("this host has no /dev/full") };
@@ -121,15 +122,15 @@ fn kv_watch_reports_initial_values_and_a_prefix_delete() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = start_single_agent(dir.path());
     for key in ["flags/a", "flags/b", "flagship"] {
-        a.ask_ok(&["kv", "put", key, "on"]);
+        a.cli_ok(&["kv", "put", key, "on"]);
     }
-    a.ask_ok(&["put", "flags/map", "on"]);
+    a.cli_ok(&["put", "flags/map", "on"]);
 
-    let watch = |words: &[&str]| {
+    let watch = |args: &[&str]| {
         let mut command = bruit();
-        command.args(words).args(["--initial", "flags/", "--json", "--control"]).arg(&a.control);
-        let mut child = Ended(command.stdout(Stdio::piped()).spawn().expect("the process starts"));
-        (Lines::of(&mut child.0), child)
+        command.args(args).args(["--initial", "flags/", "--json", "--control"]).arg(&a.control);
+        let mut child = KillOnDrop(command.stdout(Stdio::piped()).spawn().expect("the process starts"));
+        (JsonLines::of(&mut child.0), child)
     };
     let (kv, _kv_watch) = watch(&["kv", "watch"]);
     let (map, _map_watch) = watch(&["watch"]);
@@ -137,12 +138,12 @@ fn kv_watch_reports_initial_values_and_a_prefix_delete() {
     kv.wait("the count", |line| line["initial"]["values"] == 2);
     kv.wait("the value", |line| line["kv_changed"]["key"] == "flags/b");
 
-    assert_eq!(a.ask(&["kv", "delete", "--prefix", ""]).status.code(), Some(3));
-    assert_eq!(a.ask_ok(&["kv", "delete", "--prefix", "flags/"]), "deleted    2 keys\n");
+    assert_eq!(a.cli(&["kv", "delete", "--prefix", ""]).status.code(), Some(3));
+    assert_eq!(a.cli_ok(&["kv", "delete", "--prefix", "flags/"]), "deleted    2 keys\n");
     kv.wait("the delete", |line| {
         line["kv_changed"]["key"] == "flags/a" && line["kv_changed"]["value"].is_null()
     });
-    assert_eq!(a.ask_ok(&["kv", "export"]).lines().count(), 1);
+    assert_eq!(a.cli_ok(&["kv", "export"]).lines().count(), 1);
 }
 
 #[test]
@@ -150,21 +151,21 @@ fn kv_watch_reports_initial_values_and_a_prefix_delete() {
 fn disk_failure_warns_until_recovery_and_makes_the_last_member_exit_with_1() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = start_single_agent(dir.path());
-    let warns = |agent: &Agent| String::from_utf8_lossy(&agent.ask(&["health"]).stdout).contains("cannot ");
+    let warns = |agent: &Agent| String::from_utf8_lossy(&agent.cli(&["health"]).stdout).contains("cannot ");
     // A directory in place of the temporary file makes every write of the table fail.
     let obstacle = dir.path().join("a/kv.new");
     let fail = |value| {
         std::fs::create_dir(&obstacle).expect("created");
-        a.ask_ok(&["kv", "put", "key", value]);
-        until("the warning", || warns(&a).then_some(()));
+        a.cli_ok(&["kv", "put", "key", value]);
+        wait_until("the warning", || warns(&a).then_some(()));
     };
 
     fail("1");
     std::fs::remove_dir(&obstacle).expect("removed");
-    until("the recovery", || (!warns(&a)).then_some(()));
+    wait_until("the recovery", || (!warns(&a)).then_some(()));
 
     fail("2");
     a.signal("TERM");
-    assert_eq!(a.end(), Some(1));
+    assert_eq!(a.wait_exit(), Some(1));
     a.wait("the error", |line| line["event"] == "kv-left" && line["level"] == "error");
 }

@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use std::sync::Mutex;
 
 use crate::locks::lock;
-use crate::supervisor::{code, runs, voter, voter_with};
-use crate::support::{Agent, Ended, command, signal, until};
+use crate::supervisor::{code, is_running, start_voter, start_voter_with};
+use crate::support::{Agent, KillOnDrop, command, signal, wait_until};
 
 /// Command prefixes that run a program in new namespaces.
 const WITHOUT_PROC: &str = "unshare -Urm sh -c 'mount -t tmpfs none /proc && exec \"$@\"' sh";
@@ -25,33 +25,35 @@ fn shell(agent: &Agent, dir: &Path, script: &str) -> Command {
     shell
 }
 
-fn spawn(command: &mut Command) -> Ended {
-    Ended(command.spawn().expect("the process runs"))
+fn spawn(command: &mut Command) -> KillOnDrop {
+    KillOnDrop(command.spawn().expect("the process runs"))
 }
 
-fn exit_code(process: Ended) -> Option<i32> {
+fn exit_code(process: KillOnDrop) -> Option<i32> {
     let process = Mutex::new(process);
-    until("its exit", || process.lock().expect("not poisoned").0.try_wait().expect("a child")).code()
+    wait_until("its exit", || process.lock().expect("not poisoned").0.try_wait().expect("a child")).code()
 }
 
 /// Waits for a complete line in a file, and removes the file.
 fn take_line(path: &Path) -> String {
-    let line = until("a line", || fs::read_to_string(path).ok().filter(|line| line.ends_with('\n')));
+    let line = wait_until("a line", || fs::read_to_string(path).ok().filter(|line| line.ends_with('\n')));
     fs::remove_file(path).expect("removed");
     line.trim().to_owned()
 }
 
 /// Starts a holder of the lock `job` that runs until it is dropped.
-fn holder(agent: &Agent, dir: &Path) -> Ended {
+fn holder(agent: &Agent, dir: &Path) -> KillOnDrop {
     let holder = spawn(&mut shell(agent, dir, "exec $BRUIT lock job -- sh -c 'echo > held; exec sleep 600'"));
     take_line(&dir.join("held"));
     holder
 }
 
 /// Starts a client, and returns once it has printed that it waits. Its messages go to the file `log`.
-fn waiter(agent: &Agent, dir: &Path, line: &str) -> Ended {
+fn waiter(agent: &Agent, dir: &Path, line: &str) -> KillOnDrop {
     let waiter = spawn(&mut shell(agent, dir, &format!("exec {line} 2> log")));
-    until("a wait", || fs::read_to_string(dir.join("log")).ok().filter(|log| log.contains("waiting for")));
+    wait_until("a wait", || {
+        fs::read_to_string(dir.join("log")).ok().filter(|log| log.contains("waiting for"))
+    });
     waiter
 }
 
@@ -61,7 +63,7 @@ fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
     let cluster = line["cluster"].as_str().expect("a name");
     let settings = dir.join(settings);
     let options = ["--cluster", cluster, "--voters", "one", "--config", settings.to_str().expect("a path")];
-    let two = Agent::start_as(dir, "two", &[&one.addr], &options);
+    let two = Agent::start_with_args(dir, "two", &[&one.addr], &options);
     one.wait_member("up", "two");
     two
 }
@@ -69,7 +71,7 @@ fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
 #[test]
 #[ignore = "needs user namespaces"]
 fn job_without_procfs_is_killed_when_the_wrapper_or_supervisor_dies() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let job = "trap \"\" TERM; sleep 60 & echo $PPID > parent; echo $! > pid; wait";
     let start = || {
         let script = format!("exec {WITHOUT_PROC} $BRUIT lock job -- sh -c '{job}'");
@@ -78,13 +80,13 @@ fn job_without_procfs_is_killed_when_the_wrapper_or_supervisor_dies() {
 
     let (wrapper, sleep) = start();
     drop(wrapper);
-    assert_eq!((code(&one, &["job", "--wait", "20s", "--", "true"]), runs(&sleep)), (Some(0), false));
+    assert_eq!((code(&one, &["job", "--wait", "20s", "--", "true"]), is_running(&sleep)), (Some(0), false));
 
     let (wrapper, sleep) = start();
     assert!(
         shell(&one, dir.path(), "kill -KILL $(cat parent)").status().expect("the process runs").success()
     );
-    assert_eq!((exit_code(wrapper), runs(&sleep)), (Some(143), false));
+    assert_eq!((exit_code(wrapper), is_running(&sleep)), (Some(143), false));
 }
 
 #[test]
@@ -109,7 +111,7 @@ fn job_hidden_by_hidepid_is_killed_when_the_wrapper_or_supervisor_dies() {
         done
         test -e terminated"#;
 
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let output =
         shell(&one, dir.path(), HIDDEN).env("TEST", TEST).env("JOB", JOB).output().expect("the process runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -118,7 +120,7 @@ fn job_hidden_by_hidepid_is_killed_when_the_wrapper_or_supervisor_dies() {
 #[test]
 #[ignore = "needs user namespaces and script(1)"]
 fn piped_job_without_procfs_can_read_the_terminal() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let line =
         format!("true | {WITHOUT_PROC} $BRUIT lock job -- sh -c 'read word < /dev/tty; echo $word > got'");
     let mut terminal = shell(&one, dir.path(), "exec script -qec \"$LINE\" /dev/null");
@@ -132,7 +134,7 @@ fn piped_job_without_procfs_can_read_the_terminal() {
 #[test]
 #[ignore = "needs user namespaces"]
 fn pid_1_exits_with_128_plus_the_signal() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let killed = format!("exec {AS_PID_1} $BRUIT lock job -- sh -c 'kill -TERM $$'");
     assert_eq!(exit_code(spawn(&mut shell(&one, dir.path(), &killed))), Some(143));
 
@@ -145,7 +147,7 @@ fn pid_1_exits_with_128_plus_the_signal() {
 
 #[test]
 fn background_processes_get_a_grace_period_and_are_then_stopped_with_a_warning() {
-    let (_dir, one) = voter();
+    let (_dir, one) = start_voter();
     let finished = lock(&one, &["job", "--", "sh", "-c", "(sleep 0.2; echo late) &"]);
     assert_eq!(finished.stdout, b"late\n");
     assert!(!String::from_utf8_lossy(&finished.stderr).contains("stopped"), "{finished:?}");
@@ -157,7 +159,7 @@ fn background_processes_get_a_grace_period_and_are_then_stopped_with_a_warning()
 
 #[test]
 fn try_and_wait_time_out_on_a_stopped_agent() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     one.signal("STOP");
     let clients = ["--try", "--wait 100ms"]
         .map(|option| spawn(&mut shell(&one, dir.path(), &format!("exec $BRUIT lock job {option} -- true"))));
@@ -166,7 +168,7 @@ fn try_and_wait_time_out_on_a_stopped_agent() {
 
 #[test]
 fn suspended_waiter_does_not_start_its_command_after_the_timeout() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let holder = holder(&one, dir.path());
     let waiter = waiter(&one, dir.path(), "$BRUIT lock job --wait 3s -- true");
 
@@ -179,7 +181,7 @@ fn suspended_waiter_does_not_start_its_command_after_the_timeout() {
 
 #[test]
 fn full_standard_error_does_not_block_the_client() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let _holder = holder(&one, dir.path());
     let (mut full, _unread) = UnixStream::pair().expect("a socket pair");
     full.set_nonblocking(true).expect("set");
@@ -192,7 +194,7 @@ fn full_standard_error_does_not_block_the_client() {
 
 #[test]
 fn min_hold_applies_only_to_a_command_that_was_started() {
-    let (_dir, one) = voter();
+    let (_dir, one) = start_voter();
     assert_eq!(code(&one, &["job", "--min-hold", "1h", "--", "/no/such/command"]), Some(127));
     assert_eq!(code(&one, &["job", "--try", "--min-hold", "1h", "--", "/"]), Some(126));
     assert_eq!(code(&one, &["job", "--try", "--min-hold", "1h", "--", "sh", "-c", "exit 127"]), Some(127));
@@ -201,7 +203,7 @@ fn min_hold_applies_only_to_a_command_that_was_started() {
 
 #[test]
 fn refusal_names_min_hold_and_its_remaining_time() {
-    let (_dir, one) = voter();
+    let (_dir, one) = start_voter();
     assert_eq!(code(&one, &["job", "--min-hold", "1h", "--", "true"]), Some(0));
     let refused = lock(&one, &["job", "--try", "--", "true"]);
     let message = String::from_utf8_lossy(&refused.stderr);
@@ -210,12 +212,12 @@ fn refusal_names_min_hold_and_its_remaining_time() {
 
 #[test]
 fn waiter_is_notified_when_its_member_is_removed() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let two = second_member(&one, dir.path(), "short.toml");
     let _holder = holder(&two, dir.path());
     let waiter = waiter(&two, dir.path(), "$BRUIT lock job -- true");
 
-    one.ask_ok(&["force-leave", "two", "--yes"]);
+    one.cli_ok(&["force-leave", "two", "--yes"]);
     assert_eq!(exit_code(waiter), Some(125));
     let log = fs::read_to_string(dir.path().join("log")).expect("written");
     assert!(log.contains("force-leave"), "{log}");
@@ -223,7 +225,7 @@ fn waiter_is_notified_when_its_member_is_removed() {
 
 #[test]
 fn released_lock_is_immediately_free_on_another_member() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let two = second_member(&one, dir.path(), "short.toml");
     for _ in 0..3 {
         assert_eq!(code(&two, &["job", "--", "true"]), Some(0));
@@ -242,12 +244,12 @@ fn waiter_is_notified_of_a_down_holder_and_the_lock_expiry() {
 
     drop(two);
     let down = "two holds it, but is down; unless it returns, its lock expires within 4m 15s";
-    until(down, || fs::read_to_string(dir.path().join("log")).ok().filter(|log| log.contains(down)));
+    wait_until(down, || fs::read_to_string(dir.path().join("log")).ok().filter(|log| log.contains(down)));
 }
 
 #[test]
 fn sole_voter_delays_locks_after_a_crash_but_not_after_a_graceful_stop() {
-    let (dir, mut one) = voter_with(&["--voters", "one"]);
+    let (dir, mut one) = start_voter_with(&["--voters", "one"]);
     let settings = dir.path().join("short.toml");
     let options = ["--voters", "one", "--config", settings.to_str().expect("a path")];
     let messages = |agent: &Agent| {
@@ -257,13 +259,13 @@ fn sole_voter_delays_locks_after_a_crash_but_not_after_a_graceful_stop() {
     };
 
     one.signal("TERM");
-    assert_eq!((one.end(), dir.path().join("one/locks.slot").exists()), (Some(0), true));
-    let one = Agent::start_as(dir.path(), "one", &[], &options);
+    assert_eq!((one.wait_exit(), dir.path().join("one/locks.slot").exists()), (Some(0), true));
+    let one = Agent::start_with_args(dir.path(), "one", &[], &options);
     let reason = "waits for earlier locks to expire, for at most";
     assert!(!messages(&one).contains(reason));
 
     drop(one);
-    let after_crash = messages(&Agent::start_as(dir.path(), "one", &[], &options));
+    let after_crash = messages(&Agent::start_with_args(dir.path(), "one", &[], &options));
     assert_eq!(after_crash.matches(reason).count(), 1, "{after_crash}");
 }
 

@@ -5,19 +5,19 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{Agent, Ended, bruit};
+use crate::support::{Agent, KillOnDrop, bruit};
 
 /// Starts a single voter, and waits until it is the leader.
 fn start_sole_voter(dir: &std::path::Path) -> Agent {
-    let agent = Agent::start_as(dir, "one", &[], &["--voters", "one"]);
+    let agent = Agent::start_with_args(dir, "one", &[], &["--voters", "one"]);
     agent.wait("a leader", |line| line["event"] == "leader" && line["leads"] == true);
     agent
 }
 
 /// Runs `bruit lock`. `--control` comes first, because all arguments after `--` belong to the job.
-pub(crate) fn lock(agent: &Agent, words: &[&str]) -> Output {
+pub(crate) fn lock(agent: &Agent, args: &[&str]) -> Output {
     let mut command = bruit();
-    command.args(["lock", "--control"]).arg(&agent.control).args(words);
+    command.args(["lock", "--control"]).arg(&agent.control).args(args);
     command.output().expect("the process runs")
 }
 
@@ -27,7 +27,7 @@ fn lock_runs_a_command_and_maps_each_outcome_to_an_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
     let one = start_sole_voter(dir.path());
     // A new leader does not know yet whether an earlier one has granted the lock.
-    let code = |words: &[&str]| lock(&one, words).status.code();
+    let code = |args: &[&str]| lock(&one, args).status.code();
     assert_eq!(code(&["job", "--try", "--", "true"]), Some(125));
 
     let first = lock(&one, &["job", "--", "sh", "-c", "echo $BRUIT_LOCK $BRUIT_TOKEN; exit 7"]);
@@ -53,9 +53,9 @@ fn lock_runs_a_command_and_maps_each_outcome_to_an_exit_code() {
     let work = format!("{late} & {detached} exec sleep 60");
     let mut holder = bruit();
     holder.args(["lock", "job", "--control"]).arg(&one.control).args(["--", "sh", "-c", &work]);
-    let mut holder = Ended(holder.stderr(Stdio::piped()).spawn().expect("the process runs"));
+    let mut holder = KillOnDrop(holder.stderr(Stdio::piped()).spawn().expect("the process runs"));
 
-    let locks = || -> Value { serde_json::from_str(&one.ask_ok(&["locks", "--json"])).expect("JSON") };
+    let locks = || -> Value { serde_json::from_str(&one.cli_ok(&["locks", "--json"])).expect("JSON") };
     let started = Instant::now();
     while locks()["locks"][0]["token"].is_null() {
         assert!(started.elapsed() < Duration::from_secs(30), "{}", locks());
@@ -84,18 +84,18 @@ fn lock_runs_a_command_and_maps_each_outcome_to_an_exit_code() {
 fn voters_option_creates_the_roster_and_a_leaving_agent_releases_its_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let voters = ["--voters", "a,b,c"];
-    let a = Agent::start_as(dir.path(), "a", &[], &voters);
-    let status = a.ask(&["status"]);
+    let a = Agent::start_with_args(dir.path(), "a", &[], &voters);
+    let status = a.cli(&["status"]);
     assert!(String::from_utf8_lossy(&status.stdout).contains("missing: b, c"), "{status:?}");
 
-    let b = Agent::start_as(dir.path(), "b", &[&a.addr], &voters);
+    let b = Agent::start_with_args(dir.path(), "b", &[&a.addr], &voters);
     a.wait("a roster", |line| line["event"] == "roster");
     let leads = |line: &Value| line["event"] == "leader" && !line["token"].is_null();
     a.wait("a leader", leads);
 
-    let c = Agent::start_as(dir.path(), "c", &[&a.addr], &["--voters", "a,b,d"]);
+    let c = Agent::start_with_args(dir.path(), "c", &[&a.addr], &["--voters", "a,b,d"]);
     c.wait("a leader", leads);
-    let message = c.ask_ok(&["status"]);
+    let message = c.cli_ok(&["status"]);
     assert!(
         message.contains("--voters differs from the roster, which takes precedence; the voters are a, b, c"),
         "{message}"
@@ -103,14 +103,14 @@ fn voters_option_creates_the_roster_and_a_leaving_agent_releases_its_lock() {
 
     let mut holder = bruit();
     holder.args(["lock", "job", "--control"]).arg(&c.control).args(["--", "sleep", "60"]);
-    let mut holder = Ended(holder.spawn().expect("the process runs"));
+    let mut holder = KillOnDrop(holder.spawn().expect("the process runs"));
     let started = Instant::now();
-    while !b.ask_ok(&["locks", "--json"]).contains("\"name\":\"c\",\"token\":\"") {
-        assert!(started.elapsed() < Duration::from_secs(60), "{}", b.ask_ok(&["locks"]));
+    while !b.cli_ok(&["locks", "--json"]).contains("\"name\":\"c\",\"token\":\"") {
+        assert!(started.elapsed() < Duration::from_secs(60), "{}", b.cli_ok(&["locks"]));
     }
 
     let leave_started = Instant::now();
-    c.ask_ok(&["leave"]);
+    c.cli_ok(&["leave"]);
     assert_eq!(lock(&b, &["job", "--wait", "20s", "--", "true"]).status.code(), Some(0));
     assert!(leave_started.elapsed() < Duration::from_secs(15), "{:?}", leave_started.elapsed());
     assert_eq!(holder.0.wait().expect("the process exits").code(), Some(143));
@@ -119,13 +119,13 @@ fn voters_option_creates_the_roster_and_a_leaving_agent_releases_its_lock() {
 #[test]
 fn dev_agent_grants_a_lock_and_a_conditional_write_immediately() {
     let dir = tempfile::tempdir().expect("a directory");
-    let one = Agent::start_as(dir.path(), "one", &[], &["--dev"]);
+    let one = Agent::start_with_args(dir.path(), "one", &[], &["--dev"]);
     // Neither command waits for a cluster that is starting.
     assert_eq!(lock(&one, &["job", "--try", "--", "true"]).status.code(), Some(0));
-    one.ask_ok(&["health"]);
-    one.ask_ok(&["kv", "put", "key", "value", "--if-absent"]);
+    one.cli_ok(&["health"]);
+    one.cli_ok(&["kv", "put", "key", "value", "--if-absent"]);
     let cluster = |agent: &Agent| agent.wait("its name", |line| line["event"] == "dev")["cluster"].clone();
-    assert_ne!(cluster(&one), cluster(&Agent::start_as(dir.path(), "two", &[], &["--dev"])));
+    assert_ne!(cluster(&one), cluster(&Agent::start_with_args(dir.path(), "two", &[], &["--dev"])));
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn dev_rejects_cluster_options_from_variables_and_files() {
 #[cfg(all(target_os = "linux", target_env = "gnu", not(target_feature = "crt-static")))]
 fn job_runs_if_the_client_was_started_through_the_dynamic_loader() {
     let dir = tempfile::tempdir().expect("a directory");
-    let agent = Agent::start_as(dir.path(), "one", &[], &["--dev"]);
+    let agent = Agent::start_with_args(dir.path(), "one", &[], &["--dev"]);
     let maps = std::fs::read_to_string("/proc/self/maps").expect("read");
     let loader = maps.split_whitespace().find(|path| path.contains("/ld-") || path.contains("/ld64."));
 

@@ -14,6 +14,7 @@ mod kv;
 #[cfg(target_os = "linux")]
 mod lock_client;
 mod locks;
+mod messages;
 mod metrics;
 mod multicast;
 mod protocol;
@@ -29,4 +30,3 @@ mod supervisor;
 mod support;
 mod top;
 mod upgrade;
-mod words;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::protocol::{Client, LOCK};
-use crate::support::{Agent, DOCS, until};
+use crate::support::{Agent, DOCS, wait_until};
 
 /// The Prometheus metrics, by their names without the common prefix.
 fn scrape(agent: &Agent) -> BTreeMap<String, u64> {
@@ -11,12 +11,12 @@ fn scrape(agent: &Agent) -> BTreeMap<String, u64> {
         let (name, rest) = line.strip_prefix("bruit_")?.split_once('{')?;
         Some((name.to_owned(), rest.rsplit(' ').next()?.parse().ok()?))
     };
-    agent.ask_ok(&["stats", "--format", "prometheus"]).lines().filter_map(sample).collect()
+    agent.cli_ok(&["stats", "--format", "prometheus"]).lines().filter_map(sample).collect()
 }
 
 #[track_caller]
 pub(crate) fn await_metrics(agent: &Agent, names: &[&str], value: u64) {
-    until(&format!("{names:?} are {value}"), || {
+    wait_until(&format!("{names:?} are {value}"), || {
         let metrics = scrape(agent);
         names.iter().all(|name| metrics[*name] == value).then_some(())
     });
@@ -26,10 +26,10 @@ pub(crate) fn await_metrics(agent: &Agent, names: &[&str], value: u64) {
 fn quorum_loss_by_a_leave_appears_in_the_log_and_metrics() {
     let gauges = ["ready", "has_quorum", "has_leader"];
     let dir = tempfile::tempdir().expect("a directory");
-    let a = Agent::start_as(dir.path(), "a", &[], &["--voters", "a,b", "--priority", "5"]);
+    let a = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "a,b", "--priority", "5"]);
     await_metrics(&a, &["has_quorum", "has_leader", "leader_changes_total"], 0);
 
-    let b = Agent::start_as(dir.path(), "b", &[&a.addr], &["--voters", "a,b"]);
+    let b = Agent::start_with_args(dir.path(), "b", &[&a.addr], &["--voters", "a,b"]);
     b.wait("a leader", |line| line["event"] == "leader" && !line["token"].is_null());
     await_metrics(&a, &gauges, 1);
 
@@ -43,7 +43,7 @@ fn quorum_loss_by_a_leave_appears_in_the_log_and_metrics() {
 #[test]
 fn metrics_count_the_leader_and_its_locks() {
     let dir = tempfile::tempdir().expect("a directory");
-    let agent = Agent::start_as(dir.path(), "a", &[], &["--dev"]);
+    let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
     let mut holder = Client::connect(&agent.control);
 
     holder.request(LOCK);
@@ -56,7 +56,7 @@ fn metrics_count_the_leader_and_its_locks() {
 #[test]
 fn documented_alert_rules_use_existing_metrics() {
     let dir = tempfile::tempdir().expect("a directory");
-    let metrics = scrape(&Agent::start_as(dir.path(), "a", &[], &["--dev"]));
+    let metrics = scrape(&Agent::start_with_args(dir.path(), "a", &[], &["--dev"]));
     let page = std::fs::read_to_string(format!("{DOCS}/operations.md")).expect("read");
 
     let tokens =

@@ -8,7 +8,7 @@ use crate::support::{Agent, skip};
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 66, 119);
 
 /// Returns the agent arguments for an unused multicast group, or `None` if loopback has no multicast support.
-pub(crate) fn in_group() -> Option<[String; 4]> {
+pub(crate) fn multicast_args() -> Option<[String; 4]> {
     match group() {
         Ok(group) => Some(["--multicast", &group.to_string(), "--interface", "127.0.0.1"].map(str::to_owned)),
         Err(error) => {
@@ -31,7 +31,7 @@ fn group() -> std::io::Result<SocketAddr> {
 
 #[test]
 fn agents_discover_each_other_by_multicast() {
-    let Some(group) = in_group() else { return };
+    let Some(group) = multicast_args() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let extra = group.each_ref().map(String::as_str);
     let names = ["a", "b", "c"];

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::locks::lock;
-use crate::support::{Agent, DOCS, bruit, command, until};
+use crate::support::{Agent, DOCS, bruit, command, wait_until};
 
 const MEMBERS: &str = r#"{"do":"members"}"#;
 const GET: &str = r#"{"do":"kv_get","key":"k"}"#;
@@ -59,7 +59,7 @@ impl Client {
 
 fn dev_agent() -> (TempDir, Agent) {
     let dir = tempfile::tempdir().expect("a directory");
-    let agent = Agent::start_as(dir.path(), "a", &[], &["--dev"]);
+    let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
     (dir, agent)
 }
 
@@ -123,7 +123,7 @@ fn refusal_has_a_code_only_after_hello() {
 fn write_without_a_value_deletes_the_key_unless_it_has_a_ttl() {
     let (_dir, agent) = dev_agent();
     let mut client = Client::with_codes(&agent);
-    agent.ask_ok(&["kv", "put", "k", "v"]);
+    agent.cli_ok(&["kv", "put", "k", "v"]);
 
     let renewal = client.request(r#"{"do":"kv_write","writes":[{"key":"k","ttl_ms":1000}]}"#);
     assert_eq!(renewal["code"], "invalid_request");
@@ -157,7 +157,7 @@ fn watch_connection_refuses_other_requests_and_keeps_watching() {
     assert_eq!(client.read()["code"], "connection_busy");
     assert_eq!(client.request(MEMBERS)["code"], "connection_busy");
 
-    agent.ask_ok(&["kv", "put", "k", "v"]);
+    agent.cli_ok(&["kv", "put", "k", "v"]);
     assert_eq!(client.read()["ok"]["kv_changed"]["key"], "k");
 }
 
@@ -183,16 +183,16 @@ fn commands_still_work_at_the_subscription_limit() {
     let mut watchers: Vec<_> = (0..256).map(|_| watch().expect("subscribed")).collect();
     assert_eq!(Client::with_codes(&agent).request(WATCH)["code"], "overloaded");
 
-    agent.ask_ok(&["locks"]);
-    agent.ask_ok(&["broadcast", "--report", "10s", "hello"]);
-    agent.ask_ok(&["kv", "put", "k", "v"]);
+    agent.cli_ok(&["locks"]);
+    agent.cli_ok(&["broadcast", "--report", "10s", "hello"]);
+    agent.cli_ok(&["kv", "put", "k", "v"]);
     assert!(lock(&agent, &["job", "--", "true"]).status.success());
     for watcher in &mut watchers {
         assert_eq!(watcher.read()["ok"]["kv_changed"]["key"], "k");
     }
 
     watchers.pop();
-    until("a closed watch makes room", watch);
+    wait_until("a closed watch makes room", watch);
     drop(watchers);
 
     let _idle: Vec<_> = (0..256).map(|_| Client::with_codes(&agent)).collect();
@@ -205,13 +205,14 @@ fn control_group_option_grants_access_to_the_socket() {
     // Only root may choose a group that it is not in.
     let group =
         if rustix::process::geteuid().is_root() { 7_946 } else { rustix::process::getegid().as_raw() };
-    let agent = Agent::start_as(dir.path(), "a", &[], &["--dev", "--control-group", &group.to_string()]);
+    let agent =
+        Agent::start_with_args(dir.path(), "a", &[], &["--dev", "--control-group", &group.to_string()]);
     let socket = fs::metadata(&agent.control).expect("present");
     assert_eq!((socket.gid(), socket.mode() & 0o777), (group, 0o660));
 
     for (extra, reason) in [(&[][..], "needs --control"), (&["--control", "b.sock"], "unknown group")] {
-        let words = ["agent", "--dev", "--control-group", "no-such-group"];
-        let output = bruit().current_dir(&dir).args(words).args(extra).output().expect("the process runs");
+        let args = ["agent", "--dev", "--control-group", "no-such-group"];
+        let output = bruit().current_dir(&dir).args(args).args(extra).output().expect("the process runs");
         assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
     }
 }

@@ -2,16 +2,16 @@
 
 use std::process::Stdio;
 
-use crate::support::{Agent, Ended, bruit, three, until};
+use crate::support::{Agent, KillOnDrop, bruit, start_trio, wait_until};
 
 #[test]
 fn queries_are_answered_by_handlers_and_by_bruit_answer() {
     let dir = tempfile::tempdir().expect("a directory");
     let echo = "text=cat; echo \" for $BRUIT_FROM\"";
     let [a, b, _c] =
-        three(dir.path(), &["--on-query", echo, "--on-query", "fails=echo secret >&2; exit 3"], "");
+        start_trio(dir.path(), &["--on-query", echo, "--on-query", "fails=echo secret >&2; exit 3"], "");
 
-    let output = a.ask(&["query", "text", "$(id) `id`", "--within", "30s"]);
+    let output = a.cli(&["query", "text", "$(id) `id`", "--within", "30s"]);
     let out = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     let mut lines: Vec<&str> = out.lines().collect();
@@ -24,13 +24,13 @@ fn queries_are_answered_by_handlers_and_by_bruit_answer() {
     );
     assert_eq!(stderr, "3 of 3 members responded\n");
 
-    let unhandled = a.ask(&["query", "txet", "--within", "1s"]);
+    let unhandled = a.cli(&["query", "txet", "--within", "1s"]);
     assert_eq!((unhandled.status.code(), unhandled.stdout.len()), (Some(1), 0));
     assert!(
         String::from_utf8_lossy(&unhandled.stderr).contains("no member has a handler for the query \"txet\"")
     );
 
-    let failed = a.ask(&["query", "fails", "--within", "30s"]);
+    let failed = a.cli(&["query", "fails", "--within", "30s"]);
     let stderr = String::from_utf8_lossy(&failed.stderr);
     let mut lines: Vec<&str> = stderr.lines().collect();
     assert_eq!(lines.pop(), Some("bruit: 0 of 3 members responded; failed: a, b, c"));
@@ -44,20 +44,20 @@ fn queries_are_answered_by_handlers_and_by_bruit_answer() {
     let long = "head -c 2000 /dev/zero";
     let mut answer = bruit();
     answer.args(["answer", "long", "--exec", long, "--control"]).arg(&b.control).stdout(Stdio::null());
-    let _answer = Ended(answer.spawn().expect("the process runs"));
-    until("the caller's command fails", || {
-        let output = a.ask(&["--json", "query", "long", "--within", "1s"]);
+    let _answer = KillOnDrop(answer.spawn().expect("the process runs"));
+    wait_until("the caller's command fails", || {
+        let output = a.cli(&["--json", "query", "long", "--within", "1s"]);
         let out = String::from_utf8_lossy(&output.stdout);
         let reason = "\"failed\":\"output too large: 2000 bytes, maximum 1024\"";
         (out.contains(reason) && out.contains("\"failed\":[\"b\"]")).then_some(())
     });
-    assert_eq!(a.ask(&["query", "text", "--zone", "moon", "--within", "1s"]).status.code(), Some(1));
+    assert_eq!(a.cli(&["query", "text", "--zone", "moon", "--within", "1s"]).status.code(), Some(1));
 
     let mut answer = bruit();
     answer.args(["answer", "--once", "job", "me", "--control"]).arg(&b.control).stdout(Stdio::null());
     let mut answer = answer.spawn().expect("the process runs");
-    until("the caller answers", || {
-        let output = a.ask(&["query", "job", "--within", "1s"]);
+    wait_until("the caller answers", || {
+        let output = a.cli(&["query", "job", "--within", "1s"]);
         (output.stdout == b"b: me\n").then_some(())
     });
     assert_eq!(answer.wait().expect("the process exits").code(), Some(0));
@@ -74,8 +74,8 @@ fn event_handler_runs_for_each_event_without_interpreting_payloads() {
     let a = Agent::start_with(dir.path(), "a", &[], &["--on-event", &command, "--elect", "bully"], "");
     a.wait_member("up", "a");
 
-    a.ask_ok(&["broadcast", "--topic", "news", "$(id); rm -r x"]);
-    let seen = until("all events", || {
+    a.cli_ok(&["broadcast", "--topic", "news", "$(id); rm -r x"]);
+    let seen = wait_until("all events", || {
         let text = std::fs::read_to_string(&out).unwrap_or_default();
         let is_complete = text.contains("delivered") && text.contains("leader  {\"leader\":\"a\"");
         is_complete.then_some(text).filter(|text| text.ends_with('\n'))
@@ -90,10 +90,10 @@ fn event_handler_runs_for_each_event_without_interpreting_payloads() {
 fn failed_handler_causes_a_health_warning() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start_with(dir.path(), "a", &[], &["--on-event", "exit 3"], "");
-    let _ = a.ask_ok(&["broadcast", "news"]);
-    for words in [["health"], ["status"], ["info"]] {
-        let has_warning = || String::from_utf8_lossy(&a.ask(&words).stdout).contains("--on-event \"exit 3\"");
-        until("the warning", || has_warning().then_some(()));
+    let _ = a.cli_ok(&["broadcast", "news"]);
+    for args in [["health"], ["status"], ["info"]] {
+        let has_warning = || String::from_utf8_lossy(&a.cli(&args).stdout).contains("--on-event \"exit 3\"");
+        wait_until("the warning", || has_warning().then_some(()));
     }
 }
 
@@ -113,18 +113,18 @@ fn member_events_overtake_broadcasts_and_drops_at_shutdown_are_logged() {
     let mut b = Agent::start_with(dir.path(), "b", &[&a.addr], &[], "");
     a.wait_member("up", "b");
     let lines = || std::fs::read_to_string(&out).unwrap_or_default();
-    until("both are up", || (lines().matches("up ").count() >= 2).then_some(()));
+    wait_until("both are up", || (lines().matches("up ").count() >= 2).then_some(()));
 
     for number in 0..5 {
-        a.ask_ok(&["broadcast", &format!("message {number}")]);
+        a.cli_ok(&["broadcast", &format!("message {number}")]);
     }
-    until("a broadcast blocks the others", || lines().contains("message 0").then_some(()));
+    wait_until("a broadcast blocks the others", || lines().contains("message 0").then_some(()));
     b.child.kill().expect("the process runs");
-    b.end();
+    b.wait_exit();
     let down = a.wait_member("down", "b");
 
     std::fs::write(&gate, "").expect("written");
-    let text = until("all have run", || Some(lines()).filter(|text| text.contains("message 4\n")));
+    let text = wait_until("all have run", || Some(lines()).filter(|text| text.contains("message 4\n")));
     let position = |needle: &str| text.find(needle).unwrap_or_else(|| panic!("{needle}: {text}"));
     assert!(position("message 0") < position("down ") && position("down ") < position("message 1"), "{text}");
 
@@ -138,9 +138,9 @@ fn member_events_overtake_broadcasts_and_drops_at_shutdown_are_logged() {
 
     std::fs::remove_file(&gate).expect("removed");
     for number in 5..9 {
-        a.ask_ok(&["broadcast", &format!("message {number}")]);
+        a.cli_ok(&["broadcast", &format!("message {number}")]);
     }
-    until("a broadcast blocks the others", || lines().contains("message 5").then_some(()));
+    wait_until("a broadcast blocks the others", || lines().contains("message 5").then_some(()));
     a.signal("TERM");
     let dropped = a.wait("dropped events", |line| line["event"] == "command");
     // Creating the file unblocks the handler that is still running.
@@ -151,15 +151,15 @@ fn member_events_overtake_broadcasts_and_drops_at_shutdown_are_logged() {
     // The agent's own leave is an event as well.
     let count: u64 = count.and_then(|count| count.parse().ok()).unwrap_or_else(|| panic!("{text}"));
     assert!((3..6).contains(&count), "{text}");
-    assert_eq!(a.end(), Some(0));
+    assert_eq!(a.wait_exit(), Some(0));
 }
 
 #[test]
 fn query_to_reaches_only_named_members_and_unchanged_put_is_skipped() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, _b, _c] = three(dir.path(), &["--on-query", "text=cat"], "");
-    let run = |words: &[&str]| {
-        let output = a.ask(words);
+    let [a, _b, _c] = start_trio(dir.path(), &["--on-query", "text=cat"], "");
+    let run = |args: &[&str]| {
+        let output = a.cli(args);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         (output.status.code(), text(&output.stdout), text(&output.stderr))
     };

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::keyring::{keygen, keys, start};
-use crate::support::{Agent, until};
+use crate::support::{Agent, wait_until};
 
 #[test]
 #[ignore = "long"]
@@ -22,10 +22,10 @@ fn rotation_distributes_a_new_key_to_all_members() {
         agent.wait_member("up", other);
     }
     c.signal("KILL");
-    c.end();
+    c.wait_exit();
     a.wait_member("down", "c");
 
-    let text = b.ask_ok(&["keyring", "rotate"]);
+    let text = b.cli_ok(&["keyring", "rotate"]);
     let new = text.split([' ', ',']).nth(1).expect("generated ID").to_owned();
     assert!(text.contains(&format!("which replaces {old}\n2 of 2 live members have it\n")), "{text}");
     let line = fs::read_to_string(&first).expect("read");
@@ -34,14 +34,14 @@ fn rotation_distributes_a_new_key_to_all_members() {
     // `c` was down during the rotation. It rejoins with the old key, and receives the new key.
     let restarted = start(dir.path(), "c", &[&a.addr], &files[1]);
     restarted.wait_member("up", "a");
-    until("all have the new key", || (keys(&a) == [(new.clone(), 3), (old.clone(), 3)]).then_some(()));
+    wait_until("all have the new key", || (keys(&a) == [(new.clone(), 3), (old.clone(), 3)]).then_some(()));
 }
 
 #[test]
 fn rotation_without_a_key_file_is_refused_with_a_remedy() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
-    let refused = a.ask(&["keyring", "rotate"]);
+    let refused = a.cli(&["keyring", "rotate"]);
     assert_eq!(refused.status.code(), Some(1));
     let text = String::from_utf8(refused.stderr).expect("valid UTF-8");
     assert!(text.contains("has no key file") && text.contains("bruit keygen --add"), "{text}");

@@ -5,31 +5,31 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use crate::protocol::{Client, LOCK};
-use crate::support::{Agent, Ended, Lines, bruit, signal, two, until};
+use crate::support::{Agent, JsonLines, KillOnDrop, bruit, signal, start_pair, wait_until};
 
 /// Starts a streaming command with JSON output.
-fn follow(agent: &Agent, words: &[&str]) -> (Ended, Lines) {
+fn follow(agent: &Agent, args: &[&str]) -> (KillOnDrop, JsonLines) {
     let mut command = bruit();
-    command.args(words).arg("--json").arg("--control").arg(&agent.control).stdout(Stdio::piped());
+    command.args(args).arg("--json").arg("--control").arg(&agent.control).stdout(Stdio::piped());
     let mut child: Child = command.spawn().expect("the process starts");
-    let lines = Lines::of(&mut child);
-    (Ended(child), lines)
+    let lines = JsonLines::of(&mut child);
+    (KillOnDrop(child), lines)
 }
 
 #[test]
 fn monitor_streams_member_changes_and_broadcasts() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, mut b] = two(dir.path());
+    let [a, mut b] = start_pair(dir.path());
     let (_monitor, lines) = follow(&a, &["monitor"]);
     lines.wait("the start", |line| line["listening"].is_object());
 
-    b.ask_ok(&["broadcast", "--topic", "news", "hello"]);
+    b.cli_ok(&["broadcast", "--topic", "news", "hello"]);
     let logged = lines.wait("the broadcast", |line| line["line"]["event"] == "delivered")["line"].clone();
     assert_eq!((&logged["level"], &logged["agent"]), (&"info".into(), &"a".into()));
     assert!(logged["text"].as_str().is_some_and(|text| text.contains("hello")), "{logged}");
 
     b.signal("TERM");
-    assert_eq!(b.end(), Some(0));
+    assert_eq!(b.wait_exit(), Some(0));
     lines.wait("the leave", |line| {
         line["line"]["event"] == "left" && line["line"]["fields"]["member"]["name"] == "b"
     });
@@ -54,14 +54,14 @@ fn log_level_filters_less_severe_lines() {
     ]);
     quiet.args(["--log-level", "warn", "--join", &a.addr, "--control"]).arg(dir.path().join("quiet.sock"));
     let mut quiet =
-        Ended(quiet.env("BRUIT_BNID", "x").stdout(Stdio::piped()).spawn().expect("the process starts"));
+        KillOnDrop(quiet.env("BRUIT_BNID", "x").stdout(Stdio::piped()).spawn().expect("the process starts"));
 
-    let lines = Lines::of(&mut quiet.0);
+    let lines = JsonLines::of(&mut quiet.0);
     let first = lines.wait("a line", |_| true);
     assert_eq!((&first["event"], &first["level"]), (&"trouble".into(), &"warn".into()), "{first}");
     assert!(first["text"].as_str().is_some_and(|text| text.contains("BRUIT_BNID has no effect")), "{first}");
 
-    until("it has joined", || {
+    wait_until("it has joined", || {
         let health = bruit().args(["health", "--control"]).arg(dir.path().join("quiet.sock")).output();
         health.expect("the process runs").status.success().then_some(())
     });
@@ -73,10 +73,10 @@ fn log_level_filters_less_severe_lines() {
 #[test]
 fn info_summarises_the_agent_within_80_columns() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, _b] = two(dir.path());
-    until("they know the keys", || a.ask(&["health"]).status.success().then_some(()));
+    let [a, _b] = start_pair(dir.path());
+    wait_until("they know the keys", || a.cli(&["health"]).status.success().then_some(()));
 
-    let info = a.ask_ok(&["info"]);
+    let info = a.cli_ok(&["info"]);
     for part in [
         "member       a (n",
         "cluster      test",
@@ -105,8 +105,9 @@ fn service_manager_is_notified_of_start_reload_and_stop() {
     command
         .args(["agent", "--cluster", "test", "--name", "a", "--bind", "127.0.0.1:0", "--control"])
         .arg(&control);
-    let mut agent =
-        Ended(command.env("NOTIFY_SOCKET", &path).stdout(Stdio::null()).spawn().expect("the process starts"));
+    let mut agent = KillOnDrop(
+        command.env("NOTIFY_SOCKET", &path).stdout(Stdio::null()).spawn().expect("the process starts"),
+    );
     let ready = next();
     assert!(ready.contains("READY=1") && ready.contains("STATUS=member a of test"), "{ready}");
 
@@ -123,9 +124,9 @@ fn service_manager_is_notified_of_start_reload_and_stop() {
 
 #[test]
 fn completions_and_manual_pages_include_subcommands_and_options() {
-    let run = |words: &[&str]| {
-        let output = bruit().args(words).output().expect("the process runs");
-        assert!(output.status.success(), "{words:?}: {output:?}");
+    let run = |args: &[&str]| {
+        let output = bruit().args(args).output().expect("the process runs");
+        assert!(output.status.success(), "{args:?}: {output:?}");
         String::from_utf8(output.stdout).expect("valid UTF-8")
     };
 
@@ -160,8 +161,9 @@ fn stop_timeout_is_extended_by_the_grace_period_of_lock_jobs() {
     let control = dir.path().join("a.sock");
     let mut command = bruit();
     command.args(["agent", "--dev", "--preset", "wan", "--control"]).arg(&control);
-    let agent =
-        Ended(command.env("NOTIFY_SOCKET", &path).stdout(Stdio::null()).spawn().expect("the process starts"));
+    let agent = KillOnDrop(
+        command.env("NOTIFY_SOCKET", &path).stdout(Stdio::null()).spawn().expect("the process starts"),
+    );
     await_message("READY=1");
 
     let mut holder = Client::connect(&control);

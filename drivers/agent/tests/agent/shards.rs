@@ -6,7 +6,7 @@ use bruit_udp::{Bruit, Config, ShardSet};
 use serde_json::{Value, json};
 
 use crate::metrics::await_metrics;
-use crate::support::{Agent, until};
+use crate::support::{Agent, wait_until};
 
 /// A member of the agent's cluster. The member `a` is the only voter.
 fn member(agent: &Agent, name: &str) -> Bruit {
@@ -19,13 +19,13 @@ fn member(agent: &Agent, name: &str) -> Bruit {
 #[test]
 fn shards_command_shows_shares_unowned_shards_count_mismatches_and_key_owners() {
     let dir = tempfile::tempdir().expect("a directory");
-    let agent = Agent::start_as(dir.path(), "viewer", &[], &[]);
-    assert_eq!(agent.ask_ok(&["shards"]), "no member has a shard set open\n");
-    let unknown = agent.ask(&["shards", "orders"]);
+    let agent = Agent::start_with_args(dir.path(), "viewer", &[], &[]);
+    assert_eq!(agent.cli_ok(&["shards"]), "no member has a shard set open\n");
+    let unknown = agent.cli(&["shards", "orders"]);
     assert!(
         !unknown.status.success() && String::from_utf8_lossy(&unknown.stderr).contains("unknown shard set")
     );
-    assert!(String::from_utf8_lossy(&agent.ask(&["shards", "--key", "apple"]).stderr).contains("<NAME>"));
+    assert!(String::from_utf8_lossy(&agent.cli(&["shards", "--key", "apple"]).stderr).contains("<NAME>"));
 
     let [a, b] = ["a", "b"].map(|name| member(&agent, name));
     let orders = a.shards(ShardSet::new("orders", 8).weight(3)).expect("the set opens");
@@ -37,14 +37,14 @@ fn shards_command_shows_shares_unowned_shards_count_mismatches_and_key_owners() 
         MEMBER  STATE  WEIGHT  SHARDS  SHARE  NOTE\n\
         a       alive  3       8       100%\n\
         b       alive  1       0       0%     different shard count: 16\n";
-    let all = until("the records arrive", || {
-        Some(agent.ask_ok(&["shards"])).filter(|output| output.ends_with(expected))
+    let all = wait_until("the records arrive", || {
+        Some(agent.cli_ok(&["shards"])).filter(|output| output.ends_with(expected))
     });
     assert!(all.contains(": 4 shards, 4 without a live owner: 0-3\n") && !all.contains('\x1b'), "{all}");
     await_metrics(&agent, &["shards_unowned"], 4);
 
-    let owner = agent.ask_ok(&["shards", "orders", "--key", "beech"]);
+    let owner = agent.cli_ok(&["shards", "orders", "--key", "beech"]);
     assert_eq!(owner, format!("shard {}: a (alive)\n", orders.shard_of("beech")));
-    let reply: Value = serde_json::from_str(&agent.ask_ok(&["shards", "orders", "--json"])).expect("JSON");
+    let reply: Value = serde_json::from_str(&agent.cli_ok(&["shards", "orders", "--json"])).expect("JSON");
     assert_eq!(reply["shards"][0]["participants"][0]["owned"], json!([0, 1, 2, 3, 4, 5, 6, 7]));
 }

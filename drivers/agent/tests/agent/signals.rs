@@ -2,12 +2,12 @@
 
 use std::process::Stdio;
 
-use crate::support::{Lines, bruit, command, signal, two_without_file};
+use crate::support::{JsonLines, bruit, command, signal, start_pair_without_config};
 
 #[test]
 fn repeated_sighup_causes_one_graceful_leave() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, mut b] = two_without_file(dir.path());
+    let [a, mut b] = start_pair_without_config(dir.path());
 
     // Suspending the peer delays its acknowledgement, so that the later signals arrive during the leave.
     a.signal("STOP");
@@ -17,7 +17,7 @@ fn repeated_sighup_causes_one_graceful_leave() {
     std::thread::sleep(std::time::Duration::from_millis(200));
     a.signal("CONT");
 
-    assert_eq!(b.end(), Some(0));
+    assert_eq!(b.wait_exit(), Some(0));
     a.wait_member("left", "b");
 }
 
@@ -33,7 +33,7 @@ fn help_describes_sighup() {
 #[test]
 fn simultaneous_signals_cause_one_graceful_leave() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, mut b] = two_without_file(dir.path());
+    let [a, mut b] = start_pair_without_config(dir.path());
     a.signal("STOP");
 
     // `timeout` sends SIGTERM to both the process and its group, and some service managers add SIGHUP.
@@ -44,7 +44,7 @@ fn simultaneous_signals_cause_one_graceful_leave() {
     std::thread::sleep(std::time::Duration::from_millis(200));
     a.signal("CONT");
 
-    assert_eq!(b.end(), Some(0));
+    assert_eq!(b.wait_exit(), Some(0));
     a.wait_member("left", "b");
 }
 
@@ -52,7 +52,7 @@ fn simultaneous_signals_cause_one_graceful_leave() {
 fn sigint_during_a_leave_exits_immediately() {
     for first in ["INT", "HUP"] {
         let dir = tempfile::tempdir().expect("a directory");
-        let [a, mut b] = two_without_file(dir.path());
+        let [a, mut b] = start_pair_without_config(dir.path());
         a.signal("STOP");
         b.signal(first);
 
@@ -61,7 +61,7 @@ fn sigint_during_a_leave_exits_immediately() {
             std::thread::sleep(std::time::Duration::from_millis(150));
             b.signal("INT");
         }
-        assert_eq!(b.end(), Some(130), "{first}");
+        assert_eq!(b.wait_exit(), Some(130), "{first}");
         a.signal("CONT");
     }
 }
@@ -75,7 +75,7 @@ fn signal_ignored_at_start_stays_ignored() {
     shell.args(["-c", "trap '' HUP; exec \"$@\"", "sh"]).arg(bruit().get_program());
     shell.args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0", "--name", "a", "--json", "--control"]);
     let mut child = shell.arg(&control).stdout(Stdio::piped()).spawn().expect("the process starts");
-    let lines = Lines::of(&mut child);
+    let lines = JsonLines::of(&mut child);
     lines.wait("listening", |line| line["event"] == "listening");
 
     signal(&child, "HUP");
@@ -96,7 +96,7 @@ fn agent_keeps_running_when_the_journal_hits_the_file_size_limit() {
     shell.args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0", "--name", "a", "--json", "--control"]);
     shell.arg(&control).arg("--journal").arg(dir.path().join("journal"));
     let mut child = shell.stdout(Stdio::piped()).spawn().expect("the process starts");
-    let lines = Lines::of(&mut child);
+    let lines = JsonLines::of(&mut child);
     lines.wait("listening", |line| line["event"] == "listening");
 
     let long = "x".repeat(50_000);

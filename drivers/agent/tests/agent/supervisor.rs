@@ -11,36 +11,37 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::locks::lock;
-use crate::support::{Agent, Ended, bruit, command, signal, until};
+use crate::support::{Agent, KillOnDrop, bruit, command, signal, wait_until};
 
 const LEASE: Duration = Duration::from_secs(1);
 
 /// A sole voter that grants locks.
-pub(crate) fn voter() -> (TempDir, Agent) {
-    voter_with(&["--dev"])
+pub(crate) fn start_voter() -> (TempDir, Agent) {
+    start_voter_with(&["--dev"])
 }
 
 /// A sole voter with a short lease. Without `--dev`, its first lock takes five leases.
-pub(crate) fn voter_with(options: &[&str]) -> (TempDir, Agent) {
+pub(crate) fn start_voter_with(options: &[&str]) -> (TempDir, Agent) {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = dir.path().join("short.toml");
     fs::write(&settings, "[election]\nlease = \"1s\"\n").expect("written");
     let options = [options, &["--config", settings.to_str().expect("a path")]].concat();
-    let agent = Agent::start_as(dir.path(), "one", &[], &options);
+    let agent = Agent::start_with_args(dir.path(), "one", &[], &options);
     assert_eq!(code(&agent, &["first", "--wait", "60s", "--", "true"]), Some(0));
     (dir, agent)
 }
 
-pub(crate) fn code(agent: &Agent, words: &[&str]) -> Option<i32> {
-    lock(agent, words).status.code()
+pub(crate) fn code(agent: &Agent, args: &[&str]) -> Option<i32> {
+    lock(agent, args).status.code()
 }
 
 /// Starts a script under the lock `job`, and returns once it has written its process id to the file `pid`.
-fn start(agent: &Agent, dir: &Path, script: &str) -> (Ended, String) {
+fn start(agent: &Agent, dir: &Path, script: &str) -> (KillOnDrop, String) {
     let mut wrapper = bruit();
     wrapper.current_dir(dir).args(["lock", "job", "--control"]).arg(&agent.control);
-    let wrapper = Ended(wrapper.args(["--", "sh", "-c", script]).spawn().expect("the process runs"));
-    let pid = until("the job", || fs::read_to_string(dir.join("pid")).ok().filter(|pid| pid.ends_with('\n')));
+    let wrapper = KillOnDrop(wrapper.args(["--", "sh", "-c", script]).spawn().expect("the process runs"));
+    let pid =
+        wait_until("the job", || fs::read_to_string(dir.join("pid")).ok().filter(|pid| pid.ends_with('\n')));
     fs::remove_file(dir.join("pid")).expect("removed");
     (wrapper, pid.trim().to_owned())
 }
@@ -51,7 +52,7 @@ fn stat(pid: &str) -> Option<Vec<String>> {
     Some(stat.rsplit(')').next()?.split_whitespace().take(3).map(str::to_owned).collect())
 }
 
-pub(crate) fn runs(pid: &str) -> bool {
+pub(crate) fn is_running(pid: &str) -> bool {
     stat(pid).is_some_and(|stat| stat[0] != "Z")
 }
 
@@ -85,7 +86,7 @@ impl Client {
 
 #[test]
 fn job_shares_the_callers_process_group_and_propagates_signals_and_exit_status() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let script = "trap 'sleep 1.5; exit 7' TERM; echo $$ > pid; while :; do sleep 0.05; done";
     let (mut wrapper, job) = start(&one, dir.path(), script);
     let group = |pid: &str| stat(pid).expect("the process runs")[2].clone();
@@ -117,27 +118,34 @@ fn job_shares_the_callers_process_group_and_propagates_signals_and_exit_status()
 
 #[test]
 fn no_descendant_outlives_the_wrapper_the_supervisor_or_the_agent() {
-    let (dir, mut one) = voter();
+    let (dir, mut one) = start_voter();
     // An orphan in another session, without the lock's variables, that ignores SIGTERM.
     let script = "trap '' TERM; echo $PPID > parent; (env -i setsid sh -c 'echo $$ > pid; exec sleep 60' &); exec sleep 60";
     let (mut wrapper, orphan) = start(&one, dir.path(), script);
     wrapper.0.kill().expect("the process runs");
-    assert_eq!((code(&one, &["job", "--", "true"]), runs(&orphan)), (Some(0), false));
+    assert_eq!((code(&one, &["job", "--", "true"]), is_running(&orphan)), (Some(0), false));
 
     let (mut wrapper, orphan) = start(&one, dir.path(), script);
     let supervisor = fs::read_to_string(dir.path().join("parent")).expect("written");
     assert!(command("sh").args(["-c", &format!("kill -KILL {supervisor}")]).status().expect("sh").success());
-    assert_eq!((wrapper.0.wait().expect("the process exits").code(), runs(&orphan)), (Some(143), false));
+    assert_eq!(
+        (wrapper.0.wait().expect("the process exits").code(), is_running(&orphan)),
+        (Some(143), false)
+    );
 
     let (mut wrapper, orphan) = start(&one, dir.path(), script);
     one.signal("TERM");
-    assert_eq!((one.end(), runs(&orphan)), (Some(0), false), "a leaving agent waits for its jobs");
+    assert_eq!(
+        (one.wait_exit(), is_running(&orphan)),
+        (Some(0), false),
+        "a leaving agent waits for its jobs"
+    );
     assert_eq!(wrapper.0.wait().expect("the process exits").code(), Some(143));
 }
 
 #[test]
 fn lock_of_a_disconnected_client_is_kept_while_its_job_may_run() {
-    let (_dir, one) = voter();
+    let (_dir, one) = start_voter();
     let mut vanishing = Client::lock(&one, false);
     vanishing.reply("lock_holds");
     let mut next = Client::lock(&one, false);
@@ -148,7 +156,7 @@ fn lock_of_a_disconnected_client_is_kept_while_its_job_may_run() {
 
     // A client of release 0.1.1 registers the process group of its job.
     let mut sleep = std::process::Command::new("sleep");
-    let job = Ended(
+    let job = KillOnDrop(
         std::os::unix::process::CommandExt::process_group(sleep.arg("60"), 0)
             .spawn()
             .expect("the process runs"),
@@ -163,7 +171,7 @@ fn lock_of_a_disconnected_client_is_kept_while_its_job_may_run() {
 
 #[test]
 fn stalled_clients_block_neither_a_lock_nor_the_agent() {
-    let (_dir, one) = voter();
+    let (_dir, one) = start_voter();
     let mut stopped = Client::lock(&one, true);
     let withdrawn = stopped.reply("locked")["token"].clone();
     assert_eq!(code(&one, &["job", "--wait", "60s", "--", "true"]), Some(0));
@@ -176,8 +184,8 @@ fn stalled_clients_block_neither_a_lock_nor_the_agent() {
     stopped.reply("health");
 
     let _waiters: Vec<Client> = (0..300).map(|_| Client::lock(&one, false)).collect();
-    one.ask_ok(&["health"]);
-    assert!(one.ask_ok(&["locks"]).contains("job"));
+    one.cli_ok(&["health"]);
+    assert!(one.cli_ok(&["locks"]).contains("job"));
 }
 
 #[test]
@@ -185,8 +193,12 @@ fn lock_deadlines_scale_with_the_ttl() {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = dir.path().join("long.toml");
     fs::write(&settings, "[election]\nlease = \"10m\"\n").expect("written");
-    let one =
-        Agent::start_as(dir.path(), "one", &[], &["--dev", "--config", settings.to_str().expect("a path")]);
+    let one = Agent::start_with_args(
+        dir.path(),
+        "one",
+        &[],
+        &["--dev", "--config", settings.to_str().expect("a path")],
+    );
 
     let request = json!({ "do": "lock", "name": "job", "try": false, "ttl_ms": 1_800 });
     let mut vanishing = Client::request(&one, &request);

@@ -58,14 +58,14 @@ fn catch_ignored_signals() {
 }
 
 /// Returns a UDP socket that never responds, and its address.
-pub(crate) fn silent() -> (UdpSocket, String) {
+pub(crate) fn silent_socket() -> (UdpSocket, String) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("bound");
     let addr = socket.local_addr().expect("an address").to_string();
     (socket, addr)
 }
 
 /// The lines of JSON that a process prints.
-pub(crate) struct Lines {
+pub(crate) struct JsonLines {
     receiver: Receiver<Value>,
     /// The lines that earlier waits have skipped.
     skipped: RefCell<Vec<Value>>,
@@ -77,7 +77,7 @@ fn subject(line: &Value) -> &Value {
     if name.is_null() { &line["event"] } else { name }
 }
 
-impl Lines {
+impl JsonLines {
     pub(crate) fn of(child: &mut Child) -> Self {
         let (sender, receiver) = channel();
         let out = BufReader::new(child.stdout.take().expect("piped"));
@@ -122,9 +122,9 @@ impl Lines {
 }
 
 /// A child process that is killed on drop, so that a failed test does not leak it.
-pub(crate) struct Ended(pub(crate) Child);
+pub(crate) struct KillOnDrop(pub(crate) Child);
 
-impl Drop for Ended {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -135,7 +135,7 @@ impl Drop for Ended {
 pub(crate) struct Agent {
     pub(crate) name: String,
     pub(crate) child: Child,
-    pub(crate) lines: Lines,
+    pub(crate) lines: JsonLines,
     pub(crate) addr: String,
     pub(crate) epoch: u64,
     pub(crate) control: PathBuf,
@@ -149,7 +149,7 @@ impl Agent {
     /// Starts an agent with more arguments and more settings.
     pub(crate) fn start_with(dir: &Path, name: &str, join: &[&str], extra: &[&str], settings: &str) -> Self {
         let file = write_config(dir, settings);
-        Self::start_as(
+        Self::start_with_args(
             dir,
             name,
             join,
@@ -158,7 +158,7 @@ impl Agent {
     }
 
     /// Starts an agent with these arguments only, and without a settings file.
-    pub(crate) fn start_as(dir: &Path, name: &str, join: &[&str], extra: &[&str]) -> Self {
+    pub(crate) fn start_with_args(dir: &Path, name: &str, join: &[&str], extra: &[&str]) -> Self {
         let control = dir.join(format!("{name}.sock"));
         let mut command = bruit();
         command.args(["agent", "--preset", "local", "--bind", "127.0.0.1:0", "--json"]);
@@ -171,7 +171,7 @@ impl Agent {
         command.args(join.iter().flat_map(|seed| ["--join", seed]));
 
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the process starts");
-        let lines = Lines::of(&mut child);
+        let lines = JsonLines::of(&mut child);
         let name = name.to_owned();
         let mut agent = Self { name, child, lines, addr: String::new(), epoch: 0, control };
 
@@ -200,14 +200,14 @@ impl Agent {
         }
     }
 
-    pub(crate) fn ask(&self, words: &[&str]) -> Output {
-        bruit().args(words).arg("--control").arg(&self.control).output().expect("the process runs")
+    pub(crate) fn cli(&self, args: &[&str]) -> Output {
+        bruit().args(args).arg("--control").arg(&self.control).output().expect("the process runs")
     }
 
     #[track_caller]
-    pub(crate) fn ask_ok(&self, words: &[&str]) -> String {
-        let output = self.ask(words);
-        assert_eq!(output.status.code(), Some(0), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
+    pub(crate) fn cli_ok(&self, args: &[&str]) -> String {
+        let output = self.cli(args);
+        assert_eq!(output.status.code(), Some(0), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).expect("valid UTF-8")
     }
 
@@ -215,7 +215,7 @@ impl Agent {
         signal(&self.child, name);
     }
 
-    pub(crate) fn end(&mut self) -> Option<i32> {
+    pub(crate) fn wait_exit(&mut self) -> Option<i32> {
         self.child.wait().expect("the process exits").code()
     }
 }
@@ -236,13 +236,13 @@ pub(crate) fn signal(child: &Child, name: &str) {
     if name == "STOP" {
         let id = WaitId::Pid(Pid::from_child(child));
         let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG;
-        until("the process is suspended", || waitid(id.clone(), options).expect("a child process"));
+        wait_until("the process is suspended", || waitid(id.clone(), options).expect("a child process"));
     }
 }
 
 /// Polls until `poll` returns a value. Panics with `description` after the timeout.
 #[track_caller]
-pub(crate) fn until<T>(description: &str, poll: impl Fn() -> Option<T>) -> T {
+pub(crate) fn wait_until<T>(description: &str, poll: impl Fn() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
         if let Some(poll) = poll() {
@@ -263,14 +263,15 @@ fn write_config(dir: &Path, settings: &str) -> PathBuf {
 
 /// Starts two agents and waits until they know each other.
 #[track_caller]
-pub(crate) fn two(dir: &Path) -> [Agent; 2] {
+pub(crate) fn start_pair(dir: &Path) -> [Agent; 2] {
     start_pair_with(|name, join| Agent::start(dir, name, join))
 }
 
-/// Like [`two`], but without a configuration file, so that SIGHUP stops the agents even without a terminal.
+/// Like [`start_pair`], but without a configuration file, so that SIGHUP stops the agents even without a
+/// terminal.
 #[track_caller]
-pub(crate) fn two_without_file(dir: &Path) -> [Agent; 2] {
-    start_pair_with(|name, join| Agent::start_as(dir, name, join, &[]))
+pub(crate) fn start_pair_without_config(dir: &Path) -> [Agent; 2] {
+    start_pair_with(|name, join| Agent::start_with_args(dir, name, join, &[]))
 }
 
 #[track_caller]
@@ -284,7 +285,7 @@ fn start_pair_with(start: impl Fn(&str, &[&str]) -> Agent) -> [Agent; 2] {
 
 /// Starts three agents and waits until they know each other.
 #[track_caller]
-pub(crate) fn three(dir: &Path, extra: &[&str], settings: &str) -> [Agent; 3] {
+pub(crate) fn start_trio(dir: &Path, extra: &[&str], settings: &str) -> [Agent; 3] {
     let a = Agent::start_with(dir, "a", &[], extra, settings);
     let [b, c] = ["b", "c"].map(|name| Agent::start_with(dir, name, &[&a.addr], extra, settings));
     for (agent, others) in [(&a, &["b", "c"][..]), (&b, &["c"]), (&c, &["b"])] {

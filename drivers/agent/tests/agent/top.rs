@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use nix::pty::{Winsize, openpty};
 use nix::sys::termios::{Termios, tcgetattr};
 
-use crate::support::{Agent, Ended, bruit, signal, until};
+use crate::support::{Agent, KillOnDrop, bruit, signal, wait_until};
 
 /// A pseudo-terminal with 80 columns, and its captured output.
 struct Terminal {
@@ -51,7 +51,7 @@ impl Terminal {
     /// Waits until `text` appears in the output since the previous call.
     #[track_caller]
     fn wait(&self, text: &str) {
-        until(text, || {
+        wait_until(text, || {
             let mut printed = self.printed.lock().expect("not poisoned");
             if !String::from_utf8_lossy(&printed).contains(text) {
                 return None;
@@ -70,7 +70,7 @@ fn top_reports_an_unresponsive_agent_reconnects_and_restores_the_terminal() {
     agent.wait_member("up", "a");
     let mut terminal = Terminal::new();
     let before = terminal.settings();
-    let mut top = Ended(terminal.top(&agent));
+    let mut top = KillOnDrop(terminal.top(&agent));
     terminal.wait("healthy");
 
     agent.signal("STOP");
@@ -79,7 +79,7 @@ fn top_reports_an_unresponsive_agent_reconnects_and_restores_the_terminal() {
     terminal.wait("healthy");
 
     agent.child.kill().expect("the process runs");
-    agent.end();
+    agent.wait_exit();
     terminal.wait("WAITING");
     let mut agent = Agent::start(dir.path(), "a", &[]);
     terminal.wait("healthy");
@@ -96,17 +96,17 @@ fn top_reports_an_unresponsive_agent_reconnects_and_restores_the_terminal() {
     assert_eq!(terminal.settings(), before);
     agent.signal("CONT");
 
-    let mut top = Ended(terminal.top(&agent));
+    let mut top = KillOnDrop(terminal.top(&agent));
     terminal.wait("healthy");
     agent.child.kill().expect("the process runs");
-    agent.end();
+    agent.wait_exit();
     terminal.wait("WAITING");
     terminal.master.write_all(b"\x03").expect("a key");
     assert_eq!(top.0.wait().expect("the process exits").code(), Some(0), "Ctrl-C works without an agent");
     assert_eq!(terminal.settings(), before);
 
     let agent = Agent::start(dir.path(), "a", &[]);
-    let mut top = Ended(terminal.top(&agent));
+    let mut top = KillOnDrop(terminal.top(&agent));
     terminal.wait("healthy");
     signal(&top.0, "INT");
     assert_eq!(top.0.wait().expect("the process exits").code(), Some(0));

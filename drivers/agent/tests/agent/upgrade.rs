@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Agent, until};
+use crate::support::{Agent, wait_until};
 
 /// Starts `a` from the fixture, and checks that its KV store and one map entry replicate to a new member.
 fn assert_restores(release: &str, (key, value): (&str, &str)) {
@@ -20,9 +20,9 @@ fn assert_restores(release: &str, (key, value): (&str, &str)) {
     let b = Agent::start_with(dir.path(), "b", &[&a.addr], &["--cluster", "fixture"], "");
 
     let export = fs::read(fixture.join("kv-export.jsonl")).expect("read");
-    until("the KV store", || (b.ask(&["kv", "export"]).stdout == export).then_some(()));
-    until("the map", || (b.ask(&["get", key]).stdout.trim_ascii() == value.as_bytes()).then_some(()));
-    assert!(b.ask_ok(&["roster", "show"]).contains("[nodes.c]"), "only the stored roster names c");
+    wait_until("the KV store", || (b.cli(&["kv", "export"]).stdout == export).then_some(()));
+    wait_until("the map", || (b.cli(&["get", key]).stdout.trim_ascii() == value.as_bytes()).then_some(()));
+    assert!(b.cli_ok(&["roster", "show"]).contains("[nodes.c]"), "only the stored roster names c");
 }
 
 #[test]

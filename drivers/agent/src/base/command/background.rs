@@ -54,7 +54,7 @@ fn drain(stream: &mut File) -> bool {
 }
 
 /// Starts a thread that reaps zombies if the agent is PID 1, which adopts all orphans of a container.
-pub(crate) fn keep_reaping() -> io::Result<()> {
+pub(crate) fn start_reaper() -> io::Result<()> {
     if std::process::id() != 1 {
         return Ok(());
     }

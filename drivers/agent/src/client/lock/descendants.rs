@@ -8,19 +8,19 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::hidden;
 use crate::base::process::Stat;
 
-/// Sends `signals` to all descendants, except the subtrees rooted at `spared`. Returns the ids of the
+/// Sends `signals` to all descendants, except the subtrees rooted at `excluded`. Returns the ids of the
 /// descendants that were running.
 ///
 /// The newest process is signalled first and without delay, to catch a process that forks and exits in a
 /// loop.
-pub(super) fn signal(signals: &[Signal], spared: &BTreeSet<i32>) -> BTreeSet<i32> {
+pub(super) fn signal(signals: &[Signal], excluded: &BTreeSet<i32>) -> BTreeSet<i32> {
     // Processes are listed before any signal is sent, to spare cleanup commands that signal handlers start.
     let hidden = hidden::descendants();
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut candidates: Vec<i32> =
         entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
     candidates.extend(hidden.keys());
-    candidates.retain(|pid| !spared.contains(pid));
+    candidates.retain(|pid| !excluded.contains(pid));
     candidates.sort_unstable_by(|a, b| b.cmp(a));
     candidates.dedup();
 
@@ -32,7 +32,7 @@ pub(super) fn signal(signals: &[Signal], spared: &BTreeSet<i32>) -> BTreeSet<i32
             return true;
         }
         tree.insert(pid);
-        if stat.runs {
+        if stat.is_running {
             running.insert(pid);
         }
         for (pid, signal) in Pid::from_raw(pid).into_iter().cycle().zip(signals) {

@@ -14,7 +14,7 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, test_kill_process, waitid};
 use crate::base::process::Stat;
 
 /// Returns false if `/proc` hides processes and the kernel has no `children` files (`CONFIG_PROC_CHILDREN`).
-pub(super) fn can_be_found() -> bool {
+pub(super) fn is_discovery_supported() -> bool {
     let has_hidepid = |mount: &str| mount.contains(" /proc ") && mount.contains("hidepid=");
     Path::new("/proc/thread-self/children").exists()
         || !fs::read_to_string("/proc/self/mounts").unwrap_or_default().lines().any(has_hidepid)
@@ -32,7 +32,7 @@ pub(super) fn descendants() -> BTreeMap<i32, Stat> {
             if Stat::of(child).is_some() {
                 parents.push(child);
             } else {
-                hidden.insert(child, Stat { parent, runs: may_run(child) });
+                hidden.insert(child, Stat { parent, is_running: may_run(child) });
             }
         }
     }
@@ -41,7 +41,7 @@ pub(super) fn descendants() -> BTreeMap<i32, Stat> {
     // as running, so that the caller repeats the search and finds their children.
     for orphan in children(own_pid) {
         if !seen.contains(&orphan) && Stat::of(orphan).is_none() {
-            hidden.insert(orphan, Stat { parent: own_pid, runs: true });
+            hidden.insert(orphan, Stat { parent: own_pid, is_running: true });
         }
     }
     hidden

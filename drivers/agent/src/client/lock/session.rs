@@ -18,7 +18,7 @@ use super::{BUSY, LOCK_REFUSED};
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
 use crate::client::connection::{Agent, connect, send};
-use crate::client::query::earlier;
+use crate::client::query::explain_unsupported;
 use crate::protocol::locks::{LockRequest, LockedView};
 use crate::protocol::refusal::Refusal;
 use crate::protocol::{Reply, Request, Response};
@@ -71,7 +71,7 @@ impl Session {
         match Self::request(&request, state.clone()) {
             Err(Failure::Refused(refusal))
                 if refusal.starts_with("cannot read the request: unknown field") => {}
-            result => return result.map_err(|failure| earlier(failure, "locks")),
+            result => return result.map_err(|failure| explain_unsupported(failure, "locks")),
         }
 
         // The agent does not know one of the optional fields, so fall back to the protocol of release 0.1.1.
@@ -209,7 +209,7 @@ impl Session {
     pub(super) fn register_group(&self, group: Option<i32>) {
         let request = Request::GuardLock { user: self.grant().user, group };
         let _ = connect(self.state.control.clone())
-            .and_then(|stream| Agent::ask(&stream, &request)?.reply(Some(CONFIRM_TIMEOUT)));
+            .and_then(|stream| Agent::send(&stream, &request)?.reply(Some(CONFIRM_TIMEOUT)));
     }
 
     /// Releases the lock after all processes of the job have exited. Returns the message to print if the lock

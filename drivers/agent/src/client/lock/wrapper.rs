@@ -28,7 +28,7 @@ const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs the job under a supervisor, and returns once none of its processes is left.
 pub(super) fn run(session: Session, job: Job, inherited: Inherited) -> Outcome {
-    let spared = earlier_descendants();
+    let excluded = earlier_descendants();
     let (supervised, mut child) = match start(&session, job) {
         Ok((socket, signals, child)) => (supervise(socket, &signals, inherited), Some(child)),
         Err(error) => (Err(supervisor::not_started(&error)), None),
@@ -39,7 +39,7 @@ pub(super) fn run(session: Session, job: Job, inherited: Inherited) -> Outcome {
 
     supervised.unwrap_or_else(|outcome| {
         // This process has inherited the supervisor's children, and still holds the lock.
-        while !descendants::signal(&[Signal::KILL], &spared).is_empty() {
+        while !descendants::signal(&[Signal::KILL], &excluded).is_empty() {
             thread::sleep(KILL_INTERVAL);
         }
         if child.is_some() {

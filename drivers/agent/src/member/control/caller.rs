@@ -10,14 +10,14 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, recv};
 
 use super::capacity::{Capacity, SUBSCRIPTIONS_MAX};
-use crate::base::paths::unless_gone;
+use crate::base::paths::ignore_disconnect;
 use crate::protocol::refusal::{Code, Refusal, RefusalFormat};
 use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Response};
 
 /// A caller that sends no request for this time is disconnected.
-pub(crate) const IDLE: Duration = Duration::from_secs(30);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which a waiting thread checks its connection.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const DISCONNECTED: &str = "the client has disconnected";
 
 const READ_BYTES: usize = 8 * 1_024;
@@ -56,8 +56,8 @@ impl<'a> Caller<'a> {
 
     pub(super) fn set_timeouts(&self) -> io::Result<()> {
         self.stream.set_nonblocking(false)?;
-        unless_gone(self.stream.set_read_timeout(Some(IDLE)))?;
-        unless_gone(self.stream.set_write_timeout(Some(IDLE)))
+        ignore_disconnect(self.stream.set_read_timeout(Some(IDLE_TIMEOUT)))?;
+        ignore_disconnect(self.stream.set_write_timeout(Some(IDLE_TIMEOUT)))
     }
 
     /// Reads more bytes, and returns their number, which is 0 at the end of the connection.
@@ -106,7 +106,7 @@ impl<'a> Caller<'a> {
     }
 
     /// Refuses a connection that cannot get a thread. The send buffer is still empty, so this does not block.
-    pub(super) fn turn_away(self, text: String) {
+    pub(super) fn refuse(self, text: String) {
         let _ = self.read(RecvFlags::DONTWAIT);
         let first = self.take_line(0).unwrap_or_default();
         if matches!(serde_json::from_slice(&first), Ok(Request::Hello {})) {
@@ -141,7 +141,7 @@ impl<'a> Caller<'a> {
     }
 
     /// Disables the write timeout. A slow subscriber stays connected, and is notified of dropped replies.
-    pub(crate) fn wait_without_limit(&self) -> io::Result<()> {
+    pub(crate) fn disable_write_timeout(&self) -> io::Result<()> {
         self.stream.set_write_timeout(None)
     }
 
@@ -174,7 +174,7 @@ impl Subscription<'_> {
     pub(crate) fn next(&self, notices: &mut Notices) -> Result<Option<DriverNotice>, Refusal> {
         loop {
             self.refuse_requests()?;
-            match notices.recv_timeout(LOOK_EVERY) {
+            match notices.recv_timeout(LIVENESS_CHECK_INTERVAL) {
                 Ok(notice) => return Ok(Some(notice)),
                 Err(RecvError::Timeout) if self.caller.is_connected() => {}
                 Err(RecvError::Timeout) => return Err(DISCONNECTED.into()),

@@ -30,7 +30,7 @@ impl Capacity {
     }
 
     /// Waits briefly until another connection fits, and returns whether it does.
-    pub(super) fn await_room(&self) -> bool {
+    pub(super) fn await_free_slot(&self) -> bool {
         let is_full = |used: &mut Usage| used.connections - used.subscriptions >= CALLERS_MAX;
         let waited = self.slot_freed.wait_timeout_while(self.lock(), ADMISSION_TIMEOUT, is_full);
         !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()

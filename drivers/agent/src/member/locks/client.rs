@@ -9,7 +9,7 @@ use tokio::net::UnixStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::member::control::{Connection, IDLE, Resume};
+use crate::member::control::{Connection, IDLE_TIMEOUT, Resume};
 use crate::protocol::refusal::{Refusal, RefusalFormat};
 use crate::protocol::{Reply, Request, Response};
 
@@ -75,7 +75,7 @@ impl Client {
 
     /// Sends a reply that a later one supersedes. It is dropped if the client is behind, which bounds the
     /// queue.
-    pub(super) fn inform(&mut self, reply: Reply) {
+    pub(super) fn send_status(&mut self, reply: Reply) {
         if self.unsent.is_empty() {
             self.send(&Response::Ok(reply));
         }
@@ -199,7 +199,7 @@ impl Client {
                 ready!(detached.poll_flush(cx));
                 if detached.unread.is_empty() { detached.poll_read(cx) } else { Poll::Ready(true) }
             });
-            if timeout(IDLE, has_request).await == Ok(true)
+            if timeout(IDLE_TIMEOUT, has_request).await == Ok(true)
                 && let Some((stream, resume)) = detached.open
                 && let Ok(stream) = stream.into_std()
             {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 
-use super::locked;
+use super::lock_mutex;
 
 /// The known state of the job that runs under a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,16 +45,16 @@ pub(crate) struct Groups {
 impl Groups {
     pub(super) fn add(&self) -> u64 {
         let grant_id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
-        locked(&self.jobs).insert(grant_id, Job::Unknown);
+        lock_mutex(&self.jobs).insert(grant_id, Job::Unknown);
         grant_id
     }
 
     pub(super) fn remove(&self, grant_id: u64) {
-        locked(&self.jobs).remove(&grant_id);
+        lock_mutex(&self.jobs).remove(&grant_id);
     }
 
     pub(super) fn job(&self, grant_id: u64) -> Job {
-        locked(&self.jobs).get(&grant_id).copied().unwrap_or(Job::Ended)
+        lock_mutex(&self.jobs).get(&grant_id).copied().unwrap_or(Job::Ended)
     }
 
     /// Registers the process group of a job, or with `None` that the job has ended. The group must be led by
@@ -73,7 +73,7 @@ impl Groups {
                 Job::Group(group.ok_or("the agent cannot see this process group")?)
             }
         };
-        *locked(&self.jobs).get_mut(&grant_id).ok_or("the lock has ended")? = job;
+        *lock_mutex(&self.jobs).get_mut(&grant_id).ok_or("the lock has ended")? = job;
         Ok(())
     }
 }

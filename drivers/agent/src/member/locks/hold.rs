@@ -11,8 +11,8 @@ use tracing::Level;
 
 use super::client::Event;
 use super::groups::Job;
-use super::{CountedGrant, Locks, Task, locked};
-use crate::base::duration::{millis, span};
+use super::{CountedGrant, Locks, Task, lock_mutex};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::harmless;
 use crate::member::log_line::Line;
 use crate::protocol::locks::LockedView;
@@ -67,13 +67,13 @@ impl<'a> Grant<'a> {
 
     /// Returns the grace period: the time from the loss of the lock until another member may acquire it. All
     /// deadlines derive from this period.
-    pub(super) fn time_to_stop(&self) -> Duration {
+    pub(super) fn grace_period(&self) -> Duration {
         self.lock.ttl() / 3
     }
 
     /// The time from the loss of the lock until its job gets SIGKILL.
     fn kill_delay(&self) -> Duration {
-        self.time_to_stop() - KILL_MARGIN.min(self.time_to_stop() / 2)
+        self.grace_period() - KILL_MARGIN.min(self.grace_period() / 2)
     }
 
     fn job(&self) -> Job {
@@ -100,7 +100,7 @@ impl<'a> Grant<'a> {
                 Ok(left)
             }
             None if bruit.clock().now() < self.deadline => Err("the leader has revoked it".to_owned()),
-            None => Err(format!("no leader has confirmed it for {}", span(millis(self.lock.ttl())))),
+            None => Err(format!("no leader has confirmed it for {}", format_ms(millis(self.lock.ttl())))),
         }
     }
 }
@@ -143,10 +143,10 @@ impl Task<'_> {
         if let Some(mut grant) = kept {
             self.client.finish();
             let expiry = Instant::now().checked_add(left).map(|expiry| (self.request.name.clone(), expiry));
-            locked(&self.locks.min_holds).extend(expiry);
+            lock_mutex(&self.locks.min_holds).extend(expiry);
             self.locks.wake(&self.request.name);
             drop(self.keep_for(left, &mut grant).await);
-            locked(&self.locks.min_holds).remove(&self.request.name);
+            lock_mutex(&self.locks.min_holds).remove(&self.request.name);
         }
     }
 
@@ -156,9 +156,9 @@ impl Task<'_> {
         loop {
             let left = grant.check()?;
             if due <= Instant::now() {
-                due = Instant::now() + CONFIRM_INTERVAL.min(grant.time_to_stop() / 4);
+                due = Instant::now() + CONFIRM_INTERVAL.min(grant.grace_period() / 4);
                 let deadline_ms = self.request.accept.then(|| millis(grant.deadline.since(grant.started)));
-                self.client.inform(Reply::LockHolds { left_ms: millis(left), deadline_ms });
+                self.client.send_status(Reply::LockHolds { left_ms: millis(left), deadline_ms });
             }
 
             if let event @ (Event::Release | Event::ReleaseUnused | Event::Closed) =
@@ -172,7 +172,7 @@ impl Task<'_> {
     /// Keeps the lock of a client that has disconnected without a release, while its job may be running.
     async fn keep_while_job_runs(&mut self, grant: &mut Grant<'_>) -> Result<(), String> {
         match grant.job() {
-            Job::Unknown => return self.keep_for(grant.time_to_stop(), grant).await,
+            Job::Unknown => return self.keep_for(grant.grace_period(), grant).await,
             job @ Job::Group(group) if job.may_run() => {
                 let name = harmless(&self.request.name);
                 let group = group.as_raw_nonzero();
@@ -180,11 +180,12 @@ impl Task<'_> {
                     "the client of lock {name} has disconnected while its job runs; the lock is kept until \
                      process group {group} has exited (`kill -- -{group}` ends it)"
                 );
-                let line = Line::new("trouble", text.clone(), json!({ "text": text })).at(Level::WARN);
+                let line =
+                    Line::new("trouble", text.clone(), json!({ "text": text })).with_level(Level::WARN);
                 // Printing can block, and this thread serves all locks.
-                let printer = self.locks.printer.clone();
+                let logger = self.locks.logger.clone();
                 let now = self.locks.bruit.clock().now();
-                tokio::task::spawn_blocking(move || printer.print(&line, now));
+                tokio::task::spawn_blocking(move || logger.print(&line, now));
             }
             Job::Group(_) | Job::Ended => {}
         }
@@ -210,7 +211,7 @@ impl Task<'_> {
     async fn await_stop(&mut self, grant: &Grant<'_>) -> bool {
         let lost = Instant::now();
         let kill_at = lost + grant.kill_delay();
-        let deadline = lost + grant.time_to_stop() + KILL_MARGIN.min(grant.time_to_stop());
+        let deadline = lost + grant.grace_period() + KILL_MARGIN.min(grant.grace_period());
         if self.client.is_closed() {
             grant.job().signal(Signal::TERM);
         }
@@ -221,7 +222,7 @@ impl Task<'_> {
                 job.signal(Signal::KILL);
             }
 
-            let check = Instant::now() + GROUP_POLL_INTERVAL.min(grant.time_to_stop() / 8);
+            let check = Instant::now() + GROUP_POLL_INTERVAL.min(grant.grace_period() / 8);
             let timer = if job == Job::Unknown { deadline } else { check };
             match self.client.next(Some(timer)).await {
                 Event::Release | Event::ReleaseUnused => return true,

@@ -6,9 +6,9 @@ use bruit_udp::core::quorum::Reason;
 use bruit_udp::core::{MemberState, Node, NodeId, Rejected, Time};
 use bruit_udp::{Leadership, LockState};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::node_label;
-use crate::base::seats::votes;
+use crate::base::voters::is_voter;
 use crate::member::errors;
 use crate::protocol::warnings;
 
@@ -44,7 +44,7 @@ impl Obstacle {
     }
 
     fn with_time(self, prefix: &str, time: Duration) -> Self {
-        Self { remaining: format!("{prefix} {}", span(millis(time))), ..self }
+        Self { remaining: format!("{prefix} {}", format_ms(millis(time))), ..self }
     }
 
     pub(super) fn text(&self) -> String {
@@ -110,7 +110,7 @@ impl Obstacle {
         let lease = node.config().election.lease;
         if !node.election().has_candidate() {
             Self::new(Kind::Unknown, "no leader, and no running voter stands for election")
-        } else if uptime < lease && votes(node, node.id()) {
+        } else if uptime < lease && is_voter(node, node.id()) {
             Self::new(Kind::Unknown, "no leader yet: voters abstain after their start")
                 .with_time(", this one for another", lease - uptime)
         } else {
@@ -125,7 +125,7 @@ pub(super) fn unavailable(node: &Node, voters: &[String]) -> Option<String> {
     let quorum = node.quorum();
     match quorum.roster() {
         _ if node.me().is_none() || quorum.reason() == Reason::NotJoined => {
-            Some(errors::in_words(node, &Rejected::NotJoined))
+            Some(errors::explain_rejection(node, &Rejected::NotJoined))
         }
         Some(roster) => (!roster.leased).then(|| NO_LEASES.to_owned()),
         None if voters.is_empty() => None,

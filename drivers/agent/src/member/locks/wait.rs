@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::client::Event;
 use super::hold::Grant;
 use super::obstacle::{Kind, NO_LEASES, Obstacle, no_voters, unavailable};
-use super::{Task, locked};
+use super::{Task, lock_mutex};
 use crate::base::label::harmless;
 use crate::member::errors;
 use crate::protocol::refusal::{Code, Refusal};
@@ -107,7 +107,7 @@ impl<'a> Task<'a> {
     }
 
     fn obstacle(&self, lock: &Lock) -> Obstacle {
-        if let Some(expiry) = locked(&self.locks.min_holds).get(lock.name()) {
+        if let Some(expiry) = lock_mutex(&self.locks.min_holds).get(lock.name()) {
             return Obstacle::min_hold(expiry.saturating_duration_since(Instant::now()));
         }
         let state = lock.state();
@@ -130,7 +130,7 @@ impl<'a> Task<'a> {
             other => {
                 let is_temporary =
                     matches!(other, Rejected::NotStarted | Rejected::NotJoined | Rejected::TooMany { .. });
-                (is_temporary, errors::in_words(node, other))
+                (is_temporary, errors::explain_rejection(node, other))
             }
         });
 
@@ -164,7 +164,7 @@ impl<'a> Task<'a> {
         let retry = (obstacle.kind == Kind::Rejected).then(|| now + RETRY_INTERVAL);
         let quiet_until = wait.started + WAIT_NOTICE_DELAY;
         if !is_pending && quiet_until <= now && wait.reported.as_ref() != Some(&obstacle.reason) {
-            self.client.inform(Reply::LockWaits { text: format!("waiting for {name}: {text}") });
+            self.client.send_status(Reply::LockWaits { text: format!("waiting for {name}: {text}") });
             wait.reported = Some(obstacle.reason);
         }
 
@@ -184,7 +184,7 @@ impl<'a> Task<'a> {
         }
 
         let clock = self.locks.bruit.clock();
-        let within = ACCEPT_TIMEOUT.min(grant.time_to_stop() / 2);
+        let within = ACCEPT_TIMEOUT.min(grant.grace_period() / 2);
         let deadline = Instant::now() + within;
         let mut event = Event::Check;
         while event == Event::Check && Instant::now() < deadline {

@@ -7,12 +7,12 @@ use bruit_udp::core::{MemberState, Node, NodeId};
 use crate::base::label::harmless;
 
 /// Returns a hint about voters that have left gracefully but still count towards the quorum size.
-pub(crate) fn left_voters(node: &Node) -> Option<String> {
-    let left = node.quorum().nodes().filter(|listed| listed.seat.voter && has_left(node, listed.id));
-    let mut left: Vec<_> = left.map(|listed| harmless(&listed.seat.name)).collect();
-    left.sort();
+pub(crate) fn departed_voters_hint(node: &Node) -> Option<String> {
+    let departed = node.quorum().nodes().filter(|listed| listed.seat.voter && has_left(node, listed.id));
+    let mut departed: Vec<_> = departed.map(|listed| harmless(&listed.seat.name)).collect();
+    departed.sort();
 
-    let verb = if left.len() == 1 {
+    let verb = if departed.len() == 1 {
         "has left but still counts as a voter"
     } else {
         "have left but still count as voters"
@@ -23,10 +23,10 @@ pub(crate) fn left_voters(node: &Node) -> Option<String> {
         ""
     };
 
-    (!left.is_empty()).then(|| {
+    (!departed.is_empty()).then(|| {
         format!(
             "{} {verb}; to remove a voter permanently, omit it from `bruit roster set`{force}",
-            left.join(", ")
+            departed.join(", ")
         )
     })
 }
@@ -40,12 +40,12 @@ pub(crate) fn is_live(node: &Node, id: NodeId) -> bool {
 }
 
 /// Returns a node's name from the new roster, or else from the current roster.
-pub(crate) fn seat_label(node: &Node, new: &Roster, id: NodeId) -> String {
+pub(crate) fn roster_node_label(node: &Node, new: &Roster, id: NodeId) -> String {
     let seat = new.nodes.get(&id).or_else(|| node.quorum().roster()?.nodes.get(&id));
     seat.map_or_else(|| id.to_string(), |seat| harmless(&seat.name))
 }
 
 /// Whether the roster names this node as a voter.
-pub(crate) fn votes(node: &Node, id: NodeId) -> bool {
+pub(crate) fn is_voter(node: &Node, id: NodeId) -> bool {
     node.quorum().roster().and_then(|roster| roster.nodes.get(&id)).is_some_and(|seat| seat.voter)
 }

@@ -19,7 +19,7 @@ const FILE: &str = "tags.json";
 
 /// This member's tags and their sources.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OwnTags {
+pub(crate) struct LocalTags {
     file: Option<PathBuf>,
     persisted: PersistedTags,
 }
@@ -33,9 +33,9 @@ struct PersistedTags {
     tags: Tags,
 }
 
-impl OwnTags {
+impl LocalTags {
     /// Merges the configured tags with the persisted tags. Also returns a warning if the file is unreadable.
-    pub(crate) fn at_start(state: Option<&Path>, given: Tags) -> (Self, Option<String>) {
+    pub(crate) fn load(state: Option<&Path>, given: Tags) -> (Self, Option<String>) {
         let file = state.map(|dir| dir.join(FILE));
         let (persisted, warning) = match file.as_deref().map(read).transpose() {
             Ok(persisted) => (persisted.flatten(), None),
@@ -50,12 +50,12 @@ impl OwnTags {
     }
 
     /// Returns whether run-time changes have made the tags differ from the configured tags.
-    pub(crate) fn are_changed(&self) -> bool {
+    pub(crate) fn has_runtime_changes(&self) -> bool {
         self.persisted.given != self.persisted.tags
     }
 
     /// Returns the tags after a change to the configured tags.
-    pub(crate) fn with_given(&self, given: Tags) -> Self {
+    pub(crate) fn with_configured(&self, given: Tags) -> Self {
         let tags = merged(&self.persisted, &given);
         Self { file: self.file.clone(), persisted: PersistedTags { given, tags } }
     }
@@ -71,7 +71,7 @@ impl OwnTags {
     /// Writes the tags to the state directory, if any. The file is created only after a run-time change.
     pub(crate) fn persist(&self) -> Result<(), String> {
         let Some(path) = &self.file else { return Ok(()) };
-        if !self.are_changed() && !path.exists() {
+        if !self.has_runtime_changes() && !path.exists() {
             return Ok(());
         }
         write(path, &self.persisted).map_err(|error| {
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn latest_change_to_a_tag_wins() {
         let dir = tempfile::tempdir().expect("a directory");
-        let start = |given| OwnTags::at_start(Some(dir.path()), tags(given)).0;
+        let start = |given| LocalTags::load(Some(dir.path()), tags(given)).0;
         let first = start("role=db rack=1");
         first.persist().expect("written");
         assert!(!dir.path().join(FILE).exists(), "nothing was changed");
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(start("role=db").tags(), &tags("role=web extra=yes"), "given no more");
 
         assert_eq!(
-            start("role=db rack=1").with_tags(Tags::new()).with_given(tags("role=db rack=2")).tags(),
+            start("role=db rack=1").with_tags(Tags::new()).with_configured(tags("role=db rack=2")).tags(),
             &tags("rack=2")
         );
     }
@@ -144,7 +144,7 @@ mod tests {
     fn damaged_tags_file_is_ignored_with_a_warning() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join(FILE), "{").expect("written");
-        let (local, warning) = OwnTags::at_start(Some(dir.path()), tags("a=1"));
+        let (local, warning) = LocalTags::load(Some(dir.path()), tags("a=1"));
         assert_eq!(local.tags(), &tags("a=1"));
         assert!(warning.is_some_and(|warning| warning.contains(FILE)));
     }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use crate::support::{Agent, Ended, Lines, bruit, signal, three, two, until};
+use crate::support::{Agent, JsonLines, KillOnDrop, bruit, signal, start_pair, start_trio, wait_until};
 
 fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -21,7 +21,7 @@ fn duplicate_name_is_logged_by_both_agents() {
         text.contains(&duplicate.addr) && text.contains("the name a") && text.contains("--name"),
         "{text}"
     );
-    assert!(duplicate.ask_ok(&["members"]).contains("waiting for its name"), "there is no member to list");
+    assert!(duplicate.cli_ok(&["members"]).contains("waiting for its name"), "there is no member to list");
 }
 
 #[test]
@@ -39,10 +39,10 @@ fn debug_level_logs_datagram_send_errors() {
         command.args(["--join", "[::1]:9", "--log-level", level, "--control"]).arg(dir.path().join(level));
         let errors = dir.path().join(format!("{level}.errors"));
         command.stdout(Stdio::piped()).stderr(std::fs::File::create(&errors).expect("created"));
-        let mut child = Ended(command.spawn().expect("the process starts"));
+        let mut child = KillOnDrop(command.spawn().expect("the process starts"));
 
         // The agent logs `up` only after it has tried to join.
-        Lines::of(&mut child.0).wait("up", |line| line["event"] == "up");
+        JsonLines::of(&mut child.0).wait("up", |line| line["event"] == "up");
         signal(&child.0, "TERM");
         assert_eq!(child.0.wait().expect("the process exits").code(), Some(0));
 
@@ -60,15 +60,15 @@ fn seed_lists_tolerate_whitespace_and_unusable_seeds_are_reported() {
     let text = logged["text"].as_str().expect("a string");
     assert!(text.contains("[::1]:9 has only IPv6 addresses") && text.contains("bind [::]:"), "{text}");
     b.wait_member("up", "a");
-    let peers = b.ask_ok(&["peers", "list"]);
+    let peers = b.cli_ok(&["peers", "list"]);
     assert!(peers.contains("[::1]:9 (not reachable from this agent's address)"), "{peers}");
 
     let c = Agent::start(dir.path(), "c", &[""]);
     c.wait("an empty list", |line| line["event"] == "no-seed");
-    assert!(c.ask_ok(&["broadcast", "hello"]).contains("this is currently the only member"));
-    assert_eq!(c.ask_ok(&["join", &format!("{},", a.addr)]).lines().count(), 1);
+    assert!(c.cli_ok(&["broadcast", "hello"]).contains("this is currently the only member"));
+    assert_eq!(c.cli_ok(&["join", &format!("{},", a.addr)]).lines().count(), 1);
     c.wait_member("up", "a");
-    assert_eq!(c.ask(&["join", " ,"]).status.code(), Some(3));
+    assert_eq!(c.cli(&["join", " ,"]).status.code(), Some(3));
 
     let output =
         bruit().args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0", "--join", "web-1"]).output();
@@ -102,7 +102,7 @@ fn default_sockets_are_unique_and_found_by_member_name() {
         let mut agent = with_runtime_dir(dir.path());
         agent.args(["agent", "--bind", "127.0.0.1:0", "--json", "--cluster", cluster, "--name", name]);
         let mut child = agent.stdout(Stdio::piped()).spawn().expect("the process starts");
-        let first = Lines::of(&mut child).wait("listening", |line| line["event"] == "listening");
+        let first = JsonLines::of(&mut child).wait("listening", |line| line["event"] == "listening");
         (child, first["control"].as_str().expect("a path").to_owned())
     };
     let mut agents = pairs.map(start);
@@ -155,8 +155,8 @@ fn socket_path_errors_mention_the_control_option() {
     assert!(stderr(&nowhere).contains("--control"), "{}", stderr(&nowhere));
 
     let long = dir.path().join("x".repeat(120));
-    for words in [&agent[..], &["members"]] {
-        let long = bruit().args(words).arg("--control").arg(&long).output().expect("the process runs");
+    for args in [&agent[..], &["members"]] {
+        let long = bruit().args(args).arg("--control").arg(&long).output().expect("the process runs");
         assert_eq!(long.status.code(), Some(3));
         assert!(stderr(&long).contains("socket path too long"), "{}", stderr(&long));
     }
@@ -166,11 +166,11 @@ fn socket_path_errors_mention_the_control_option() {
 #[ignore = "long"]
 fn timeouts_of_a_suspended_member_or_agent_are_explained() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, b] = two(dir.path());
+    let [a, b] = start_pair(dir.path());
     b.signal("STOP");
-    let silent = stderr(&a.ask(&["ping", "b"]));
+    let silent = stderr(&a.cli(&["ping", "b"]));
     assert!(silent.contains(&format!("b at {} did not respond", b.addr)), "{silent}");
-    let frozen = stderr(&b.ask(&["members"]));
+    let frozen = stderr(&b.cli(&["members"]));
     assert!(frozen.contains("did not respond within 10.0s"), "{frozen}");
     b.signal("CONT");
 }
@@ -178,41 +178,41 @@ fn timeouts_of_a_suspended_member_or_agent_are_explained() {
 #[test]
 fn quorum_loss_message_names_departed_voters_and_suggests_force() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, b, c] = three(dir.path(), &["--elect", "lease"], "[election]\nlease = '1s'\n");
+    let [a, b, c] = start_trio(dir.path(), &["--elect", "lease"], "[election]\nlease = '1s'\n");
     let file = dir.path().join("voters");
     std::fs::write(&file, "a\nb\nc\n").expect("written");
     let set = ["roster", "set", file.to_str().expect("a UTF-8 path")];
-    a.ask_ok(&set);
-    let token = |agent: &Agent| agent.ask(&["leader", "--token"]).status.success();
-    until("a leader", || [&a, &b, &c].into_iter().any(token).then_some(()));
+    a.cli_ok(&set);
+    let token = |agent: &Agent| agent.cli(&["leader", "--token"]).status.success();
+    wait_until("a leader", || [&a, &b, &c].into_iter().any(token).then_some(()));
 
     let follower = [&a, &b, &c].into_iter().find(|agent| !token(agent)).expect("a follower exists");
-    until("the others know it", || follower.ask_ok(&["leader"]).contains("token").then_some(()));
+    wait_until("the others know it", || follower.cli_ok(&["leader"]).contains("token").then_some(()));
     std::fs::write(&file, "a\nb\n").expect("written");
-    let refused = stderr(&follower.ask(&set));
+    let refused = stderr(&follower.cli(&set));
     assert!(refused.contains("only the leader can change the roster: send the command to "), "{refused}");
 
     for agent in [&b, &c] {
-        let left = agent.ask_ok(&["leave"]);
+        let left = agent.cli_ok(&["leave"]);
         assert!(
             left.contains(&format!("{} is still a voter: ", agent.name)) && left.contains("--permanent"),
             "{left}"
         );
     }
 
-    until("nobody leads", || a.ask_ok(&["leader"]).starts_with("none").then_some(()));
-    let status = a.ask_ok(&["status"]);
+    wait_until("nobody leads", || a.cli_ok(&["leader"]).starts_with("none").then_some(()));
+    let status = a.cli_ok(&["status"]);
     assert!(status.contains("b     left") && status.contains("b, c have left but still count"), "{status}");
 
     std::fs::write(&file, "a\n").expect("written");
-    let refused = stderr(&a.ask(&set));
+    let refused = stderr(&a.cli(&set));
     assert!(
         refused
             .contains("no leader: 1 of 3 voters are up, and 2 must be; b and c have left. Start one of them")
             && refused.contains("--force"),
         "{refused}"
     );
-    a.ask_ok(&[&set[..], &["--force"]].concat());
+    a.cli_ok(&[&set[..], &["--force"]].concat());
 }
 
 #[test]
@@ -220,10 +220,10 @@ fn empty_member_filter_and_estimate_without_a_cluster_name_succeed() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     assert_eq!(
-        a.ask_ok(&["members", "--status", "down"]),
+        a.cli_ok(&["members", "--status", "down"]),
         "none of the 1 known members matches the filter\n"
     );
-    assert!(a.ask_ok(&["members", "--status", "up"]).contains("this agent"));
+    assert!(a.cli_ok(&["members", "--status", "up"]).contains("this agent"));
 
     let settings = dir.path().join("settings.toml");
     std::fs::write(&settings, "\u{feff}[membership]\r\nprobe_interval = '1s'\r\n").expect("written");
@@ -240,14 +240,14 @@ fn empty_member_filter_and_estimate_without_a_cluster_name_succeed() {
 fn recreated_container_takes_its_name_from_the_state_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut former = Agent::start(dir.path(), "old-host", &[]);
-    former.ask_ok(&["leave"]);
-    assert_eq!(former.end(), Some(0));
+    former.cli_ok(&["leave"]);
+    assert_eq!(former.wait_exit(), Some(0));
 
     let mut command = bruit();
     command.args(["agent", "--json", "--cluster", "test", "--bind", "127.0.0.1:0", "--control"]);
     command.arg(dir.path().join("new.sock")).arg("--state").arg(dir.path().join("old-host"));
     let mut recreated = command.stdout(Stdio::piped()).spawn().expect("the process starts");
-    let lines = Lines::of(&mut recreated);
+    let lines = JsonLines::of(&mut recreated);
 
     let named = lines.wait("the name", |line| line["event"] == "named");
     assert!(
@@ -264,16 +264,16 @@ fn recreated_container_takes_its_name_from_the_state_directory() {
 fn empty_key_and_zero_durations_are_usage_errors() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
-    for (words, reason) in [
+    for (args, reason) in [
         (&["put", "", "x"][..], "the key is empty"),
         (&["put", "k", "x", "--ttl", "0s"], "must be at least 1ms"),
         (&["broadcast", "--report", "0s", "x"], "must be at least 1ms"),
     ] {
-        let refused = a.ask(words);
-        assert_eq!((refused.status.code(), refused.stdout.as_slice()), (Some(3), &b""[..]), "{words:?}");
-        assert!(stderr(&refused).contains(reason), "{words:?}: {}", stderr(&refused));
+        let refused = a.cli(args);
+        assert_eq!((refused.status.code(), refused.stdout.as_slice()), (Some(3), &b""[..]), "{args:?}");
+        assert!(stderr(&refused).contains(reason), "{args:?}: {}", stderr(&refused));
     }
-    assert_eq!(a.ask(&["get", "k"]).status.code(), Some(1));
+    assert_eq!(a.cli(&["get", "k"]).status.code(), Some(1));
 }
 
 #[test]
@@ -284,31 +284,31 @@ fn archived_state_is_selected_by_cluster_name() {
     let set = ["roster", "set", voters.to_str().expect("a UTF-8 path")];
     for cluster in ["staging", "test-2"] {
         let mut a = Agent::start_with(dir.path(), "a", &[], &["--cluster", cluster], "");
-        a.ask_ok(&set);
-        a.ask_ok(&["put", "both", &format!(" in {cluster}\n")]);
-        a.ask_ok(&["put", &format!("only-{cluster}"), "x"]);
+        a.cli_ok(&set);
+        a.cli_ok(&["put", "both", &format!(" in {cluster}\n")]);
+        a.cli_ok(&["put", &format!("only-{cluster}"), "x"]);
         a.signal("TERM");
-        assert_eq!(a.end(), Some(0));
+        assert_eq!(a.wait_exit(), Some(0));
     }
 
     let a = Agent::start_with(dir.path(), "a", &[], &["--cluster", "prod"], "");
-    let archived = |words: &[&str]| {
-        let output = bruit().args(["archived", "--state"]).arg(dir.path().join("a")).args(words).output();
+    let archived = |args: &[&str]| {
+        let output = bruit().args(["archived", "--state"]).arg(dir.path().join("a")).args(args).output();
         output.expect("the process runs")
     };
     let restore = |listed: &Output| {
         std::fs::write(&voters, &listed.stdout).expect("written");
-        a.ask(&set)
+        a.cli(&set)
     };
 
-    for words in [&[][..], &["--json"]] {
-        let refused = restore(&archived(words));
+    for args in [&[][..], &["--json"]] {
+        let refused = restore(&archived(args));
         assert_eq!(refused.status.code(), Some(3));
         assert!(
             stderr(&refused).contains("select one with `bruit archived --state DIR --cluster "),
             "{refused:?}"
         );
-        let restored = restore(&archived(&[words, &["--cluster", "staging"]].concat()));
+        let restored = restore(&archived(&[args, &["--cluster", "staging"]].concat()));
         assert_eq!(restored.status.code(), Some(0), "{}", stderr(&restored));
     }
 
@@ -330,7 +330,7 @@ fn archived_state_is_selected_by_cluster_name() {
 fn json_flag_overrides_other_output_formats() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
-    let stats = a.ask_ok(&["--json", "stats", "--format", "prometheus"]);
+    let stats = a.cli_ok(&["--json", "stats", "--format", "prometheus"]);
     let stats: serde_json::Value = serde_json::from_str(&stats).expect("JSON");
     assert_eq!(stats["stats"]["name"], "a");
     // `archived` is the hidden alias of `archived`.
@@ -346,15 +346,15 @@ fn json_flag_overrides_other_output_formats() {
 #[test]
 fn invalid_numbers_and_long_names_get_readable_errors() {
     let agent = ["agent", "--cluster", "test", "--bind", "127.0.0.1:0"];
-    for (words, reason) in [
+    for (args, reason) in [
         (&["--id", "0"][..], "an id must be a positive integer, such as 42 or n42"),
         (&["--id", "x"], "an id must be a positive integer, such as 42 or n42"),
         (&["--priority", "high"], "a priority must be a non-negative integer"),
         (&["--priority", "-1"], "a priority must be a non-negative integer"),
         (&["--name", &"x".repeat(65)], "--name has 65 bytes, but must have 0 to 64"),
     ] {
-        let output = bruit().args(agent).args(words).output().expect("the process runs");
-        assert!(stderr(&output).contains(reason), "{words:?}: {}", stderr(&output));
+        let output = bruit().args(agent).args(args).output().expect("the process runs");
+        assert!(stderr(&output).contains(reason), "{args:?}: {}", stderr(&output));
     }
 
     let long = bruit().args(["agent", "--cluster", &"x".repeat(65)]).output().expect("the process runs");
@@ -378,14 +378,14 @@ fn file_passed_as_a_directory_gets_a_readable_error() {
 fn agent_starts_with_a_damaged_epoch_file_and_logs_its_path() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = Agent::start(dir.path(), "a", &[]);
-    a.ask_ok(&["put", "k", "v"]);
+    a.cli_ok(&["put", "k", "v"]);
     a.signal("TERM");
-    assert_eq!(a.end(), Some(0));
+    assert_eq!(a.wait_exit(), Some(0));
 
     std::fs::write(dir.path().join("a/epoch.slot"), "").expect("written");
     let a = Agent::start(dir.path(), "a", &[]);
     let logged = a.wait("the damage", |line| line["event"] == "trouble");
     let text = logged["text"].as_str().expect("a string");
     assert!(text.contains("epoch.slot is damaged") && text.ends_with("a/epoch.damaged.slot"), "{text}");
-    assert_eq!(a.ask_ok(&["get", "k"]), "v\n");
+    assert_eq!(a.cli_ok(&["get", "k"]), "v\n");
 }
