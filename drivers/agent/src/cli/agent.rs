@@ -19,6 +19,8 @@ pub(crate) struct AgentArgs {
     ///
     /// The agent picks a random cluster name, binds a free loopback port, is named `dev`, and is the only
     /// voter. It keeps no state. Options that connect it to another cluster or to an earlier run are refused.
+    ///
+    /// Until another member joins, routine events are logged only with --json or --log-level debug.
     #[arg(long)]
     pub(crate) dev: bool,
     /// The address to bind, as host:port. Port 0 selects a free port. The default is port 7946 on all IPv4

@@ -78,7 +78,7 @@ fn run_member(
     json: bool,
 ) -> Result<(), Failure> {
     let plan = StartupPlan::of(args, options)?;
-    log::start(args.log_level, json);
+    log::start(args.log_level, log_format(args, json));
     let StartupPlan { config, multicast, identity, seeds, .. } = plan.clone();
 
     // With the random cluster name, every killed agent would leave another socket file behind.
@@ -181,6 +181,16 @@ fn run_member(
     command::kill_all();
     let _ = log_done.recv_timeout(LOG_FLUSH_TIMEOUT);
     result
+}
+
+fn log_format(args: &AgentArgs, json: bool) -> log::Format {
+    if json {
+        log::Format::Json
+    } else if args.dev {
+        log::Format::Dev(dev::LogFilter::default())
+    } else {
+        log::Format::Text
+    }
 }
 
 /// Returns the SIGHUP handler, which reloads the configuration and logs the result.

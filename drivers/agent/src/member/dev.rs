@@ -5,6 +5,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use bruit_udp::Bruit;
 use crate::base::failure::Failure;
 use crate::cli::{AgentArgs, ConfigArgs, Elect};
 use crate::config::ResolvedOptions;
+use crate::protocol::line::LineView;
 
 /// The default member name, and the start of the cluster name.
 pub(super) const NAME: &str = "dev";
@@ -75,5 +77,65 @@ pub(super) fn await_leadership(bruit: &Bruit) {
     let started = Instant::now();
     while bruit.token().is_none() && started.elapsed() < ELECTION_TIMEOUT {
         thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// Recognises the log lines that are routine in a temporary cluster of one member.
+#[derive(Debug, Default)]
+pub(crate) struct LogFilter {
+    has_seen_peer: AtomicBool,
+}
+
+impl LogFilter {
+    /// Returns whether a line should be hidden. Once another member has appeared, no line is hidden, because
+    /// changes of the quorum and the leader are then no longer predictable.
+    pub(super) fn hides(&self, line: &LineView) -> bool {
+        if line.fields.get("member").is_some_and(|member| member["name"] != line.agent) {
+            self.has_seen_peer.store(true, Ordering::Relaxed);
+        }
+        if self.has_seen_peer.load(Ordering::Relaxed) {
+            return false;
+        }
+
+        match line.event.as_str() {
+            // The member starts, creates the roster, elects itself, and finally leaves.
+            "up" | "updated" | "reincarnated" | "roster" | "status" | "standing" | "leader" | "left" => true,
+            // The `dev` line has already stated that nothing is persisted.
+            "kv-left" => true,
+            // A lost lock is a warning, and stays visible.
+            "lock" => line.level == "info",
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn line(event: &str, level: &str) -> LineView {
+        LineView { agent: NAME.into(), event: event.into(), level: level.into(), ..LineView::default() }
+    }
+
+    #[test]
+    fn lost_locks_and_failures_are_never_hidden() {
+        let filter = LogFilter::default();
+        for event in ["lock", "trouble", "command"] {
+            assert!(!filter.hides(&line(event, "warn")), "{event}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_hidden_after_another_member_joins() {
+        let filter = LogFilter::default();
+        for (member, is_hidden) in [(NAME, true), ("peer", false)] {
+            let mut up = line("up", "info");
+            up.fields.insert("member".to_owned(), json!({ "name": member }));
+
+            assert_eq!(filter.hides(&up), is_hidden);
+            assert_eq!(filter.hides(&line("standing", "warn")), is_hidden);
+        }
     }
 }

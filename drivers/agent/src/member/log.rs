@@ -17,6 +17,7 @@ use tracing_subscriber::{Registry, fmt, reload};
 
 use crate::base::duration::millis;
 use crate::cli::LogLevel;
+use crate::member::dev;
 use crate::member::log_line::Line;
 use crate::protocol::line::LineView;
 
@@ -26,8 +27,32 @@ const LOG_TARGET: &str = "bruit::agent";
 /// Changes the level while the agent runs.
 static LEVEL: OnceLock<Handle<LevelFilter, Registry>> = OnceLock::new();
 
+/// The format of the log on standard output. Monitors receive every line regardless of the format.
+#[derive(Debug)]
+pub(crate) enum Format {
+    Json,
+    Text,
+    /// Text for `--dev`. Routine lines appear only with `--log-level debug`.
+    Dev(dev::LogFilter),
+}
+
+impl Format {
+    /// Formats a line, or returns `None` if the line is hidden.
+    fn render(&self, line: &LineView) -> Option<String> {
+        match self {
+            Self::Json => Some(line.json()),
+            Self::Dev(filter) if filter.hides(line) && !is_debug_enabled() => None,
+            Self::Text | Self::Dev(_) => Some(line.text()),
+        }
+    }
+}
+
+fn is_debug_enabled() -> bool {
+    LEVEL.get().and_then(Handle::clone_current).is_some_and(|level| level >= LevelFilter::DEBUG)
+}
+
 /// Installs the process-wide `tracing` subscriber.
-pub(crate) fn start(level: LogLevel, json: bool) {
+pub(crate) fn start(level: LogLevel, format: Format) {
     let (filter, handle) = reload::Layer::new(level.filter());
     let is_foreign = filter_fn(|metadata| {
         !metadata.target().starts_with("bruit::") || metadata.target() == "bruit::network"
@@ -37,7 +62,7 @@ pub(crate) fn start(level: LogLevel, json: bool) {
     // If the process already has a subscriber, that subscriber stays in effect.
     if tracing_subscriber::registry()
         .with(filter)
-        .with(LogLayer { json })
+        .with(LogLayer { format })
         .with(stderr_layer)
         .try_init()
         .is_ok()
@@ -66,7 +91,7 @@ pub(crate) fn emit(agent: &str, line: &Line, at_ms: u64) {
 
 /// The `tracing` layer that writes log lines to standard output and to monitors.
 struct LogLayer {
-    json: bool,
+    format: Format,
 }
 
 impl<S: Subscriber> Layer<S> for LogLayer {
@@ -83,11 +108,11 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         };
         event.record(&mut line);
 
-        let text = if self.json { line.json() } else { line.text() };
-        // Write errors are ignored, so that a closed standard output does not stop the member.
-        let mut out = std::io::stdout().lock();
-        let _ = writeln!(out, "{text}").and_then(|()| out.flush());
-        drop(out);
+        if let Some(text) = self.format.render(&line) {
+            // Write errors are ignored, so that a closed standard output does not stop the member.
+            let mut out = std::io::stdout().lock();
+            let _ = writeln!(out, "{text}").and_then(|()| out.flush());
+        }
 
         MONITORS.lock().unwrap_or_else(PoisonError::into_inner).retain(|monitor| monitor.send(&line));
     }

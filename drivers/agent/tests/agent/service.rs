@@ -171,3 +171,47 @@ fn stop_timeout_is_extended_by_the_grace_period_of_lock_jobs() {
     signal(&agent.0, "TERM");
     await_message("EXTEND_TIMEOUT_USEC=30000000\n");
 }
+
+/// Runs a `--dev` agent through a write, a lock and a leave, and returns its log. Also checks that a monitor
+/// receives routine events.
+fn dev_session(options: &[&str]) -> String {
+    let dir = tempfile::tempdir().expect("a directory");
+    let command = |args: &[&str]| {
+        let mut command = bruit();
+        command.args(args).env("BRUIT_CONTROL", dir.path().join("dev.sock")).stdout(Stdio::piped());
+        command
+    };
+    let succeeds = |args: &[&str]| command(args).output().expect("the process runs").status.success();
+
+    let mut agent = KillOnDrop(command(&["agent", "--dev"]).args(options).spawn().expect("the agent starts"));
+    wait_until("the agent is healthy", || succeeds(&["health"]).then_some(()));
+    let mut monitor = KillOnDrop(command(&["monitor", "--json"]).spawn().expect("the monitor starts"));
+    let monitored = JsonLines::of(&mut monitor.0);
+    monitored.wait("the subscription", |line| line["listening"].is_object());
+
+    assert!(succeeds(&["kv", "put", "flags/dark", "on", "--if-absent"]));
+    assert!(succeeds(&["lock", "backup", "--", "true"]));
+    monitored.wait("a routine event", |line| line["line"]["event"] == "lock");
+    assert!(succeeds(&["leave"]));
+
+    std::io::read_to_string(agent.0.stdout.take().expect("piped")).expect("valid UTF-8")
+}
+
+#[test]
+fn dev_agent_logs_only_its_start_and_exit() {
+    let log = dev_session(&[]);
+
+    let events: Vec<_> = log.lines().filter_map(|line| line.split_whitespace().nth(3)).collect();
+    assert_eq!(events, ["listening", "dev", "departed"], "{log}");
+}
+
+#[test]
+fn dev_agent_logs_routine_events_with_json_or_at_debug_level() {
+    let json = dev_session(&["--json"]);
+    let debug = dev_session(&["--log-level", "debug"]);
+
+    for event in ["up", "reincarnated", "roster", "standing", "leader", "lock", "kv-left"] {
+        assert!(json.contains(&format!(r#""event":"{event}""#)), "{event}: {json}");
+        assert!(debug.contains(&format!("dev  {event} ")), "{event}: {debug}");
+    }
+}
