@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bruit_udp::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
 use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, Seat};
-use bruit_udp::core::{Broadcast, Command, MemberState, Node, NodeId, Readiness, Rejected};
+use bruit_udp::core::{Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
 use bruit_udp::{Bruit, ElectionMode, Leadership, Retire};
 
 use crate::base::failure::error_chain;
@@ -124,7 +125,12 @@ impl RequestHandler {
             Request::QueryTo { members, query } => self.send_query(Some(&members), query, caller),
             Request::Queries { name } => self.queries(&name, caller),
             Request::Respond { query, reply } => self.respond(&query, reply),
-            Request::Listen { topic } => self.listen(topic, caller),
+            Request::Listen { topic } => {
+                if let Some(topic) = &topic {
+                    self.check_name_len(Field::Topic, topic, TOPIC_BYTES_MAX, caller)?;
+                }
+                self.listen(topic, caller)
+            }
             Request::Messages { topic, max } => Ok(Reply::Messages(self.messages(topic.as_deref(), max))),
             Request::Tags { member } => self.tags(member.as_deref()),
             Request::ChangeTags { set, unset } => self.change_tags(set, &unset),
@@ -191,11 +197,29 @@ impl RequestHandler {
             Request::Watch { prefix, initial } => self.watch(&prefix, initial.into(), caller),
             Request::KvWrite { writes } => self.kv_write(writes),
             Request::KvImport { writes } => self.kv_import(writes),
-            Request::KvGet { key } => self.kv_get(&key),
+            Request::KvGet { key } => {
+                self.check_name_len(Field::Key, &key, KEY_BYTES_MAX, caller)?;
+                self.kv_get(&key)
+            }
             Request::KvList { prefix } => self.kv_list(&prefix),
             Request::KvWatch { prefix, initial } => self.kv_watch(&prefix, initial.into(), caller),
             Request::Pending {} => Ok(Reply::Pending(bruit.read(queue_usage))),
         }
+    }
+
+    /// Refuses an oversized name in a read request, which the node does not validate. Clients that have not
+    /// sent `hello` keep the behaviour of release 0.1.2, where such a name matches nothing.
+    fn check_name_len(
+        &self,
+        what: Field,
+        name: &str,
+        max: usize,
+        caller: &Caller<'_>,
+    ) -> Result<(), Refusal> {
+        if name.len() > max && caller.has_sent_hello() {
+            return Err(self.refused(&Rejected::Oversized { what, len: name.len(), max }));
+        }
+        Ok(())
     }
 
     pub(super) fn command(&self, command: Command) -> Result<Reply, Refusal> {

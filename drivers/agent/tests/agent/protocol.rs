@@ -120,6 +120,23 @@ fn refusal_has_a_code_only_after_hello() {
 }
 
 #[test]
+fn oversized_name_in_listen_or_kv_get_is_too_large_only_after_hello() {
+    let (_dir, agent) = dev_agent();
+    let get = |len| json!({ "do": "kv_get", "key": "k".repeat(len) }).to_string();
+    let listen = |len| json!({ "do": "listen", "topic": "t".repeat(len) }).to_string();
+
+    let mut coded = Client::with_codes(&agent);
+    assert_eq!(coded.request(&get(256))["code"], "too_large");
+    assert_eq!(coded.request(&get(255))["code"], "not_found");
+    assert_eq!(coded.request(&listen(65))["code"], "too_large");
+    assert!(coded.request(&listen(64))["ok"]["listening"].is_object());
+
+    let mut plain = Client::connect(&agent.control);
+    assert!(plain.request(&get(256))["refused"].as_str().is_some_and(|text| text.contains("not found")));
+    assert!(plain.request(&listen(65))["ok"]["listening"].is_object());
+}
+
+#[test]
 fn write_without_a_value_deletes_the_key_unless_it_has_a_ttl() {
     let (_dir, agent) = dev_agent();
     let mut client = Client::with_codes(&agent);

@@ -121,6 +121,11 @@ impl<'a> Caller<'a> {
         self.format.set(RefusalFormat::WithCode);
     }
 
+    /// Returns whether the client has sent `hello`, which opts in to the documented protocol.
+    pub(crate) fn has_sent_hello(&self) -> bool {
+        self.format.get() == RefusalFormat::WithCode
+    }
+
     pub(super) fn send(&self, response: &Response) -> io::Result<()> {
         (&self.stream).write_all(&response.to_line(self.format.get()))
     }
