@@ -219,7 +219,7 @@ pub(crate) enum Request {
     Lock(LockRequest),
     /// Accepts the grant that `Locked` has offered on this connection.
     AcceptLock {},
-    /// Declares that the job has ended, and releases the lock of this connection. Answered by `Done`.
+    /// Releases this connection's lock after its job has exited. Replies with `Done`.
     ReleaseLock {
         /// Whether the job was never started, so that the minimum hold time does not apply.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]

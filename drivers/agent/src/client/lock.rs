@@ -177,7 +177,7 @@ impl Outcome {
         if let Some(signal) = status.signal()
             && !signals::is_init()
         {
-            // A shell ends its script after Ctrl-C only if the command died of that signal.
+            // After Ctrl-C, a shell aborts its script only if the command itself was killed by the signal.
             let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
             let _ = signal_hook::low_level::emulate_default_handler(signal);
         }

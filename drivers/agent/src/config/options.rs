@@ -134,7 +134,7 @@ impl AgentOption {
             };
         }
 
-        let values = if self.is_comma_separated() { pairs(text) } else { vec![text.to_owned()] };
+        let values = if self.is_comma_separated() { split_pairs(text) } else { vec![text.to_owned()] };
         let mut parser = Cli::command();
         for value in &values {
             self.check(&mut parser, value).map_err(with_variable)?;
@@ -150,8 +150,8 @@ impl AgentOption {
             DeValue::Array(array) if self.is_list() => self.parse_array(key, array)?,
             DeValue::Table(table) if self.is_pair() => self.parse_table(key, table)?,
             DeValue::Array(_) => return Err(format!("{key} takes one value, not a list")),
-            DeValue::String(text) if self.is_comma_separated() => pairs(text),
-            value => vec![scalar(key, value)?],
+            DeValue::String(text) if self.is_comma_separated() => split_pairs(text),
+            value => vec![scalar_text(key, value)?],
         };
 
         let mut parser = Cli::command();
@@ -170,7 +170,7 @@ impl AgentOption {
     }
 
     fn parse_array(&self, key: &str, array: &DeArray<'_>) -> Result<Vec<String>, String> {
-        let values: Result<Vec<_>, _> = array.iter().map(|value| scalar(key, value.get_ref())).collect();
+        let values: Result<Vec<_>, _> = array.iter().map(|value| scalar_text(key, value.get_ref())).collect();
         let values = values?;
         if values.iter().any(|value| value.trim().is_empty()) {
             return Err(format!("{key} contains an empty value"));
@@ -184,7 +184,7 @@ impl AgentOption {
             if name.contains('=') {
                 return Err(format!("the name {name:?} in {key} must not contain '='"));
             }
-            Ok(format!("{name}={}", scalar(&format!("{key}.{name}"), value.get_ref())?))
+            Ok(format!("{name}={}", scalar_text(&format!("{key}.{name}"), value.get_ref())?))
         };
         table.iter().map(pair).collect()
     }
@@ -200,7 +200,7 @@ impl AgentOption {
 
 /// Splits a list of `KEY=VALUE` pairs. Values may contain commas, so a comma separates pairs only if the next
 /// part contains `=`.
-fn pairs(text: &str) -> Vec<String> {
+fn split_pairs(text: &str) -> Vec<String> {
     let mut pairs: Vec<String> = Vec::new();
     for part in text.split(',') {
         match pairs.last_mut() {
@@ -213,7 +213,7 @@ fn pairs(text: &str) -> Vec<String> {
 
 /// Converts a string or a decimal integer to text. Other values are rejected, because their text could differ
 /// from the spelling in the file.
-fn scalar(key: &str, value: &DeValue<'_>) -> Result<String, String> {
+fn scalar_text(key: &str, value: &DeValue<'_>) -> Result<String, String> {
     match value {
         DeValue::String(text) => Ok(text.clone().into_owned()),
         DeValue::Integer(number) if number.radix() == 10 => Ok(number.as_str().to_owned()),

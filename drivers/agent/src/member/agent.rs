@@ -490,7 +490,7 @@ fn serve(
     Ok(handler)
 }
 
-/// Routes the requests of the control socket, and ends the agent after it has answered `bruit leave`.
+/// Routes the requests of the control socket, and starts the shutdown after the response to `bruit leave`.
 struct RequestRouter {
     handler: Arc<RequestHandler>,
     shutdown_tx: Sender<ShutdownReason>,

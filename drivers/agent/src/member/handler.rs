@@ -82,7 +82,7 @@ impl RequestHandler {
                 caller.enable_codes();
                 Ok(Reply::Hello { protocol: REVISION, version: env!("CARGO_PKG_VERSION").to_owned() })
             }
-            Request::Members {} => Ok(Reply::Members(self.listed())),
+            Request::Members {} => Ok(Reply::Members(self.member_entries())),
             Request::Join { seeds } => {
                 bruit.join(&seeds).map_err(|error| error_chain(&error))?;
                 self.record_seeds(seeds);
@@ -109,7 +109,7 @@ impl RequestHandler {
                     let left = self.leave_permanently(within);
                     left.map_err(|rejected| bruit.read(|node| vote::refused(node, &rejected)).into())
                 } else {
-                    self.leave(within).map_err(|rejected| self.refused(&rejected))
+                    self.leave(within).map_err(|rejected| self.refusal_for(&rejected))
                 }
             }
             Request::Why { member } => self.why(&member),
@@ -217,17 +217,17 @@ impl RequestHandler {
         caller: &Caller<'_>,
     ) -> Result<(), Refusal> {
         if name.len() > max && caller.has_sent_hello() {
-            return Err(self.refused(&Rejected::Oversized { what, len: name.len(), max }));
+            return Err(self.refusal_for(&Rejected::Oversized { what, len: name.len(), max }));
         }
         Ok(())
     }
 
     pub(super) fn command(&self, command: Command) -> Result<Reply, Refusal> {
-        self.bruit.command(command).map(|_| Reply::Done {}).map_err(|rejected| self.refused(&rejected))
+        self.bruit.command(command).map(|_| Reply::Done {}).map_err(|rejected| self.refusal_for(&rejected))
     }
 
     /// Explains to the user why a command was rejected.
-    pub(crate) fn refused(&self, rejected: &Rejected) -> Refusal {
+    pub(crate) fn refusal_for(&self, rejected: &Rejected) -> Refusal {
         Refusal::new(Code::of(rejected), self.bruit.read(|node| errors::explain_rejection(node, rejected)))
     }
 
@@ -344,7 +344,7 @@ impl RequestHandler {
         self.recent.begin_ping(id);
         let response = self.bruit.ping(id, member.addr).map_err(|rejected| {
             self.recent.end_ping(id);
-            self.refused(&rejected)
+            self.refusal_for(&rejected)
         })?;
 
         let round_trip = response.ok_or_else(|| format!("{id} did not respond"))?;
@@ -366,7 +366,7 @@ impl RequestHandler {
             cluster: self.bruit.read(|node| node.config().cluster.clone()),
             health: self.health(),
             leader: self.bruit.read(leader),
-            members: self.listed(),
+            members: self.member_entries(),
             changes: self.recent.changes(),
             events: self.recent.events(),
         }
@@ -382,7 +382,7 @@ impl RequestHandler {
     }
 
     /// Returns the members, each with its remaining flap damping time.
-    pub(crate) fn listed(&self) -> Vec<MemberEntryView> {
+    pub(crate) fn member_entries(&self) -> Vec<MemberEntryView> {
         let now = self.bruit.clock().now();
         let on_probation: BTreeMap<String, u64> = self.bruit.read(|node| {
             let left = |id| Some((id, probation::left_ms(node, id, now)?));
@@ -415,7 +415,7 @@ impl RequestHandler {
         tags.retain(|key, _| !unset.contains(key));
         tags.extend(set);
         let tags = state.tags.with_tags(tags);
-        match state.set_tags(tags, &self.bruit).map_err(|rejected| self.refused(&rejected))? {
+        match state.set_tags(tags, &self.bruit).map_err(|rejected| self.refusal_for(&rejected))? {
             None => Ok(Reply::Done {}),
             Some(warning) => Err(format!("the tags were set, but {warning}").into()),
         }
@@ -473,7 +473,7 @@ impl RequestHandler {
             .or(known.map(|(addr, _)| addr))
             .ok_or_else(|| format!("{label} is not a known member; pass its address as well"))?;
 
-        match self.bruit.ping(id, addr).map_err(|rejected| self.refused(&rejected))? {
+        match self.bruit.ping(id, addr).map_err(|rejected| self.refusal_for(&rejected))? {
             Some(round_trip) => {
                 let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
                 Ok(Reply::Pong { member: label, addr, round_trip_us })

@@ -140,7 +140,7 @@ fn route(method: &Method, uri: &Uri, handler: &RequestHandler) -> Response<Full<
             let labels = if omit_labels { Labels::Scraper } else { Labels::Own };
             respond(StatusCode::OK, METRICS, prometheus::render(&handler.stats(), labels))
         }
-        "/members" => json(Reply::Members(handler.listed())),
+        "/members" => json(Reply::Members(handler.member_entries())),
         "/leader" => json(Reply::Leader(handler.leader())),
         _ => respond(StatusCode::NOT_FOUND, TEXT, format!("not found; available paths:\n{PATHS}")),
     }

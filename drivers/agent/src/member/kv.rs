@@ -37,7 +37,7 @@ impl RequestHandler {
                 let text = format!("{} already has a value, at version {version}", quoted(&key));
                 Err(Refusal::new(Code::Conflict, text))
             }
-            Err(rejected) => Err(self.refused(&rejected)),
+            Err(rejected) => Err(self.refusal_for(&rejected)),
         }
     }
 
@@ -55,7 +55,7 @@ impl RequestHandler {
         let kept = count - new.len();
 
         if !new.is_empty() {
-            self.bruit.command(Command::Kv(new)).map_err(|rejected| self.refused(&rejected))?;
+            self.bruit.command(Command::Kv(new)).map_err(|rejected| self.refusal_for(&rejected))?;
         }
         Ok(Reply::KvImported { kept })
     }
@@ -90,7 +90,7 @@ impl RequestHandler {
     /// Fails until the initial KV sync is complete.
     fn require_initial_sync(&self) -> Result<(), Refusal> {
         let is_complete = self.bruit.read(|node| node.kv().is_complete());
-        if is_complete { Ok(()) } else { Err(self.refused(&Rejected::Incomplete)) }
+        if is_complete { Ok(()) } else { Err(self.refusal_for(&Rejected::Incomplete)) }
     }
 
     /// Streams the changes to keys with this prefix, until the client disconnects or the node stops.

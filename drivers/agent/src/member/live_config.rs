@@ -103,7 +103,7 @@ impl LiveConfig {
 
         let mut state = self.lock();
         let mut outcome = ReloadView::default();
-        for name in changed(&state.settings, &settings) {
+        for name in changed_settings(&state.settings, &settings) {
             if state.apply(&name, bruit, &args, &plan)? {
                 state.replace_setting(&name, &settings);
                 outcome.applied.push(name);
@@ -181,7 +181,7 @@ impl LiveState {
 }
 
 /// The names of the settings that differ.
-fn changed(old: &[SettingView], new: &[SettingView]) -> Vec<String> {
+fn changed_settings(old: &[SettingView], new: &[SettingView]) -> Vec<String> {
     let value = |settings: &[SettingView], name: &str| {
         settings.iter().find(|setting| setting.name == name).map(|setting| setting.value.clone())
     };

@@ -41,7 +41,7 @@ impl LocalTags {
             Ok(persisted) => (persisted.flatten(), None),
             Err(error) => (None, Some(format!("cannot restore the tags of the previous run: {error}"))),
         };
-        let tags = persisted.map_or_else(|| given.clone(), |persisted| merged(&persisted, &given));
+        let tags = persisted.map_or_else(|| given.clone(), |persisted| merge_configured(&persisted, &given));
         (Self { file, persisted: PersistedTags { given, tags } }, warning)
     }
 
@@ -56,7 +56,7 @@ impl LocalTags {
 
     /// Returns the tags after a change to the configured tags.
     pub(crate) fn with_configured(&self, given: Tags) -> Self {
-        let tags = merged(&self.persisted, &given);
+        let tags = merge_configured(&self.persisted, &given);
         Self { file: self.file.clone(), persisted: PersistedTags { given, tags } }
     }
 
@@ -82,7 +82,7 @@ impl LocalTags {
 
 /// Applies the changes in the configured tags to the persisted tags. A tag whose configured value is
 /// unchanged keeps its persisted value, which may have been set at run time.
-fn merged(persisted: &PersistedTags, given: &Tags) -> Tags {
+fn merge_configured(persisted: &PersistedTags, given: &Tags) -> Tags {
     let mut tags = persisted.tags.clone();
     for name in persisted.given.keys().chain(given.keys()) {
         match given.get(name) {

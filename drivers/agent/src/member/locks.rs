@@ -56,7 +56,7 @@ pub(crate) struct Locks {
     /// Wakes the tasks of each lock name.
     wakers: Mutex<HashMap<String, watch::Sender<()>>>,
     pub(crate) groups: Groups,
-    /// When `--min-hold` ends, for each lock that is kept after its job has ended.
+    /// The expiry of `--min-hold` for each lock whose job has already exited.
     min_holds: Mutex<HashMap<String, Instant>>,
     is_leaving: AtomicBool,
     /// Why the node has stopped, if it did not leave on request.

@@ -32,7 +32,7 @@ impl RequestHandler {
             Some(names) => self.bruit.query_to(self.find_all(names)?, query),
             None => self.bruit.query(query),
         };
-        let mut responses = responses.map_err(|rejected| self.refused(&rejected))?;
+        let mut responses = responses.map_err(|rejected| self.refusal_for(&rejected))?;
         caller.reply(Reply::Asked { id: responses.query().to_string() })?;
 
         let mut end = QuerySummaryView::default();
@@ -78,7 +78,11 @@ impl RequestHandler {
         let len = names.len();
         let max = core::limits::QUERY_MEMBERS_MAX;
         if len > max {
-            return Err(self.refused(&core::Rejected::TooMany { what: core::Field::QueryMembers, len, max }));
+            return Err(self.refusal_for(&core::Rejected::TooMany {
+                what: core::Field::QueryMembers,
+                len,
+                max,
+            }));
         }
         names.iter().map(|name| self.find(name)).collect()
     }
@@ -108,7 +112,7 @@ impl RequestHandler {
     pub(crate) fn respond(&self, query: &str, reply: ReplyView) -> Result<Reply, Refusal> {
         let query = parse_message_id(query).ok_or("invalid query id")?;
         let responded = self.bruit.command(Command::Respond { query, response: reply.read()? });
-        responded.map(|_| Reply::Done {}).map_err(|rejected| self.refused(&rejected))
+        responded.map(|_| Reply::Done {}).map_err(|rejected| self.refusal_for(&rejected))
     }
 }
 

@@ -29,7 +29,7 @@ impl RequestHandler {
                 let text = format!("this member already has a value for {}", quoted(&key));
                 return Refusal::new(Code::Conflict, text);
             }
-            self.refused(&rejected)
+            self.refusal_for(&rejected)
         })?;
 
         // A delete can expose another member's value for the same key.

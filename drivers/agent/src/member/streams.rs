@@ -20,7 +20,7 @@ impl RequestHandler {
     /// Sends a broadcast. With a report, sends its replies to the caller and returns the last one.
     pub(crate) fn broadcast(&self, message: Broadcast, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let wants_report = message.report.is_some();
-        let submit = || self.bruit.submit(message).map_err(|rejected| self.refused(&rejected));
+        let submit = || self.bruit.submit(message).map_err(|rejected| self.refusal_for(&rejected));
         let alone = self.bruit.live_members().len() <= 1;
         if !wants_report {
             return Ok(Reply::Sent { id: submit()?.to_string(), alone });

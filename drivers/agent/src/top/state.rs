@@ -112,7 +112,7 @@ impl State {
         if self.order == Order::UnhealthyFirst {
             let change_count =
                 |listed: &MemberEntryView| changes.get(&listed.member.id).copied().unwrap_or(0);
-            members.sort_by_key(|listed| (rank(listed), Reverse(change_count(listed))));
+            members.sort_by_key(|listed| (state_sort_key(listed), Reverse(change_count(listed))));
         }
     }
 
@@ -148,7 +148,7 @@ fn is_live(listed: &MemberEntryView) -> bool {
     listed.probation_ms.is_some() || matches!(listed.member.state.as_str(), "alive" | "suspect")
 }
 
-fn rank(listed: &MemberEntryView) -> u8 {
+fn state_sort_key(listed: &MemberEntryView) -> u8 {
     match listed.member.state.as_str() {
         "suspect" => 0,
         "down" => 1,

@@ -1,7 +1,7 @@
 //! The supervisor: the job's parent and subreaper, which holds the connection of the lock.
 //!
-//! It ends the job when the lock is lost, when the wrapper or the agent goes away, or shortly after the job's
-//! first process has exited. It releases the lock only when no process of the job is left.
+//! The supervisor stops the job when the lock is lost, when the wrapper or the agent exits, or shortly after
+//! the job's first process has exited. It releases the lock only after all processes of the job have exited.
 
 use std::io::{self, BufRead as _, BufReader, IoSlice, IoSliceMut, Read as _, Write as _};
 use std::mem::MaybeUninit;

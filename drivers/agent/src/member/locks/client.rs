@@ -73,8 +73,8 @@ impl Client {
         self.unsent.drain(..written);
     }
 
-    /// Sends a reply that a later one supersedes. It is dropped if the client is behind, which bounds the
-    /// queue.
+    /// Sends a status reply, which later replies supersede. To bound the queue, the reply is dropped while
+    /// the client is lagging.
     pub(super) fn send_status(&mut self, reply: Reply) {
         if self.unsent.is_empty() {
             self.send(&Response::Ok(reply));

@@ -57,8 +57,8 @@ impl Groups {
         lock_mutex(&self.jobs).get(&grant_id).copied().unwrap_or(Job::Ended)
     }
 
-    /// Registers the process group of a job, or with `None` that the job has ended. The group must be led by
-    /// a child of `caller`: in another PID namespace, the same number means a different process.
+    /// Registers a job's process group. `None` reports that the job has exited. The group leader must be a
+    /// child of `caller`, because the same id means a different process in another PID namespace.
     pub(crate) fn register(
         &self,
         grant_id: u64,

@@ -121,7 +121,7 @@ impl Obstacle {
 }
 
 /// Why the cluster cannot grant any lock yet, although the node has queued the request.
-pub(super) fn unavailable(node: &Node, voters: &[String]) -> Option<String> {
+pub(super) fn unavailability_reason(node: &Node, voters: &[String]) -> Option<String> {
     let quorum = node.quorum();
     match quorum.roster() {
         _ if node.me().is_none() || quorum.reason() == Reason::NotJoined => {
@@ -136,7 +136,7 @@ pub(super) fn unavailable(node: &Node, voters: &[String]) -> Option<String> {
     }
 }
 
-pub(super) fn no_voters(node: &Node) -> String {
+pub(super) fn no_voters_message(node: &Node) -> String {
     let name = node_label(node, node.id());
     format!(
         "locks need voters; start all agents with the same --voters list, or a single agent with --voters {name} \

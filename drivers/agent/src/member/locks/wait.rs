@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::client::Event;
 use super::hold::Grant;
-use super::obstacle::{Kind, NO_LEASES, Obstacle, no_voters, unavailable};
+use super::obstacle::{Kind, NO_LEASES, Obstacle, no_voters_message, unavailability_reason};
 use super::{Task, lock_mutex};
 use crate::base::label::harmless;
 use crate::member::errors;
@@ -112,7 +112,7 @@ impl<'a> Task<'a> {
         }
         let state = lock.state();
         let now = self.locks.bruit.clock().now();
-        self.locks.bruit.read(|node| match unavailable(node, &self.locks.voters) {
+        self.locks.bruit.read(|node| match unavailability_reason(node, &self.locks.voters) {
             Some(reason) => Obstacle::new(Kind::Rejected, reason),
             None => Obstacle::of(node, lock.name(), state, now, self.locks.started.elapsed()),
         })
@@ -124,7 +124,7 @@ impl<'a> Task<'a> {
         let (is_temporary, text) = self.locks.bruit.read(|node| match rejected {
             // Other agents may have been started with --voters.
             Rejected::NoRoster => {
-                (self.request.wait_ms.is_some() && node.member_count() > 1, no_voters(node))
+                (self.request.wait_ms.is_some() && node.member_count() > 1, no_voters_message(node))
             }
             Rejected::NoLeases => (false, NO_LEASES.to_owned()),
             other => {
