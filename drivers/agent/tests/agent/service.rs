@@ -192,6 +192,7 @@ fn dev_session(options: &[&str]) -> String {
     assert!(succeeds(&["kv", "put", "flags/dark", "on", "--if-absent"]));
     assert!(succeeds(&["lock", "backup", "--", "true"]));
     monitored.wait("a routine event", |line| line["line"]["event"] == "lock");
+    drop(monitor);
     assert!(succeeds(&["leave"]));
 
     std::io::read_to_string(agent.0.stdout.take().expect("piped")).expect("valid UTF-8")

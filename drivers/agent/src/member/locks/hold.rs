@@ -88,8 +88,8 @@ impl<'a> Grant<'a> {
         let (left, phase) = bruit.read(|node| (node.locks().left(name, now), node.phase()));
 
         // After a loss, the member can hold the same name for another client.
-        let is_same_grant = self.lock.token() == Some(self.token);
-        let left = if is_same_grant { left } else { None };
+        let is_held = left.is_some() && self.lock.token() == Some(self.token);
+        let left = if is_held { left } else { None };
         match left {
             _ if phase != Phase::Running => {
                 Err("this member was removed from the cluster or has stopped".to_owned())
