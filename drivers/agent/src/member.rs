@@ -1,4 +1,4 @@
-//! The running agent, and what it answers.
+//! The running agent and its request handlers.
 
 pub(crate) mod agent;
 pub(crate) mod backlog;
@@ -12,13 +12,13 @@ pub(crate) mod hub;
 pub(crate) mod identity;
 pub(crate) mod kv;
 pub(crate) mod live_config;
+pub(crate) mod local_tags;
 pub(crate) mod lock_list;
 pub(crate) mod locks;
 pub(crate) mod log;
 pub(crate) mod log_format;
 pub(crate) mod log_line;
 mod metrics;
-pub(crate) mod own_tags;
 pub(crate) mod plan;
 pub(crate) mod queries;
 pub(crate) mod recent;

@@ -17,8 +17,8 @@ impl Line {
         Self { event, text, fields, level: Level::INFO }
     }
 
-    /// The same line, as urgent as this.
-    pub(crate) fn at(self, level: Level) -> Self {
+    /// Sets the log level.
+    pub(crate) fn with_level(self, level: Level) -> Self {
         Self { level, ..self }
     }
 }

@@ -1,4 +1,4 @@
-//! `bruit lock` in difficult surroundings: without `/proc`, as PID 1, with a stopped agent or a full pipe.
+//! `bruit lock` in unusual environments: without `/proc`, as PID 1, with a suspended agent or a full pipe.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -9,14 +9,15 @@ use std::process::{Command, Stdio};
 use std::sync::Mutex;
 
 use crate::locks::lock;
-use crate::supervisor::{code, runs, voter, voter_with};
-use crate::support::{Agent, Ended, command, signal, until};
+use crate::supervisor::{code, is_running, start_voter, start_voter_with};
+use crate::support::{Agent, KillOnDrop, command, signal, wait_until};
 
-/// Prefixes of a command line.
+/// Command prefixes that run a program in new namespaces.
 const WITHOUT_PROC: &str = "unshare -Urm sh -c 'mount -t tmpfs none /proc && exec \"$@\"' sh";
 const AS_PID_1: &str = "unshare -Urpf --kill-child --mount-proc";
 
-/// A shell in `dir`, in which `$BRUIT` is the binary and finds the agent.
+/// Returns a shell command that runs in `dir`, with `$BRUIT` set to the binary and `BRUIT_CONTROL` to the
+/// agent.
 fn shell(agent: &Agent, dir: &Path, script: &str) -> Command {
     let mut shell = command("sh");
     shell.args(["-c", script]).current_dir(dir).stdin(Stdio::null());
@@ -24,67 +25,73 @@ fn shell(agent: &Agent, dir: &Path, script: &str) -> Command {
     shell
 }
 
-fn spawn(command: &mut Command) -> Ended {
-    Ended(command.spawn().expect("it runs"))
+fn spawn(command: &mut Command) -> KillOnDrop {
+    KillOnDrop(command.spawn().expect("the process runs"))
 }
 
-fn exit_code(process: Ended) -> Option<i32> {
+fn exit_code(process: KillOnDrop) -> Option<i32> {
     let process = Mutex::new(process);
-    until("its exit", || process.lock().expect("not poisoned").0.try_wait().expect("a child")).code()
+    wait_until("its exit", || process.lock().expect("not poisoned").0.try_wait().expect("a child")).code()
 }
 
 /// Waits for a complete line in a file, and removes the file.
 fn take_line(path: &Path) -> String {
-    let line = until("a line", || fs::read_to_string(path).ok().filter(|line| line.ends_with('\n')));
+    let line = wait_until("a line", || fs::read_to_string(path).ok().filter(|line| line.ends_with('\n')));
     fs::remove_file(path).expect("removed");
     line.trim().to_owned()
 }
 
 /// Starts a holder of the lock `job` that runs until it is dropped.
-fn holder(agent: &Agent, dir: &Path) -> Ended {
+fn holder(agent: &Agent, dir: &Path) -> KillOnDrop {
     let holder = spawn(&mut shell(agent, dir, "exec $BRUIT lock job -- sh -c 'echo > held; exec sleep 600'"));
     take_line(&dir.join("held"));
     holder
 }
 
 /// Starts a client, and returns once it has printed that it waits. Its messages go to the file `log`.
-fn waiter(agent: &Agent, dir: &Path, line: &str) -> Ended {
+fn waiter(agent: &Agent, dir: &Path, line: &str) -> KillOnDrop {
     let waiter = spawn(&mut shell(agent, dir, &format!("exec {line} 2> log")));
-    until("a wait", || fs::read_to_string(dir.join("log")).ok().filter(|log| log.contains("waiting for")));
+    wait_until("a wait", || {
+        fs::read_to_string(dir.join("log")).ok().filter(|log| log.contains("waiting for"))
+    });
     waiter
 }
 
 /// Joins a member without a vote to the cluster of a `--dev` agent, with this settings file in `dir`.
 fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
     let line = one.wait("the cluster name", |line| line["event"] == "dev");
-    let (cluster, settings) = (line["cluster"].as_str().expect("a name"), dir.join(settings));
+    let cluster = line["cluster"].as_str().expect("a name");
+    let settings = dir.join(settings);
     let options = ["--cluster", cluster, "--voters", "one", "--config", settings.to_str().expect("a path")];
-    let two = Agent::start_as(dir, "two", &[&one.addr], &options);
+    let two = Agent::start_with_args(dir, "two", &[&one.addr], &options);
     one.wait_member("up", "two");
     two
 }
 
 #[test]
 #[ignore = "needs user namespaces"]
-fn without_proc_a_job_outlives_neither_the_wrapper_nor_the_supervisor() {
-    let (dir, one) = voter();
+fn job_without_procfs_is_killed_when_the_wrapper_or_supervisor_dies() {
+    let (dir, one) = start_voter();
     let job = "trap \"\" TERM; sleep 60 & echo $PPID > parent; echo $! > pid; wait";
     let start = || {
         let script = format!("exec {WITHOUT_PROC} $BRUIT lock job -- sh -c '{job}'");
         (spawn(&mut shell(&one, dir.path(), &script)), take_line(&dir.path().join("pid")))
     };
-    let (wrapper, sleep) = start();
-    drop(wrapper);
-    assert_eq!((code(&one, &["job", "--wait", "20s", "--", "true"]), runs(&sleep)), (Some(0), false));
 
     let (wrapper, sleep) = start();
-    assert!(shell(&one, dir.path(), "kill -KILL $(cat parent)").status().expect("it runs").success());
-    assert_eq!((exit_code(wrapper), runs(&sleep)), (Some(143), false));
+    drop(wrapper);
+    assert_eq!((code(&one, &["job", "--wait", "20s", "--", "true"]), is_running(&sleep)), (Some(0), false));
+
+    let (wrapper, sleep) = start();
+    assert!(
+        shell(&one, dir.path(), "kill -KILL $(cat parent)").status().expect("the process runs").success()
+    );
+    assert_eq!((exit_code(wrapper), is_running(&sleep)), (Some(143), false));
 }
 
 #[test]
 #[ignore = "needs user namespaces"]
-fn a_job_that_proc_hides_outlives_neither_the_wrapper_nor_the_supervisor() {
+fn job_hidden_by_hidepid_is_killed_when_the_wrapper_or_supervisor_dies() {
     // An unreadable program is not dumpable, so `hidepid` hides it from a user without capabilities.
     const HIDDEN: &str = "install -m 111 /bin/sh /bin/sleep . && exec unshare -Urmpf --kill-child sh -c '
         mount -t proc -o hidepid=ptraceable proc /proc && exec setpriv --bounding-set=-all sh -exc \"$TEST\"'";
@@ -104,15 +111,16 @@ fn a_job_that_proc_hides_outlives_neither_the_wrapper_nor_the_supervisor() {
         done
         test -e terminated"#;
 
-    let (dir, one) = voter();
-    let output = shell(&one, dir.path(), HIDDEN).env("TEST", TEST).env("JOB", JOB).output().expect("it runs");
+    let (dir, one) = start_voter();
+    let output =
+        shell(&one, dir.path(), HIDDEN).env("TEST", TEST).env("JOB", JOB).output().expect("the process runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
 #[ignore = "needs user namespaces and script(1)"]
-fn without_proc_a_job_in_a_pipeline_can_read_the_terminal() {
-    let (dir, one) = voter();
+fn piped_job_without_procfs_can_read_the_terminal() {
+    let (dir, one) = start_voter();
     let line =
         format!("true | {WITHOUT_PROC} $BRUIT lock job -- sh -c 'read word < /dev/tty; echo $word > got'");
     let mut terminal = shell(&one, dir.path(), "exec script -qec \"$LINE\" /dev/null");
@@ -126,20 +134,20 @@ fn without_proc_a_job_in_a_pipeline_can_read_the_terminal() {
 #[test]
 #[ignore = "needs user namespaces"]
 fn pid_1_exits_with_128_plus_the_signal() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     let killed = format!("exec {AS_PID_1} $BRUIT lock job -- sh -c 'kill -TERM $$'");
     assert_eq!(exit_code(spawn(&mut shell(&one, dir.path(), &killed))), Some(143));
 
     let _holder = holder(&one, dir.path());
     let waiter = waiter(&one, dir.path(), &format!("{AS_PID_1} $BRUIT lock job -- true"));
     let terminate = format!("pkill -TERM -P {}", waiter.0.id());
-    assert!(shell(&one, dir.path(), &terminate).status().expect("it runs").success());
+    assert!(shell(&one, dir.path(), &terminate).status().expect("the process runs").success());
     assert_eq!(exit_code(waiter), Some(143));
 }
 
 #[test]
-fn remaining_processes_may_finish_and_are_reported_if_they_are_stopped() {
-    let (_dir, one) = voter();
+fn background_processes_get_a_grace_period_and_are_then_stopped_with_a_warning() {
+    let (_dir, one) = start_voter();
     let finished = lock(&one, &["job", "--", "sh", "-c", "(sleep 0.2; echo late) &"]);
     assert_eq!(finished.stdout, b"late\n");
     assert!(!String::from_utf8_lossy(&finished.stderr).contains("stopped"), "{finished:?}");
@@ -151,7 +159,7 @@ fn remaining_processes_may_finish_and_are_reported_if_they_are_stopped() {
 
 #[test]
 fn try_and_wait_time_out_on_a_stopped_agent() {
-    let (dir, one) = voter();
+    let (dir, one) = start_voter();
     one.signal("STOP");
     let clients = ["--try", "--wait 100ms"]
         .map(|option| spawn(&mut shell(&one, dir.path(), &format!("exec $BRUIT lock job {option} -- true"))));
@@ -159,10 +167,11 @@ fn try_and_wait_time_out_on_a_stopped_agent() {
 }
 
 #[test]
-fn a_stopped_waiter_does_not_start_its_command_after_its_time_limit() {
-    let (dir, one) = voter();
+fn suspended_waiter_does_not_start_its_command_after_the_timeout() {
+    let (dir, one) = start_voter();
     let holder = holder(&one, dir.path());
     let waiter = waiter(&one, dir.path(), "$BRUIT lock job --wait 3s -- true");
+
     signal(&waiter.0, "STOP");
     drop(holder);
     std::thread::sleep(std::time::Duration::from_secs(4));
@@ -171,20 +180,21 @@ fn a_stopped_waiter_does_not_start_its_command_after_its_time_limit() {
 }
 
 #[test]
-fn a_full_standard_error_does_not_block_the_client() {
-    let (dir, one) = voter();
+fn full_standard_error_does_not_block_the_client() {
+    let (dir, one) = start_voter();
     let _holder = holder(&one, dir.path());
     let (mut full, _unread) = UnixStream::pair().expect("a socket pair");
     full.set_nonblocking(true).expect("set");
     while full.write(&[0; 4_096]).is_ok() {}
     full.set_nonblocking(false).expect("set");
+
     let mut client = shell(&one, dir.path(), "exec $BRUIT lock job --wait 1s -- true");
     assert_eq!(exit_code(spawn(client.stderr(OwnedFd::from(full)))), Some(124));
 }
 
 #[test]
 fn min_hold_applies_only_to_a_command_that_was_started() {
-    let (_dir, one) = voter();
+    let (_dir, one) = start_voter();
     assert_eq!(code(&one, &["job", "--min-hold", "1h", "--", "/no/such/command"]), Some(127));
     assert_eq!(code(&one, &["job", "--try", "--min-hold", "1h", "--", "/"]), Some(126));
     assert_eq!(code(&one, &["job", "--try", "--min-hold", "1h", "--", "sh", "-c", "exit 127"]), Some(127));
@@ -192,8 +202,8 @@ fn min_hold_applies_only_to_a_command_that_was_started() {
 }
 
 #[test]
-fn a_refusal_names_min_hold_and_its_remaining_time() {
-    let (_dir, one) = voter();
+fn refusal_names_min_hold_and_its_remaining_time() {
+    let (_dir, one) = start_voter();
     assert_eq!(code(&one, &["job", "--min-hold", "1h", "--", "true"]), Some(0));
     let refused = lock(&one, &["job", "--try", "--", "true"]);
     let message = String::from_utf8_lossy(&refused.stderr);
@@ -201,20 +211,21 @@ fn a_refusal_names_min_hold_and_its_remaining_time() {
 }
 
 #[test]
-fn a_waiter_learns_that_its_member_was_removed() {
-    let (dir, one) = voter();
+fn waiter_is_notified_when_its_member_is_removed() {
+    let (dir, one) = start_voter();
     let two = second_member(&one, dir.path(), "short.toml");
     let _holder = holder(&two, dir.path());
     let waiter = waiter(&two, dir.path(), "$BRUIT lock job -- true");
-    one.ask_ok(&["force-leave", "two", "--yes"]);
+
+    one.cli_ok(&["force-leave", "two", "--yes"]);
     assert_eq!(exit_code(waiter), Some(125));
     let log = fs::read_to_string(dir.path().join("log")).expect("written");
     assert!(log.contains("force-leave"), "{log}");
 }
 
 #[test]
-fn a_released_lock_is_free_on_another_member_when_its_client_exits() {
-    let (dir, one) = voter();
+fn released_lock_is_immediately_free_on_another_member() {
+    let (dir, one) = start_voter();
     let two = second_member(&one, dir.path(), "short.toml");
     for _ in 0..3 {
         assert_eq!(code(&two, &["job", "--", "true"]), Some(0));
@@ -223,21 +234,22 @@ fn a_released_lock_is_free_on_another_member_when_its_client_exits() {
 }
 
 #[test]
-fn a_waiter_learns_that_the_holder_is_down_and_when_its_lock_expires() {
+fn waiter_is_notified_of_a_down_holder_and_the_lock_expiry() {
     let dir = tempfile::tempdir().expect("a directory");
-    // The lock must outlast the failure detection.
+    // The long lease keeps the lock from expiring before the failure is detected.
     let one = Agent::start_with(dir.path(), "one", &[], &["--dev"], "[election]\nlease = '1m'");
     let two = second_member(&one, dir.path(), "config.toml");
     let _holder = holder(&two, dir.path());
     let _waiter = waiter(&one, dir.path(), "$BRUIT lock job -- true");
+
     drop(two);
     let down = "two holds it, but is down; unless it returns, its lock expires within 4m 15s";
-    until(down, || fs::read_to_string(dir.path().join("log")).ok().filter(|log| log.contains(down)));
+    wait_until(down, || fs::read_to_string(dir.path().join("log")).ok().filter(|log| log.contains(down)));
 }
 
 #[test]
-fn a_sole_voter_waits_after_a_crash_and_not_after_a_graceful_stop() {
-    let (dir, mut one) = voter_with(&["--voters", "one"]);
+fn sole_voter_delays_locks_after_a_crash_but_not_after_a_graceful_stop() {
+    let (dir, mut one) = start_voter_with(&["--voters", "one"]);
     let settings = dir.path().join("short.toml");
     let options = ["--voters", "one", "--config", settings.to_str().expect("a path")];
     let messages = |agent: &Agent| {
@@ -245,18 +257,20 @@ fn a_sole_voter_waits_after_a_crash_and_not_after_a_graceful_stop() {
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
+
     one.signal("TERM");
-    assert_eq!((one.end(), dir.path().join("one/locks.slot").exists()), (Some(0), true));
-    let one = Agent::start_as(dir.path(), "one", &[], &options);
+    assert_eq!((one.wait_exit(), dir.path().join("one/locks.slot").exists()), (Some(0), true));
+    let one = Agent::start_with_args(dir.path(), "one", &[], &options);
     let reason = "waits for earlier locks to expire, for at most";
     assert!(!messages(&one).contains(reason));
+
     drop(one);
-    let after_crash = messages(&Agent::start_as(dir.path(), "one", &[], &options));
+    let after_crash = messages(&Agent::start_with_args(dir.path(), "one", &[], &options));
     assert_eq!(after_crash.matches(reason).count(), 1, "{after_crash}");
 }
 
 #[test]
-fn an_option_that_an_earlier_agent_does_not_know_fails_with_a_remedy() {
+fn option_unsupported_by_an_older_agent_fails_with_a_remedy() {
     for option in ["--min-hold", "--ttl"] {
         let message = refusal_by_earlier_agent(option);
         assert!(message.contains(&format!("{option}; upgrade and restart the agent")), "{message}");
@@ -269,10 +283,11 @@ fn refusal_by_earlier_agent(option: &str) -> String {
     let listener = UnixListener::bind(&control).expect("bound");
     let mut client = crate::support::bruit();
     client.args(["lock", "job", option, "3s", "--control"]).arg(&control).stderr(Stdio::piped());
-    let client = client.spawn().expect("it runs");
+    let client = client.spawn().expect("the process runs");
+
     let (mut stream, _) = listener.accept().expect("a client");
     BufReader::new(&stream).read_line(&mut String::new()).expect("a request");
     writeln!(stream, r#"{{"refused":"cannot read the request: unknown field `accept`"}}"#).expect("sent");
-    let output = client.wait_with_output().expect("it exits");
+    let output = client.wait_with_output().expect("the process exits");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
