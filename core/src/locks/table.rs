@@ -397,6 +397,11 @@ impl LockTable {
 
     /// Encodes up to `room` bytes of queue entries, starting at the name `from` after `skip` of its entries.
     pub(super) fn list(&self, from: &str, mut skip: usize, room: usize, now: Time) -> Vec<u8> {
+        // The lock at which the previous page ended may have been released since.
+        if !from.is_empty() && !self.queues.contains_key(from) {
+            skip = 0;
+        }
+
         let mut page = Vec::new();
         for (name, queue) in self.queues.range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
             let mut entries: Vec<(usize, &QueueEntry)> = queue.entries.iter().enumerate().collect();
