@@ -89,7 +89,8 @@ impl Queries {
 
         let id = self.next_direct_id(peers);
         let is_gone = |id| id != self.me && peers.receiver(id).is_none();
-        let members = recipients.iter().map(|&id| (id, is_gone(id) || peers.answers_direct(id)));
+        let members =
+            recipients.iter().map(|&id| (id, is_gone(id) || peers.supports(id, Capability::DirectQuery)));
         let mut outgoing = OutgoingQuery::new(id, cx.now + query.within, members, cx.now);
         for id in recipients.iter().filter(|id| is_gone(**id)) {
             outgoing.on_gone(*id, cx.now);

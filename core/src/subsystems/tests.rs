@@ -23,22 +23,9 @@ fn sample_messages() -> Vec<Vec<u8>> {
     let incarnation = Incarnation { epoch: 9, counter: 2 };
     let at = addr(3);
     let fields = RecordFields {
-        id: NodeId(66),
-        incarnation,
         rank: Rank { seniority: 1, draws: 0, boot: 7 },
-        shared: 0,
-        roster: 0,
-        candidacy: Candidacy::default(),
-        gives_up_vote: false,
-        keeps_kv: true,
-        compares_recent: true,
-        answers_direct: true,
-        protocol: (1, 1),
-        addr: addr(66),
         name: "n",
-        zone: "",
-        meta: b"",
-        tags: b"",
+        ..RecordFields::new(NodeId(66), incarnation, addr(66))
     };
     let record = fields.encode();
     let record = Record::read(&record).expect("a valid encoding");

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::capability::Capability;
 use super::codec::{Put, Reader, read_prefixed, utf8};
 use super::election::Candidacy;
 use super::error::DecodeError;
@@ -82,25 +83,9 @@ impl<'a> Profile<'a> {
         self.fixed[18] & GIVES_UP_VOTE != 0
     }
 
-    /// Returns whether the member has a KV store.
-    pub(crate) const fn keeps_kv(self) -> bool {
-        self.fixed[18] & KEEPS_KV != 0
-    }
-
-    /// Returns whether the member can also reconcile recently changed KV keys.
-    pub(crate) const fn compares_recent(self) -> bool {
-        self.fixed[18] & COMPARES_RECENT != 0
-    }
-
-    /// Returns whether the member supports queries. Release 0.1.1 added queries and the KV store, so one flag
-    /// covers both.
-    pub(crate) const fn answers_queries(self) -> bool {
-        self.keeps_kv()
-    }
-
-    /// Returns whether the member responds to direct queries.
-    pub(crate) const fn answers_direct(self) -> bool {
-        self.fixed[18] & ANSWERS_DIRECT != 0
+    /// Returns whether the member advertises a capability.
+    pub(crate) const fn supports(self, capability: Capability) -> bool {
+        self.fixed[18] & capability as u8 != 0
     }
 
     /// Returns the roster extension, if the record has one.
@@ -171,12 +156,9 @@ impl HeldRoster {
     }
 }
 
-// The bits of a record's flags byte.
+// The low bits of a record's flags byte. `Capability` defines the higher bits.
 pub(super) const IS_CANDIDATE: u8 = 1;
 pub(super) const GIVES_UP_VOTE: u8 = 2;
-pub(super) const KEEPS_KV: u8 = 4;
-pub(super) const COMPARES_RECENT: u8 = 8;
-pub(super) const ANSWERS_DIRECT: u8 = 16;
 
 /// The tag of the extension that contains a leader's fencing token.
 pub(super) const LEADER_TAG: u8 = 1;

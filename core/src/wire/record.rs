@@ -4,14 +4,12 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use super::capability::{Capabilities, Capability};
 use super::codec::{Put, Reader, addr_bytes, read_prefixed, utf8};
 use super::election::Candidacy;
 use super::error::DecodeError;
 use super::key_ids::KeyIds;
-use super::profile::{
-    ANSWERS_DIRECT, COMPARES_RECENT, GIVES_UP_VOTE, HeldRoster, IS_CANDIDATE, KEEPS_KV, LEADER_TAG, Profile,
-    VALIDATED,
-};
+use super::profile::{GIVES_UP_VOTE, HeldRoster, IS_CANDIDATE, LEADER_TAG, Profile, VALIDATED};
 use super::sizes::{
     LEADER_EXTENSION_BYTES, PROFILE_FIXED_BYTES, RECORD_FIXED_BYTES, RESERVED_KEY_IDS_MAX,
     ROSTER_EXTENSION_BYTES,
@@ -67,9 +65,40 @@ pub struct RecordFields<'a> {
 }
 
 impl RecordFields<'_> {
+    /// Returns the fields of a member without a name, a role or application data.
+    pub(crate) fn new(id: NodeId, incarnation: Incarnation, addr: SocketAddr) -> Self {
+        Self {
+            id,
+            incarnation,
+            rank: Rank::default(),
+            shared: 0,
+            roster: 0,
+            candidacy: Candidacy::default(),
+            gives_up_vote: false,
+            keeps_kv: true,
+            compares_recent: true,
+            answers_direct: true,
+            protocol: (1, 1),
+            addr,
+            name: "",
+            zone: "",
+            meta: &[],
+            tags: &[],
+        }
+    }
+
     /// Encodes the record, without key ids.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        let bits = flag(self.keeps_kv, Capability::Kv as u8)
+            | flag(self.compares_recent, Capability::RecentKvKeys as u8)
+            | flag(self.answers_direct, Capability::DirectQuery as u8);
+        self.encode_with(Capabilities(bits))
+    }
+
+    /// Encodes the record with `capabilities` instead of the three capability fields. This struct is
+    /// released, so it cannot get a field for a new capability.
+    pub(crate) fn encode_with(&self, capabilities: Capabilities) -> Vec<u8> {
         let mut out = Vec::with_capacity(
             RECORD_FIXED_BYTES
                 + addr_bytes(self.addr)
@@ -91,14 +120,8 @@ impl RecordFields<'_> {
         out.put_u8(self.protocol.0);
         out.put_u8(self.protocol.1);
 
-        let flag = |is_set: bool, flag| if is_set { flag } else { 0 };
-        out.put_u8(
-            flag(self.candidacy.stands, IS_CANDIDATE)
-                | flag(self.gives_up_vote, GIVES_UP_VOTE)
-                | flag(self.keeps_kv, KEEPS_KV)
-                | flag(self.compares_recent, COMPARES_RECENT)
-                | flag(self.answers_direct, ANSWERS_DIRECT),
-        );
+        let roles = flag(self.candidacy.stands, IS_CANDIDATE) | flag(self.gives_up_vote, GIVES_UP_VOTE);
+        out.put_u8(roles | capabilities.0);
 
         out.put_addr(self.addr);
         put_prefixed(&mut out, self.name.as_bytes());
@@ -116,6 +139,10 @@ impl RecordFields<'_> {
         }
         out
     }
+}
+
+const fn flag(is_set: bool, bit: u8) -> u8 {
+    if is_set { bit } else { 0 }
 }
 
 fn put_prefixed(out: &mut Vec<u8>, bytes: &[u8]) {

@@ -21,7 +21,7 @@ use crate::membership::paths::ObservedAddr;
 use crate::membership::rules::{self, Claim, Visibility};
 use crate::membership::table::Update;
 use crate::membership::{Members, Membership, Reply, Source};
-use crate::wire::{Accused, Candidacy, KeyIds, Record, RecordBuffer, RecordFields, Trust};
+use crate::wire::{Accused, Candidacy, Capabilities, KeyIds, Record, RecordBuffer, RecordFields, Trust};
 
 /// The contents of the local record, and the identity of this process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,12 +49,8 @@ pub(in crate::membership) struct LocalMember {
     pub(in crate::membership) candidacy: Candidacy,
     /// Whether this node gives up its vote.
     pub(in crate::membership) gives_up_vote: bool,
-    /// Whether this node has a KV store.
-    pub(in crate::membership) keeps_kv: bool,
-    /// Whether this node includes recently changed keys in KV comparisons (rule D12).
-    pub(in crate::membership) compares_recent: bool,
-    /// Whether this node responds to direct queries (rule C15).
-    pub(in crate::membership) answers_direct: bool,
+    /// The capabilities that this node advertises.
+    pub(in crate::membership) capabilities: Capabilities,
     /// The ids of the encryption keys that this node accepts.
     pub(in crate::membership) key_ids: KeyIds,
     epoch_serial: u64,
@@ -83,9 +79,7 @@ impl LocalMember {
             roster_ref: RosterRef::NONE,
             candidacy: config.election.candidacy(),
             gives_up_vote: false,
-            keeps_kv: true,
-            compares_recent: true,
-            answers_direct: true,
+            capabilities: Capabilities::ALL,
             key_ids: KeyIds::UNSEALED,
             epoch_serial: 0,
         }
@@ -111,25 +105,20 @@ impl LocalMember {
     /// Encodes the local record with this address.
     pub(in crate::membership) fn record_at(&self, addr: SocketAddr) -> Vec<u8> {
         let fields = RecordFields {
-            id: self.id,
-            incarnation: self.incarnation().published(),
             rank: self.identity.rank(),
             shared: self.shared,
             roster: self.roster_ref.followed().bits(),
             candidacy: self.candidacy,
             gives_up_vote: self.gives_up_vote,
-            keeps_kv: self.keeps_kv,
-            compares_recent: self.compares_recent,
-            answers_direct: self.answers_direct,
             protocol: self.protocol,
-            addr,
             name: &self.name,
             zone: &self.zone,
             meta: &self.meta,
             tags: &self.tags,
+            ..RecordFields::new(self.id, self.incarnation().published(), addr)
         };
 
-        let mut record = fields.encode();
+        let mut record = fields.encode_with(self.capabilities);
         self.roster_ref.append_to(&mut record);
         self.key_ids.append_to(&mut record);
         record

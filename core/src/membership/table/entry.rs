@@ -9,7 +9,7 @@ use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Rank};
 use crate::base::time::Time;
 use crate::membership::rules::{Claim, Visibility};
-use crate::wire::{Candidacy, KeyIds, Profile, Record, RecordBuffer, RecordParts};
+use crate::wire::{Candidacy, Capability, KeyIds, Profile, Record, RecordBuffer, RecordParts};
 
 /// A read-only view of one member's entry. The entry of a Down or Left member is a tombstone.
 #[derive(Clone, Copy, Debug)]
@@ -146,24 +146,9 @@ impl<'a> Entry<'a> {
         self.profile().is_some_and(Profile::gives_up_vote) && !self.needs_record()
     }
 
-    /// Returns whether the member has a KV store.
-    pub(in crate::membership) fn keeps_kv(self) -> bool {
-        self.profile().is_some_and(Profile::keeps_kv)
-    }
-
-    /// Whether the member includes recently changed keys in KV comparisons.
-    pub(in crate::membership) fn compares_recent(self) -> bool {
-        self.profile().is_some_and(Profile::compares_recent)
-    }
-
-    /// Whether the member supports queries.
-    pub(in crate::membership) fn answers_queries(self) -> bool {
-        self.profile().is_some_and(Profile::answers_queries)
-    }
-
-    /// Returns whether the member responds to direct queries.
-    pub(in crate::membership) fn answers_direct(self) -> bool {
-        self.profile().is_some_and(Profile::answers_direct)
+    /// Returns whether the member advertises a capability.
+    pub(in crate::membership) fn supports(self, capability: Capability) -> bool {
+        self.profile().is_some_and(|profile| profile.supports(capability))
     }
 
     /// The ids of the encryption keys that the member accepts.

@@ -1,7 +1,7 @@
 use super::*;
 use crate::base::id::Rank;
 use crate::reconcile::Fingerprints as _;
-use crate::wire::{Candidacy, KeyRange, RecordBuffer, RecordFields};
+use crate::wire::{KeyRange, RecordBuffer, RecordFields};
 use core::time::Duration;
 
 const NOW: Time = Time::from_secs(100);
@@ -16,22 +16,9 @@ fn record(id: NodeId) -> Vec<u8> {
 
 fn record_of(id: NodeId, boot: u64, incarnation: Incarnation) -> Vec<u8> {
     let fields = RecordFields {
-        id,
-        incarnation,
         rank: Rank { boot, ..Rank::default() },
-        shared: 0,
-        roster: 0,
-        candidacy: Candidacy::default(),
-        gives_up_vote: false,
-        keeps_kv: true,
-        compares_recent: true,
-        answers_direct: true,
-        protocol: (1, 1),
-        addr: "10.0.0.2:7".parse().expect("an address"),
         name: "two",
-        zone: "",
-        meta: &[],
-        tags: &[],
+        ..RecordFields::new(id, incarnation, "10.0.0.2:7".parse().expect("an address"))
     };
     fields.encode()
 }
@@ -260,22 +247,11 @@ fn records(id: u64) -> Vec<Vec<u8>> {
     all.enumerate()
         .map(|(index, (addr, name))| {
             let fields = RecordFields {
-                id: NodeId(id),
-                incarnation: Incarnation::first(1),
                 rank: Rank { seniority: 1 + index as u64 % 2, draws: 0, boot: id },
                 shared: 3,
-                roster: 0,
-                candidacy: Candidacy::default(),
-                gives_up_vote: false,
-                keeps_kv: true,
-                compares_recent: true,
-                answers_direct: true,
-                protocol: (1, 1),
-                addr: addr.parse().expect("an address"),
                 name,
-                zone: "",
                 meta: if index % 3 == 0 { unique_meta.as_bytes() } else { &[] },
-                tags: &[],
+                ..RecordFields::new(NodeId(id), Incarnation::first(1), addr.parse().expect("an address"))
             };
             fields.encode()
         })

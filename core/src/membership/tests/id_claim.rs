@@ -157,22 +157,10 @@ fn duplicate_is_challenged_through_member_that_reported_it() {
 
     let incarnation = Incarnation::first(lan.nodes[&2].incarnation().epoch + 50);
     let fields = RecordFields {
-        id: NodeId(2),
-        incarnation,
         rank: DUPLICATE,
         shared: Config::lan("test").shared_digest(),
-        roster: 0,
-        candidacy: wire::Candidacy::default(),
-        gives_up_vote: false,
-        keeps_kv: true,
-        compares_recent: true,
-        answers_direct: true,
-        protocol: (1, 1),
-        addr: addr(9),
         name: "twin",
-        zone: "",
-        meta: &[],
-        tags: &[],
+        ..RecordFields::new(NodeId(2), incarnation, addr(9))
     };
     let record = fields.encode();
 

@@ -12,28 +12,11 @@ use crate::base::rng::Stream;
 use crate::lan::{Lan, addr, boot};
 use crate::membership::*;
 use crate::node::Node;
-use crate::wire::{Candidacy, Kind, RecordFields, describe};
+use crate::wire::{Kind, RecordFields, describe};
 
 /// Encodes a record with an empty name.
 pub(super) fn record(id: u64, incarnation: Incarnation, rank: Rank, at: SocketAddr) -> Vec<u8> {
-    let fields = RecordFields {
-        id: NodeId(id),
-        incarnation,
-        rank,
-        shared: 0,
-        roster: 0,
-        candidacy: Candidacy::default(),
-        gives_up_vote: false,
-        keeps_kv: true,
-        compares_recent: true,
-        answers_direct: true,
-        protocol: (1, 1),
-        addr: at,
-        name: "",
-        zone: "",
-        meta: &[],
-        tags: &[],
-    };
+    let fields = RecordFields { rank, ..RecordFields::new(NodeId(id), incarnation, at) };
     fields.encode()
 }
 

@@ -367,22 +367,10 @@ fn outdated_record_of_live_member_is_not_gossiped() {
     lan.run(2_000);
 
     let fields = |counter: u32| wire::RecordFields {
-        id: NodeId(3),
-        incarnation: Incarnation { epoch: 1, counter: counter << 16 },
         rank: Rank { seniority: 1, draws: 0, boot: 7 },
         shared: Config::lan("test").shared_digest(),
-        roster: 0,
-        candidacy: wire::Candidacy::default(),
-        gives_up_vote: false,
-        keeps_kv: true,
-        compares_recent: true,
-        answers_direct: true,
-        protocol: (1, 1),
-        addr: addr(3),
         name: "three",
-        zone: "",
-        meta: &[],
-        tags: &[],
+        ..wire::RecordFields::new(NodeId(3), Incarnation { epoch: 1, counter: counter << 16 }, addr(3))
     };
     let receive = |lan: &mut Lan, message: Message<'_>| {
         let bytes = datagram(lan, 2, 1, &[message]);
