@@ -11,6 +11,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::stop_grace;
 use crate::base::time::Time;
 use crate::config::ElectionConfig;
 use crate::wire::{Counter, LockSummary};
@@ -32,7 +33,7 @@ impl Reservation {
     /// Returns the reservation for a TTL. The TTL is capped at the default, as in the leader's response.
     pub(super) fn for_ttl(ttl: Duration, settings: &ElectionConfig) -> Self {
         let ttl = ttl.min(settings.lock_ttl());
-        let nominal = ttl + ttl / 3;
+        let nominal = ttl + stop_grace(ttl);
         let leases = (1..LEASES_MAX).find(|leases| nominal <= settings.lease * u32::from(*leases));
         Self { duration: with_drift(nominal, settings), leases: leases.unwrap_or(LEASES_MAX) }
     }

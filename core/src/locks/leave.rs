@@ -7,7 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::counters::Reservation;
-use super::{LockState, Locks, Timer};
+use super::{LockState, Locks, Timer, stop_grace};
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::Peers;
@@ -62,7 +62,7 @@ impl Locks {
             request.released = None;
             if let Some(LockState::Held { token }) = request.state {
                 self.changes.report(name, request, LockState::Lost { token }, cx);
-                request.stop(token, cx.now + request.ttl / 3);
+                request.stop(token, cx.now + stop_grace(request.ttl));
                 self.deadlines.arm_by(Timer::Expire, request.deadline(), cx.now);
             }
         }

@@ -20,7 +20,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::context::Ctx;
-use crate::locks::LockState;
+use crate::locks::{LockState, stop_grace};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Shard {
@@ -209,7 +209,7 @@ impl OpenSet {
     /// Returns the time that work gets to stop: a third of the longest TTL. The set's current TTL may differ
     /// from the TTL with which a lock was requested.
     pub(super) fn stop_grace(&self) -> Duration {
-        self.longest_ttl / 3
+        stop_grace(self.longest_ttl)
     }
 
     pub(super) fn notify(&self, shard: u16, change: ShardChange, cx: &mut Ctx<'_>) {

@@ -18,6 +18,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{future, io, thread};
 
+use bruit_udp::core::locks::stop_grace;
 use bruit_udp::core::{MemberState, Notice};
 use bruit_udp::{Bruit, DriverNotice};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -84,7 +85,7 @@ impl Locks {
         let clients_max = reserve_descriptors();
         let locks = Self {
             started: Instant::now(),
-            grace_period_max: bruit.read(|node| node.config().election.lease),
+            grace_period_max: stop_grace(bruit.read(|node| node.config().election.lock_ttl())),
             bruit,
             voters,
             logger,

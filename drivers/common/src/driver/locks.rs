@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use bruit_core::locks::LockState;
+use bruit_core::locks::{LockState, stop_grace};
 use bruit_core::{Command, Event, Outbox, Rejected, Time};
 
 use super::Driver;
@@ -45,7 +45,7 @@ impl Driver {
     pub fn begin_lock_for(&mut self, name: &str, ttl: Duration, out: &mut Outbox) -> Result<u64, Rejected> {
         // The node sees the TTL of a queued user only when that user's turn has come.
         let config = self.node.config();
-        let (min, max) = (config.membership.probe_timeout * 4, config.election.lock_ttl());
+        let (min, max) = config.lock_ttl_range().into_inner();
         if ttl != max && !(min..max).contains(&ttl) {
             return Err(Rejected::LockTtl { ttl, min: min.min(max), max });
         }
@@ -118,7 +118,7 @@ impl Driver {
     /// Starts the time to stop of the user that has lost a lock: a third of its TTL.
     pub(super) fn on_lock_lost(&mut self, name: &str) {
         if let Some(user) = self.first_user(name) {
-            self.lock_users.stopping.insert(name.to_owned(), self.clock.now() + user.ttl / 3);
+            self.lock_users.stopping.insert(name.to_owned(), self.clock.now() + stop_grace(user.ttl));
         }
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bruit_udp::Lock;
+use bruit_udp::core::locks::stop_grace;
 use bruit_udp::core::{Node, Phase, Time};
 use rustix::process::Signal;
 use serde_json::json;
@@ -68,7 +69,7 @@ impl<'a> Grant<'a> {
     /// Returns the grace period: the time from the loss of the lock until another member may acquire it. All
     /// deadlines derive from this period.
     pub(super) fn grace_period(&self) -> Duration {
-        self.lock.ttl() / 3
+        stop_grace(self.lock.ttl())
     }
 
     /// The time from the loss of the lock until its job gets SIGKILL.
