@@ -19,7 +19,7 @@ const CHANGES_MAX: usize = 16_384;
 /// How long membership changes and warnings are retained.
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 
-/// The maximum number of recent warnings that are reported together.
+/// The maximum number of retained warnings.
 const WARNINGS_MAX: usize = 3;
 
 /// Returns the kind of health warning for a notice that would be easy to miss as a single log line.
@@ -101,6 +101,9 @@ impl RecentActivity {
     pub(crate) fn record_warning(&self, warning: WarningView) {
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         history.warnings.retain(|(_, earlier)| earlier.text != warning.text);
+        if history.warnings.len() >= WARNINGS_MAX {
+            history.warnings.pop_front();
+        }
         history.warnings.push_back((Instant::now(), warning));
     }
 
@@ -129,8 +132,7 @@ impl RecentActivity {
     pub(crate) fn warnings(&self) -> Vec<WarningView> {
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let history = &mut history.warnings;
-        while history.front().is_some_and(|(at, _)| at.elapsed() > RETENTION || history.len() > WARNINGS_MAX)
-        {
+        while history.front().is_some_and(|(at, _)| at.elapsed() > RETENTION) {
             history.pop_front();
         }
         history.iter().map(|(_, warning)| warning.clone()).collect()
@@ -212,5 +214,17 @@ mod tests {
 
         assert!(recent.warnings().is_empty());
         assert!(recent.overdue_write(Slot::Epoch).is_some_and(|warning| warning.text == "slow"));
+    }
+
+    #[test]
+    fn only_newest_warnings_are_retained_without_a_reader() {
+        let recent = RecentActivity::default();
+        for number in (0..10).chain([8]) {
+            recent.record_warning(WarningView::new("command", number.to_string()));
+        }
+        assert_eq!(recent.0.lock().expect("no thread has panicked").warnings.len(), WARNINGS_MAX);
+
+        let texts: Vec<_> = recent.warnings().into_iter().map(|warning| warning.text).collect();
+        assert_eq!(texts, ["7", "9", "8"]);
     }
 }
