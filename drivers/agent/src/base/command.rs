@@ -116,6 +116,31 @@ impl Run<'_> {
     /// # Errors
     /// Fails if the command cannot start, exits with an error, prints too much or times out.
     pub(crate) fn output(&self) -> Result<Vec<u8>, HookError> {
+        let output = self.execute()?;
+
+        let mut bytes = output.bytes;
+        let mut total_len = output.total_len;
+        if bytes.len() == total_len && bytes.ends_with(b"\n") {
+            bytes.pop();
+            total_len -= 1;
+        }
+        if total_len > self.output_max {
+            Err(HookError::too_long(total_len, self.output_max))
+        } else {
+            Ok(bytes)
+        }
+    }
+
+    /// Runs the command for its side effects. Output beyond `output_max` is discarded and is not an error.
+    ///
+    /// # Errors
+    /// Fails if the command cannot start, exits with an error or times out.
+    pub(crate) fn status(&self) -> Result<(), HookError> {
+        self.execute().map(drop)
+    }
+
+    /// Runs the command until its shell exits, and returns the start of its output.
+    fn execute(&self) -> Result<CapturedOutput, HookError> {
         let not_started =
             |error: std::io::Error| HookError::new(format!("cannot start the command: {error}"));
         let mut shell = Shell::start(self).map_err(not_started)?;
@@ -143,18 +168,7 @@ impl Run<'_> {
             let errors = harmless(String::from_utf8_lossy(&errors.bytes).trim());
             return Err(HookError { reason: status.to_string().replace(": ", " "), errors });
         }
-
-        let mut bytes = output.bytes;
-        let mut total_len = output.total_len;
-        if bytes.len() == total_len && bytes.ends_with(b"\n") {
-            bytes.pop();
-            total_len -= 1;
-        }
-        if total_len > self.output_max {
-            Err(HookError::too_long(total_len, self.output_max))
-        } else {
-            Ok(bytes)
-        }
+        Ok(output)
     }
 }
 
@@ -385,5 +399,17 @@ mod tests {
         let command = "wc -c | tr -d ' '; printf %s \"$BRUIT_CONTROL$BRUIT_KEYRING_TEXT\"";
         let run = Run { command, env: &env, control, input: &input, within, output_max: 100 };
         assert_eq!(run.output(), Ok(b"1000000\n/run/one.sock".to_vec()));
+    }
+
+    #[test]
+    fn unused_output_is_discarded_without_failing_the_command() {
+        let command = "yes | head -c 100000";
+        let within = Duration::from_secs(20);
+        let run = Run { command, env: &[], control: None, input: b"", within, output_max: 0 };
+        assert_eq!(run.status(), Ok(()));
+
+        let output = run.execute().expect("the command succeeds");
+        assert_eq!(output.total_len, 100_000);
+        assert_eq!(output.bytes.len(), 1, "only the byte for a trailing newline is buffered");
     }
 }

@@ -258,8 +258,8 @@ impl Hooks {
         let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let control = Some(&*self.control);
         let within = EVENT_TIMEOUT;
-        let run = Run { command, env: &env, control, input: &input, within, output_max: usize::MAX };
-        if let Err(error) = run.output() {
+        let run = Run { command, env: &env, control, input: &input, within, output_max: 0 };
+        if let Err(error) = run.status() {
             self.report_failure("--on-event", command, &error.to_string());
         }
     }
