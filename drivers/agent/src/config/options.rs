@@ -129,7 +129,7 @@ impl AgentOption {
         if self.is_switch() {
             return match text.trim().to_lowercase().as_str() {
                 "true" | "1" | "yes" | "on" => Ok(Some(vec!["true".to_owned()])),
-                "false" | "0" | "no" | "off" => Ok(None),
+                "false" | "0" | "no" | "off" => Ok(Some(vec!["false".to_owned()])),
                 _ => Err(with_variable(format!("{text:?} is neither true nor false"))),
             };
         }

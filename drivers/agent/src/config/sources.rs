@@ -146,3 +146,22 @@ impl ResolvedOptions {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn false_variable_overrides_switch_in_file() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("bruit.toml");
+        std::fs::write(&file, "json = true\n").expect("the directory is writable");
+
+        for (text, expected) in [("false", false), ("0", false), ("", true), ("true", true)] {
+            let args = vec!["bruit".into(), "agent".into(), "--config".into(), OsString::from(&file)];
+            let variables = |name: &str| (name == "BRUIT_JSON").then(|| OsString::from(text));
+            let (cli, _) = read(args, &variables).expect("the options are valid");
+            assert_eq!(cli.json, expected, "BRUIT_JSON={text}");
+        }
+    }
+}
