@@ -8,11 +8,13 @@ use std::path::Path;
 use bruit_driver::{BadSeed, Seed};
 use bruit_udp::StartError;
 use bruit_udp::core::broadcast::PersistSeen;
+use bruit_udp::core::limits::ZONE_BYTES_MAX;
 use bruit_udp::core::quorum::Voters;
 use bruit_udp::core::{Action, Boot, Command, Event, Node, NodeId, Time};
 use serde_json::json;
 
 use crate::base::failure::Failure;
+use crate::base::format::shortened;
 use crate::base::output::{print, print_raw};
 use crate::cli::{AgentArgs, Cli, CliCommand};
 use crate::config;
@@ -88,7 +90,7 @@ fn dry_run(args: &AgentArgs, plan: &StartupPlan) -> Result<Node, StartError> {
     let id = args.id.map_or_else(|| NodeId::from_name(name), NodeId);
     let addr = args.advertise.unwrap_or_else(|| ([127, 0, 0, 1], 1).into());
     let mut boot = Boot::new(id, name.clone(), addr, 0, [0; 32]);
-    boot.zone = args.zone.clone();
+    boot.zone = shortened(&args.zone, ZONE_BYTES_MAX);
     boot.meta = args.meta.clone().into_bytes();
     boot.tags = args.tag.iter().cloned().collect();
     Ok(Node::new_extended(boot, plan.config.clone(), plan.extended.clone(), Time::ZERO)?)
@@ -107,4 +109,20 @@ fn check_voters(mut node: Node, voters: &[String]) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dry_run_accepts_long_zone_like_the_agent() {
+        let zone = format!("--zone={}", "z".repeat(ZONE_BYTES_MAX + 1));
+        let argv = ["bruit", "agent", "--cluster=test", "--name=one", "--bind=127.0.0.1:7946", zone.as_str()];
+        let (cli, options) = config::read(argv.map(OsString::from).into(), &|_| None).expect("valid options");
+        let CliCommand::Agent(args) = cli.subcommand else { panic!("the arguments select the agent") };
+
+        let plan = StartupPlan::of(&args, &options).expect("a valid configuration");
+        dry_run(&args, &plan).expect("the zone is shortened");
+    }
 }
