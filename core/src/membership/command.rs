@@ -112,7 +112,7 @@ impl Members {
             return Err(Rejected::Oneself);
         }
         let entry = self.table.get(id).ok_or(Rejected::UnknownMember(id))?;
-        if entry.is_held_back() {
+        if entry.is_guard() {
             return Err(Rejected::UnknownMember(id));
         }
 

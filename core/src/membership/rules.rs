@@ -128,7 +128,7 @@ pub(super) enum Visibility {
     /// The member's admission is pending or was vetoed. The local view does not show the member.
     Hidden,
     /// The member needs no admission, but must be announced. Either the application has admitted it, or it
-    /// was announced before its tombstone was held back.
+    /// was announced before its tombstone became a guard.
     Admitted,
     /// The application has received `Up` for the member, and is notified of each change.
     Announced,

@@ -26,7 +26,7 @@ impl reconcile::Table for Items<'_> {
     /// between. A suspicion or refutation follows the record, which may be new to the receiver. Without it, a
     /// node that joins during a suspicion would consider the suspect alive for longer than its peers do.
     fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> ItemFate {
-        let entry = self.table.get(id).filter(|entry| !entry.is_held_back());
+        let entry = self.table.get(id).filter(|entry| !entry.is_guard());
         let Some(entry) = entry else { return ItemFate::Empty };
 
         let build_verdict = if entry.is_live() { live_verdict_of } else { verdict_of };

@@ -6,7 +6,7 @@
 //! an entry through [`Entry`].
 //!
 //! An entry counts as a *member* once it has been live on this node, even after it fails or leaves. A
-//! tombstone for an id that was never live on this node is a *guard*. Members and guards have separate limits
+//! tombstone for an id that was never live on this node is *never-live*, and counts towards a separate limit
 //! (rule B11).
 
 mod entry;
@@ -101,7 +101,7 @@ struct Counts {
     /// Tombstones.
     tombstones: usize,
     /// Tombstones for ids that were never live on this node.
-    guards: usize,
+    never_live: usize,
     /// Members that the local view shows as alive or suspected.
     shown: usize,
 }
@@ -111,7 +111,7 @@ impl Counts {
     fn of(head: &Head) -> Self {
         Self {
             tombstones: usize::from(!head.is_live()),
-            guards: usize::from(head.is_guard()),
+            never_live: usize::from(head.is_never_live()),
             shown: usize::from(head.is_counted()),
         }
     }
@@ -119,7 +119,7 @@ impl Counts {
     /// Replaces one entry's contribution `before` with `now`.
     const fn replace(&mut self, before: Self, now: Self) {
         self.tombstones = self.tombstones + now.tombstones - before.tombstones;
-        self.guards = self.guards + now.guards - before.guards;
+        self.never_live = self.never_live + now.never_live - before.never_live;
         self.shown = self.shown + now.shown - before.shown;
     }
 }
@@ -237,12 +237,12 @@ impl Table {
 
     /// The number of entries that are live or have been live, this node included.
     pub(super) const fn members(&self) -> usize {
-        self.by_id.len() - self.counts.guards
+        self.by_id.len() - self.counts.never_live
     }
 
     /// Returns the number of tombstones for ids that were never live on this node.
-    pub(super) const fn guards(&self) -> usize {
-        self.counts.guards
+    pub(super) const fn never_live(&self) -> usize {
+        self.counts.never_live
     }
 
     /// Returns the length of the probe order, which contains all other live members with a compatible
@@ -373,8 +373,8 @@ impl Table {
         let mut processes = self.rows.processes(&before);
         let stored = Claim::new(before.incarnation(), before.state);
 
-        // A held-back tombstone keeps only a stripped record, which must not be mistaken for a complete one.
-        if stored != claim && before.has(Flags::HELD_BACK) {
+        // A guard keeps only a stripped record, which must not be mistaken for a complete one.
+        if stored != claim && before.has(Flags::GUARD) {
             self.rows.drop_record(row);
         }
         if stored.incarnation != claim.incarnation {
@@ -386,10 +386,10 @@ impl Table {
 
         let head = self.rows.head_mut(row);
         if stored != claim {
-            // A removal applies to one verdict only. The new verdict is recent, so it is not held back
+            // A removal applies to one verdict only. The new verdict is recent, so it is not a guard
             // either.
             head.set(Flags::REMOVED, false);
-            head.set(Flags::HELD_BACK, false);
+            head.set(Flags::GUARD, false);
         }
         if !claim.state.is_live() {
             head.set(Flags::ANSWERED, false);
@@ -435,7 +435,7 @@ impl Table {
 
     /// Stops sharing a tombstone. Its record is dropped, except for the address of a Down member, which
     /// healing needs (rules B3 and B11).
-    pub(super) fn hold_back(&mut self, id: NodeId) {
+    pub(super) fn make_guard(&mut self, id: NodeId) {
         let Some(row) = self.seek(id) else { return };
         let before = *self.rows.head(row);
         let processes = self.rows.processes(&before);
@@ -447,7 +447,7 @@ impl Table {
         self.rows.set_processes(row, processes);
 
         let head = self.rows.head_mut(row);
-        head.set(Flags::HELD_BACK, true);
+        head.set(Flags::GUARD, true);
         if head.visibility == Visibility::Announced {
             head.visibility = Visibility::Admitted;
         }
@@ -726,7 +726,7 @@ impl Table {
         let Some(row) = self.seek(id) else { return };
         let head = self.rows.head_mut(row);
         head.set(Flags::HAS_EXPIRY, true);
-        let is_evictable = head.has(Flags::HELD_BACK) && head.has(Flags::WAS_LIVE);
+        let is_evictable = head.has(Flags::GUARD) && head.has(Flags::WAS_LIVE);
         let evictable = Evictable { is_down: head.state == MemberState::Down };
         self.expiries.set(id, at, is_evictable.then_some(evictable));
     }
@@ -758,7 +758,7 @@ impl Table {
         Some(id)
     }
 
-    /// Returns the member to evict from a full table. Only held-back tombstones qualify (rule B11).
+    /// Returns the member to evict from a full table. Only guards qualify (rule B11).
     pub(super) fn first_evictable(&self) -> Option<NodeId> {
         self.expiries.first_evictable()
     }
@@ -775,11 +775,11 @@ impl Table {
         for entry in self.iter() {
             counts.replace(Counts::default(), Counts::of(entry.head));
         }
-        assert_eq!(counts, self.counts, "tombstones, guards and shown members are counted");
+        assert_eq!(counts, self.counts, "tombstones, never-live ids and shown members are counted");
 
         let expiring = self.iter().filter(|entry| entry.head.has(Flags::HAS_EXPIRY)).count();
         assert_eq!(expiring, self.expiries.len(), "every entry with an expiry is flagged");
-        self.expiries.check(|id| self.get(id).is_some_and(Entry::is_held_back));
+        self.expiries.check(|id| self.get(id).is_some_and(Entry::is_guard));
 
         let down = self.iter().filter(|entry| entry.head.is_down()).map(Entry::id);
         assert!(down.eq(self.down.iter().copied()), "the Down members are listed");
@@ -807,11 +807,11 @@ impl Table {
             probed,
             "{id} is in the probe order if it is to be probed"
         );
-        assert!(!entry.is_held_back() || !entry.is_live(), "{id} is a tombstone if it is held back");
+        assert!(!entry.is_guard() || !entry.is_live(), "{id} is a tombstone if it is a guard");
         assert!(head.has(Flags::WAS_LIVE) || !entry.is_live(), "{id} is known if it is live");
         assert!(!entry.is_removed() || state == MemberState::Left, "{id} has left if it was removed");
         let announced = entry.visibility() == Visibility::Announced;
-        assert!(!entry.is_held_back() || !announced, "{id} is announced again if it is held back");
+        assert!(!entry.is_guard() || !announced, "{id} is announced again if it is a guard");
         assert!(!entry.is_on_probation() || entry.is_live(), "{id} is live if it is on probation");
     }
 }

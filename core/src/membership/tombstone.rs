@@ -1,7 +1,7 @@
 //! Tombstones: the entries of members that are Down or Left, and how they expire (rules B3 and B11).
 //!
 //! ```text
-//! verdict ── forget_after / 2 ──► held back ── forget_after / 2 ──► forgotten
+//! verdict ── forget_after / 2 ──► guard ── forget_after / 2 ──► forgotten
 //!   hashed, spread, shown           only sent in response to an older Alive
 //! ```
 //!
@@ -19,7 +19,7 @@ use crate::context::{Ctx, Signal};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Spreading,
-    HeldBack,
+    Guard,
     Forgotten,
 }
 
@@ -29,7 +29,7 @@ fn stage(age: u64, forget_after: Duration) -> Stage {
     if age >= end {
         Stage::Forgotten
     } else if age >= end / 2 {
-        Stage::HeldBack
+        Stage::Guard
     } else {
         Stage::Spreading
     }
@@ -44,13 +44,13 @@ fn until_next_stage(age: u64, forget_after: Duration) -> Duration {
 
 impl Members {
     /// Schedules the next stage of a tombstone that is `age` nanoseconds old. A tombstone past half of its
-    /// lifetime is held back immediately, as it is on the other members.
+    /// lifetime becomes a guard immediately, as it does on the other members.
     pub(super) fn schedule_expiry(&mut self, id: NodeId, age: u64, cx: &mut Ctx<'_>) {
-        let is_spreading = self.table.get(id).is_some_and(|entry| !entry.is_held_back());
+        let is_spreading = self.table.get(id).is_some_and(|entry| !entry.is_guard());
         if is_spreading && stage(age, cx.config.membership.forget_after) != Stage::Spreading {
             self.notify(id, MemberChange::Forgotten, cx);
             cx.signals.push(Signal::MemberExpired(id));
-            self.table.hold_back(id);
+            self.table.make_guard(id);
             self.table.cancel_update(id);
         }
 
@@ -64,7 +64,7 @@ impl Members {
         }
     }
 
-    /// Holds back or purges the tombstones that have reached their next stage.
+    /// Moves the tombstones that are due to their next stage.
     pub(super) fn expire(&mut self, cx: &mut Ctx<'_>) {
         while let Some(id) = self.table.pop_expiry(cx.now) {
             if id == self.local.id {
@@ -79,7 +79,7 @@ impl Members {
             let age = entry.age(cx.now);
             match stage(age, cx.config.membership.forget_after) {
                 Stage::Forgotten => self.forget(id, cx),
-                Stage::HeldBack | Stage::Spreading => self.schedule_expiry(id, age, cx),
+                Stage::Guard | Stage::Spreading => self.schedule_expiry(id, age, cx),
             }
         }
 
@@ -94,7 +94,7 @@ impl Members {
         if end <= cx.now { self.forget(id, cx) } else { self.table.expire_at(id, end) }
     }
 
-    /// Makes room for one more member by evicting held-back tombstones. If the table remains full, counts the
+    /// Makes room for one more member by evicting guards. If the table remains full, counts the
     /// event and returns false (rule B11).
     pub(super) fn make_room(&mut self, cx: &mut Ctx<'_>) -> bool {
         while self.table.members() >= cx.config.membership.members_max as usize {
@@ -110,7 +110,7 @@ impl Members {
     /// Returns whether a member may become live: either it already counts towards `members_max`, or there is
     /// room for it.
     pub(super) fn may_be_live(&mut self, id: NodeId, cx: &mut Ctx<'_>) -> bool {
-        self.table.get(id).is_some_and(|entry| !entry.is_guard()) || self.make_room(cx)
+        self.table.get(id).is_some_and(|entry| !entry.is_never_live()) || self.make_room(cx)
     }
 
     /// Purges all state of a member.
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tombstone_is_spread_then_held_back_then_purged() {
+    fn tombstone_is_spread_then_kept_as_guard_then_purged() {
         let forget_after = Duration::from_secs(100);
         let check = |age, expected, next| {
             let age = nanos(Duration::from_secs(age));
@@ -141,8 +141,8 @@ mod tests {
 
         check(0, Stage::Spreading, 50);
         check(49, Stage::Spreading, 1);
-        check(50, Stage::HeldBack, 50);
-        check(99, Stage::HeldBack, 1);
+        check(50, Stage::Guard, 50);
+        check(99, Stage::Guard, 1);
         check(100, Stage::Forgotten, 0);
         check(1_000, Stage::Forgotten, 0);
     }

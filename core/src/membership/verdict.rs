@@ -188,7 +188,7 @@ impl Members {
         if state.is_live() || age >= nanos(cx.config.membership.forget_after) / 2 {
             return;
         }
-        if self.table.guards() >= cx.config.membership.tombstones_max as usize {
+        if self.table.never_live() >= cx.config.membership.tombstones_max as usize {
             cx.stats.ignored_table_full += 1;
             return;
         }
@@ -285,8 +285,8 @@ impl Membership {
         };
         let before = entry.state();
         let revives = rules::merge(entry.claim(), received, Evidence::Nothing) == Outcome::Accepted;
-        if !revives && entry.is_held_back() {
-            // Held-back tombstones are not gossiped, so the sender must be corrected directly (rule B3).
+        if !revives && entry.is_guard() {
+            // Guards are not gossiped, so the sender must be corrected directly (rule B3).
             if reply.known_tombstone != Some(id) {
                 reply.verdict = Some(id);
             }
@@ -401,7 +401,7 @@ impl Membership {
                     self.members.record_obituary(id, incarnation, author, timestamp, cx);
                 }
                 self.members.set_verdict(id, received, timestamp, cx);
-                if self.members.table.get(id).is_some_and(|entry| !entry.is_held_back()) {
+                if self.members.table.get(id).is_some_and(|entry| !entry.is_guard()) {
                     self.members.enqueue_received(id, Update::Verdict, source, cx);
                 }
             }

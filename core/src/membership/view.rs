@@ -176,7 +176,10 @@ impl Membership {
         self.detector.health.check(now);
         let settings = &config.membership;
         assert!(self.members.table.members() <= settings.members_max as usize, "members are bounded");
-        assert!(self.members.table.guards() <= settings.tombstones_max as usize, "guards are bounded");
+        assert!(
+            self.members.table.never_live() <= settings.tombstones_max as usize,
+            "never-live tombstones are bounded"
+        );
     }
 }
 

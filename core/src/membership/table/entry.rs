@@ -48,14 +48,14 @@ impl<'a> Entry<'a> {
     }
 
     /// Whether the entry is a tombstone for an id that was never live on this node.
-    pub(in crate::membership) const fn is_guard(self) -> bool {
-        self.head.is_guard()
+    pub(in crate::membership) const fn is_never_live(self) -> bool {
+        self.head.is_never_live()
     }
 
     /// Whether the tombstone is in the second half of its lifetime, in which it is neither hashed nor spread
     /// (rule B3).
-    pub(in crate::membership) const fn is_held_back(self) -> bool {
-        self.head.has(Flags::HELD_BACK)
+    pub(in crate::membership) const fn is_guard(self) -> bool {
+        self.head.has(Flags::GUARD)
     }
 
     /// Whether an operator has removed the member (rule A7).
@@ -102,19 +102,19 @@ impl<'a> Entry<'a> {
         now.as_nanos().wrapping_sub(self.head.timestamp)
     }
 
-    /// Whether the entry has a record and is not held back.
+    /// Whether the entry has a record and is not a guard.
     pub(in crate::membership) const fn has_record(self) -> bool {
-        self.head.has(Flags::RECORD) && !self.is_held_back()
+        self.head.has(Flags::RECORD) && !self.is_guard()
     }
 
-    /// The record, which a held-back tombstone strips down to its address and process.
+    /// The record, which a guard strips down to its address and process.
     fn content(self) -> Option<RecordParts<'a>> {
         self.head.has(Flags::RECORD).then(|| self.rows.parts(self.head))
     }
 
-    /// The fields of the member's record, or `None` if it was never received or the tombstone is held back.
+    /// The fields of the member's record, or `None` if it was never received or the tombstone is a guard.
     pub(in crate::membership) fn parts(self) -> Option<RecordParts<'a>> {
-        if self.is_held_back() { None } else { self.content() }
+        if self.is_guard() { None } else { self.content() }
     }
 
     /// The member's record, written into `buffer`.
@@ -175,7 +175,7 @@ impl<'a> Entry<'a> {
         self.head.has(Flags::RECORD).then_some(self.head.boot)
     }
 
-    /// The advertised address. A Down member keeps it even after its tombstone is held back.
+    /// The advertised address. A Down member keeps it even after its tombstone becomes a guard.
     pub(in crate::membership) fn addr(self) -> Option<SocketAddr> {
         self.head.has(Flags::RECORD).then(|| self.rows.addr(self.head))
     }

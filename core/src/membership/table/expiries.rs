@@ -12,7 +12,7 @@ use crate::base::time::Time;
 pub(super) struct Expiries {
     by_id: BTreeMap<NodeId, Expiry>,
     by_time: BTreeSet<(Time, NodeId)>,
-    /// The held-back tombstones in eviction order: Left before Down, and then by expiry time.
+    /// The guards in eviction order: Left before Down, and then by expiry time.
     evictable: BTreeSet<(bool, Time, NodeId)>,
 }
 
@@ -70,6 +70,6 @@ impl Expiries {
         let evictable: usize = self.by_id.values().filter(|expiry| expiry.evictable.is_some()).count();
         assert_eq!(evictable, self.evictable.len(), "each evictable entry is listed once");
         let is_valid = |(_, _, id): &(bool, Time, NodeId)| may_evict(*id);
-        assert!(self.evictable.iter().all(is_valid), "only held-back tombstones are evictable");
+        assert!(self.evictable.iter().all(is_valid), "only guards are evictable");
     }
 }

@@ -44,7 +44,7 @@ fn child_index(position: u64) -> usize {
 }
 
 impl Table {
-    /// Returns the root hash, which covers all entries that are not held back.
+    /// Returns the root hash, which covers all entries that are not guards.
     pub(in crate::membership) const fn root(&self) -> u64 {
         self.sums.root
     }
@@ -98,9 +98,9 @@ impl Table {
     }
 }
 
-/// Computes an entry's fingerprint, or `None` if it is held back (rule B3).
+/// Computes an entry's fingerprint, or `None` if it is a guard (rule B3).
 fn fingerprint(entry: Entry<'_>) -> Option<u64> {
-    if entry.is_held_back() {
+    if entry.is_guard() {
         return None;
     }
 

@@ -93,7 +93,7 @@ impl Head {
     }
 
     /// Whether the entry is a tombstone for an id that was never live on this node.
-    pub(super) const fn is_guard(&self) -> bool {
+    pub(super) const fn is_never_live(&self) -> bool {
         !self.is_live() && !self.has(Flags::WAS_LIVE)
     }
 
@@ -106,7 +106,7 @@ impl Head {
     /// when it returns.
     pub(super) const fn is_shown(&self) -> bool {
         let is_announceable = self.is_live() || !matches!(self.visibility, Visibility::Admitted);
-        self.is_visible() && self.has(Flags::RECORD) && !self.has(Flags::HELD_BACK) && is_announceable
+        self.is_visible() && self.has(Flags::RECORD) && !self.has(Flags::GUARD) && is_announceable
     }
 
     /// Whether the application may see the member's data.
@@ -125,11 +125,11 @@ impl Head {
 /// | | Alive, Suspect | Down | Left |
 /// |---|---|---|---|
 /// | `IN_PROBE_ORDER` | unless `INCOMPATIBLE`, or the entry of this node | no | no |
-/// | `HELD_BACK` | no | yes or no | yes or no |
+/// | `GUARD` | no | yes or no | yes or no |
 /// | `WAS_LIVE` | yes | yes or no | yes or no |
 /// | `REMOVED` | no | no | yes or no |
 /// | `INCOMPATIBLE` | yes or no | yes or no | yes or no |
-/// | visibility | any | not `Probation`, and not `Announced` if `HELD_BACK` | as for Down |
+/// | visibility | any | not `Probation`, and not `Announced` if `GUARD` | as for Down |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Flags(u16);
 
@@ -137,12 +137,12 @@ impl Flags {
     pub(super) const NONE: Self = Self(0);
     /// The member is in the probe order.
     pub(super) const IN_PROBE_ORDER: Self = Self(1);
-    /// The member has been live on this node, so its tombstone is not evicted before it is held back (rule
+    /// The member has been live on this node, so its tombstone is not evicted before it becomes a guard (rule
     /// B11).
     pub(super) const WAS_LIVE: Self = Self(1 << 1);
     /// The tombstone is older than half of `forget_after`. It is not hashed, spread or shown, and is only
     /// sent in response to an Alive that it overrides (rule B3).
-    pub(super) const HELD_BACK: Self = Self(1 << 2);
+    pub(super) const GUARD: Self = Self(1 << 2);
     /// An operator has removed the member (rule A7).
     pub(super) const REMOVED: Self = Self(1 << 3);
     /// The member shares no protocol version with this node. Its record is stored and relayed, but this node

@@ -50,8 +50,8 @@ fn shown_member_count_tracks_every_change() {
     table.set_content(two, Record::trusted(&record(two)), false);
     table.set_verdict(two, claim(1, MemberState::Down), NOW.as_nanos());
     shown(&table, 0, "down");
-    table.hold_back(two);
-    shown(&table, 0, "held back");
+    table.make_guard(two);
+    shown(&table, 0, "a guard");
     assert_eq!(table.get(two).map(|entry| entry.visibility()), Some(Visibility::Admitted), "known before");
     table.expire_at(two, NOW);
     assert!(table.choose_down(0).is_some(), "its address is kept for healing");
@@ -112,9 +112,9 @@ fn entry_has_one_expiry_and_down_members_are_chosen_round_robin() {
 }
 
 #[test]
-fn only_held_back_members_are_evictable() {
+fn only_guards_of_former_members_are_evictable() {
     let mut table = Table::new(NodeId(1));
-    for (id, state, was_live, held_back) in [
+    for (id, state, was_live, is_guard) in [
         (2, MemberState::Down, true, false),
         (3, MemberState::Down, true, true),
         (4, MemberState::Left, true, true),
@@ -123,14 +123,14 @@ fn only_held_back_members_are_evictable() {
         let first = if was_live { MemberState::Suspect } else { state };
         table.insert(NodeId(id), claim(1, first), NOW.as_nanos());
         table.set_verdict(NodeId(id), claim(1, state), NOW.as_nanos());
-        if held_back {
-            table.hold_back(NodeId(id));
+        if is_guard {
+            table.make_guard(NodeId(id));
         }
         table.expire_at(NodeId(id), NOW + Duration::from_secs(id));
         table.check();
     }
 
-    assert_eq!((table.members(), table.guards()), (3, 1));
+    assert_eq!((table.members(), table.never_live()), (3, 1));
     for id in [4, 3] {
         assert_eq!(table.first_evictable(), Some(NodeId(id)));
         table.remove(NodeId(id));

@@ -38,7 +38,7 @@ fn tables_converge_after_more_crashes_than_tombstones_max() {
 }
 
 #[test]
-fn guards_above_limit_are_rejected_without_evicting_members() {
+fn never_live_tombstones_above_limit_are_rejected_without_evicting_members() {
     let mut config = Config::lan("test");
     config.membership.tombstones_max = 6;
     let mut lan = Lan::with(4, &config);
@@ -55,7 +55,7 @@ fn guards_above_limit_are_rejected_without_evicting_members() {
 
 // Rule B11.
 #[test]
-fn full_table_evicts_only_held_back_tombstones() {
+fn full_table_evicts_only_guards() {
     let mut config = Config::lan("test");
     config.membership.members_max = 4;
     config.membership.forget_after = Duration::from_secs(600);
@@ -69,7 +69,7 @@ fn full_table_evicts_only_held_back_tombstones() {
     assert_eq!(live_and_gone(&lan, 1), (vec![1, 2, 3], vec![4]), "a recent tombstone is kept");
 
     lan.run(300_000);
-    assert_eq!(live_and_gone(&lan, 1), (vec![1, 2, 3, 5], vec![]), "a held-back tombstone is evicted");
+    assert_eq!(live_and_gone(&lan, 1), (vec![1, 2, 3, 5], vec![]), "a guard is evicted");
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn comparisons(lan: &Lan) -> u64 {
     lan.nodes.values().map(|node| node.stats().reconciliations).sum()
 }
 
-/// Returns a cluster whose member 4 has just left and exited. Its tombstone will be held back after 200 s.
+/// Returns a cluster whose member 4 has just left and exited. Its tombstone will become a guard after 200 s.
 fn cluster_after_leave() -> (Config, Lan) {
     let mut config = Config::lan("test");
     config.membership.forget_after = Duration::from_secs(400);
@@ -40,7 +40,7 @@ fn removing_member_that_has_left_keeps_root_hashes_equal() {
     lan.command(1, Command::RemovePeer(NodeId(4)));
     lan.run(20_000);
 
-    // The tombstone is now old enough to be held back.
+    // The tombstone is now old enough to become a guard.
     let before = comparisons(&lan);
     let mut seconds_diverged = 0;
     for _ in 0..150 {
@@ -52,10 +52,10 @@ fn removing_member_that_has_left_keeps_root_hashes_equal() {
     assert_eq!((seconds_diverged, after - before), (0, 0), "seconds of different roots, comparisons");
 }
 
-// The removal would revive a tombstone that all members already hold back (rule B3).
+// The removal would revive a tombstone that is already a guard on all members (rule B3).
 // Rule A7.
 #[test]
-fn removal_of_held_back_member_is_rejected() {
+fn removal_of_member_with_guard_is_rejected() {
     let (config, mut lan) = cluster_after_leave();
     lan.run(250_000);
     assert!(lan.agree());
