@@ -87,9 +87,10 @@ fn forgotten_notice_follows_left_or_down_after_long_pause() {
     lan.run(30_000);
 
     let changes = lan.changes(2, 4);
-    let gone = changes.iter().position(|change| matches!(change, MemberChange::Left | MemberChange::Down));
-    let forgotten = changes.iter().position(|change| *change == MemberChange::Forgotten);
-    assert!(forgotten.is_none() || gone.is_some(), "{changes:?}");
+    assert!(
+        matches!(changes[..], [.., MemberChange::Left | MemberChange::Down, MemberChange::Forgotten]),
+        "{changes:?}"
+    );
 }
 
 // Check CM11: notices follow the order documented in `MemberChange`, and the last notice agrees with the
@@ -154,8 +155,8 @@ fn veto_of_local_member_is_rejected() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
 
-    let admission = Admission::Veto;
-    lan.event(1, Event::Command(Command::Admit { id: NodeId(1), admission }));
+    let veto = Command::Admit { id: NodeId(1), admission: Admission::Veto };
+    assert_eq!(lan.refused(1, veto), crate::Rejected::Oneself);
     lan.run(1_000);
     lan.command(1, Command::Broadcast(crate::Broadcast::new("a", vec![1])));
     lan.run(1_000);
@@ -166,11 +167,8 @@ fn veto_of_local_member_is_rejected() {
         .filter(|(_, notice)| matches!(notice, Notice::Delivered { .. }))
         .map(|(id, _)| *id)
         .collect();
-    assert!(
-        delivered.contains(&1) && lan.nodes[&1].member_count() == 3,
-        "{delivered:?} {}",
-        lan.nodes[&1].member_count()
-    );
+    assert!(delivered.contains(&1), "{delivered:?}");
+    assert_eq!(lan.nodes[&1].member_count(), 3);
 }
 
 // Check CM11: the last notice agrees with the view after the veto of a Down member is lifted.
