@@ -9,6 +9,7 @@ use std::vec::Vec;
 use super::{ShardChange, ShardSet, ShardsState};
 use crate::lan::{Lan, addr, boot};
 use crate::quorum::Voters;
+use crate::wire::Kind;
 use crate::{Command, Config, ElectionMode, Field, Node, NodeId, Notice, Rejected, Write};
 
 const SET: &str = "orders";
@@ -330,4 +331,29 @@ fn wall_clock_jump_does_not_affect_leases_ttls_or_epochs() {
         assert_eq!(state(&lan), before);
         assert!(lan.nodes.values().all(|node| node.kv().entry("k").is_some() == has_key));
     }
+}
+
+#[test]
+fn idle_member_renews_lock_and_shards_in_one_datagram() {
+    let mut lan = Lan::new(0);
+    for id in 1..=4 {
+        start(&mut lan, id);
+    }
+    lan.run(5_000);
+    lan.command(4, Command::Lock("x".into()));
+
+    let idle_traffic = |lan: &mut Lan| {
+        lan.run(20_000);
+        lan.kinds.clear();
+        lan.run(60_000);
+        lan.kinds[&Kind::Lock]
+    };
+    let lock_alone = idle_traffic(&mut lan.clone());
+
+    lan.command(4, Command::OpenShards(ShardSet::new(SET, 3)));
+    let with_shards = idle_traffic(&mut lan);
+
+    assert_eq!(lan.shares(), [(4, 3)]);
+    assert!(lan.nodes[&4].locks().token("x", lan.now).is_some());
+    assert!(with_shards <= lock_alone, "{with_shards} with shards, {lock_alone} without");
 }
