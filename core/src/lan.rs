@@ -1,7 +1,7 @@
-//! A few nodes on a reliable network, for unit tests of normal operation and of single faults.
+//! A few nodes on a virtual network, for unit tests. The network is reliable until a test adds a fault.
 //!
-//! Use the simulator for random loss, partitions and combined faults. Every node belongs to every multicast
-//! group, and receives its own multicasts.
+//! Each process has a key, which is its member id unless a test runs duplicates. Every node belongs to every
+//! multicast group, and receives its own multicasts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
@@ -10,11 +10,12 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::api::action::{Action, MemberChange, Notice};
-use crate::api::boot::Boot;
+use crate::api::boot::{Boot, Phase};
 use crate::api::command::{Answer, Command};
 use crate::api::event::Event;
 use crate::api::stats::Stats;
 use crate::base::id::{Incarnation, MemberState, NodeId, Slot};
+use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::config::{Config, ExtendedConfig};
 use crate::context::{Ctx, Signals};
@@ -22,6 +23,15 @@ use crate::error::Rejected;
 use crate::link::{Link, Outbox};
 use crate::node::Node;
 use crate::wire::{Kind, describe};
+
+/// How the network determines the real address of a process that has not moved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Addressing {
+    /// The process is at the address that it advertises.
+    Advertised,
+    /// Process k has its own host at `addr(k)`, regardless of its id and its advertised address.
+    ByKey,
+}
 
 /// A network of nodes `1..=n`. Node i has the address `10.0.0.i:7`, and the default latency is 1 ms.
 #[derive(Clone)]
@@ -38,6 +48,23 @@ pub(crate) struct Lan {
     pub(crate) broken: Vec<(u64, u64)>,
     /// Datagrams that contain a message of one of these kinds are dropped.
     pub(crate) lost: Vec<Kind>,
+    /// The packet loss in percent.
+    pub(crate) loss: usize,
+    /// The partition side of each process. Unlisted processes are on side 0.
+    pub(crate) side: BTreeMap<u64, u8>,
+    /// The source of random packet loss.
+    pub(crate) rng: Rng,
+    addressing: Addressing,
+    /// The external addresses of processes behind a NAT. Datagrams to these addresses are delivered too.
+    pub(crate) nat: BTreeMap<u64, SocketAddr>,
+    /// The current addresses of processes that have moved.
+    pub(crate) moved: BTreeMap<u64, SocketAddr>,
+    /// The datagrams to addresses without a process, as (sender, destination, bytes).
+    pub(crate) undeliverable: Vec<(u64, SocketAddr, Vec<u8>)>,
+    /// The processes that stopped because of an id conflict without a running duplicate, as (key, time, id).
+    pub(crate) false_stops: Vec<(u64, Time, u64)>,
+    /// The times at which processes have completed a leave.
+    pub(crate) departures: Vec<Time>,
     /// How many messages of each kind were sent.
     pub(crate) kinds: BTreeMap<Kind, u64>,
     pub(crate) answers: Vec<(u64, Result<Answer, Rejected>)>,
@@ -57,7 +84,7 @@ pub(crate) struct Lan {
 }
 
 pub(crate) fn addr(id: u64) -> SocketAddr {
-    format!("10.0.0.{id}:7").parse().expect("the address is valid")
+    SocketAddr::from(([10, 0, 0, u8::try_from(id).expect("the id fits into an address")], 7))
 }
 
 pub(crate) fn boot(id: u64, epoch: u64) -> Boot {
@@ -82,6 +109,15 @@ impl Lan {
             deaf: Vec::new(),
             broken: Vec::new(),
             lost: Vec::new(),
+            loss: 0,
+            side: BTreeMap::new(),
+            rng: Rng::new([4; 32], Stream::Membership),
+            addressing: Addressing::Advertised,
+            nat: BTreeMap::new(),
+            moved: BTreeMap::new(),
+            undeliverable: Vec::new(),
+            false_stops: Vec::new(),
+            departures: Vec::new(),
             kinds: BTreeMap::new(),
             answers: Vec::new(),
             stored: Vec::new(),
@@ -99,15 +135,62 @@ impl Lan {
         lan
     }
 
+    /// Returns an empty network in which a process's key, id and advertised address are independent.
+    pub(crate) fn with_hosts() -> Self {
+        Self { addressing: Addressing::ByKey, now: Time::from_secs(1), ..Self::new(0) }
+    }
+
     pub(crate) fn start(&mut self, boot: Boot, config: &Config) {
         self.start_with_seeds(boot.id.0, boot, config, &[1]);
     }
 
     /// Starts a process under the key `id`, with the addresses of the nodes `seeds` as its seeds.
     pub(crate) fn start_with_seeds(&mut self, id: u64, boot: Boot, config: &Config, seeds: &[u64]) {
-        let node = Node::new_extended(boot, config.clone(), self.extended.clone(), self.now);
-        self.nodes.insert(id, node.expect("the configuration is valid"));
+        self.insert(id, boot, config);
         self.command(id, Command::Join { seeds: seeds.iter().copied().map(addr).collect() });
+    }
+
+    /// Starts a process whose id is its key.
+    pub(crate) fn spawn(
+        &mut self,
+        key: u64,
+        advertised: SocketAddr,
+        seeds: Vec<SocketAddr>,
+        config: &Config,
+    ) {
+        self.spawn_as(key, key, 10 + self.sent, advertised, seeds, config);
+    }
+
+    /// Starts a process with a unique random seed.
+    pub(crate) fn spawn_as(
+        &mut self,
+        key: u64,
+        id: u64,
+        epoch: u64,
+        advertised: SocketAddr,
+        seeds: Vec<SocketAddr>,
+        config: &Config,
+    ) {
+        let mut boot = boot(id, epoch);
+        boot.addr = advertised;
+        self.sent += 1;
+        boot.seed[16..24].copy_from_slice(&self.sent.to_le_bytes());
+        boot.seed[24] = 1;
+
+        // Discard the notices of the previous process with this key.
+        self.notices.retain(|(owner, ..)| *owner != key);
+        self.insert(key, boot, config);
+        self.event(key, Event::Command(Command::Join { seeds }));
+    }
+
+    fn insert(&mut self, key: u64, boot: Boot, config: &Config) {
+        let node = Node::new_extended(boot, config.clone(), self.extended.clone(), self.now);
+        self.nodes.insert(key, node.expect("the configuration is valid"));
+    }
+
+    /// Breaks the links between these pairs of processes in both directions, and repairs all other links.
+    pub(crate) fn set_broken_links(&mut self, pairs: impl IntoIterator<Item = (u64, u64)>) {
+        self.broken = pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).collect();
     }
 
     /// Returns the next boot of a node, with the latest content of its disk. The wall clock started at 1.
@@ -146,23 +229,8 @@ impl Lan {
         let mut durable = Vec::new();
         for action in actions {
             match action {
-                Action::Send { to, bytes } => {
-                    self.sent += 1;
-                    let described = describe(&bytes).expect("nodes send only valid datagrams");
-                    let kinds: Vec<Kind> = described.kinds().collect();
-                    for kind in &kinds {
-                        *self.kinds.entry(*kind).or_insert(0) += 1;
-                    }
-
-                    let is_broken = self.broken.iter().any(|link| link.0 == id && addr(link.1) == to);
-                    if is_broken || kinds.iter().any(|kind| self.lost.contains(kind)) {
-                        continue;
-                    }
-
-                    let at = (self.now + self.delay, self.sent);
-                    self.wires.insert(at, (node.addr(), to, bytes.into_owned()));
-                }
-                Action::Notify(notice) => self.notices.push((id, notice)),
+                Action::Send { to, bytes } => self.send(id, to, bytes.into_owned()),
+                Action::Notify(notice) => self.record_notice(id, notice),
                 Action::Answer(answer) => self.answers.push((id, answer)),
                 Action::Store { slot, serial, bytes } => {
                     if slot == Slot::Ballot && !self.ballot_delay.is_zero() {
@@ -185,9 +253,84 @@ impl Lan {
             self.event(id, Event::Stored { slot, serial });
         }
         if reseed {
-            self.sent += 1;
-            self.event(id, Event::Seed([u8::try_from(self.sent % 251).expect("a byte"); 32]));
+            self.reseed(id);
         }
+    }
+
+    /// Gives a process a new, unique random seed.
+    pub(crate) fn reseed(&mut self, key: u64) {
+        self.sent += 1;
+        let mut seed = [3; 32];
+        seed[..8].copy_from_slice(&self.sent.to_le_bytes());
+        self.event(key, Event::Seed(seed));
+    }
+
+    fn record_notice(&mut self, key: u64, notice: Notice<'static>) {
+        let id = self.nodes[&key].id().0;
+        if matches!(notice, Notice::IdentityConflict { stopped: true, .. }) && self.running(id).is_empty() {
+            self.false_stops.push((key, self.now, id));
+        }
+        if matches!(notice, Notice::Departed { .. }) {
+            self.departures.push(self.now);
+        }
+        self.notices.push((key, notice));
+    }
+
+    /// Counts a datagram, and puts it in flight unless a fault drops it.
+    fn send(&mut self, sender: u64, to: SocketAddr, bytes: Vec<u8>) {
+        self.sent += 1;
+        let mut is_dropped = false;
+        for kind in describe(&bytes).expect("nodes send only valid datagrams").kinds() {
+            *self.kinds.entry(kind).or_insert(0) += 1;
+            is_dropped |= self.lost.contains(&kind);
+        }
+
+        let (from, to) = self.route(sender, to);
+        let receiver = self.nodes.keys().copied().find(|key| self.is_at(*key, to));
+        match receiver {
+            Some(receiver) => is_dropped |= self.link_drops(sender, receiver),
+            None => self.undeliverable.push((sender, to, bytes.clone())),
+        }
+
+        if !is_dropped {
+            self.wires.insert((self.now + self.delay, self.sent), (from, to, bytes));
+        }
+    }
+
+    /// Returns the source and the destination of a datagram as its receiver sees them.
+    fn route(&self, sender: u64, to: SocketAddr) -> (SocketAddr, SocketAddr) {
+        let host = self.addr_of(sender);
+        let from = self.nat.get(&sender).copied().unwrap_or(host);
+
+        // Local addresses reach the sender's own host, unless a test uses one as a NAT address.
+        if self.addressing == Addressing::ByKey {
+            if to.ip().is_unspecified() {
+                return (from, host);
+            }
+            if to.ip().is_loopback() && !self.nat.values().any(|external| *external == to) {
+                return (SocketAddr::new(to.ip(), host.port()), host);
+            }
+        }
+        (from, to)
+    }
+
+    /// Decides whether a partition, a broken link or random loss drops a datagram.
+    fn link_drops(&mut self, sender: u64, receiver: u64) -> bool {
+        let side = |key| self.side.get(&key).copied().unwrap_or(0);
+        let is_blocked = side(sender) != side(receiver) || self.broken.contains(&(sender, receiver));
+        is_blocked || (self.loss > 0 && self.rng.below(100) < self.loss)
+    }
+
+    /// Returns a process's real address.
+    pub(crate) fn addr_of(&self, key: u64) -> SocketAddr {
+        self.moved.get(&key).copied().unwrap_or_else(|| match self.addressing {
+            Addressing::Advertised => self.nodes[&key].addr(),
+            Addressing::ByKey => addr(key),
+        })
+    }
+
+    fn is_at(&self, key: u64, to: SocketAddr) -> bool {
+        self.addr_of(key) == to || self.nat.get(&key) == Some(&to)
     }
 
     /// Advances the time by `millis`. Simultaneous events run in this order: ballot writes, datagrams, ticks.
@@ -200,25 +343,24 @@ impl Lan {
             let next = arrival.into_iter().chain(wake.map(|(at, _)| at)).fold(end, Time::min);
             if let Some(&(at, id, serial)) = self.ballot_writes.first().filter(|write| write.0 <= next) {
                 self.ballot_writes.pop_first();
-                self.now = at;
+                self.now = self.now.max(at);
                 self.event(id, Event::Stored { slot: Slot::Ballot, serial });
                 continue;
             }
 
             match (arrival, wake) {
                 (Some(at), wake) if at <= end && wake.is_none_or(|(wake, _)| at <= wake) => {
-                    self.now = at;
+                    self.now = self.now.max(at);
                     let (_, (from, to, bytes)) = self.wires.pop_first().expect("a datagram is in flight");
-                    let receives = |(id, node): &(&u64, &Node)| {
-                        (to.ip().is_multicast() || node.addr() == to) && !self.deaf.contains(id)
-                    };
-                    let ids: Vec<u64> = self.nodes.iter().filter(receives).map(|(id, _)| *id).collect();
+                    let receives =
+                        |id: &u64| (to.ip().is_multicast() || self.is_at(*id, to)) && !self.deaf.contains(id);
+                    let ids: Vec<u64> = self.nodes.keys().copied().filter(receives).collect();
                     for id in ids {
                         self.event(id, Event::Datagram { from, bytes: &bytes });
                     }
                 }
                 (_, Some((at, id))) if at <= end => {
-                    self.now = at;
+                    self.now = self.now.max(at);
                     self.event(id, Event::Tick);
                 }
                 _ => break,
@@ -226,6 +368,16 @@ impl Lan {
         }
 
         self.now = end;
+    }
+
+    /// Returns the keys of the running processes with this id.
+    pub(crate) fn running(&self, id: u64) -> Vec<u64> {
+        let runs = |node: &Node| node.id().0 == id && node.phase() == Phase::Running;
+        self.nodes.iter().filter(|(_, node)| runs(node)).map(|(key, _)| *key).collect()
+    }
+
+    pub(crate) fn member_state(&self, observer: u64, subject: u64) -> Option<MemberState> {
+        self.nodes[&observer].member(NodeId(subject)).map(|member| member.state)
     }
 
     pub(crate) fn states(&self, id: u64) -> Vec<(u64, MemberState)> {

@@ -9,7 +9,6 @@ mod id_claim;
 mod isolated_duplicate;
 mod leaves;
 mod limits;
-mod net;
 mod paths;
 mod processes;
 mod random;

@@ -3,11 +3,10 @@
 
 use core::net::SocketAddr;
 
-use super::net::Net;
 use crate::api::boot::Phase;
 use crate::base::id::MemberState;
 use crate::config::Config;
-use crate::lan::addr;
+use crate::lan::{Lan, addr};
 
 const ANY: &str = "0.0.0.0:7";
 const LOOPBACK: &str = "127.0.0.1:7";
@@ -17,9 +16,9 @@ fn parse_addr(text: &str) -> SocketAddr {
 }
 
 #[track_caller]
-fn assert_all_alive(net: &Net, keys: core::ops::RangeInclusive<u64>) {
+fn assert_all_alive(lan: &Lan, keys: core::ops::RangeInclusive<u64>) {
     for (one, other) in keys.clone().flat_map(|one| keys.clone().map(move |other| (one, other))) {
-        assert_eq!(net.state(one, other), Some(MemberState::Alive), "{other} at {one}");
+        assert_eq!(lan.member_state(one, other), Some(MemberState::Alive), "{other} at {one}");
     }
 }
 
@@ -27,17 +26,17 @@ fn assert_all_alive(net: &Net, keys: core::ops::RangeInclusive<u64>) {
 #[test]
 fn node_does_not_adopt_loopback_address_from_its_seed_list() {
     for uses_loopback in [vec![1, 2, 3], vec![2]] {
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         for key in 1..=3 {
             let list = (1..=3).map(|other| {
                 if other == key && uses_loopback.contains(&key) { parse_addr(LOOPBACK) } else { addr(other) }
             });
-            net.begin(key, parse_addr(ANY), list.collect(), &Config::lan("test"));
+            lan.spawn(key, parse_addr(ANY), list.collect(), &Config::lan("test"));
         }
 
-        net.run(60_000);
-        assert_all_alive(&net, 1..=3);
-        assert!(net.nodes.values().all(|node| !node.addr().ip().is_loopback()));
+        lan.run(60_000);
+        assert_all_alive(&lan, 1..=3);
+        assert!(lan.nodes.values().all(|node| !node.addr().ip().is_loopback()));
     }
 }
 
@@ -46,27 +45,27 @@ fn node_does_not_adopt_loopback_address_from_its_seed_list() {
 fn learned_loopback_address_is_replaced_by_routable_address() {
     // Member 1 starts the cluster. A process on the same host joins through loopback, and then a remote
     // process joins.
-    let mut net = Net::new();
-    net.begin(1, parse_addr(ANY), vec![], &Config::lan("test"));
-    net.nat.insert(2, parse_addr("127.0.0.1:9"));
-    net.begin(2, parse_addr("127.0.0.1:9"), vec![addr(1)], &Config::lan("test"));
-    net.run(5_000);
+    let mut lan = Lan::with_hosts();
+    lan.spawn(1, parse_addr(ANY), vec![], &Config::lan("test"));
+    lan.nat.insert(2, parse_addr("127.0.0.1:9"));
+    lan.spawn(2, parse_addr("127.0.0.1:9"), vec![addr(1)], &Config::lan("test"));
+    lan.run(5_000);
 
-    net.begin(3, parse_addr(ANY), vec![addr(1)], &Config::lan("test"));
-    net.run(60_000);
-    assert_eq!((net.nodes[&1].addr(), net.state(3, 1)), (addr(1), Some(MemberState::Alive)));
+    lan.spawn(3, parse_addr(ANY), vec![addr(1)], &Config::lan("test"));
+    lan.run(60_000);
+    assert_eq!((lan.nodes[&1].addr(), lan.member_state(3, 1)), (addr(1), Some(MemberState::Alive)));
 }
 
 // Rule A3.
 #[test]
 fn epoch_from_clock_decades_ahead_is_accepted() {
-    let mut net = Net::new();
+    let mut lan = Lan::with_hosts();
     for key in 1..=2 {
-        net.begin(key, addr(key), vec![addr(1)], &Config::lan("test"));
+        lan.spawn(key, addr(key), vec![addr(1)], &Config::lan("test"));
     }
-    net.start(3, 3, 2_900_000_000_000_000_000, addr(3), vec![addr(1)], &Config::lan("test"));
-    net.run(60_000);
-    assert_all_alive(&net, 1..=3);
+    lan.spawn_as(3, 3, 2_900_000_000_000_000_000, addr(3), vec![addr(1)], &Config::lan("test"));
+    lan.run(60_000);
+    assert_all_alive(&lan, 1..=3);
 }
 
 // Rule B10.
@@ -74,26 +73,25 @@ fn epoch_from_clock_decades_ahead_is_accepted() {
 #[ignore = "long"]
 fn member_behind_nat_learns_of_joins_during_partition() {
     for seed in 0..4 {
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         for _ in 0..seed {
-            net.rng.next_u64();
+            lan.rng.next_u64();
         }
-        net.nat.insert(2, addr(102));
+        lan.nat.insert(2, addr(102));
         for key in 1..=3 {
-            net.begin(key, addr(key), vec![addr(1)], &Config::lan("test"));
+            lan.spawn(key, addr(key), vec![addr(1)], &Config::lan("test"));
         }
-        net.run(5_000 + seed);
+        lan.run(5_000 + seed);
 
-        net.broken_links =
-            (1..=5).filter(|other| *other != 2).map(|other| (2.min(other), 2.max(other))).collect();
+        lan.set_broken_links((1..=5).filter(|other| *other != 2).map(|other| (2.min(other), 2.max(other))));
         for key in 4..=5 {
-            net.begin(key, addr(key), vec![addr(1)], &Config::lan("test"));
+            lan.spawn(key, addr(key), vec![addr(1)], &Config::lan("test"));
         }
-        net.run(60_000);
+        lan.run(60_000);
 
-        net.broken_links.clear();
-        net.run(300_000);
-        assert_all_alive(&net, 1..=5);
+        lan.broken.clear();
+        lan.run(300_000);
+        assert_all_alive(&lan, 1..=5);
     }
 }
 
@@ -104,32 +102,32 @@ fn duplicates_that_meet_through_seed_leave_one_survivor() {
     for seed in 0..4 {
         // Member 3 is partitioned away. The other members move, and a duplicate claims id 3 with the
         // original's address as a seed.
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         for _ in 0..seed {
-            net.rng.next_u64();
+            lan.rng.next_u64();
         }
         for key in 1..=3 {
-            net.begin(key, addr(key), vec![addr(1)], &Config::lan("test"));
+            lan.spawn(key, addr(key), vec![addr(1)], &Config::lan("test"));
         }
-        net.run(10_000);
+        lan.run(10_000);
 
-        net.side.insert(3, 1);
+        lan.side.insert(3, 1);
         for key in [1, 2] {
-            net.nodes.remove(&key);
-            net.moved.insert(key, addr(key + 10));
+            lan.nodes.remove(&key);
+            lan.moved.insert(key, addr(key + 10));
         }
         for key in 1..=2 {
-            net.begin(key, addr(key + 10), vec![addr(11)], &Config::lan("test"));
+            lan.spawn(key, addr(key + 10), vec![addr(11)], &Config::lan("test"));
         }
-        net.run(5_000);
+        lan.run(5_000);
 
-        net.start(4, 3, 90, addr(4), vec![addr(11), addr(3)], &Config::lan("test"));
-        net.run(60_000);
-        assert_eq!(net.running(3), [3, 4]);
+        lan.spawn_as(4, 3, 90, addr(4), vec![addr(11), addr(3)], &Config::lan("test"));
+        lan.run(60_000);
+        assert_eq!(lan.running(3), [3, 4]);
 
-        net.side.clear();
-        net.run(300_000);
-        assert_eq!(net.running(3).len(), 1, "seed {seed}: they reach each other");
-        assert_eq!(net.nodes.values().filter(|node| node.phase() == Phase::Running).count(), 3);
+        lan.side.clear();
+        lan.run(300_000);
+        assert_eq!(lan.running(3).len(), 1, "seed {seed}: they reach each other");
+        assert_eq!(lan.nodes.values().filter(|node| node.phase() == Phase::Running).count(), 3);
     }
 }

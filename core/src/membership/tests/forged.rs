@@ -3,8 +3,7 @@
 use core::time::Duration;
 use std::vec;
 
-use super::net::{record, traffic_to_victim};
-use super::support::forged_datagram;
+use super::support::{forged_datagram, record, traffic_to_victim};
 use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::command::Command;
 use crate::api::event::Event;

@@ -2,32 +2,31 @@
 
 use core::time::Duration;
 
-use super::net::Net;
 use crate::api::action::{MemberChange, Notice};
 use crate::api::boot::Phase;
 use crate::api::command::Command;
 use crate::api::event::Event;
 use crate::config::Config;
-use crate::lan::addr;
+use crate::lan::{Lan, addr};
 
 /// Makes all but the first `staying` members leave at intervals of `interval` milliseconds, and then runs for
 /// 30 seconds.
-fn leave_all_except(staying: u64, members: u64, interval: u64, seed: u64) -> Net {
-    let mut net = Net::new();
+fn leave_all_except(staying: u64, members: u64, interval: u64, seed: u64) -> Lan {
+    let mut lan = Lan::with_hosts();
     for _ in 0..seed {
-        net.rng.next_u64();
+        lan.rng.next_u64();
     }
     for key in 1..=members {
-        net.begin(key + seed % 3, addr(key + seed % 3), vec![addr(1 + seed % 3)], &Config::lan("test"));
+        lan.spawn(key + seed % 3, addr(key + seed % 3), vec![addr(1 + seed % 3)], &Config::lan("test"));
     }
-    net.run(5_000);
+    lan.run(5_000);
 
     for key in 1 + staying..=members {
-        net.event(key + seed % 3, Event::Command(Command::Leave { within: Duration::from_secs(20) }));
-        net.run(interval);
+        lan.event(key + seed % 3, Event::Command(Command::Leave { within: Duration::from_secs(20) }));
+        lan.run(interval);
     }
-    net.run(30_000);
-    net
+    lan.run(30_000);
+    lan
 }
 
 // Rule B12.
@@ -38,12 +37,12 @@ fn mass_leave_is_not_reported_as_failure() {
         [(1, 12, 0), (1, 12, 3), (1, 12, 10), (1, 30, 0), (1, 30, 4), (2, 20, 5), (3, 8, 20)]
     {
         for seed in 0..6 {
-            let net = leave_all_except(staying, members, interval, seed);
+            let lan = leave_all_except(staying, members, interval, seed);
 
-            let down = |(_, _, notice): &&(u64, _, Notice<'_>)| {
+            let down = |(_, notice): &&(u64, Notice<'_>)| {
                 matches!(notice, Notice::Member { change: MemberChange::Down, .. })
             };
-            let downs = net.notices.iter().filter(down).count();
+            let downs = lan.notices.iter().filter(down).count();
             assert_eq!(
                 downs, 0,
                 "{staying} of {members} stay, the others leave {interval} ms apart, seed {seed}"
@@ -57,23 +56,23 @@ fn mass_leave_is_not_reported_as_failure() {
 fn leave_before_join_completes_is_not_reported_as_failure() {
     let mut known = 0;
     for delay in 0..12 {
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         for key in 1..=4 {
-            net.begin(key, addr(key), vec![addr(1)], &Config::lan("test"));
+            lan.spawn(key, addr(key), vec![addr(1)], &Config::lan("test"));
         }
-        net.run(5_000);
+        lan.run(5_000);
 
-        net.begin(5, addr(5), vec![addr(1)], &Config::lan("test"));
-        net.run(delay);
-        net.event(5, Event::Command(Command::Leave { within: Duration::from_secs(5) }));
-        net.run(30_000);
+        lan.spawn(5, addr(5), vec![addr(1)], &Config::lan("test"));
+        lan.run(delay);
+        lan.event(5, Event::Command(Command::Leave { within: Duration::from_secs(5) }));
+        lan.run(30_000);
 
         let count = |change| {
-            let is_match = |(_, _, notice): &&(u64, _, Notice<'_>)| {
+            let is_match = |(_, notice): &&(u64, Notice<'_>)| {
                 let Notice::Member { member, change: reported } = notice else { return false };
                 member.id.0 == 5 && *reported == change
             };
-            net.notices.iter().filter(is_match).count()
+            lan.notices.iter().filter(is_match).count()
         };
         assert_eq!(count(MemberChange::Down), 0, "it leaves after {delay} ms");
         assert_eq!(count(MemberChange::Up), count(MemberChange::Left), "it leaves after {delay} ms");
@@ -87,13 +86,11 @@ fn leave_before_join_completes_is_not_reported_as_failure() {
 #[test]
 fn whole_cluster_leaves_without_waiting_for_timeout() {
     for (members, interval) in [(2, 0), (2, 3), (5, 0), (5, 7), (12, 0), (12, 2)] {
-        let mut net = leave_all_except(0, members, interval, 0);
-        assert!(net.nodes.values().all(|node| node.phase() == Phase::Left));
+        let lan = leave_all_except(0, members, interval, 0);
+        assert!(lan.nodes.values().all(|node| node.phase() == Phase::Left));
 
-        let departed = |(_, _, notice): &(u64, _, Notice<'_>)| matches!(notice, Notice::Departed { .. });
-        net.notices.retain(departed);
-        let first = net.notices[0].1;
-        let last = net.notices[net.notices.len() - 1].1;
+        let first = lan.departures[0];
+        let last = lan.departures[lan.departures.len() - 1];
         assert!(last.since(first) < Duration::from_secs(3), "{members} leave in {:?}", last.since(first));
     }
 }
@@ -102,21 +99,21 @@ fn whole_cluster_leaves_without_waiting_for_timeout() {
 #[ignore = "long"]
 fn leave_after_mass_failure_reaches_survivors() {
     for members in [16, 20, 25, 30] {
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         for key in 1..=members {
-            net.begin(key, addr(key), vec![addr(1)], &Config::lan("test"));
+            lan.spawn(key, addr(key), vec![addr(1)], &Config::lan("test"));
         }
-        net.run(10_000);
+        lan.run(10_000);
 
         for key in 5..members {
-            net.nodes.remove(&key);
+            lan.nodes.remove(&key);
         }
-        net.run(4_000);
-        net.event(members, Event::Command(Command::Leave { within: Duration::from_millis(50) }));
-        net.run(30_000);
+        lan.run(4_000);
+        lan.event(members, Event::Command(Command::Leave { within: Duration::from_millis(50) }));
+        lan.run(30_000);
 
         for observer in 1..=4 {
-            let changes = net.changes(observer, members);
+            let changes = lan.changes(observer, members);
             assert!(!changes.contains(&MemberChange::Down), "{observer} of {members}: {changes:?}");
         }
     }

@@ -3,8 +3,7 @@
 use core::time::Duration;
 use std::vec;
 
-use super::net::{Net, record};
-use super::support::forged_datagram;
+use super::support::{forged_datagram, record};
 use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::command::{Admission, Command};
 use crate::api::event::Event;
@@ -174,26 +173,26 @@ fn waiting_for_reseed_postpones_verdicts() {
 #[test]
 fn first_member_learns_its_address_from_joiner() {
     let config = Config::lan("test");
-    let mut net = Net::new();
-    net.start(1, 1, 10, "0.0.0.0:7".parse().expect("an address"), vec![], &config);
-    net.run(1_000);
+    let mut lan = Lan::with_hosts();
+    lan.spawn_as(1, 1, 10, "0.0.0.0:7".parse().expect("an address"), vec![], &config);
+    lan.run(1_000);
     for key in 2..=4 {
-        net.start(key, key, 10, "0.0.0.0:7".parse().expect("an address"), vec![addr(1)], &config);
+        lan.spawn_as(key, key, 10, "0.0.0.0:7".parse().expect("an address"), vec![addr(1)], &config);
     }
-    net.run(120_000);
+    lan.run(120_000);
 
     let view = |key: u64| -> Vec<_> {
-        net.nodes[&key].members().map(|member| (member.id.0, member.addr, member.state)).collect()
+        lan.nodes[&key].members().map(|member| (member.id.0, member.addr, member.state)).collect()
     };
-    let changes: Vec<_> = net
+    let changes: Vec<_> = lan
         .notices
         .iter()
-        .filter_map(|(key, at, notice)| {
+        .filter_map(|(key, notice)| {
             let Notice::Member { change, member } = notice else { return None };
             (*key == 2 && member.id.0 == 1).then(|| (at.as_millis(), *change))
         })
         .collect();
-    assert!(!net.nodes[&1].addr().ip().is_unspecified(), "{:?}\n{changes:?}", view(2));
+    assert!(!lan.nodes[&1].addr().ip().is_unspecified(), "{:?}\n{changes:?}", view(2));
 }
 
 // The standby must take over when the holder fails, although no contact remains to report the failure.
@@ -201,17 +200,17 @@ fn first_member_learns_its_address_from_joiner() {
 #[test]
 fn standby_takes_over_if_failed_holder_was_its_only_seed() {
     let config = Config::lan("test");
-    let mut net = Net::new();
-    net.start(1, 1, 1_000, addr(1), vec![addr(1)], &config);
-    net.run(5_000);
+    let mut lan = Lan::with_hosts();
+    lan.spawn_as(1, 1, 1_000, addr(1), vec![addr(1)], &config);
+    lan.run(5_000);
 
-    net.start(20, 1, 2_000, addr(20), vec![addr(1)], &config);
-    net.run(5_000);
-    net.nodes.remove(&1);
-    net.run(120_000);
+    lan.spawn_as(20, 1, 2_000, addr(20), vec![addr(1)], &config);
+    lan.run(5_000);
+    lan.nodes.remove(&1);
+    lan.run(120_000);
 
-    let notices: Vec<_> = net.notices.iter().filter(|(key, _, _)| *key == 20).collect();
-    assert_eq!(net.running(1), [20], "{notices:?}");
+    let notices: Vec<_> = lan.notices.iter().filter(|(key, _)| *key == 20).collect();
+    assert_eq!(lan.running(1), [20], "{notices:?}");
 }
 
 // Rule A2a must hold for the whole range of `Boot::epoch`, up to 2^63 - 2^32.
@@ -219,16 +218,16 @@ fn standby_takes_over_if_failed_holder_was_its_only_seed() {
 fn id_in_use_is_detected_at_high_epochs() {
     let config = Config::lan("test");
     for base in [1_u64 << 61, 1 << 62, (1 << 63) - (1 << 33)] {
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         for key in 1..=4 {
-            net.start(key, key, base + key, addr(key), vec![addr(1)], &config);
+            lan.spawn_as(key, key, base + key, addr(key), vec![addr(1)], &config);
         }
-        net.run(5_000);
+        lan.run(5_000);
 
-        net.start(20, 2, base + 10_000, addr(20), vec![addr(1)], &config);
-        net.run(30_000);
-        let notices: Vec<_> = net.notices.iter().filter(|(key, _, _)| *key == 20).collect();
-        assert_eq!(net.nodes[&20].phase(), Phase::Waiting, "base {base}: {notices:?}, {:?}", net.running(2));
+        lan.spawn_as(20, 2, base + 10_000, addr(20), vec![addr(1)], &config);
+        lan.run(30_000);
+        let notices: Vec<_> = lan.notices.iter().filter(|(key, _)| *key == 20).collect();
+        assert_eq!(lan.nodes[&20].phase(), Phase::Waiting, "base {base}: {notices:?}, {:?}", lan.running(2));
     }
 }
 
@@ -259,20 +258,20 @@ fn leave_during_pending_reseed_is_announced() {
 fn three_duplicates_leave_one_survivor_after_partition_heals() {
     let config = Config::lan("test");
     for order in 0..6 {
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         for key in 1..=6 {
-            net.start(key, key, 1_000, addr(key), vec![addr(1), addr(3), addr(5)], &config);
+            lan.spawn_as(key, key, 1_000, addr(key), vec![addr(1), addr(3), addr(5)], &config);
         }
-        net.run(5_000);
+        lan.run(5_000);
 
         for key in [1, 2, 3, 4, 5, 6] {
-            net.side.insert(key, (key % 3) as u8);
+            lan.side.insert(key, (key % 3) as u8);
         }
-        net.run(60_000);
+        lan.run(60_000);
 
         for (key, side) in [(20, 0), (21, 1), (22, 2)] {
-            net.side.insert(key, side);
-            net.start(
+            lan.side.insert(key, side);
+            lan.spawn_as(
                 key,
                 9,
                 [1, 5_000, 1 << 40][((key + order) % 3) as usize],
@@ -280,15 +279,15 @@ fn three_duplicates_leave_one_survivor_after_partition_heals() {
                 vec![addr(1), addr(3), addr(5)],
                 &config,
             );
-            net.run(1_000 * order);
+            lan.run(1_000 * order);
         }
-        net.run(60_000);
-        assert_eq!(net.running(9).len(), 3);
+        lan.run(60_000);
+        assert_eq!(lan.running(9).len(), 3);
 
-        net.side.clear();
-        net.run(120_000);
-        assert_eq!(net.running(9).len(), 1, "order {order}");
-        assert!(net.false_stops.is_empty());
+        lan.side.clear();
+        lan.run(120_000);
+        assert_eq!(lan.running(9).len(), 1, "order {order}");
+        assert!(lan.false_stops.is_empty());
     }
 }
 
@@ -302,21 +301,21 @@ fn recently_restarted_seed_does_not_free_id_in_use() {
     let seeds = vec![addr(1), addr(3), addr(4)];
     let mut failures = Vec::new();
     for delay in [0, 1, 2, 3, 4, 6, 8, 12, 20, 50] {
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         for key in 1..=30 {
-            net.start(key, key, 1_000_000, addr(key), seeds.clone(), &config);
+            lan.spawn_as(key, key, 1_000_000, addr(key), seeds.clone(), &config);
         }
-        net.run(10_000);
+        lan.run(10_000);
 
-        net.nodes.remove(&1);
-        net.run(100);
-        net.start(1, 1, 2_000_000, addr(1), seeds.clone(), &config);
-        net.run(delay);
-        net.start(100, 2, 1, addr(100), seeds.clone(), &config);
-        net.run(60_000);
+        lan.nodes.remove(&1);
+        lan.run(100);
+        lan.spawn_as(1, 1, 2_000_000, addr(1), seeds.clone(), &config);
+        lan.run(delay);
+        lan.spawn_as(100, 2, 1, addr(100), seeds.clone(), &config);
+        lan.run(60_000);
 
-        if net.running(2) != [2] {
-            failures.push((delay, net.running(2)));
+        if lan.running(2) != [2] {
+            failures.push((delay, lan.running(2)));
         }
     }
 
@@ -328,23 +327,23 @@ fn recently_restarted_seed_does_not_free_id_in_use() {
 fn rejoin_that_races_with_standby_leaves_one_survivor() {
     let config = Config::lan("test");
     for gap in [0, 1, 10, 100, 1_000, 5_000] {
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         let seeds = vec![addr(1), addr(3)];
         for key in 1..=4 {
-            net.start(key, key, 1_000, addr(key), seeds.clone(), &config);
+            lan.spawn_as(key, key, 1_000, addr(key), seeds.clone(), &config);
         }
-        net.run(5_000);
+        lan.run(5_000);
 
-        net.start(20, 2, 5, addr(20), seeds.clone(), &config);
-        net.run(3_000);
+        lan.spawn_as(20, 2, 5, addr(20), seeds.clone(), &config);
+        lan.run(3_000);
 
-        net.event(2, Event::Command(Command::Leave { within: Duration::from_secs(1) }));
-        net.run(gap);
-        net.event(2, Event::Command(Command::Join { seeds: seeds.clone() }));
-        net.run(50_000);
+        lan.event(2, Event::Command(Command::Leave { within: Duration::from_secs(1) }));
+        lan.run(gap);
+        lan.event(2, Event::Command(Command::Join { seeds: seeds.clone() }));
+        lan.run(50_000);
 
-        assert_eq!(net.running(2).len(), 1, "gap {gap}");
-        assert!(net.false_stops.is_empty());
+        assert_eq!(lan.running(2).len(), 1, "gap {gap}");
+        assert!(lan.false_stops.is_empty());
     }
 }
 
@@ -352,29 +351,29 @@ fn rejoin_that_races_with_standby_leaves_one_survivor() {
 #[test]
 fn commands_while_waiting_for_id_cause_no_conflict() {
     let config = Config::lan("test");
-    let mut net = Net::new();
+    let mut lan = Lan::with_hosts();
     for key in 1..=4 {
-        net.start(key, key, 1_000, addr(key), vec![addr(1)], &config);
+        lan.spawn_as(key, key, 1_000, addr(key), vec![addr(1)], &config);
     }
-    net.run(5_000);
+    lan.run(5_000);
 
-    net.start(20, 2, 2_000, addr(20), vec![addr(1)], &config);
+    lan.spawn_as(20, 2, 2_000, addr(20), vec![addr(1)], &config);
     for _ in 0..20 {
-        net.run(700);
-        net.event(20, Event::Command(Command::Leave { within: Duration::MAX }));
-        assert_eq!(net.nodes[&20].phase(), Phase::Left);
-        net.event(20, Event::Command(Command::SetAddr(addr(21))));
-        net.event(20, Event::Command(Command::Join { seeds: vec![addr(3)] }));
-        net.event(20, Event::Command(Command::SetMeta(vec![1])));
-        net.event(20, Event::Command(Command::SetPeers(vec![addr(20), addr(4)])));
-        net.event(20, Event::Command(Command::RemovePeer(NodeId(3))));
-        net.seed(20);
+        lan.run(700);
+        lan.event(20, Event::Command(Command::Leave { within: Duration::MAX }));
+        assert_eq!(lan.nodes[&20].phase(), Phase::Left);
+        lan.event(20, Event::Command(Command::SetAddr(addr(21))));
+        lan.event(20, Event::Command(Command::Join { seeds: vec![addr(3)] }));
+        lan.event(20, Event::Command(Command::SetMeta(vec![1])));
+        lan.event(20, Event::Command(Command::SetPeers(vec![addr(20), addr(4)])));
+        lan.event(20, Event::Command(Command::RemovePeer(NodeId(3))));
+        lan.reseed(20);
     }
 
-    net.run(1_000);
-    assert_eq!(net.running(2), [2]);
+    lan.run(1_000);
+    assert_eq!(lan.running(2), [2]);
     let has_conflict =
-        net.notices.iter().any(|(_, _, notice)| matches!(notice, Notice::IdentityConflict { .. }));
+        lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::IdentityConflict { .. }));
     assert!(!has_conflict, "nothing was published");
 }
 
@@ -382,17 +381,17 @@ fn commands_while_waiting_for_id_cause_no_conflict() {
 #[test]
 fn member_with_dead_seed_learns_its_address_from_joiner() {
     let config = Config::lan("test");
-    let mut net = Net::new();
-    net.begin(1, "0.0.0.0:7".parse().expect("an address"), vec![addr(9)], &config);
-    net.run(30_000);
+    let mut lan = Lan::with_hosts();
+    lan.spawn(1, "0.0.0.0:7".parse().expect("an address"), vec![addr(9)], &config);
+    lan.run(30_000);
 
-    net.begin(2, addr(2), vec![addr(1)], &config);
-    net.begin(3, addr(3), vec![addr(1)], &config);
-    net.run(300_000);
+    lan.spawn(2, addr(2), vec![addr(1)], &config);
+    lan.spawn(3, addr(3), vec![addr(1)], &config);
+    lan.run(300_000);
 
-    let local = net.nodes[&1].addr();
-    assert!(!local.ip().is_unspecified(), "{local} {:?} {:?}", net.changes(2, 1), net.state(2, 1));
-    assert_eq!(net.state(2, 1), Some(MemberState::Alive));
+    let local = lan.nodes[&1].addr();
+    assert!(!local.ip().is_unspecified(), "{local} {:?} {:?}", lan.changes(2, 1), lan.member_state(2, 1));
+    assert_eq!(lan.member_state(2, 1), Some(MemberState::Alive));
 }
 
 // No clock value may cause a panic or an endless loop.
@@ -580,24 +579,24 @@ fn node_keeps_running_after_reseed_at_any_point() {
 /// Restarts node 2 without state, in an epoch that may be below its predecessor's. Runs until node 1, which
 /// knows the predecessor, has contacted it and it has joined. Varying `seconds` varies the boot numbers.
 /// Returns the network and the predecessor's epoch.
-fn joined_in_reused_epoch(seconds: u64) -> (Net, u64) {
+fn joined_in_reused_epoch(seconds: u64) -> (Lan, u64) {
     let config = Config::lan("test");
-    let mut net = Net::new();
-    net.start(1, 1, 10, addr(1), vec![addr(2)], &config);
-    net.start(2, 2, 7, addr(2), vec![addr(1)], &config);
-    net.run(1_000 * seconds);
+    let mut lan = Lan::with_hosts();
+    lan.spawn_as(1, 1, 10, addr(1), vec![addr(2)], &config);
+    lan.spawn_as(2, 2, 7, addr(2), vec![addr(1)], &config);
+    lan.run(1_000 * seconds);
 
-    let previous = net.nodes.remove(&2).expect("the node exists").incarnation().epoch;
-    net.run(30_000);
-    assert_eq!(net.state(1, 2), Some(MemberState::Down));
+    let previous = lan.nodes.remove(&2).expect("the node exists").incarnation().epoch;
+    lan.run(30_000);
+    assert_eq!(lan.member_state(1, 2), Some(MemberState::Down));
 
-    net.start(2, 2, 7, addr(2), vec![addr(9)], &config);
-    net.notices.clear();
+    lan.spawn_as(2, 2, 7, addr(2), vec![addr(9)], &config);
+    lan.notices.clear();
     for _ in 0..120_000 {
-        net.run(1);
-        let joined = |(key, _, notice): &_| *key == 2 && matches!(notice, Notice::Joined { .. });
-        if net.notices.iter().any(joined) {
-            return (net, previous);
+        lan.run(1);
+        let joined = |(key, notice): &_| *key == 2 && matches!(notice, Notice::Joined { .. });
+        if lan.notices.iter().any(joined) {
+            return (lan, previous);
         }
     }
     panic!("node 1 does not contact its seed");
@@ -608,12 +607,15 @@ fn joined_in_reused_epoch(seconds: u64) -> (Net, u64) {
 #[test]
 fn process_in_reused_epoch_jumps_at_first_contact() {
     for seconds in 5..15 {
-        let (mut net, previous) = joined_in_reused_epoch(seconds);
-        net.run(10);
-        let epoch = net.nodes[&2].incarnation().epoch;
+        let (mut lan, previous) = joined_in_reused_epoch(seconds);
+        lan.run(10);
+        let epoch = lan.nodes[&2].incarnation().epoch;
         assert!(epoch > previous, "{epoch} after {previous}");
-        net.run(1_000);
-        assert_eq!((net.state(1, 2), net.state(2, 1)), (Some(MemberState::Alive), Some(MemberState::Alive)));
+        lan.run(1_000);
+        assert_eq!(
+            (lan.member_state(1, 2), lan.member_state(2, 1)),
+            (Some(MemberState::Alive), Some(MemberState::Alive))
+        );
     }
 }
 
@@ -643,23 +645,23 @@ fn restored_snapshot_moves_above_reused_incarnation_whichever_record_wins() {
 #[test]
 fn restored_snapshot_with_reused_incarnation_is_reached_at_new_address() {
     for to in [addr(3), addr(77)] {
-        let mut net = Net::new();
+        let mut lan = Lan::with_hosts();
         let config = Config::lan("test");
         for key in [1, 2, 5] {
-            net.begin(key, addr(key), vec![addr(1)], &config);
+            lan.spawn(key, addr(key), vec![addr(1)], &config);
         }
-        net.run(3_000);
+        lan.run(3_000);
 
-        let snapshot = net.nodes[&5].clone();
-        net.event(5, Event::Command(Command::SetMeta(vec![7])));
-        net.run(500);
+        let snapshot = lan.nodes[&5].clone();
+        lan.event(5, Event::Command(Command::SetMeta(vec![7])));
+        lan.run(500);
 
-        net.nodes.insert(5, snapshot);
-        net.moved.insert(5, to);
-        net.event(5, Event::Command(Command::SetAddr(to)));
-        net.run(30_000);
+        lan.nodes.insert(5, snapshot);
+        lan.moved.insert(5, to);
+        lan.event(5, Event::Command(Command::SetAddr(to)));
+        lan.run(30_000);
 
-        let stored = net.nodes[&1].member(NodeId(5)).map(|member| (member.addr, member.state));
+        let stored = lan.nodes[&1].member(NodeId(5)).map(|member| (member.addr, member.state));
         assert_eq!(stored, Some((to, MemberState::Alive)));
     }
 }

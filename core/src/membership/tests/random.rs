@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use std::string::{String, ToString as _};
 use std::vec;
 
-use super::net::Net;
 use crate::api::action::Notice;
 use crate::api::command::{Admission, Command};
 use crate::api::event::Event;
 use crate::base::rng::Stream;
 use crate::config::AdmissionPolicy;
-use crate::lan::addr;
+use crate::lan::{Lan, addr};
 use crate::membership::*;
 use crate::node::Node;
 
@@ -39,97 +38,97 @@ fn fuzz_duplicates(round: u64, verbose: bool) -> Result<(), String> {
     let mut rng = Rng::new(seed, Stream::Membership);
     let config = Config::lan("test");
 
-    let mut net = Net::new();
+    let mut lan = Lan::with_hosts();
     let seeds = vec![addr(1), addr(2)];
     for key in 1..=4 {
-        net.start(key, key, 1_000 + rng.below(5) as u64, addr(key), seeds.clone(), &config);
+        lan.spawn_as(key, key, 1_000 + rng.below(5) as u64, addr(key), seeds.clone(), &config);
     }
-    net.run(5_000);
+    lan.run(5_000);
 
     let mut next = 20;
     let mut saved: Vec<Node> = Vec::new();
     let mut log: Vec<String> = Vec::new();
     for _ in 0..25 {
-        let keys: Vec<u64> = net.nodes.keys().copied().collect();
+        let keys: Vec<u64> = lan.nodes.keys().copied().collect();
         let key = keys[rng.below(keys.len())];
-        let now = net.now;
+        let now = lan.now;
         match rng.below(12) {
             0 | 1 => {
                 let id = 2 + rng.below(3) as u64;
                 let epoch = [1, 1_003, 1 << 40][rng.below(3)];
                 log.push(std::format!("{now} start {next} as {id} epoch {epoch}"));
-                net.start(next, id, epoch, addr(next), seeds.clone(), &config);
+                lan.spawn_as(next, id, epoch, addr(next), seeds.clone(), &config);
                 next += 1;
             }
-            2 => saved.extend(net.nodes.get(&key).filter(|node| node.id().0 != 1).cloned()),
-            3 if net.nodes.len() > 4 && key != 1 => {
+            2 => saved.extend(lan.nodes.get(&key).filter(|node| node.id().0 != 1).cloned()),
+            3 if lan.nodes.len() > 4 && key != 1 => {
                 log.push(std::format!("{now} crash {key}"));
-                net.nodes.remove(&key);
+                lan.nodes.remove(&key);
             }
             4 | 5 if !saved.is_empty() => {
                 let node = saved[rng.below(saved.len())].clone();
                 log.push(std::format!("{now} resume {} {:?} at {next}", node.id(), node.phase()));
-                net.nodes.insert(next, node);
-                net.seed(next);
+                lan.nodes.insert(next, node);
+                lan.reseed(next);
                 if rng.below(2) == 0 {
-                    net.run(rng.below(4_000) as u64);
+                    lan.run(rng.below(4_000) as u64);
                 }
-                net.event(next, Event::Command(Command::Join { seeds: seeds.clone() }));
-                net.event(next, Event::Command(Command::SetAddr(addr(next))));
+                lan.event(next, Event::Command(Command::Join { seeds: seeds.clone() }));
+                lan.event(next, Event::Command(Command::SetAddr(addr(next))));
                 next += 1;
             }
             6 | 7 => {
                 for key in keys {
-                    net.side.insert(key, u8::from(rng.below(2) == 0));
+                    lan.side.insert(key, u8::from(rng.below(2) == 0));
                 }
-                log.push(std::format!("{now} cut {:?}", net.side));
+                log.push(std::format!("{now} cut {:?}", lan.side));
             }
             8 => {
                 log.push(std::format!("{now} heal"));
-                net.side.clear();
+                lan.side.clear();
             }
             9 if key != 1 => {
                 log.push(std::format!("{now} leave and join {key}"));
                 let within = [Duration::ZERO, Duration::from_secs(1)][rng.below(2)];
-                net.event(key, Event::Command(Command::Leave { within }));
-                net.run([0, 100, 3_000][rng.below(3)]);
-                net.event(key, Event::Command(Command::Join { seeds: seeds.clone() }));
+                lan.event(key, Event::Command(Command::Leave { within }));
+                lan.run([0, 100, 3_000][rng.below(3)]);
+                lan.event(key, Event::Command(Command::Join { seeds: seeds.clone() }));
             }
-            10 => net.seed(key),
+            10 => lan.reseed(key),
             _ => {}
         }
-        net.run([1, 50, 500, 3_000, 20_000][rng.below(5)]);
+        lan.run([1, 50, 500, 3_000, 20_000][rng.below(5)]);
     }
 
-    net.side.clear();
+    lan.side.clear();
     // Rejoin the processes that have left, and correct wrong advertised addresses.
     for _ in 0..3 {
-        let keys: Vec<u64> = net.nodes.keys().copied().collect();
+        let keys: Vec<u64> = lan.nodes.keys().copied().collect();
         for key in keys {
-            if net.nodes[&key].phase() == Phase::Left {
-                net.event(key, Event::Command(Command::Join { seeds: seeds.clone() }));
+            if lan.nodes[&key].phase() == Phase::Left {
+                lan.event(key, Event::Command(Command::Join { seeds: seeds.clone() }));
             }
-            if net.nodes[&key].addr() != addr(key) {
-                net.event(key, Event::Command(Command::SetAddr(addr(key))));
+            if lan.nodes[&key].addr() != addr(key) {
+                lan.event(key, Event::Command(Command::SetAddr(addr(key))));
             }
         }
-        net.run(5_000);
+        lan.run(5_000);
     }
-    log.push(std::format!("{} calm", net.now));
-    net.run(200_000);
+    log.push(std::format!("{} calm", lan.now));
+    lan.run(200_000);
 
     // Each id has at most one process, and all tables agree.
     let mut errors = Vec::new();
-    let ids: BTreeSet<u64> = net.nodes.values().map(|node| node.id().0).collect();
+    let ids: BTreeSet<u64> = lan.nodes.values().map(|node| node.id().0).collect();
     for id in &ids {
-        let running = net.running(*id);
+        let running = lan.running(*id);
         if running.len() > 1 {
             errors.push(std::format!("id {id}: running {running:?}"));
         }
     }
-    let running_nodes = || net.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
-    errors.extend(net.replay_notices(20).err());
-    for stop in &net.false_stops {
+    let running_nodes = || lan.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
+    errors.extend(replay_notices(&lan, 20).err());
+    for stop in &lan.false_stops {
         errors.push(std::format!("stopped alone: {stop:?}"));
     }
 
@@ -154,8 +153,8 @@ fn fuzz_duplicates(round: u64, verbose: bool) -> Result<(), String> {
     // The converged state is stable.
     let before: u64 = running_nodes().map(|(_, node)| node.stats().reconciliations).sum();
     let incarnations: Vec<_> = running_nodes().map(|(_, node)| node.incarnation()).collect();
-    net.run(60_000);
-    let running_nodes = || net.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
+    lan.run(60_000);
+    let running_nodes = || lan.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
     let after: u64 = running_nodes().map(|(_, node)| node.stats().reconciliations).sum();
     if before != after {
         errors.push(std::format!("{} comparisons in the steady state", after.saturating_sub(before)));
@@ -168,9 +167,9 @@ fn fuzz_duplicates(round: u64, verbose: bool) -> Result<(), String> {
         return Ok(());
     }
     if verbose {
-        for (key, at, notice) in &net.notices {
+        for (key, notice) in &lan.notices {
             if !matches!(notice, Notice::Member { .. }) {
-                log.push(std::format!("   {at} {key} {notice:?}"));
+                log.push(std::format!("   {key} {notice:?}"));
             }
         }
     }
@@ -203,94 +202,94 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
     }
     let forget_after = settings.forget_after;
 
-    let mut net = Net::new();
+    let mut lan = Lan::with_hosts();
     let seeds = vec![addr(1), addr(2)];
     for key in 1..=6 {
-        net.start(key, key, 1_000, addr(key), seeds.clone(), &config);
+        lan.spawn_as(key, key, 1_000, addr(key), seeds.clone(), &config);
     }
-    net.run(5_000);
+    lan.run(5_000);
 
     let mut paused: BTreeMap<u64, Node> = BTreeMap::new();
     let mut log: Vec<String> = Vec::new();
     for _ in 0..40 {
-        let keys: Vec<u64> = net.nodes.keys().copied().collect();
+        let keys: Vec<u64> = lan.nodes.keys().copied().collect();
         let key = keys[rng.below(keys.len())];
-        let now = net.now;
+        let now = lan.now;
         let other = NodeId(1 + rng.below(9) as u64);
         match rng.below(13) {
             0 | 1 => {
                 let key = 2 + rng.below(8) as u64;
-                if !net.nodes.contains_key(&key) && !paused.contains_key(&key) {
+                if !lan.nodes.contains_key(&key) && !paused.contains_key(&key) {
                     let epoch = [1, 1_003, now.as_nanos()][rng.below(3)];
                     log.push(std::format!("{now} start {key} epoch {epoch}"));
-                    net.start(key, key, epoch, addr(key), seeds.clone(), &config);
+                    lan.spawn_as(key, key, epoch, addr(key), seeds.clone(), &config);
                 }
             }
             2 if key != 1 => {
                 log.push(std::format!("{now} crash {key}"));
-                net.nodes.remove(&key);
+                lan.nodes.remove(&key);
             }
             3 if key != 1 => {
                 log.push(std::format!("{now} sleep {key}"));
-                let node = net.nodes.remove(&key).expect("the node exists");
+                let node = lan.nodes.remove(&key).expect("the node exists");
                 paused.insert(key, node);
             }
             4 | 5 => {
                 if let Some((key, node)) = paused.pop_first() {
                     log.push(std::format!("{now} wake {key}"));
-                    net.nodes.insert(key, node);
-                    net.event(key, Event::Tick);
+                    lan.nodes.insert(key, node);
+                    lan.event(key, Event::Tick);
                 }
             }
             6 => {
                 for key in keys {
-                    net.side.insert(key, u8::from(rng.below(2) == 0));
+                    lan.side.insert(key, u8::from(rng.below(2) == 0));
                 }
-                log.push(std::format!("{now} cut {:?}", net.side));
+                log.push(std::format!("{now} cut {:?}", lan.side));
             }
             7 => {
                 log.push(std::format!("{now} heal"));
-                net.side.clear();
+                lan.side.clear();
             }
             8 if key != 1 => {
                 log.push(std::format!("{now} leave {key}"));
-                net.event(key, Event::Command(Command::Leave { within: Duration::from_secs(1) }));
+                lan.event(key, Event::Command(Command::Leave { within: Duration::from_secs(1) }));
             }
             9 => {
                 log.push(std::format!("{now} join {key}"));
-                net.event(key, Event::Command(Command::Join { seeds: seeds.clone() }));
+                lan.event(key, Event::Command(Command::Join { seeds: seeds.clone() }));
             }
             10 => {
                 let alive =
-                    net.nodes[&key].member(other).is_some_and(|member| member.state != MemberState::Left);
+                    lan.nodes[&key].member(other).is_some_and(|member| member.state != MemberState::Left);
                 if alive && other.0 != 1 {
                     log.push(std::format!("{now} {key} removes {other}"));
-                    net.event(key, Event::Command(Command::RemovePeer(other)));
+                    lan.event(key, Event::Command(Command::RemovePeer(other)));
                 }
             }
             11 => {
                 let admission = [Admission::Accept, Admission::Veto][rng.below(2)];
                 if key != other.0 {
-                    net.event(key, Event::Command(Command::Admit { id: other, admission }));
+                    lan.event(key, Event::Command(Command::Admit { id: other, admission }));
                 }
             }
-            _ => net.event(key, Event::Command(Command::SetMeta(vec![1; rng.below(9)]))),
+            _ => lan.event(key, Event::Command(Command::SetMeta(vec![1; rng.below(9)]))),
         }
-        net.run([1, 50, 500, 3_000, 20_000, 60_000][rng.below(6)]);
+        lan.run([1, 50, 500, 3_000, 20_000, 60_000][rng.below(6)]);
     }
 
     // End all faults, and wait until the tombstones have expired.
-    net.side.clear();
+    lan.side.clear();
     for (key, node) in paused {
-        net.nodes.insert(key, node);
-        net.event(key, Event::Tick);
+        lan.nodes.insert(key, node);
+        lan.event(key, Event::Tick);
     }
-    log.push(std::format!("{} calm", net.now));
-    net.run(60_000 + u64::try_from(forget_after.as_millis()).expect("the duration fits") * 2);
+    log.push(std::format!("{} calm", lan.now));
+    lan.run(60_000 + u64::try_from(forget_after.as_millis()).expect("the duration fits") * 2);
 
     let mut errors = Vec::new();
-    errors.extend(net.replay_notices(20).err());
-    let running_nodes = || net.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
+    errors.extend(replay_notices(&lan, 20).err());
+    let running_nodes = || lan.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
     let mut roots: Vec<_> = running_nodes().map(|(_, node)| node.roots()).collect();
     roots.dedup();
     if roots.len() != 1 {
@@ -316,8 +315,8 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
     // Converged tables cause no further reconciliation.
     let before: u64 = running_nodes().map(|(_, node)| node.stats().reconciliations).sum();
     let running_before: Vec<_> = running_nodes().map(|(key, _)| *key).collect();
-    net.run(60_000);
-    let running_nodes = || net.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
+    lan.run(60_000);
+    let running_nodes = || lan.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
     let after: u64 = running_nodes().map(|(_, node)| node.stats().reconciliations).sum();
     if running_before == running_nodes().map(|(key, _)| *key).collect::<Vec<_>>() && before != after {
         errors.push(std::format!("{} comparisons in the steady state", after.saturating_sub(before)));
@@ -327,8 +326,8 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
         return Ok(());
     }
     if verbose {
-        for (key, at, notice) in &net.notices {
-            log.push(std::format!("   {at} {key} {notice:?}"));
+        for (key, notice) in &lan.notices {
+            log.push(std::format!("   {key} {notice:?}"));
         }
     }
     errors.truncate(3);
@@ -346,13 +345,13 @@ fn tables_converge_after_random_faults() {
 }
 
 /// Describes the first case in which an observer's notices are out of order or disagree with its view.
-fn find_view_mismatch(net: &Net, vetoed: &BTreeSet<(u64, u64)>) -> Option<String> {
-    let notified = match net.replay_notices(u64::MAX) {
+fn find_view_mismatch(lan: &Lan, vetoed: &BTreeSet<(u64, u64)>) -> Option<String> {
+    let notified = match replay_notices(lan, u64::MAX) {
         Ok(notified) => notified,
         Err(error) => return Some(error),
     };
 
-    for (observer, node) in &net.nodes {
+    for (observer, node) in &lan.nodes {
         for subject in (1..=9_u64).filter(|subject| subject != observer) {
             let view = node.member(NodeId(subject)).map(|member| member.state);
             let notified = notified.get(&(*observer, subject)).and_then(|(_, state)| *state);
@@ -387,15 +386,15 @@ fn fuzz_view(round: u64) -> Result<(), String> {
         config.membership.admission = AdmissionPolicy::Ask(Duration::from_secs(3));
     }
 
-    let mut net = Net::new();
-    net.rng = Rng::new(seed, Stream::Epoch);
+    let mut lan = Lan::with_hosts();
+    lan.rng = Rng::new(seed, Stream::Epoch);
     let members = 2 + rng.below(4);
     let n = members as u64;
     let seeds = vec![addr(1), addr(2)];
     for key in 1..=n {
-        net.begin(key, addr(key), seeds.clone(), &config);
+        lan.spawn(key, addr(key), seeds.clone(), &config);
     }
-    net.run(5_000);
+    lan.run(5_000);
 
     let mut vetoed = BTreeSet::new();
     let mut log: Vec<String> = Vec::new();
@@ -405,97 +404,98 @@ fn fuzz_view(round: u64) -> Result<(), String> {
         let other = 1 + rng.below(members) as u64;
         match rng.below(12) {
             0..=3 => {
-                net.broken_links = (1..=n)
-                    .filter(|peer_key| *peer_key != key)
-                    .map(|peer_key| (peer_key.min(key), peer_key.max(key)))
-                    .collect();
-                net.run(6_000 + rng.below(15_000) as u64);
-                net.broken_links.clear();
-                log.push(std::format!("{} flap {key}", net.now));
+                lan.set_broken_links(
+                    (1..=n)
+                        .filter(|peer_key| *peer_key != key)
+                        .map(|peer_key| (peer_key.min(key), peer_key.max(key))),
+                );
+                lan.run(6_000 + rng.below(15_000) as u64);
+                lan.broken.clear();
+                log.push(std::format!("{} flap {key}", lan.now));
             }
-            4 if net.nodes.len() > 2 => {
-                log.push(std::format!("{} crash {key}", net.now));
-                net.nodes.remove(&key);
+            4 if lan.nodes.len() > 2 => {
+                log.push(std::format!("{} crash {key}", lan.now));
+                lan.nodes.remove(&key);
                 crashed.insert(key);
-                net.notices.retain(|(observer, ..)| *observer != key);
+                lan.notices.retain(|(observer, ..)| *observer != key);
                 vetoed.retain(|(observer, _)| *observer != key);
             }
             5 => {
                 for key in core::mem::take(&mut crashed) {
-                    log.push(std::format!("{} start {key}", net.now));
-                    net.begin(key, addr(key), seeds.clone(), &config);
+                    log.push(std::format!("{} start {key}", lan.now));
+                    lan.spawn(key, addr(key), seeds.clone(), &config);
                 }
             }
             6 => {
-                log.push(std::format!("{} leave, join {key}", net.now));
-                net.event(key, Event::Command(Command::Leave { within: Duration::from_secs(1) }));
-                net.run([100, 5_000, 70_000][rng.below(3)]);
-                net.event(key, Event::Command(Command::Join { seeds: seeds.clone() }));
+                log.push(std::format!("{} leave, join {key}", lan.now));
+                lan.event(key, Event::Command(Command::Leave { within: Duration::from_secs(1) }));
+                lan.run([100, 5_000, 70_000][rng.below(3)]);
+                lan.event(key, Event::Command(Command::Join { seeds: seeds.clone() }));
             }
             7 if key != other => {
-                log.push(std::format!("{} {key} vetoes {other}", net.now));
+                log.push(std::format!("{} {key} vetoes {other}", lan.now));
                 vetoed.insert((key, other));
                 let id = NodeId(other);
-                net.event(key, Event::Command(Command::Admit { id, admission: Admission::Veto }));
+                lan.event(key, Event::Command(Command::Admit { id, admission: Admission::Veto }));
             }
             8 if key != other => {
-                log.push(std::format!("{} {key} accepts {other}", net.now));
+                log.push(std::format!("{} {key} accepts {other}", lan.now));
                 let id = NodeId(other);
-                net.event(key, Event::Command(Command::Admit { id, admission: Admission::Accept }));
+                lan.event(key, Event::Command(Command::Admit { id, admission: Admission::Accept }));
             }
             9 => {
-                if let Some(node) = net.nodes.remove(&key) {
-                    log.push(std::format!("{} {key} sleeps", net.now));
-                    net.run([3_000, 40_000, 700_000][rng.below(3)]);
+                if let Some(node) = lan.nodes.remove(&key) {
+                    log.push(std::format!("{} {key} sleeps", lan.now));
+                    lan.run([3_000, 40_000, 700_000][rng.below(3)]);
                     let bytes = postcard::to_allocvec(&node).expect("the state is serialisable");
-                    net.nodes.insert(key, postcard::from_bytes(&bytes).expect("the bytes were just encoded"));
-                    net.event(
+                    lan.nodes.insert(key, postcard::from_bytes(&bytes).expect("the bytes were just encoded"));
+                    lan.event(
                         key,
                         Event::Seed(rng.next_u64().to_le_bytes().repeat(4).try_into().expect("32 bytes")),
                     );
                 }
             }
             10 => {
-                log.push(std::format!("{} meta {key}", net.now));
+                log.push(std::format!("{} meta {key}", lan.now));
                 let meta = rng.next_u64().to_le_bytes().to_vec();
-                net.event(key, Event::Command(Command::SetMeta(meta)));
+                lan.event(key, Event::Command(Command::SetMeta(meta)));
             }
-            _ => net.event(
+            _ => lan.event(
                 key,
                 Event::Seed(rng.next_u64().to_le_bytes().repeat(4).try_into().expect("32 bytes")),
             ),
         }
 
-        net.run([10, 500, 5_000, 20_000][rng.below(4)]);
-        if let Some(error) = find_view_mismatch(&net, &vetoed) {
+        lan.run([10, 500, 5_000, 20_000][rng.below(4)]);
+        if let Some(error) = find_view_mismatch(&lan, &vetoed) {
             return Err(std::format!("round {round}, {n} members: {error}\n{}", log.join("\n")));
         }
     }
 
     // Restart the stopped members, and wait until flap damping has ended.
     for key in 1..=n {
-        if net.nodes.get(&key).is_none_or(|node| node.phase() != Phase::Running) {
-            net.nodes.remove(&key);
-            net.notices.retain(|(observer, ..)| *observer != key);
+        if lan.nodes.get(&key).is_none_or(|node| node.phase() != Phase::Running) {
+            lan.nodes.remove(&key);
+            lan.notices.retain(|(observer, ..)| *observer != key);
             vetoed.retain(|(observer, _)| *observer != key);
-            net.begin(key, addr(key), seeds.clone(), &config);
+            lan.spawn(key, addr(key), seeds.clone(), &config);
         }
     }
-    net.run(1_000_000);
-    if let Some(error) = find_view_mismatch(&net, &vetoed) {
+    lan.run(1_000_000);
+    if let Some(error) = find_view_mismatch(&lan, &vetoed) {
         return Err(std::format!("round {round}, {n} members, calm: {error}\n{}", log.join("\n")));
     }
 
-    for (observer, node) in &net.nodes {
-        for subject in net
+    for (observer, node) in &lan.nodes {
+        for subject in lan
             .nodes
             .keys()
             .filter(|subject| *subject != observer && !vetoed.contains(&(*observer, **subject)))
         {
-            if net.state(*observer, *subject) != Some(MemberState::Alive) {
+            if lan.member_state(*observer, *subject) != Some(MemberState::Alive) {
                 return Err(std::format!(
                     "round {round}: {observer} shows {:?} of {subject}, probation {:?}\n{}",
-                    net.state(*observer, *subject),
+                    lan.member_state(*observer, *subject),
                     node.probation(NodeId(*subject)),
                     log.join("\n")
                 ));
@@ -509,4 +509,38 @@ fn fuzz_view(round: u64) -> Result<(), String> {
 #[ignore = "long"]
 fn view_matches_notices_after_random_faults() {
     check_rounds(6, |round, _| fuzz_view(round));
+}
+
+/// For each (observer, member), the last notified change and the state that the notices imply.
+type LastNotices = BTreeMap<(u64, u64), (MemberChange, Option<MemberState>)>;
+
+/// Replays the member notices of every observer. Processes with keys from `resumed` up may be clones,
+/// whose earlier notices are missing.
+///
+/// # Errors
+/// Describes the first notice that violates the order documented in `MemberChange`.
+fn replay_notices(lan: &Lan, resumed: u64) -> Result<LastNotices, String> {
+    use MemberChange as C;
+    let mut latest = LastNotices::new();
+    for (key, notice) in &lan.notices {
+        let Notice::Member { change, member } = notice else { continue };
+        let before = latest.get(&(*key, member.id.0)).copied();
+        let previous = before.map(|(change, _)| change);
+        let live = matches!(previous, Some(C::Up | C::Updated | C::Restarted | C::Suspected | C::Refuted));
+        let (is_valid, shown) = match change {
+            C::Up => (!live, Some(MemberState::Alive)),
+            C::Refuted => (live, Some(MemberState::Alive)),
+            C::Updated | C::Restarted => (live, before.and_then(|(_, state)| state)),
+            C::Suspected => (live, Some(MemberState::Suspect)),
+            C::Down => (live, Some(MemberState::Down)),
+            C::Left => (live || previous == Some(C::Down), Some(MemberState::Left)),
+            C::Forgotten => (matches!(previous, Some(C::Down | C::Left)), None),
+        };
+
+        if !is_valid && (previous.is_some() || *key < resumed) {
+            return Err(std::format!("at {key}: {change:?} of {} after {previous:?}", member.id));
+        }
+        latest.insert((*key, member.id.0), (*change, shown));
+    }
+    Ok(latest)
 }

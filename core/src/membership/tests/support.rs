@@ -1,9 +1,10 @@
 //! Shared helpers for the membership unit tests.
 
-use crate::base::id::Incarnation;
+use crate::api::event::Event;
+use crate::base::id::{Incarnation, Rank};
 use crate::lan::Lan;
 use crate::membership::*;
-use crate::wire::{self, Header, Verdict};
+use crate::wire::{self, Header, RecordFields, Verdict};
 
 /// Returns the ids of the live members and of the tombstones in node `id`'s table.
 pub(super) fn live_and_gone(lan: &Lan, id: u64) -> (Vec<u64>, Vec<u64>) {
@@ -56,4 +57,42 @@ pub(super) fn verdict(id: u64, state: MemberState) -> Verdict {
         age: 0,
         author: NodeId::NOBODY,
     }
+}
+
+/// Encodes a record with an empty name.
+pub(super) fn record(id: u64, incarnation: Incarnation, rank: Rank, at: SocketAddr) -> Vec<u8> {
+    let fields = RecordFields { rank, ..RecordFields::new(NodeId(id), incarnation, at) };
+    fields.encode()
+}
+
+/// Delivers `datagrams` to node 1 and runs for `millis`. Returns the number of datagrams and bytes sent to
+/// `victim`.
+pub(super) fn traffic_to_victim(
+    lan: &mut Lan,
+    datagrams: &[(SocketAddr, Vec<u8>)],
+    victim: SocketAddr,
+    millis: u64,
+) -> (usize, usize) {
+    let mut count = 0;
+    let mut total = 0;
+    let mut collect = |lan: &mut Lan| {
+        lan.wires.retain(|_, (_, to, bytes)| {
+            if *to == victim {
+                count += 1;
+                total += bytes.len();
+            }
+            *to != victim
+        });
+    };
+
+    for (from, bytes) in datagrams {
+        lan.event(1, Event::Datagram { from: *from, bytes });
+        collect(lan);
+    }
+
+    for _ in 0..millis {
+        lan.run(1);
+        collect(lan);
+    }
+    (count, total)
 }

@@ -3,7 +3,6 @@
 use core::time::Duration;
 use std::vec;
 
-use super::net::Net;
 use super::support::table;
 use super::suspicion::flap;
 use crate::api::action::{Action, MemberChange, Notice};
@@ -197,24 +196,24 @@ fn member_admitted_while_down_is_shown_when_it_returns() {
 #[test]
 fn members_discover_each_other_through_member_behind_nat() {
     let config = Config::lan("test");
-    let mut net = Net::new();
-    net.nat.insert(2, addr(102));
+    let mut lan = Lan::with_hosts();
+    lan.nat.insert(2, addr(102));
     for key in 1..=3 {
-        net.begin(key, addr(key), vec![addr(1)], &config);
+        lan.spawn(key, addr(key), vec![addr(1)], &config);
     }
-    net.run(5_000);
+    lan.run(5_000);
 
-    net.broken_links = [(1, 3), (3, 4)].into();
-    net.begin(4, addr(4), vec![addr(1)], &config);
-    net.run(3_000);
-    net.nodes.remove(&1);
-    net.broken_links.clear();
-    net.run(300_000);
+    lan.set_broken_links([(1, 3), (3, 4)]);
+    lan.spawn(4, addr(4), vec![addr(1)], &config);
+    lan.run(3_000);
+    lan.nodes.remove(&1);
+    lan.broken.clear();
+    lan.run(300_000);
 
     let seen: Vec<_> = [2, 3, 4]
         .into_iter()
         .flat_map(|observer| [2, 3, 4].map(|subject| (observer, subject)))
-        .map(|(observer, subject)| (observer, subject, net.state(observer, subject)))
+        .map(|(observer, subject)| (observer, subject, lan.member_state(observer, subject)))
         .collect();
     assert!(seen.iter().all(|(_, _, state)| *state == Some(MemberState::Alive)), "{seen:?}");
 }
@@ -232,25 +231,24 @@ fn views_converge_after_members_move_during_partition() {
 
                 let mut config = Config::lan("test");
                 config.membership.forget_after = Duration::from_secs(forget_after);
-                let mut net = Net::new();
+                let mut lan = Lan::with_hosts();
                 for key in 1..=5 {
-                    net.begin(key, addr(key), seeds.clone(), &config);
+                    lan.spawn(key, addr(key), seeds.clone(), &config);
                 }
-                net.run(5_000);
+                lan.run(5_000);
 
-                net.broken_links = [1, 2]
-                    .iter()
-                    .flat_map(|observer| [3, 4, 5].map(|subject| (*observer, subject)))
-                    .collect();
-                net.run(40_000);
+                lan.set_broken_links(
+                    [1, 2].iter().flat_map(|observer| [3, 4, 5].map(|subject| (*observer, subject))),
+                );
+                lan.run(40_000);
                 for mover in &movers {
-                    net.moved.insert(*mover, addr(100 + mover));
-                    net.event(*mover, Event::Command(Command::SetAddr(addr(100 + mover))));
+                    lan.moved.insert(*mover, addr(100 + mover));
+                    lan.event(*mover, Event::Command(Command::SetAddr(addr(100 + mover))));
                 }
-                net.run(40_000);
+                lan.run(40_000);
 
-                net.broken_links.clear();
-                net.run(150_000);
+                lan.broken.clear();
+                lan.run(150_000);
 
                 let all: Vec<_> =
                     (1..=5).flat_map(|observer| (1..=5).map(move |subject| (observer, subject))).collect();
@@ -260,13 +258,13 @@ fn views_converge_after_members_move_during_partition() {
                         (
                             observer,
                             subject,
-                            net.nodes[observer]
+                            lan.nodes[observer]
                                 .member(NodeId(*subject))
                                 .map(|member| (member.state, member.addr)),
                         )
                     })
                     .filter(|(_, subject, stored)| {
-                        *stored != Some((MemberState::Alive, net.addr_of(**subject)))
+                        *stored != Some((MemberState::Alive, lan.addr_of(**subject)))
                     })
                     .collect();
                 assert!(mismatches.is_empty(), "{forget_after} {movers:?} {seeds:?}: {mismatches:?}");
@@ -276,19 +274,19 @@ fn views_converge_after_members_move_during_partition() {
 }
 
 /// Isolates `subject` until process 1 marks it Down, and then runs without the partition for `millis`.
-fn isolate_until_down(net: &mut Net, subject: u64, millis: u64) {
-    let others: Vec<u64> = net.nodes.keys().copied().filter(|key| *key != subject).collect();
-    net.broken_links = others.iter().map(|key| (subject.min(*key), subject.max(*key))).collect();
-    let is_live = |net: &Net| {
-        let table = &net.nodes[&1].machines().membership.members.table;
+fn isolate_until_down(lan: &mut Lan, subject: u64, millis: u64) {
+    let others: Vec<u64> = lan.nodes.keys().copied().filter(|key| *key != subject).collect();
+    lan.set_broken_links(others.iter().map(|key| (subject.min(*key), subject.max(*key))));
+    let is_live = |lan: &Lan| {
+        let table = &lan.nodes[&1].machines().membership.members.table;
         table.get(NodeId(subject)).expect("the member is known").is_live()
     };
-    while is_live(net) {
-        net.run(20);
+    while is_live(lan) {
+        lan.run(20);
     }
 
-    net.broken_links.clear();
-    net.run(millis);
+    lan.broken.clear();
+    lan.run(millis);
 }
 
 // Suspicions caused by packet loss must not keep a connected member on probation forever.
@@ -296,30 +294,30 @@ fn isolate_until_down(net: &mut Net, subject: u64, millis: u64) {
 #[ignore = "long"]
 fn flap_damping_ends_despite_25_percent_loss() {
     let config = Config::lan("test");
-    let mut net = Net::new();
+    let mut lan = Lan::with_hosts();
     for key in 1..=6 {
-        net.begin(key, addr(key), vec![addr(1)], &config);
+        lan.spawn(key, addr(key), vec![addr(1)], &config);
     }
-    net.run(5_000);
+    lan.run(5_000);
     for _ in 0..7 {
-        isolate_until_down(&mut net, 3, 5_000);
+        isolate_until_down(&mut lan, 3, 5_000);
     }
-    assert!(net.nodes[&1].probation(NodeId(3)).is_some());
+    assert!(lan.nodes[&1].probation(NodeId(3)).is_some());
 
-    net.loss = 25;
-    let begin = net.now;
+    lan.loss = 25;
+    let begin = lan.now;
     let mut ended = None;
     for _ in 0..180 {
-        net.run(20_000);
-        if net.nodes[&1].probation(NodeId(3)).is_none() {
-            ended = Some(net.now.since(begin));
+        lan.run(20_000);
+        if lan.nodes[&1].probation(NodeId(3)).is_none() {
+            ended = Some(lan.now.since(begin));
             break;
         }
     }
 
-    std::println!("ended after {ended:?}; {:?} {:?}", net.state(1, 2), net.changes(1, 2));
+    std::println!("ended after {ended:?}; {:?} {:?}", lan.member_state(1, 2), lan.changes(1, 2));
     assert!(ended.is_some(), "still on probation after an hour, in state {:?}", {
-        let stored = &net.nodes[&1].machines().membership.members.table;
+        let stored = &lan.nodes[&1].machines().membership.members.table;
         stored.get(NodeId(3)).map(table::Entry::state)
     });
 }
