@@ -23,7 +23,7 @@ use crate::context::Ctx;
 use crate::error::{Field, Rejected};
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
-use crate::wire::DirectQuery;
+use crate::wire::{Capability, DirectQuery};
 
 /// The number of slots of a requester. It is part of the wire format.
 const SLOTS: usize = 16;

@@ -15,6 +15,7 @@ use crate::base::id::{MemberState, NodeId};
 use crate::base::time::nanos;
 use crate::context::Ctx;
 use crate::error::Rejected;
+use crate::locks::stop_grace;
 use crate::placement::mix;
 
 /// A process can inherit a crash for this many leases after it first knew a leader. Under a new name, it may
@@ -180,7 +181,8 @@ impl OpenSet {
         let served: usize =
             others.iter().filter(|record| record.is_live).map(|record| record.participant.owned.len()).sum();
         let is_recovered = served >= usize::from(self.options.count);
-        let recovered_at = if is_recovered { cx.now } else { cx.now + self.ttl(cx.config) * 4 / 3 };
+        let ttl = self.ttl(cx.config);
+        let recovered_at = if is_recovered { cx.now } else { cx.now + ttl + stop_grace(ttl) };
         self.backoff.inherit(crash, recovered_at, lease);
     }
 

@@ -83,7 +83,7 @@ fn member_behind_nat_learns_of_joins_during_partition() {
         }
         lan.run(5_000 + seed);
 
-        lan.set_broken_links((1..=5).filter(|other| *other != 2).map(|other| (2.min(other), 2.max(other))));
+        lan.set_broken_links((1..=5).filter(|other| *other != 2).map(|other| (2, other)));
         for key in 4..=5 {
             lan.spawn(key, addr(key), vec![addr(1)], &Config::lan("test"));
         }

@@ -189,7 +189,7 @@ fn first_member_learns_its_address_from_joiner() {
         .iter()
         .filter_map(|(key, notice)| {
             let Notice::Member { change, member } = notice else { return None };
-            (*key == 2 && member.id.0 == 1).then(|| (at.as_millis(), *change))
+            (*key == 2 && member.id.0 == 1).then_some(*change)
         })
         .collect();
     assert!(!lan.nodes[&1].addr().ip().is_unspecified(), "{:?}\n{changes:?}", view(2));

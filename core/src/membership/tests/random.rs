@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::string::{String, ToString as _};
 use std::vec;
 
-use crate::api::action::Notice;
+use crate::api::action::{MemberChange, Notice};
 use crate::api::command::{Admission, Command};
 use crate::api::event::Event;
 use crate::base::rng::Stream;
@@ -405,9 +405,7 @@ fn fuzz_view(round: u64) -> Result<(), String> {
         match rng.below(12) {
             0..=3 => {
                 lan.set_broken_links(
-                    (1..=n)
-                        .filter(|peer_key| *peer_key != key)
-                        .map(|peer_key| (peer_key.min(key), peer_key.max(key))),
+                    (1..=n).filter(|peer_key| *peer_key != key).map(|peer_key| (key, peer_key)),
                 );
                 lan.run(6_000 + rng.below(15_000) as u64);
                 lan.broken.clear();

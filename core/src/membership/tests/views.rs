@@ -276,7 +276,7 @@ fn views_converge_after_members_move_during_partition() {
 /// Isolates `subject` until process 1 marks it Down, and then runs without the partition for `millis`.
 fn isolate_until_down(lan: &mut Lan, subject: u64, millis: u64) {
     let others: Vec<u64> = lan.nodes.keys().copied().filter(|key| *key != subject).collect();
-    lan.set_broken_links(others.iter().map(|key| (subject.min(*key), subject.max(*key))));
+    lan.set_broken_links(others.iter().map(|key| (subject, *key)));
     let is_live = |lan: &Lan| {
         let table = &lan.nodes[&1].machines().membership.members.table;
         table.get(NodeId(subject)).expect("the member is known").is_live()
