@@ -17,13 +17,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-voter-that-restarts-votes-at-once",
         checks: &["CE1"],
-        patches: &[(ACCEPTOR, "self.votes_from.since(now)", "Duration::ZERO")],
+        patches: &[(ACCEPTOR, "self.abstains_until.since(now)", "Duration::ZERO")],
         by: By::ElectionSweep,
     },
     Mutant {
         name: "a-grant-is-shorter-than-the-lease",
         checks: &["CE1"],
-        patches: &[(VOTING, "term: settings.grant_for(ask.term)", "term: settings.lease / 3")],
+        patches: &[(VOTING, "term: settings.grant_for(vote_request.term)", "term: settings.lease / 3")],
         by: By::ElectionSweep,
     },
     Mutant {
@@ -45,7 +45,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-vote-for-an-earlier-question-counts",
         checks: &["CE1"],
-        patches: &[(PROPOSER, "open.ask.ticket == vote.ticket", "open.ask.ticket >= vote.ticket")],
+        patches: &[(PROPOSER, "open.vote_request.ticket == vote.ticket", "open.vote_request.ticket >= vote.ticket")],
         by: MODEL,
     },
     Mutant {
@@ -73,7 +73,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE1", "E26"],
         patches: &[(
             ACCEPTOR,
-            "held.map_or(now, |held| held.until).max(now + times.term)",
+            "grant.map_or(now, |grant| grant.until).max(now + times.term)",
             "now + times.term",
         )],
         by: TERMS_MODEL,
@@ -103,7 +103,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "half-of-the-voters-grant-a-lease",
         checks: &["CE1"],
-        patches: &[(ELECTION, "own.voters().count() / 2 + 1", "own.voters().count().div_ceil(2)")],
+        patches: &[(ELECTION, "local.voters().count() / 2 + 1", "local.voters().count().div_ceil(2)")],
         by: By::ElectionSweep,
     },
     Mutant {
@@ -111,7 +111,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE1", "CE2"],
         patches: &[
             (ACCEPTOR, "is_outbid || round < self.floor", "is_taken"),
-            (ACCEPTOR, "round < self.promised || is_taken", "is_taken"),
+            (ACCEPTOR, "round < self.promised || is_promised_to_other", "is_promised_to_other"),
         ],
         by: MODEL,
     },
@@ -142,7 +142,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE1", "E2"],
         patches: &[(
             "core/src/quorum/rosters.rs",
-            "if !durable || self.disk.has(held.version) {",
+            "if !durable || self.disk.has(roster_ref.version) {",
             "if true {",
         )],
         by: By::Scenario(
@@ -173,13 +173,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-lower-bully-stays",
         checks: &["CE3"],
-        patches: &[(ELECTION, "if !may_lead || beside > self.own.leads {", "if !may_lead {")],
+        patches: &[(ELECTION, "if !may_lead || rival_token > self.candidacy.leads {", "if !may_lead {")],
         by: By::ElectionSweep,
     },
     Mutant {
         name: "who-lacks-the-quorum-is-waited-for",
         checks: &["CE3"],
-        patches: &[(ELECTION, "stands: self.own.stands && !self.lacks_quorum", "stands: self.own.stands")],
+        patches: &[(ELECTION, "stands: self.candidacy.stands && !self.lacks_quorum", "stands: self.candidacy.stands")],
         by: By::Scenario("sweep::plans_that_failed_once"),
     },
     Mutant {
@@ -197,8 +197,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE3"],
         patches: &[(
             ELECTION,
-            "if core::mem::replace(&mut self.told, leadership) != leadership {",
-            "if core::mem::replace(&mut self.told, leadership) != leadership && leadership != Leadership::Vacant {",
+            "if core::mem::replace(&mut self.reported, leadership) != leadership {",
+            "if core::mem::replace(&mut self.reported, leadership) != leadership && leadership != Leadership::Vacant {",
         )],
         by: By::ElectionSweep,
     },
@@ -207,8 +207,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE3"],
         patches: &[(
             ELECTION,
-            "core::mem::replace(&mut self.told, leadership) != leadership",
-            "core::mem::replace(&mut self.told, leadership) == leadership",
+            "core::mem::replace(&mut self.reported, leadership) != leadership",
+            "core::mem::replace(&mut self.reported, leadership) == leadership",
         )],
         by: By::ElectionSweep,
     },

@@ -13,8 +13,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["A2a"],
         patches: &[(
             IDENTITY,
-            "least.map_or(self.incarnation.epoch, |least| least.saturating_sub(1));",
-            "least.map_or(self.incarnation.epoch, |_| self.incarnation.epoch);",
+            "lowest.map_or(self.incarnation.epoch, |lowest| lowest.saturating_sub(1));",
+            "lowest.map_or(self.incarnation.epoch, |_| self.incarnation.epoch);",
         )],
         by: By::Scenario("identity::halves_that_each_gave_out_one_id_keep_one_process"),
     },
@@ -31,7 +31,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["A2c"],
         patches: &[(
             IDENTITY,
-            "                Reaction::Redraw { heard: incarnation, below: None, route }",
+            "                Reaction::Reseed { reported: incarnation, below: None, route }",
             "                Reaction::Stop { duplicate: boot }",
         )],
         by: MODEL,
@@ -41,8 +41,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["A2c"],
         patches: &[(
             IDENTITY,
-            "        if self.doubt.is_some() {\n            return None;\n        }\n        let nonce",
-            "        if self.doubt.is_some() || now >= Time::ZERO {\n            return None;\n        }\n        let nonce",
+            "        if self.challenge.is_some() {\n            return None;\n        }\n        let nonce",
+            "        if self.challenge.is_some() || now >= Time::ZERO {\n            return None;\n        }\n        let nonce",
         )],
         by: MODEL,
     },
@@ -71,8 +71,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["A2b"],
         patches: &[(
             IDENTITY,
-            "            Some(doubt) if doubt.nonce != 0 && doubt.nonce == nonce => {",
-            "            Some(doubt) if doubt.nonce == 0 && doubt.nonce == nonce => {",
+            "            Some(challenge) if challenge.nonce != 0 && challenge.nonce == nonce => {",
+            "            Some(challenge) if challenge.nonce == 0 && challenge.nonce == nonce => {",
         )],
         by: MODEL,
     },

@@ -9,7 +9,7 @@ const COUNTERS: &str = "core/src/locks/counters.rs";
 const SUMMARY: &str = "core/src/election/summary.rs";
 const PROPOSER: &str = "core/src/election/proposer.rs";
 
-const EXPIRED_LEASE: &str = "if self.places.lease != 0 && Some(self.places.lease) != lease {";
+const EXPIRED_LEASE: &str = "if self.table.lease != 0 && Some(self.table.lease) != lease {";
 
 /// The exhaustive searches.
 const MODEL: By = By::Model("locks::model::one_member_at_a_time_holds_a_name_under_tokens_that_rise");
@@ -28,15 +28,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE4", "CE7"],
         patches: &[(
             TABLE,
-            "!self.counters.may_be_held(line.counter, now)",
-            "!self.counters.may_be_held(line.counter, now) || true",
+            "!self.counters.may_be_held(queue.counter, now)",
+            "!self.counters.may_be_held(queue.counter, now) || true",
         )],
         by: By::LocksSweep,
     },
     Mutant {
         name: "a-lock-is-reserved-no-longer-than-a-lease",
         checks: &["CE4"],
-        patches: &[(COUNTERS, "ttl + ttl / 3", "ttl / 3")],
+        patches: &[(COUNTERS, "ttl + stop_grace(ttl)", "stop_grace(ttl)")],
         by: MODEL,
     },
     Mutant {
@@ -48,13 +48,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-lock-lasts-from-the-answer-on",
         checks: &["CE4"],
-        patches: &[(CLIENT, "sent + lasts.min(self.ttl)", "now + lasts.min(self.ttl) * 2")],
+        patches: &[(CLIENT, "sent + granted_ttl.min(self.ttl)", "now + granted_ttl.min(self.ttl) * 2")],
         by: MODEL,
     },
     Mutant {
         name: "a-holder-overestimates-its-ttl",
         checks: &["CE4", "CE7"],
-        patches: &[(CLIENT, "sent + lasts.min(self.ttl)", "sent + lasts.min(self.ttl) * 10")],
+        patches: &[(CLIENT, "sent + granted_ttl.min(self.ttl)", "sent + granted_ttl.min(self.ttl) * 10")],
         by: By::LocksSweep,
     },
     Mutant {
@@ -62,15 +62,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE5"],
         patches: &[(
             PROPOSER,
-            "self.heard = (self.heard / LOCK_TOKENS + 1) * LOCK_TOKENS;",
-            "self.heard += 1;",
+            "self.highest_round = (self.highest_round / LOCK_TOKENS + 1) * LOCK_TOKENS;",
+            "self.highest_round += 1;",
         )],
         by: By::LocksSweep,
     },
     Mutant {
         name: "a-resumed-leader-grants-on-its-expired-lease",
         checks: &["CE4", "CE5", "CE7"],
-        patches: &[(LOCKS, EXPIRED_LEASE, "if Some(self.places.lease) != lease && false {")],
+        patches: &[(LOCKS, EXPIRED_LEASE, "if Some(self.table.lease) != lease && false {")],
         by: By::MixedSweep,
     },
     Mutant {
@@ -79,7 +79,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             LOCKS,
             EXPIRED_LEASE,
-            "if self.places.lease != 0 && Some(self.places.lease) != lease && !self.own.values().any(|own| own.token(cx.now).is_some()) {",
+            "if self.table.lease != 0 && Some(self.table.lease) != lease && !self.requests.values().any(|request| request.token(cx.now).is_some()) {",
         )],
         by: By::MixedSweep,
     },
@@ -88,15 +88,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE8", "CH5"],
         patches: &[(
             LOCKS,
-            "self.deadlines.arm_by(Timer::Ask, own.due(Urgency::Now)",
-            "self.deadlines.arm(Timer::Ask, own.due(Urgency::Now)",
+            "self.deadlines.arm_by(Timer::Send, request.due(Urgency::Now)",
+            "self.deadlines.arm(Timer::Send, request.due(Urgency::Now)",
         )],
         by: By::MixedSweep,
     },
     Mutant {
         name: "a-lock-is-granted-before-the-voters-count-it",
         checks: &["CE4"],
-        patches: &[(TABLE, "!self.counters.is_pending(name)", "true")],
+        patches: &[(TABLE, "if self.counters.is_pending(name) {", "if false {")],
         by: MODEL,
     },
     Mutant {
@@ -110,8 +110,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE4"],
         patches: &[(
             TABLE,
-            "own.renew(asker.sent, token, self.limits, now)",
-            "{ own.renew(asker.sent, token, self.limits, now); _ = token != 0 && self.counters.on_first_claim(line.counter); }",
+            "existing.renew(requester.sent, token, self.limits, now)",
+            "{ existing.renew(requester.sent, token, self.limits, now); _ = token != 0 && self.counters.on_first_claim(queue.counter); }",
         )],
         by: COUNTS_MODEL,
     },
@@ -144,7 +144,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the-holder-trusts-the-duration-in-the-response",
         checks: &["CE4"],
-        patches: &[(CLIENT, "lasts.min(self.ttl)", "lasts")],
+        patches: &[(CLIENT, "granted_ttl.min(self.ttl)", "granted_ttl")],
         by: TTL_MODEL,
     },
     Mutant {
@@ -178,7 +178,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "an-older-renewal-replaces-the-summary",
         checks: &["CE4"],
-        patches: &[(SUMMARY, "ask.ticket <= self.ticket", "false")],
+        patches: &[(SUMMARY, "vote_request.ticket <= self.ticket", "false")],
         by: VOTERS_MODEL,
     },
     Mutant {
@@ -187,13 +187,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[
             (
                 SUMMARY,
-                "self.reset();\n                (self.lease",
-                "self.cookie += 1;\n                (self.lease",
+                "self.reset();\n                self.lease = Some",
+                "self.cookie += 1;\n                self.lease = Some",
             ),
             (
                 SUMMARY,
-                "self.store(ask.ticket, if is_fresh { trailer.summary } else { &[] })",
-                "if is_fresh { self.store(ask.ticket, trailer.summary) }",
+                "self.store(vote_request.ticket, if is_fresh { trailer.summary } else { &[] })",
+                "if is_fresh { self.store(vote_request.ticket, trailer.summary) }",
             ),
         ],
         by: VERSIONS_MODEL,
@@ -203,8 +203,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE8"],
         patches: &[(
             TABLE,
-            "place.survives(self.limits, now)",
-            "{ if place.token != 0 { place.until = now + self.remembers; } place.survives(self.limits, now) }",
+            "queued.refresh(self.limits, now)",
+            "{ if queued.token != 0 { queued.until = now + self.unlock_retention; } queued.refresh(self.limits, now) }",
         )],
         by: By::LocksSweep,
     },
@@ -219,8 +219,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE6"],
         patches: &[(
             TABLE,
-            "self.lines.get_mut(name)?",
-            "self.lines.get_mut(name).filter(|_| self.len < self.limits.entries)?",
+            "self.queues.get_mut(name)?",
+            "self.queues.get_mut(name).filter(|_| self.len < self.limits.entries)?",
         )],
         by: By::Scenario("progress::a_full_lock_table_still_serves_its_entries"),
     },

@@ -77,7 +77,7 @@ const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "hearsay-at-its-word",
         checks: &["CM2"],
-        patches: &[(RULES, "held_is_live && witness == Witness::Nothing", "held_is_live && false")],
+        patches: &[(RULES, "stored_is_live && evidence == Evidence::Nothing", "stored_is_live && false")],
         by: By::Sweep,
     },
     Mutant {
@@ -85,8 +85,8 @@ const MUTANTS: &[Mutant] = &[
         checks: &["CM3", "CM11"],
         patches: &[(
             RULES,
-            "MemberState::Alive if heard.incarnation > held.incarnation =>",
-            "MemberState::Alive if heard.incarnation > held.incarnation || heard.incarnation == held.incarnation && !held_is_live =>",
+            "MemberState::Alive if received.incarnation > stored.incarnation =>",
+            "MemberState::Alive if received.incarnation > stored.incarnation || received.incarnation == stored.incarnation && !stored_is_live =>",
         )],
         by: By::Sweep,
     },
@@ -103,7 +103,7 @@ const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the-last-record-wins",
         checks: &["CM5"],
-        patches: &[(RULES, "(version(heard), heard) > (version(held), held)", "heard != held")],
+        patches: &[(RULES, "(version(received), received) > (version(stored), stored)", "received != stored")],
         by: By::Sweep,
     },
     Mutant {
@@ -122,13 +122,13 @@ const MUTANTS: &[Mutant] = &[
         patches: &[
             (
                 HEAL,
-                "if let Some((id, addr)) = self.members.table.choose_down(turn)",
-                "if let Some((id, addr)) = self.members.table.choose_down(turn).filter(|_| false)",
+                "if let Some((id, addr)) = self.members.table.choose_down(round)",
+                "if let Some((id, addr)) = self.members.table.choose_down(round).filter(|_| false)",
             ),
             (
                 HEAL,
-                "if let Some(contact) = silent.get(turn % silent.len().max(1))",
-                "if let Some(contact) = silent.get(turn % silent.len().max(1)).filter(|_| false)",
+                "if let Some(contact) = unconnected.get(round % unconnected.len().max(1))",
+                "if let Some(contact) = unconnected.get(round % unconnected.len().max(1)).filter(|_| false)",
             ),
         ],
         by: By::Sweep,
@@ -142,7 +142,7 @@ const MUTANTS: &[Mutant] = &[
                 "state: MemberState::Left, removed: false, age: 0, author: id }",
                 "state: MemberState::Down, removed: false, age: 0, author: id }",
             ),
-            (LEAVE, "        self.members.table.enqueue(self.members.own.id, Update::Verdict);\n", ""),
+            (LEAVE, "        self.members.table.enqueue(self.members.local.id, Update::Verdict);\n", ""),
         ],
         by: By::Scenario("membership::five_nodes_start_and_stop"),
     },
@@ -214,8 +214,8 @@ const MUTANTS: &[Mutant] = &[
         checks: &["CM14"],
         patches: &[(
             IDENTITY,
-            "        self.suspect(boot, incarnation, route, now);\n",
-            "        if self.rank.boot > 0 {\n            return Reaction::Stop { duplicate: boot };\n        }\n        self.suspect(boot, incarnation, route, now);\n",
+            "        self.start_challenge(boot, incarnation, route, now);\n",
+            "        if self.rank.boot > 0 {\n            return Reaction::Stop { duplicate: boot };\n        }\n        self.start_challenge(boot, incarnation, route, now);\n",
         )],
         by: By::Sweep,
     },

@@ -38,15 +38,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CF5"],
         patches: &[(
             "core/src/link/seal/replay.rs",
-            "|| number > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none())",
-            "|| number > oldest",
+            "|| sequence > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none())",
+            "|| sequence > oldest",
         )],
         by: By::WideSweep,
     },
     Mutant {
         name: "a-new-key-is-not-passed-on",
         checks: &["CF3"],
-        patches: &[(SUBSYSTEMS, "const GIVEN: usize = 4;", "const GIVEN: usize = 0;")],
+        patches: &[(SUBSYSTEMS, "const KEY_FANOUT: usize = 4;", "const KEY_FANOUT: usize = 0;")],
         by: By::WideSweep,
     },
     Mutant {
@@ -55,7 +55,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[
             (
                 SEAL,
-                "self.told.may_tell_of(sender, key, now).then_some(notice)",
+                "self.notice_limiter.should_report_rejected(sender, key, now).then_some(notice)",
                 "{ let _ = (now, notice); None }",
             ),
             (
@@ -77,8 +77,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
             ),
             (
                 CIPHER,
-                "let (nonce, tag) =",
-                "let (header, message) = (&[header, message].concat(), &mut [][..]); let (nonce, tag) =",
+                "let tag = Tag::from(tag);",
+                "let tag = Tag::from(tag); let (header, message) = (&[header, message].concat(), &mut [][..]);",
             ),
         ],
         by: By::WideSweep,

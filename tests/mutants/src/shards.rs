@@ -18,7 +18,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-lost-shard-has-no-time-to-stop",
         checks: &["CH3"],
-        patches: &[("core/src/shards/set.rs", "self.longest_ttl / 3", "Duration::ZERO")],
+        patches: &[("core/src/shards/set.rs", "stop_grace(self.longest_ttl)", "Duration::ZERO")],
         by: By::MixedSweep,
     },
     Mutant {
