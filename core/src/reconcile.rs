@@ -1,26 +1,26 @@
-//! Reconciliation: two nodes find out what differs between their tables at a cost in proportion to the differences
-//! (rules B4 and B9; range-based set reconciliation, Meyer, SRDS 2023).
+//! Anti-entropy: two nodes find the differences between their tables, at a cost proportional to the
+//! differences (rules B4 and B9; range-based set reconciliation, Meyer, SRDS 2023).
 //!
 //! ```text
-//! every ping and ack: the roots ── they differ for longer than gossip takes ─► Compare: 16 fingerprints of the root
-//!     equal: nothing                                                              │
-//!                    Compare of finer ranges ◄── many items differ ───────────────┤
-//!                    Items: the fingerprints of single items ◄── few items ───────┤
-//!                    Delta and the items themselves ◄── the other has none ───────┘
-//!                    Want: the ids that the other lacks
+//! roots in pings and acks differ for longer than gossip takes ─► Compare: 16 fingerprints of the root
+//!                                                                   │
+//!      Compare of finer ranges ◄── many items differ ───────────────┤
+//!      Items: the fingerprints of single items ◄── few items ───────┤
+//!      Delta and the items themselves ◄── the peer has none ────────┘
+//!      Want: the ids of missing items
 //! ```
 //!
-//! Every item has an id and a fingerprint of its version and content. Ids are spread over a 64-bit line by a fixed
-//! permutation. A [`KeyRange`](crate::wire::KeyRange) is a prefix of that line, and the fingerprint of a range is the
-//! sum of the fingerprints of its items. No message needs memory of an earlier one, so a lost message costs a
-//! repetition and nothing else.
+//! Every item has an id, and a fingerprint of its version and content. A fixed permutation maps ids to 64-bit
+//! positions. A [`KeyRange`](crate::wire::KeyRange) contains the positions with a common prefix, and its
+//! fingerprint is the sum of its items' fingerprints. The protocol is stateless, so a lost message only costs
+//! a retry.
 //!
-//! This code does not know what an item is: members, the frontiers of the store, the marks of the broadcast
-//! and the KV store are tables of one mechanism. A machine that has a table implements [`Table`] and holds a
-//! [`Comparison`]. Membership has fingerprints of its own, and holds a [`Sync`].
+//! The mechanism is generic over items. It serves member records, map versions, the broadcast's high-water
+//! marks and the KV store. Each of these subsystems implements [`Table`] and owns a [`Comparison`], except
+//! that membership keeps its own fingerprints and owns only a [`Sync`].
 //!
-//! Files: [`tree`] (fingerprints), [`exchange`] (what the messages carry, and how much a partner gets), [`sync`] (when
-//! an exchange starts), [`debounce`] (items that change all the time), [`comparison`] (the state of one table).
+//! Files: [`tree`] (fingerprints), [`exchange`] (messages and byte limits), [`sync`] (when an exchange
+//! starts), [`debounce`] (frequently changing items), [`comparison`] (the state of one table).
 
 mod comparison;
 mod debounce;
@@ -45,19 +45,20 @@ use crate::link::DatagramWriter;
 
 pub(crate) use crate::wire::TABLES;
 
-/// The number of the table of member records.
+/// The table id of member records.
 pub(crate) const MEMBERS: u8 = 0;
-/// The number of the table of the store's frontiers: owner → version of its map (rule D2).
+/// The table id of member map versions, keyed by owner (rule D2).
 pub(crate) const FRONTIERS: u8 = 1;
-/// The number of the table of the broadcast's marks: origin → highest numbers (rule C3).
+/// The table id of the broadcast's high-water marks, keyed by origin (rule C3).
 pub(crate) const MARKS: u8 = 2;
-/// The number of the table of the cluster's keys (rule D9). Its root travels behind those of the others, and only where it is used.
+/// The table id of the KV store (rule D9). Its root follows the other roots, and is sent only if the store is
+/// in use.
 pub(crate) const KV: u8 = 3;
-/// The same keys, those included that have changed a moment ago. Members that have just started ask about this table, and no
-/// root of it travels (rule D12).
+/// The table id of the KV store including recently changed keys, for the initial sync. Its root is never sent
+/// (rule D12).
 pub(crate) const KV_RECENT: u8 = 4;
 
-/// The items of a table. The machine that owns the table implements it.
+/// Access to the items of a table, implemented by the subsystem that owns them.
 pub(crate) trait Table {
     /// Appends the messages that carry one item.
     fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> ItemFate;
@@ -68,7 +69,7 @@ pub(crate) trait Table {
 pub(crate) enum ItemFate {
     /// The whole item is in the datagram.
     Packed,
-    /// There is nothing to send of the item.
+    /// The item has nothing to send.
     Empty,
     /// The item did not fit. The caller removes the part of it that was added.
     TooLong,

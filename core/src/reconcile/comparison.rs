@@ -1,9 +1,9 @@
-//! The comparison of a table whose items change all the time: the marks of the broadcast, the frontiers of
-//! the store, the KV store (rule C3).
+//! Anti-entropy state for a table with frequently changing items: high-water marks, map versions or the KV
+//! store (rule C3).
 //!
-//! The machine tells when an item [changes](Comparison::touch), and [sets](Comparison::set) its fingerprint once it has
-//! been [quiet](Comparison::pop_quiet) for `quiet_after`. Until then the item takes part as it was before, or not at
-//! all.
+//! The owning subsystem reports each [change](Comparison::touch), and [sets](Comparison::set) the item's
+//! fingerprint once the item has been [unchanged](Comparison::pop_quiet) for `quiet_after`. Until then, the
+//! item keeps its previous fingerprint or is excluded.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -18,18 +18,18 @@ use crate::base::time::{Time, nanos};
 use crate::context::Ctx;
 use crate::wire::Reconcile;
 
-/// The comparison of one table with those of other members.
+/// The fingerprints and the exchange schedule of one table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Comparison {
     tree: Tree,
     pub(crate) sync: Sync,
-    busy: Debounce,
+    recent_changes: Debounce,
 }
 
 impl Comparison {
-    /// Makes the comparison of the table with this number.
+    /// Creates the state for the table with this id.
     pub(crate) fn new(table: u8) -> Self {
-        Self { tree: Tree::new(), sync: Sync::new(table), busy: Debounce::default() }
+        Self { tree: Tree::new(), sync: Sync::new(table), recent_changes: Debounce::default() }
     }
 
     /// The fingerprint of the whole table, as pings and acks carry it.
@@ -37,59 +37,65 @@ impl Comparison {
         self.tree.root()
     }
 
-    /// The fingerprint with which an item takes part.
+    /// Returns the fingerprint of an item, or `None` if it is excluded.
     pub(crate) fn leaf(&self, id: NodeId) -> Option<u64> {
         self.tree.leaf(id)
     }
 
-    /// The number of items that take part.
+    /// Returns the number of included items.
     pub(crate) fn len(&self) -> usize {
         self.tree.len()
     }
 
-    /// Compares an item with this fingerprint from now on; without one it takes no part.
+    /// Sets the fingerprint of an item. `None` excludes the item.
     pub(crate) fn set(&mut self, id: NodeId, fingerprint: Option<u64>) {
         self.tree.set(id, fingerprint);
     }
 
-    /// The items that have changed since they were last quiet.
-    pub(crate) const fn busy(&self) -> &Debounce {
-        &self.busy
+    /// Returns the recently changed items.
+    pub(crate) const fn recent_changes(&self) -> &Debounce {
+        &self.recent_changes
     }
 
-    /// Shows `look` the table as if no item had changed lately: each takes part as it is `now` (rule D12).
-    /// `look` also gets the items that have changed.
+    /// Calls `visit` with a tree in which recently changed items have their `current` fingerprints, and with
+    /// the set of those items (rule D12). Restores the tree afterwards.
     pub(crate) fn with_recent<R>(
         &mut self,
-        now: impl Fn(NodeId) -> Option<u64>,
-        look: impl FnOnce(&Tree, &Debounce) -> R,
+        current: impl Fn(NodeId) -> Option<u64>,
+        visit: impl FnOnce(&Tree, &Debounce) -> R,
     ) -> R {
-        let quiet: Vec<_> = self.busy.iter().map(|(id, _)| (id, self.tree.leaf(id))).collect();
-        quiet.iter().for_each(|(id, _)| self.tree.set(*id, now(*id)));
-        let seen = look(&self.tree, &self.busy);
-        quiet.into_iter().for_each(|(id, fingerprint)| self.tree.set(id, fingerprint));
-        seen
+        let saved: Vec<_> = self.recent_changes.iter().map(|(id, _)| (id, self.tree.leaf(id))).collect();
+        for (id, _) in &saved {
+            self.tree.set(*id, current(*id));
+        }
+
+        let result = visit(&self.tree, &self.recent_changes);
+
+        for (id, fingerprint) in saved {
+            self.tree.set(id, fingerprint);
+        }
+        result
     }
 
-    /// Notes that an item has changed. Returns whether it was quiet before; then a deadline is to be
-    /// [armed](Self::arm_quiet).
+    /// Records a change to an item. Returns whether the item was stable before, in which case the caller must
+    /// [arm the timer](Self::arm_quiet).
     pub(crate) fn touch(&mut self, id: NodeId, now: Time) -> bool {
-        self.busy.note(id, now)
+        self.recent_changes.record(id, now)
     }
 
-    /// Makes `timer` due when the next item may have been quiet for long enough, unless it has a deadline.
+    /// Arms `timer` for the time at which the next item may become stable, unless it is already armed.
     pub(crate) fn arm_quiet<K: Copy + Ord>(&self, timer: K, deadlines: &mut Deadlines<K>, cx: &Ctx<'_>) {
-        if let Some(noticed) = self.busy.noticed()
+        if let Some(first_change) = self.recent_changes.first_change()
             && deadlines.at(timer).is_none()
         {
-            deadlines.arm(timer, noticed + cx.config.broadcast.quiet_after, cx.now);
+            deadlines.arm(timer, first_change + cx.config.broadcast.quiet_after, cx.now);
         }
     }
 
-    /// Removes and returns an item that has been quiet for long enough. Its present state is to be compared.
+    /// Removes and returns an item that has become stable. The caller must update its fingerprint.
     pub(crate) fn pop_quiet(&mut self, cx: &Ctx<'_>) -> Option<NodeId> {
         let after = nanos(cx.config.broadcast.quiet_after);
-        self.busy.pop(Time::from_nanos(cx.now.as_nanos().saturating_sub(after)))
+        self.recent_changes.pop(Time::from_nanos(cx.now.as_nanos().saturating_sub(after)))
     }
 
     /// Compares the root that a member has sent with a ping or an ack, as [`Sync::on_root`] does.
@@ -115,7 +121,7 @@ impl Comparison {
         self.sync.on_message(&self.tree, table, from, message, cx);
     }
 
-    /// Starts an exchange with a random member, which `partner` draws, if one is due.
+    /// Starts an exchange if one is due. `partner` picks a random member.
     pub(crate) fn on_tick(&mut self, partner: impl FnOnce() -> Option<Partner>, cx: &mut Ctx<'_>) {
         let due = self.sync.next_wake().filter(|due| *due <= cx.now);
         if due.is_some_and(|due| self.sync.pop_due(due))
@@ -125,7 +131,7 @@ impl Comparison {
         }
     }
 
-    /// Starts an exchange with this member at once.
+    /// Starts an exchange with this member immediately.
     pub(crate) fn compare_now(&mut self, with: Partner, cx: &mut Ctx<'_>) {
         self.sync.go_on(&self.tree, with, cx);
     }

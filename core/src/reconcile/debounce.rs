@@ -13,35 +13,37 @@ use crate::base::time::Time;
 /// The items that have changed since they were last compared.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Debounce {
-    /// The items, and the times at which their changes were noticed, in the order of these times.
+    /// The items to check, each with the time of the change for which it was queued.
     queue: VecDeque<(Time, NodeId)>,
-    /// The time of the last change of each of them.
+    /// The time of each item's latest change.
     changed: BTreeMap<NodeId, Time>,
 }
 
 impl Debounce {
-    /// Notes a change. Returns whether the item was quiet before.
-    pub(crate) fn note(&mut self, id: NodeId, now: Time) -> bool {
+    /// Records a change. Returns whether the item was stable before.
+    pub(crate) fn record(&mut self, id: NodeId, now: Time) -> bool {
         if let Some(changed) = self.changed.get_mut(&id) {
             *changed = now;
             return false;
         }
+
         self.changed.insert(id, now);
         self.queue.push_back((now, id));
         true
     }
 
-    /// The time at which the first change was noticed of those that wait.
-    pub(crate) fn noticed(&self) -> Option<Time> {
-        self.queue.front().map(|(noticed, _)| *noticed)
+    /// Returns the change time of the first queued item.
+    pub(crate) fn first_change(&self) -> Option<Time> {
+        self.queue.front().map(|(first_change, _)| *first_change)
     }
 
-    /// Removes and returns an item that has been quiet since `before`.
+    /// Removes and returns an item that has not changed since `before`.
     pub(crate) fn pop(&mut self, before: Time) -> Option<NodeId> {
-        while let Some((noticed, id)) = self.queue.front().copied() {
-            if noticed > before {
+        while let Some((first_change, id)) = self.queue.front().copied() {
+            if first_change > before {
                 return None;
             }
+
             self.queue.pop_front();
             match self.changed.get(&id) {
                 Some(changed) if *changed > before => self.queue.push_back((*changed, id)),
@@ -55,7 +57,7 @@ impl Debounce {
         None
     }
 
-    /// Whether an item has changed lately.
+    /// Whether an item has changed recently.
     pub(crate) fn has(&self, id: NodeId) -> bool {
         self.changed.contains_key(&id)
     }
@@ -71,6 +73,6 @@ impl Debounce {
 
     /// Checks the invariants between the fields.
     pub(crate) fn check(&self) {
-        assert_eq!(self.queue.len(), self.changed.len(), "an item waits for its quiet once");
+        assert_eq!(self.queue.len(), self.changed.len(), "each changed item is queued once");
     }
 }

@@ -1,4 +1,4 @@
-//! The messages of an exchange: what each of them carries, and how many bytes a partner gets (rules B9 and F6).
+//! The messages of an exchange, and the byte limit for each partner (rules B9 and F6).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,21 +16,21 @@ use crate::wire::{self, Compare, Delta, Items, KeyRange, Message, Reconcile, WAY
 
 /// The number of partners that are served in one interval; further partners wait for the next one.
 const SERVED_MAX: usize = 4_096;
-/// The number of items in one entry of a list. A range has more only if it cannot be divided; its list has several entries.
+/// The maximum number of items in one list entry. Only an indivisible range can need several entries.
 const LISTED_MAX: usize = 32;
-type Listed = SmallVec<[(NodeId, u64); LISTED_MAX]>;
-/// About as many ids as differ in one datagram of lists.
-const IDS: usize = 128;
-/// The bytes of fingerprints that a partner is sent in an interval while ranges of depth 1 are divided; for each depth more
-/// as many again, and for lists those of depth 8. So the first ranges are followed down to their items within the interval,
-/// however much differs, and at least half of [`CREDIT_MAX`] is left for items.
+type ItemList = SmallVec<[(NodeId, u64); LISTED_MAX]>;
+/// The initial capacity of id buffers: about the number of differences in one datagram of lists.
+const IDS_CAPACITY: usize = 128;
+/// The fingerprint bytes that a partner may get in one interval, per level of depth. Lists count as depth 8.
+/// Because deeper levels have a larger budget, the first ranges are resolved to their items within the
+/// interval however much differs, and at least half of [`CREDIT_MAX`] remains for items.
 const FINGERPRINT_BYTES: usize = CREDIT_MAX / 16;
 
-/// The exchanges of one table. They remember nothing but the number of bytes that each partner was sent.
+/// Runs the exchanges of one table. The only state is the number of bytes sent to each partner.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Exchange {
     table: u8,
-    /// The start of the present interval; `served` holds the bytes that each partner was sent in it.
+    /// The start of the current interval. `served` counts the bytes sent to each partner since then.
     served_since: Time,
     served: BTreeMap<NodeId, usize>,
     /// A buffer that is reused while messages are built.
@@ -40,27 +40,26 @@ pub(crate) struct Exchange {
     steps: Vec<Step>,
 }
 
-/// The bytes of payload that a partner may still be sent. The partner grants a number, and this node limits the bytes
-/// for each partner and interval, whatever it is granted, so that a forged request cannot make it flood another node
-/// (rule F6).
+/// The byte budget of one response. The partner grants it, but this node caps it per partner and interval, so
+/// that a forged request cannot flood another node (rule F6).
 #[derive(Debug)]
 struct Credit {
-    left: usize,
+    remaining: usize,
     start: usize,
-    /// The bytes that the partner was sent in this interval before.
+    /// The bytes already sent to the partner in this interval.
     served: usize,
 }
 
 impl Credit {
     fn spend(&mut self, bytes: usize) -> bool {
-        let rest = self.left.checked_sub(bytes);
-        self.left = rest.unwrap_or(self.left);
+        let rest = self.remaining.checked_sub(bytes);
+        self.remaining = rest.unwrap_or(self.remaining);
         rest.is_some()
     }
 
-    /// Spends bytes on the fingerprints of ranges at this depth, or of a list, whose depth counts as the greatest.
+    /// Spends bytes on the fingerprints of ranges at this depth. A list counts as the maximum depth.
     fn spend_on_fingerprints(&mut self, bytes: usize, depth: u8) -> bool {
-        let used = self.served + self.start - self.left;
+        let used = self.served + self.start - self.remaining;
         used + bytes <= FINGERPRINT_BYTES * usize::from(depth) && self.spend(bytes)
     }
 }
@@ -82,8 +81,14 @@ impl Exchange {
         self.send_parts(tree, with, cx.config.membership.reconcile_credit, cx)
     }
 
-    /// Tells the fingerprints of the parts of the whole table, with a credit that is too small for an answer.
-    pub(crate) fn tell(&mut self, tree: &impl Fingerprints, to: Partner, credit: u32, cx: &mut Ctx<'_>) {
+    /// Sends the top-level fingerprints with a credit that is too small for a response.
+    pub(crate) fn send_summary(
+        &mut self,
+        tree: &impl Fingerprints,
+        to: Partner,
+        credit: u32,
+        cx: &mut Ctx<'_>,
+    ) {
         self.send_parts(tree, to, credit, cx);
     }
 
@@ -97,9 +102,10 @@ impl Exchange {
         self.bytes.clear();
         let parts = tree.parts(KeyRange::ROOT).map(|part| part.fingerprint);
         wire::put_compare_range(&mut self.bytes, KeyRange::ROOT, &parts);
+
         let mut datagram = cx.datagram(to.addr, to.id);
         let fits = datagram.push(&Compare::of(self.table, credit, &self.bytes).into());
-        debug_assert!(fits, "one range fits the least mtu");
+        debug_assert!(fits, "one range fits the minimum MTU");
         datagram.send();
         parts
     }
@@ -117,13 +123,13 @@ impl Exchange {
             Reconcile::Compare(compare) => self.on_compare(tree, table, from, compare, cx),
             Reconcile::Items(items) => self.on_items(tree, table, from, items, cx),
             Reconcile::Want(want) => self.on_want(tree, table, from, want, cx),
-            // The messages behind a Delta in its datagram are for the machine that owns the table.
+            // The subsystem that owns the table handles the messages that follow a `Delta`.
             Reconcile::Delta(_) => {}
         }
     }
 
-    /// Answers the fingerprints of a range with those of smaller ranges, with lists of items, or with the items
-    /// themselves.
+    /// Responds to range fingerprints with the fingerprints of sub-ranges, with item lists, or with the
+    /// items.
     fn on_compare(
         &mut self,
         tree: &impl Fingerprints,
@@ -138,29 +144,33 @@ impl Exchange {
         for (range, parts) in compare.ranges() {
             tree.compare(range, &parts, &mut steps);
         }
+
         let lists = steps.iter().filter_map(Step::listed).flat_map(|range| {
             let entries = tree.items(range).count().div_ceil(LISTED_MAX).max(1);
             (0..entries).map(move |entry| (range, entry))
         });
         let lists = lists.map(|list| (KeyRange::DEPTH_MAX, list));
-        self.send_ranges(from, lists, LISTS, &mut credit, cx, |bytes, (range, entry)| {
+        self.send_ranges(from, lists, BUILD_ITEMS, &mut credit, cx, |bytes, (range, entry)| {
             let items = tree.items(range).skip(entry * LISTED_MAX).take(LISTED_MAX);
-            wire::put_items_range(bytes, range, &items.collect::<Listed>());
+            wire::put_items_range(bytes, range, &items.collect::<ItemList>());
         });
+
         let divisions = steps.iter().filter_map(Step::divided).map(|range| (range.depth(), range));
-        self.send_ranges(from, divisions, DIVISIONS, &mut credit, cx, |bytes, range| {
+        self.send_ranges(from, divisions, BUILD_COMPARE, &mut credit, cx, |bytes, range| {
             wire::put_compare_range(bytes, range, &tree.parts(range).map(|part| part.fingerprint));
         });
-        let handed = steps.iter().filter_map(Step::handed_over);
-        // A newcomer lacks all of a large table, and the credit is for a small part of it.
-        let handed = handed.flat_map(|range| tree.items(range).map(|(id, _)| id));
-        self.send_items(table, from, handed, &mut credit, cx);
+
+        let to_transfer = steps.iter().filter_map(Step::handed_over);
+        // The ids are read lazily, because the credit may cover only a small part of a large table.
+        let to_transfer = to_transfer.flat_map(|range| tree.items(range).map(|(id, _)| id));
+        self.send_items(table, from, to_transfer, &mut credit, cx);
+
         self.close_credit(from.id, &credit);
         self.steps = steps;
     }
 
-    /// Answers a list of items with those items of ours that its sender lacks or has differently, and requests the
-    /// items that this node lacks or has differently.
+    /// Responds to an item list: sends the local items that the list omits or contradicts, and requests the
+    /// listed items that are missing or different here.
     fn on_items(
         &mut self,
         tree: &impl Fingerprints,
@@ -170,12 +180,14 @@ impl Exchange {
         cx: &mut Ctx<'_>,
     ) {
         tree.read_ahead(items.ranges().flat_map(|listed| listed.iter()).map(|(id, _)| id));
-        let (mut give, mut want, mut listed) =
-            (Vec::with_capacity(IDS), Vec::with_capacity(IDS), Listed::new());
-        // The ranges in which the sender has no item, each with the part of `give` that precedes it. They can
-        // be far larger than a response, so their ids are read only on demand.
+        let mut to_send = Vec::with_capacity(IDS_CAPACITY);
+        let mut want = Vec::with_capacity(IDS_CAPACITY);
+        let mut listed = ItemList::new();
+
+        // The ranges in which the sender has no item, each with the part of `to_send` that precedes it. They
+        // can be far larger than a response, so their ids are read only on demand.
         let mut missing = Vec::new();
-        let mut given = 0;
+        let mut assigned = 0;
         let mut entries = items.ranges().peekable();
         while let Some(first) = entries.next() {
             listed.clear();
@@ -183,24 +195,25 @@ impl Exchange {
             while let Some(more) = entries.next_if(|next| next.range == first.range) {
                 listed.extend(more.iter());
             }
+
             if listed.is_empty() {
-                missing.push((given..give.len(), first.range));
-                given = give.len();
+                missing.push((assigned..to_send.len(), first.range));
+                assigned = to_send.len();
             } else {
-                tree.differences(first.range, &mut listed, &mut give, &mut want);
+                tree.differences(first.range, &mut listed, &mut to_send, &mut want);
             }
         }
 
         let ids: Vec<u8> = want.iter().flat_map(|id| id.0.to_le_bytes()).collect();
         for part in ids.chunks((cx.config.payload_max() - wire::RECONCILE_BYTES) / 8 * 8) {
-            self.send(from, part, WANTS, cx);
+            self.send(from, part, BUILD_WANT, cx);
         }
 
-        tree.read_ahead(give.iter().copied());
+        tree.read_ahead(to_send.iter().copied());
         let ids = missing.into_iter().flat_map(|(before, range)| {
-            give[before].iter().copied().chain(tree.items(range).map(|(id, _)| id))
+            to_send[before].iter().copied().chain(tree.items(range).map(|(id, _)| id))
         });
-        self.serve(table, from, ids.chain(give[given..].iter().copied()), items.credit, cx);
+        self.serve(table, from, ids.chain(to_send[assigned..].iter().copied()), items.credit, cx);
     }
 
     fn on_want(
@@ -234,25 +247,26 @@ impl Exchange {
             self.served_since = cx.now;
             self.served.clear();
         }
+
         let full = self.served.len() == SERVED_MAX && !self.served.contains_key(&to);
         let served = if full { CREDIT_MAX } else { self.served.get(&to).copied().unwrap_or(0) };
-        let left = (granted as usize).min(CREDIT_MAX.saturating_sub(served));
-        Credit { left, start: left, served }
+        let remaining = (granted as usize).min(CREDIT_MAX.saturating_sub(served));
+        Credit { remaining, start: remaining, served }
     }
 
     fn close_credit(&mut self, to: NodeId, credit: &Credit) {
-        if credit.left < credit.start {
-            *self.served.entry(to).or_insert(0) += credit.start - credit.left;
+        if credit.remaining < credit.start {
+            *self.served.entry(to).or_insert(0) += credit.start - credit.remaining;
         }
     }
 
-    /// Writes each range with `put`, and sends the ranges in as few messages as possible until the credit for their depth
-    /// is spent.
+    /// Writes each range with `put`, and sends the ranges in as few messages as possible until the credit for
+    /// their depth is spent.
     fn send_ranges<R>(
         &mut self,
         to: Partner,
         ranges: impl Iterator<Item = (u8, R)>,
-        message: Build,
+        message: BuildMessage,
         credit: &mut Credit,
         cx: &mut Ctx<'_>,
         put: impl Fn(&mut Vec<u8>, R),
@@ -260,6 +274,7 @@ impl Exchange {
         let room = cx.config.payload_max() - wire::RECONCILE_BYTES;
         let mut bytes = core::mem::take(&mut self.bytes);
         bytes.clear();
+
         for (depth, range) in ranges {
             let before = bytes.len();
             put(&mut bytes, range);
@@ -272,18 +287,19 @@ impl Exchange {
                 bytes.drain(..before);
             }
         }
+
         if !bytes.is_empty() {
             self.send(to, &bytes, message, cx);
         }
         self.bytes = bytes;
     }
 
-    fn send(&self, to: Partner, bytes: &[u8], message: Build, cx: &mut Ctx<'_>) {
+    fn send(&self, to: Partner, bytes: &[u8], message: BuildMessage, cx: &mut Ctx<'_>) {
         let message = message(self.table, cx.config.membership.reconcile_credit, bytes);
         let mut datagram = cx.datagram(to.addr, to.id);
         let fits = datagram.push(&message);
-        debug_assert!(fits, "what a datagram is about fits the least mtu");
-        // Updates of members would spend their transmissions on the one partner that is learning them anyway.
+        debug_assert!(fits, "the message fits the minimum MTU");
+        // Piggybacked member updates would waste their transmissions on a partner that gets them anyway.
         if self.table == MEMBERS { datagram.send_alone() } else { datagram.send() }
     }
 
@@ -296,22 +312,25 @@ impl Exchange {
         credit: &mut Credit,
         cx: &mut Ctx<'_>,
     ) {
-        let (now, mut left) = (cx.now, ids.peekable());
-        while left.peek().is_some() {
+        let now = cx.now;
+        let mut remaining = ids.peekable();
+        while remaining.peek().is_some() {
             let mut datagram = cx.datagram(to.addr, to.id);
             datagram.push(&Delta { table: self.table }.into());
             let empty = datagram.len();
+
             let mut sent = 0;
-            while let Some(id) = left.peek() {
+            while let Some(id) = remaining.peek() {
                 let before = datagram.len();
-                let fate = table.push_item(*id, now, &mut datagram);
-                if fate == ItemFate::TooLong || !credit.spend(datagram.len() - before) {
+                let result = table.push_item(*id, now, &mut datagram);
+                if result == ItemFate::TooLong || !credit.spend(datagram.len() - before) {
                     datagram.truncate(before);
                     break;
                 }
-                left.next();
-                sent += u64::from(fate == ItemFate::Packed);
+                remaining.next();
+                sent += u64::from(result == ItemFate::Packed);
             }
+
             if datagram.len() == empty {
                 return;
             }
@@ -321,9 +340,9 @@ impl Exchange {
     }
 }
 
-/// Builds a message from the number of the table, the credit granted for the answer, and the body.
-type Build = for<'a> fn(u8, u32, &'a [u8]) -> Message<'a>;
+/// Builds a message from the table id, the credit granted for the response, and the body.
+type BuildMessage = for<'a> fn(u8, u32, &'a [u8]) -> Message<'a>;
 
-const DIVISIONS: Build = |table, credit, bytes| Compare::of(table, credit, bytes).into();
-const LISTS: Build = |table, credit, bytes| Items::of(table, credit, bytes).into();
-const WANTS: Build = |table, credit, bytes| Want::of(table, credit, bytes).into();
+const BUILD_COMPARE: BuildMessage = |table, credit, bytes| Compare::of(table, credit, bytes).into();
+const BUILD_ITEMS: BuildMessage = |table, credit, bytes| Items::of(table, credit, bytes).into();
+const BUILD_WANT: BuildMessage = |table, credit, bytes| Want::of(table, credit, bytes).into();

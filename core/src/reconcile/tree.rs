@@ -1,4 +1,4 @@
-//! The fingerprints of one table, and the answer to a range that differs.
+//! The fingerprints of one table, and the response to a range that differs.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -8,21 +8,21 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::NodeId;
 use crate::wire::{KeyRange, WAYS};
 
-/// A part that has at most this many of our items is listed rather than divided.
+/// A part with at most this many local items is listed rather than divided.
 pub(super) const LIST_MAX: usize = 8;
 /// A [`Tree`] that reaches this many items starts to keep the sums of its ranges.
-const SUMS_FROM: usize = 1_024;
+const SUMS_THRESHOLD: usize = 1_024;
 
-/// The fingerprints of the items of a table. Ids are placed on a line of 64-bit positions, and the fingerprint of a range is the sum
-/// of those of its items.
+/// The fingerprints of a table's items. Each id has a 64-bit position, and the fingerprint of a range of
+/// positions is the sum of its items' fingerprints.
 pub(crate) trait Fingerprints {
-    /// The fingerprint of the whole line.
+    /// Returns the fingerprint of the whole table.
     fn root(&self) -> u64;
 
     /// The fingerprint of one item.
     fn leaf(&self, id: NodeId) -> Option<u64>;
 
-    /// The items of a range, in the order of the line.
+    /// Returns the items of a range, ordered by position.
     fn items(&self, range: KeyRange) -> impl Iterator<Item = (NodeId, u64)>;
 
     /// The parts of a range.
@@ -30,38 +30,39 @@ pub(crate) trait Fingerprints {
         self.sum_parts(range)
     }
 
-    /// Says that these items will be looked at next, which changes no result.
+    /// Hints that these items will be read next. It does not affect any result.
     fn read_ahead(&self, _ids: impl Iterator<Item = NodeId>) {}
 
-    /// The parts of a range, from a walk over its items.
+    /// Computes the parts of a range by iterating over its items.
     fn sum_parts(&self, range: KeyRange) -> [Part; WAYS] {
         let mut parts = [Part::default(); WAYS];
         let shift = 60_u32.saturating_sub(4 * u32::from(range.depth()));
         for (id, fingerprint) in self.items(range) {
-            let way = usize::try_from(position(id) >> shift & 0xf).expect("four bits");
-            parts[way].fingerprint = parts[way].fingerprint.wrapping_add(fingerprint);
-            parts[way].count += 1;
+            let index = usize::try_from(position(id) >> shift & 0xf).expect("four bits fit in a usize");
+            parts[index].fingerprint = parts[index].fingerprint.wrapping_add(fingerprint);
+            parts[index].count += 1;
         }
         parts
     }
 
-    /// Appends to `steps` the answers to a node whose range has the fingerprints `theirs` in its
-    /// parts (rule B9).
+    /// Compares the parts of a range with a peer's fingerprints, and appends the responses to `steps` (rule
+    /// B9).
     ///
-    /// The items of a part are handed over unasked only if the other node has none there. Otherwise it may hold a newer
-    /// version of one of them, and this node would never learn of it: a list is answered in both directions.
-    fn compare(&self, range: KeyRange, theirs: &[u64; WAYS], steps: &mut Vec<Step>) {
+    /// Items are sent unrequested only if the peer's part is empty. Otherwise the peer may have newer
+    /// versions, which this node only learns by sending a list.
+    fn compare(&self, range: KeyRange, remote: &[u64; WAYS], steps: &mut Vec<Step>) {
         if range.depth() == KeyRange::DEPTH_MAX {
             steps.push(Step::List(range));
             return;
         }
-        let mine = self.parts(range);
-        for (way, (theirs, Part { fingerprint, count })) in (0..).zip(theirs.iter().zip(mine)) {
-            let part = range.child(way);
-            if *theirs == fingerprint {
+
+        let local = self.parts(range);
+        for (index, (remote, Part { fingerprint, count })) in (0..).zip(remote.iter().zip(local)) {
+            let part = range.child(index);
+            if *remote == fingerprint {
                 continue;
             }
-            steps.push(if *theirs == 0 {
+            steps.push(if *remote == 0 {
                 Step::HandOver(part)
             } else if count <= LIST_MAX || part.depth() == KeyRange::DEPTH_MAX {
                 Step::List(part)
@@ -71,19 +72,20 @@ pub(crate) trait Fingerprints {
         }
     }
 
-    /// Compares the items of a range with the other node's items `theirs`. Appends to `give` the items that the other
-    /// node lacks or has differently, and to `want` those that this node lacks or has differently.
+    /// Compares the items of a range with a peer's items. Appends the ids to send to `to_send`, and the ids
+    /// to request to `want`. An item that differs is appended to both.
     fn differences(
         &self,
         range: KeyRange,
-        theirs: &mut [(NodeId, u64)],
-        give: &mut Vec<NodeId>,
+        remote: &mut [(NodeId, u64)],
+        to_send: &mut Vec<NodeId>,
         want: &mut Vec<NodeId>,
     ) {
-        theirs.sort_unstable();
-        give.extend(self.items(range).filter(|item| theirs.binary_search(item).is_err()).map(|(id, _)| id));
-        let once = theirs.chunk_by(|one, other| one.0 == other.0).map(|same| same[0]);
-        want.extend(once.filter(|(id, fp)| self.leaf(*id) != Some(*fp)).map(|(id, _)| id));
+        remote.sort_unstable();
+        to_send
+            .extend(self.items(range).filter(|item| remote.binary_search(item).is_err()).map(|(id, _)| id));
+        let unique = remote.chunk_by(|one, other| one.0 == other.0).map(|same| same[0]);
+        want.extend(unique.filter(|(id, fp)| self.leaf(*id) != Some(*fp)).map(|(id, _)| id));
     }
 }
 
@@ -111,20 +113,20 @@ impl Part {
     }
 }
 
-/// The fingerprints of a table that has no order of its own for them.
+/// Stores the fingerprints for a table that does not keep them itself.
 ///
-/// Only the items, in the order of the line, and the root are stored; the root changes with each item. The fingerprint
-/// of a range is summed when it is needed: that costs time in proportion to the range, and only while tables differ.
-/// A large table also keeps the sums of its longest ranges, because every request of a joiner needs them.
+/// The tree stores the items by position, and updates the root incrementally. Range fingerprints are summed
+/// on demand in linear time, which happens only while tables differ. A large table also caches the sums of
+/// its widest ranges, because every request of a new member needs them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tree {
     items: BTreeMap<u64, u64>,
     root: u64,
-    /// The sums of the 256 ranges of depth 2. Empty until the table has had [`SUMS_FROM`] items.
+    /// The sums of the 256 ranges of depth 2. Empty until the table has had [`SUMS_THRESHOLD`] items.
     sums: Vec<Part>,
 }
 
-/// The answer to a range that differs.
+/// The response to a range that differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Send the fingerprints of the range's parts.
@@ -173,8 +175,9 @@ impl Tree {
 
         if let Some(sum) = self.sums.get_mut(sum_index(position)) {
             sum.replace(before, fingerprint);
-        } else if self.items.len() >= SUMS_FROM {
-            self.sums = (0..).take(WAYS).flat_map(|way| self.sum_parts(KeyRange::ROOT.child(way))).collect();
+        } else if self.items.len() >= SUMS_THRESHOLD {
+            self.sums =
+                (0..).take(WAYS).flat_map(|index| self.sum_parts(KeyRange::ROOT.child(index))).collect();
         }
     }
 }
@@ -205,12 +208,12 @@ impl Fingerprints for Tree {
 
         let sums = &self.sums[sum_index(range.first())..=sum_index(range.last())];
         let width = sums.len() / WAYS;
-        core::array::from_fn(|way| Part::sum(&sums[way * width..][..width]))
+        core::array::from_fn(|index| Part::sum(&sums[index * width..][..width]))
     }
 }
 
-/// The position of an id on the line: a fixed permutation (the finaliser of splitmix64), so that neighbouring ids lie
-/// far apart and ranges of one length hold about the same number of items.
+/// Maps an id to its position with a fixed permutation (the finaliser of splitmix64), so that ranges of equal
+/// width hold about the same number of items even if ids are consecutive.
 #[inline(always)]
 pub(crate) const fn position(id: NodeId) -> u64 {
     let id = (id.0 ^ id.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -230,15 +233,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_tree_sums_its_longest_ranges_without_reading_an_item() {
+    fn large_tree_caches_sums_of_widest_ranges() {
         let mut tree = Tree::new();
-        for id in 0..3 * SUMS_FROM as u64 {
+        for id in 0..3 * SUMS_THRESHOLD as u64 {
             tree.set(NodeId(id), Some(u64::MAX - id));
             tree.set(NodeId(id / 2), (id % 3 == 1).then_some(id));
         }
 
         let without_items = Tree { items: BTreeMap::new(), ..tree.clone() };
-        for range in (0..16).map(|way| KeyRange::ROOT.child(way)).chain([KeyRange::ROOT]) {
+        for range in (0..16).map(|index| KeyRange::ROOT.child(index)).chain([KeyRange::ROOT]) {
             assert_eq!(without_items.parts(range), tree.sum_parts(range));
         }
     }
