@@ -18,12 +18,12 @@
 //! # Source layout
 //!
 //! - Shared state, indexed through `by_member`: `log` (messages seen and cached payloads; it sends nothing),
-//!   `queue` (outgoing messages), `congestion` (the window of each member) and `relay/links` (link statistics).
+//! `queue` (outgoing messages), `congestion` (the window of each member) and `relay/links` (link statistics).
 //! - First phases: `relay`, `push` and `collect`.
 //! - `repair` fetches missed messages, `reports` tracks delivery, and `unattributed` buffers messages from
 //!   unknown origins.
-//! - Coordination: `submit` (the command), `delivery` (receiving and delivering), `store_payload` (store payloads),
-//!   `queries` (queries) and `read` (public views).
+//! - Coordination: `submit` (the command), `delivery` (receiving and delivering), `store_payload` (store
+//!   payloads), `queries` (queries) and `read` (public views).
 
 mod by_member;
 mod collect;
@@ -85,30 +85,30 @@ pub(crate) use store_payload::{Flow, Pace, StorePayload};
 pub use crate::api::action::Reached;
 pub use crate::config::{FirstPhase, History, Order, PersistSeen, Ratio, Repair, Rounds};
 
-/// The deadlines of the broadcast. Those that are due together fire in this order.
+/// The timers of the broadcast subsystem. Timers that are due together fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
-    /// A delegate has not answered in time.
+    /// The acknowledgement of a delegate is overdue.
     Relay,
     /// The acknowledgements of a push are late.
     Push,
-    /// A batch is complete, or an own message has not come back in one.
+    /// A batch is due, or the hub has not forwarded a local message in time.
     Collect,
-    /// Missing messages must be requested, or given up.
+    /// Missing messages must be requested, or declared lost.
     Request,
     /// The next round of the repair begins.
     Round,
-    /// An origin has been silent for long enough that its mark is compared.
+    /// An origin has been idle for long enough that anti-entropy compares its high-water mark.
     Quiet,
-    /// Messages have waited long enough for the last ones of an earlier epoch.
+    /// The wait for the last messages of an origin's previous epoch times out.
     Order,
-    /// A report ends, or the members that are missing in it are asked.
+    /// A delivery report expires, or must poll the members that have not acknowledged.
     Report,
     /// The seen set must be written to disk.
     Persist,
 }
 
-/// The broadcast of one node.
+/// The broadcast subsystem of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Broadcast {
     log: Log,
@@ -120,11 +120,11 @@ pub(crate) struct Broadcast {
     repair: Repairs,
     reports: Reports,
     unattributed: Unattributed,
-    /// The parcels that have arrived in this call, and who sent them.
+    /// The store payloads received in this call, with their senders.
     arrived: VecDeque<(NodeId, Handle)>,
     /// Until this time, further fragments of a store repair are expected.
     repair_expected_until: Time,
-    questions: DeliveredQueries,
+    queries: DeliveredQueries,
     deadlines: Deadlines<Timer>,
     rng: Rng,
     /// Whether the node is not running.
@@ -160,11 +160,12 @@ impl<'c> BroadcastCtx<'_, 'c> {
         &self.cx.config.broadcast
     }
 
-    /// How long to wait for an answer of this member.
+    /// Returns how long to wait for an acknowledgement from this member.
     fn timeout(&mut self, id: NodeId) -> Duration {
-        // Before anything was measured, a tenth of the time that a probe waits is above most round trips.
-        let usual = || self.peers.timeout().unwrap_or_else(|| self.cx.config.membership.probe_timeout / 10);
-        self.links.timeout(id, usual) * self.cx.backoff
+        // The fallback without any sample, a tenth of the probe timeout, exceeds most round trips.
+        let fallback =
+            || self.peers.timeout().unwrap_or_else(|| self.cx.config.membership.probe_timeout / 10);
+        self.links.timeout(id, fallback) * self.cx.backoff
     }
 
     /// Sends a message to a member; does nothing if the member is not live, or is hidden.
@@ -186,15 +187,15 @@ impl<'c> BroadcastCtx<'_, 'c> {
     }
 }
 
-/// A whole message that has arrived.
+/// A completely received message.
 #[derive(Clone, Copy, Debug)]
 struct Received<'a> {
-    /// The member that sent it to this node.
+    /// The previous hop.
     from: Partner,
     id: Payload,
-    /// The number of nodes that have sent the message on its way here.
+    /// The number of hops from the origin.
     hops: u8,
-    errand: ForwardTask,
+    task: ForwardTask,
     item: Item<'a>,
 }
 
@@ -204,8 +205,10 @@ impl Broadcast {
         if let Some((slot, bytes)) = boot.restored.iter().find(|(slot, _)| *slot == Slot::SeenSet) {
             log.decode_seen(bytes).ok_or(ConfigError::Restored { slot: *slot })?;
         }
+
         let mut repair = Repairs::new();
-        repair.claim(boot.id, &log);
+        repair.include_origin(boot.id, &log);
+
         Ok(Self {
             log,
             queue: Queue::new(boot.id, &boot.seed, &config.broadcast),
@@ -218,25 +221,25 @@ impl Broadcast {
             unattributed: Unattributed::default(),
             arrived: VecDeque::new(),
             repair_expected_until: Time::ZERO,
-            questions: DeliveredQueries::default(),
+            queries: DeliveredQueries::default(),
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Broadcast),
             stopped: true,
         })
     }
 
-    /// Draws from a new seed from here on.
+    /// Reseeds the random number generator. The process may have resumed from a snapshot.
     pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
         self.rng = Rng::new(seed, Stream::Broadcast);
         self.log.resume();
     }
 
-    /// Notes that this process may be a copy.
+    /// Records that this process may have been cloned from a snapshot.
     pub(crate) const fn on_duplicate(&mut self) {
         self.log.resume();
     }
 
-    /// Splits the broadcast into its machines, and the tools for one call of them.
+    /// Borrows the components and their shared context separately.
     const fn parts<'a, 'c>(
         &'a mut self,
         peers: Peers<'a>,
@@ -256,11 +259,11 @@ impl Broadcast {
             stopped,
             ..
         } = self;
-        let machines = BroadcastParts { relay, pushes, collector, repair, reports };
-        (machines, BroadcastCtx { log, queue, links, deadlines, rng, stopped: *stopped, peers, cx })
+        let parts = BroadcastParts { relay, pushes, collector, repair, reports };
+        (parts, BroadcastCtx { log, queue, links, deadlines, rng, stopped: *stopped, peers, cx })
     }
 
-    /// The root of the fingerprint tree of the marks.
+    /// Returns the root fingerprint of the high-water marks.
     pub(crate) const fn marks_root(&self) -> u64 {
         self.repair.marks.root()
     }
@@ -270,7 +273,8 @@ impl Broadcast {
         soonest(timers, self.queue.next())
     }
 
-    /// Whether this machine has nothing to do before [`next_wake`](Self::next_wake), if the marks of others are equal to its own.
+    /// Whether the subsystem is idle until [`next_wake`](Self::next_wake), provided that the high-water marks
+    /// of all peers match the local ones.
     pub(crate) fn rests(&self) -> bool {
         !self.has_queued()
             && !self.has_arrived()
@@ -286,19 +290,20 @@ impl Broadcast {
     }
 
     fn on_timer(&mut self, timer: Timer, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let (machines, tools) = &mut self.parts(peers, cx);
+        let (parts, bcx) = &mut self.parts(peers, cx);
         match timer {
-            Timer::Relay => machines.relay.on_due(tools),
-            Timer::Push => machines.pushes.on_due(machines.relay, tools),
-            Timer::Collect => machines.collector.on_due(machines.relay, tools),
-            Timer::Request => machines.repair.on_request_due(tools),
-            Timer::Round => machines.repair.on_round(tools),
-            Timer::Quiet => machines.repair.on_quiet_due(tools),
-            Timer::Order => repair::on_order_due(tools),
-            Timer::Report => machines.reports.on_due(machines.relay, tools),
+            Timer::Relay => parts.relay.on_due(bcx),
+            Timer::Push => parts.pushes.on_due(parts.relay, bcx),
+            Timer::Collect => parts.collector.on_due(parts.relay, bcx),
+            Timer::Request => parts.repair.on_request_due(bcx),
+            Timer::Round => parts.repair.on_round(bcx),
+            Timer::Quiet => parts.repair.on_quiet_due(bcx),
+            Timer::Order => repair::on_order_due(bcx),
+            Timer::Report => parts.reports.on_due(parts.relay, bcx),
             Timer::Persist => self.log.write(cx),
         }
-        self.settle(peers, cx);
+
+        self.process_events(peers, cx);
     }
 
     pub(crate) fn on_message(
@@ -312,41 +317,43 @@ impl Broadcast {
             cx.stats.dropped_stopped += 1;
             return;
         }
+
         self.on_heard(from.id, peers, cx);
         match message {
             Gossip::Publish(publish) => self.on_publish(from, publish, peers, cx),
             Gossip::PublishAck(ack) => self.on_ack(from.id, *ack, peers, cx),
             Gossip::States(states) => self.on_states(from, *states, peers, cx),
             Gossip::Request(request) => {
-                let (_, tools) = &mut self.parts(peers, cx);
-                repair::serve::on_request(from.id, request, tools);
+                let (_, bcx) = &mut self.parts(peers, cx);
+                repair::serve::on_request(from.id, request, bcx);
             }
         }
-        self.settle(peers, cx);
+
+        self.process_events(peers, cx);
     }
 
-    /// Tells a member that had not answered, and is heard again, what it may have missed.
+    /// Sends a digest of recent messages to a member that responds again after a silence.
     fn on_heard(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.links.on_heard(id) {
-            let (machines, tools) = &mut self.parts(peers, cx);
-            machines.repair.on_member_heard(id, tools);
+            let (parts, bcx) = &mut self.parts(peers, cx);
+            parts.repair.on_member_heard(id, bcx);
         }
     }
 
     fn on_ack(&mut self, from: NodeId, ack: PublishAck<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let (machines, tools) = &mut self.parts(peers, cx);
+        let (parts, bcx) = &mut self.parts(peers, cx);
         for (tag, progress) in ack.iter(member_hash(from)) {
-            let pushed = matches!(progress, Progress::Done(_)) && machines.pushes.on_new(from, tag, tools);
-            if pushed || machines.relay.on_progress(from, tag, progress, tools) {
+            let pushed = matches!(progress, Progress::Done(_)) && parts.pushes.on_ack(from, tag, bcx);
+            if pushed || parts.relay.on_progress(from, tag, progress, bcx) {
                 continue;
             }
 
-            match tools.queue.on_echo(from, tag, peers, tools.cx.now) {
+            match bcx.queue.on_echo(from, tag, peers, bcx.cx.now) {
                 Some(round_trip) => {
-                    let timeout = tools.timeout(from);
-                    tools.links.on_echo(from, round_trip, timeout, tools.cx.now);
+                    let timeout = bcx.timeout(from);
+                    bcx.links.on_echo(from, round_trip, timeout, bcx.cx.now);
                 }
-                None => tools.cx.stats.ignored_stale += 1,
+                None => bcx.cx.stats.ignored_stale += 1,
             }
         }
     }
@@ -354,24 +361,25 @@ impl Broadcast {
     fn on_states(&mut self, from: Partner, states: States<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let accepted = |state: &State| self.is_accepted(state.origin, state.epoch, from, peers, cx);
         let all: Vec<State> = states.iter().filter(accepted).collect();
-        let (machines, tools) = &mut self.parts(peers, cx);
+
+        let (parts, bcx) = &mut self.parts(peers, cx);
         if all.len() < states.iter().count() {
-            machines.repair.on_unknown_origin(tools);
+            parts.repair.on_unknown_origin(bcx);
         }
-        machines.repair.on_states(from.id, states.purpose, &all, tools);
+        parts.repair.on_states(from.id, states.purpose, &all, bcx);
     }
 
-    /// Whether the application may see this; `None` if it is not accepted from a member. A message is if the record of its
-    /// origin is known, and a write of the store if the owner is.
-    fn shows(payload: Payload, peers: Peers<'_>) -> Option<bool> {
+    /// Returns whether the payload is visible to the application, or `None` if it is not accepted. Accepting
+    /// it requires the member record of the broadcast's origin, or of the store write's owner.
+    fn visibility(payload: Payload, peers: Peers<'_>) -> Option<bool> {
         match payload {
             Payload::Broadcast(id) => peers.shows_origin(id.origin, id.epoch),
             Payload::StoreWrite(id) => (peers.writes_in(id.owner)? >= id.epoch).then_some(false),
         }
     }
 
-    /// Whether messages of this epoch are accepted. If they are not, the record of the origin is requested from the member that
-    /// has mentioned it.
+    /// Returns whether messages of this epoch are accepted. If not, requests the origin's record from the
+    /// member that mentioned the epoch.
     fn is_accepted(
         &mut self,
         id: NodeId,
@@ -381,10 +389,10 @@ impl Broadcast {
         cx: &mut Ctx<'_>,
     ) -> bool {
         let known = peers.is_origin(id, epoch);
-        if !known && self.log.is_own(id, epoch) {
+        if !known && self.log.is_local(id, epoch) {
             cx.signals.push(Signal::EpochUsed(epoch));
         } else if !known {
-            self.unattributed.ask_record(id, from, peers, cx);
+            self.unattributed.request_record(id, from, peers, cx);
         }
         known
     }
@@ -397,7 +405,7 @@ impl Broadcast {
         self.repair.marks.on_root(from.id, root, partner, || peers.spread_time(config), cx);
     }
 
-    /// Handles a message of an exchange about marks.
+    /// Handles an anti-entropy message about high-water marks.
     pub(crate) fn on_reconcile(&mut self, from: Partner, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
         self.repair.marks.on_message(&self.log, from, message, cx);
     }
@@ -406,31 +414,33 @@ impl Broadcast {
     pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.stopped = false;
         self.log.join(cx.now, &cx.config.broadcast);
-        let (machines, tools) = &mut self.parts(peers, cx);
-        machines.repair.start(tools);
+        let (parts, bcx) = &mut self.parts(peers, cx);
+        parts.repair.start(bcx);
         self.log.write(cx);
-        self.settle(peers, cx);
+        self.process_events(peers, cx);
     }
 
-    /// Counts this node as a member only from now on, if it has been alone since its start (rule C4). A node that
-    /// rejoins and still has live members in its table has been probing them, so its start counts.
+    /// Counts this node as a member only from now on, if it has been alone since its start (rule C4). A node
+    /// that rejoins and still has live members in its table has been probing them, so its start counts.
     pub(crate) fn on_first_contact(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if peers.others() == 0 {
             self.log.postpone_join(cx.now);
         }
     }
 
-    /// Stops the broadcast when the node stops: the seen set is written to disk, and nothing is sent afterwards.
+    /// Persists the seen set when the node stops. Nothing is sent afterwards.
     pub(crate) fn on_stopped(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.stopped = true;
         self.log.write(cx);
-        self.settle(peers, cx);
-        let (machines, tools) = &mut self.parts(peers, cx);
-        machines.reports.stop(tools.cx);
-        machines.relay.stop(tools);
-        machines.collector.stop(tools);
-        machines.repair.marks.sync.stop();
-        tools.queue.clear(&mut tools.log.cache);
+        self.process_events(peers, cx);
+
+        let (parts, bcx) = &mut self.parts(peers, cx);
+        parts.reports.stop(bcx.cx);
+        parts.relay.stop(bcx);
+        parts.collector.stop(bcx);
+        parts.repair.marks.sync.stop();
+        bcx.queue.clear(&mut bcx.log.cache);
+
         self.pushes = Pushes::default();
         self.unattributed = Unattributed::default();
         self.deadlines.clear();
@@ -441,19 +451,19 @@ impl Broadcast {
     }
 
     pub(crate) fn on_member_gone(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let (machines, tools) = &mut self.parts(peers, cx);
-        tools.queue.forget(id, &mut tools.log.cache);
-        machines.relay.on_member_gone(id, tools);
-        machines.reports.on_member_gone(id, tools);
-        machines.repair.marks.sync.forget(id);
-        tools.links.forget(id);
-        self.settle(peers, cx);
+        let (parts, bcx) = &mut self.parts(peers, cx);
+        bcx.queue.forget(id, &mut bcx.log.cache);
+        parts.relay.on_member_gone(id, bcx);
+        parts.reports.on_member_gone(id, bcx);
+        parts.repair.marks.sync.forget(id);
+        bcx.links.forget(id);
+        self.process_events(peers, cx);
     }
 
     /// Stops sharing an origin, because its member record is no longer shared.
     pub(crate) fn on_member_expired(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.log.on_absent(id, cx);
-        self.settle(peers, cx);
+        self.process_events(peers, cx);
         self.repair.forget(id);
     }
 
@@ -462,21 +472,21 @@ impl Broadcast {
 
         // A restarted process learns of its predecessor when it joins. If an established member finds its
         // epoch overtaken, it has probably resumed from a snapshot (rule C4).
-        if !self.stopped && self.log.membership(cx.now) >= cx.config.broadcast.quiet_after {
+        if !self.stopped && self.log.time_since_join(cx.now) >= cx.config.broadcast.quiet_after {
             self.log.resume();
         }
     }
 
-    /// Makes everything that waits due now, before a leave.
+    /// Sends all queued messages immediately, before a leave.
     pub(crate) fn flush_all(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let (machines, tools) = &mut self.parts(peers, cx);
-        machines.relay.start_waiting(true, tools);
-        machines.collector.flush(machines.relay, tools);
-        self.queue.hasten(cx.now);
+        let (parts, bcx) = &mut self.parts(peers, cx);
+        parts.relay.start_waiting(true, bcx);
+        parts.collector.flush(parts.relay, bcx);
+        self.queue.make_all_due(cx.now);
         self.flush(peers, cx);
     }
 
-    /// Sends what is due; called at the end of each event.
+    /// Sends the messages that are due. Called at the end of each event.
     pub(crate) fn flush(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let group = submit::group(cx.config);
         let address = |id| if id == NodeId::NOBODY { group } else { peers.receiver(id) };
@@ -493,7 +503,7 @@ impl Broadcast {
         self.queue.has_for(receiver)
     }
 
-    /// For how long messages have waited because this node has more to send than it may.
+    /// Returns for how long the rate limit has delayed queued messages.
     pub(crate) fn lateness(&self, now: Time) -> Duration {
         self.queue.lateness(now)
     }
@@ -508,7 +518,7 @@ impl Broadcast {
         self.queue.charge(receiver, bytes);
     }
 
-    /// Offers what is queued for `receiver` to a datagram; `push` returns whether a message fitted.
+    /// Adds the messages queued for `receiver` to a datagram. `push` returns whether a message fitted.
     pub(crate) fn pack(&mut self, receiver: NodeId, now: Time, push: impl FnMut(&Message<'_>) -> bool) {
         self.queue.pack(receiver, &mut self.log.cache, now, push);
     }

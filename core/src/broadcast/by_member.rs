@@ -1,6 +1,7 @@
-//! What is kept for each member. A datagram is about one member and asks for what belongs to it many times, and messages that
-//! follow each other go to the same members in the same order. So the one that was looked for last, and the one that was looked
-//! for after it before, are found without a search.
+//! A map from member ids to values, which caches the order of lookups.
+//!
+//! Handling a datagram looks up the same member many times, and consecutive messages go to the same members
+//! in the same order. The map therefore finds the last entry, and its previous successor, without a search.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,98 +10,98 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
 
-/// One thing for each member that has one.
+/// A map keyed by member id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ByMember<T> {
-    places: BTreeMap<NodeId, usize>,
+    indices: BTreeMap<NodeId, usize>,
     entries: Vec<Entry<T>>,
-    /// The place that was looked for last.
+    /// The index of the last entry that was looked up.
     #[serde(skip)]
-    near: usize,
+    last_index: usize,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Entry<T> {
     id: NodeId,
-    thing: T,
-    /// The place that was looked for after this one.
+    value: T,
+    /// The index of the entry that was looked up after this one.
     #[serde(skip)]
     next: usize,
 }
 
 impl<T> Default for ByMember<T> {
     fn default() -> Self {
-        Self { places: BTreeMap::new(), entries: Vec::new(), near: 0 }
+        Self { indices: BTreeMap::new(), entries: Vec::new(), last_index: 0 }
     }
 }
 
 impl<T> ByMember<T> {
-    fn is_at(&self, place: usize, id: NodeId) -> bool {
-        self.entries.get(place).is_some_and(|entry| entry.id == id)
+    fn is_at(&self, index: usize, id: NodeId) -> bool {
+        self.entries.get(index).is_some_and(|entry| entry.id == id)
     }
 
     #[inline(always)]
     fn seek(&mut self, id: NodeId) -> Option<usize> {
-        if !self.is_at(self.near, id) {
-            let next = self.entries.get(self.near).map_or(0, |entry| entry.next);
-            self.near = if self.is_at(next, id) { next } else { self.search(id)? };
+        if !self.is_at(self.last_index, id) {
+            let next = self.entries.get(self.last_index).map_or(0, |entry| entry.next);
+            self.last_index = if self.is_at(next, id) { next } else { self.search(id)? };
         }
-        Some(self.near)
+        Some(self.last_index)
     }
 
     fn search(&mut self, id: NodeId) -> Option<usize> {
-        let place = *self.places.get(&id)?;
-        if let Some(before) = self.entries.get_mut(self.near) {
-            before.next = place;
+        let index = *self.indices.get(&id)?;
+        if let Some(before) = self.entries.get_mut(self.last_index) {
+            before.next = index;
         }
-        Some(place)
+        Some(index)
     }
 
     pub(super) fn get(&self, id: NodeId) -> Option<&T> {
-        let place = if self.is_at(self.near, id) { self.near } else { *self.places.get(&id)? };
-        self.entries.get(place).map(|entry| &entry.thing)
+        let index = if self.is_at(self.last_index, id) { self.last_index } else { *self.indices.get(&id)? };
+        self.entries.get(index).map(|entry| &entry.value)
     }
 
     pub(super) fn get_mut(&mut self, id: NodeId) -> Option<&mut T> {
-        let place = self.seek(id)?;
-        self.entries.get_mut(place).map(|entry| &mut entry.thing)
+        let index = self.seek(id)?;
+        self.entries.get_mut(index).map(|entry| &mut entry.value)
     }
 
-    /// The thing of a member, which is made if there is none.
+    /// Returns the value of a member, inserting the default if there is none.
     #[inline(always)]
-    pub(super) fn of(&mut self, id: NodeId) -> &mut T
+    pub(super) fn get_or_default(&mut self, id: NodeId) -> &mut T
     where
         T: Default,
     {
-        let place = self.seek(id).unwrap_or_else(|| self.insert(id, T::default()));
-        &mut self.entries[place].thing
+        let index = self.seek(id).unwrap_or_else(|| self.insert(id, T::default()));
+        &mut self.entries[index].value
     }
 
-    fn insert(&mut self, id: NodeId, thing: T) -> usize {
-        let place = self.entries.len();
-        self.places.insert(id, place);
-        self.entries.push(Entry { id, thing, next: 0 });
-        place
+    fn insert(&mut self, id: NodeId, value: T) -> usize {
+        let index = self.entries.len();
+        self.indices.insert(id, index);
+        self.entries.push(Entry { id, value, next: 0 });
+        index
     }
 
     pub(super) fn remove(&mut self, id: NodeId) -> Option<T> {
-        let place = self.places.remove(&id)?;
-        let removed = self.entries.swap_remove(place);
-        if let Some(moved) = self.entries.get(place) {
-            self.places.insert(moved.id, place);
+        let index = self.indices.remove(&id)?;
+        let removed = self.entries.swap_remove(index);
+        if let Some(moved) = self.entries.get(index) {
+            self.indices.insert(moved.id, index);
         }
-        Some(removed.thing)
+        Some(removed.value)
     }
 
-    /// All things in the order of ids.
+    /// Iterates over the entries in id order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (NodeId, &T)> {
-        let entries = self.places.values().filter_map(|place| self.entries.get(*place));
-        entries.map(|entry| (entry.id, &entry.thing))
+        let entries = self.indices.values().filter_map(|index| self.entries.get(*index));
+        entries.map(|entry| (entry.id, &entry.value))
     }
 
-    /// All things in any order, to change them.
+    /// Iterates mutably over the values in arbitrary order.
     pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.entries.iter_mut().map(|entry| &mut entry.thing)
+        self.entries.iter_mut().map(|entry| &mut entry.value)
     }
 }
 
@@ -112,20 +113,23 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_map(steps in prop::collection::vec((1..9_u64, 0..4_u8), 0..200)) {
-            let (mut things, mut model) = (ByMember::<u32>::default(), BTreeMap::<NodeId, u32>::new());
+        fn operations_match_btree_map(steps in prop::collection::vec((1..9_u64, 0..4_u8), 0..200)) {
+            let mut map = ByMember::<u32>::default();
+            let mut model = BTreeMap::<NodeId, u32>::new();
+
             for (id, step) in steps {
                 let id = NodeId(id);
                 match step {
-                    0 => prop_assert_eq!(things.remove(id), model.remove(&id)),
-                    1 => prop_assert_eq!(things.get_mut(id), model.get_mut(&id)),
+                    0 => prop_assert_eq!(map.remove(id), model.remove(&id)),
+                    1 => prop_assert_eq!(map.get_mut(id), model.get_mut(&id)),
                     _ => {
-                        *things.of(id) += 1;
+                        *map.get_or_default(id) += 1;
                         *model.entry(id).or_default() += 1;
                     }
                 }
-                prop_assert!((1..9).map(NodeId).all(|id| things.get(id) == model.get(&id)));
-                prop_assert!(things.iter().eq(model.iter().map(|(id, count)| (*id, count))));
+
+                prop_assert!((1..9).map(NodeId).all(|id| map.get(id) == model.get(&id)));
+                prop_assert!(map.iter().eq(model.iter().map(|(id, count)| (*id, count))));
             }
         }
     }

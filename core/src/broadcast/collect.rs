@@ -1,9 +1,9 @@
-//! The collector: small messages go to one member, the hub, which sends all that came within a short time to everybody in one
-//! datagram each. So many origins that say little each share datagrams.
+//! The collecting first phase. Origins send small messages to one member, the hub, which forwards them to all
+//! members in batches. Many origins with little traffic thus share datagrams.
 //!
 //! ```text
-//! a ─┐                                a, b and the others get one datagram with all messages of the batch.
-//! b ─┼─► hub ── every ──► everybody   An origin that does not see its message in one relays it itself.
+//! a ─┐                                  Each member gets one datagram with all messages of the batch.
+//! b ─┼─► hub ── every ──► all members   An origin relays its message itself if no batch contains it.
 //! c ─┘
 //! ```
 
@@ -27,7 +27,7 @@ pub(super) struct Collector {
     /// The messages of the next batch, and the time at which it is sent.
     batch: Vec<(Payload, Handle)>,
     due: Time,
-    /// Own messages that were sent to the hub, in the order of the times at which they count as missed, and the hub.
+    /// Local messages that were sent to a hub, each with its deadline and its hub, ordered by deadline.
     awaited: VecDeque<(Time, Payload, Handle, NodeId)>,
 }
 
@@ -36,33 +36,36 @@ impl Collector {
         self.batch.len() + self.awaited.len()
     }
 
-    /// Sends an own message to the hub. A long one is relayed at once.
+    /// Sends a local message to the hub. A fragmented message is relayed instead.
     pub(super) fn submit(
         &mut self,
         id: Payload,
         handle: Handle,
         every: Duration,
         relay: &mut Relay,
-        tools: &mut BroadcastCtx<'_, '_>,
+        bcx: &mut BroadcastCtx<'_, '_>,
     ) {
-        let pieces = tools.log.cache.get(handle).map_or(0, Cached::pieces);
-        if pieces != 1 {
-            return relay.submit(id, handle, None, tools);
+        let fragment_mask = bcx.log.cache.get(handle).map_or(0, Cached::fragment_mask);
+        if fragment_mask != 1 {
+            return relay.submit(id, handle, None, bcx);
         }
-        // All members know each other, so they agree on the one with the least hash without a word.
-        let is_fit = |id: &NodeId| tools.peers.is_alive(*id) && !tools.links.is_silent(*id);
-        let others = tools.peers.receivers().filter(is_fit);
-        let hub = others.chain([tools.log.me()]).min_by_key(|id| member_hash(*id)).unwrap_or(tools.log.me());
-        if hub == tools.log.me() {
-            return self.add(id, handle, every, tools);
+
+        // All members know each other, so they agree on the lowest hash without coordination.
+        let is_eligible = |id: &NodeId| bcx.peers.is_alive(*id) && !bcx.links.is_silent(*id);
+        let others = bcx.peers.receivers().filter(is_eligible);
+        let hub = others.chain([bcx.log.me()]).min_by_key(|id| member_hash(*id)).unwrap_or(bcx.log.me());
+        if hub == bcx.log.me() {
+            return self.add(id, handle, every, bcx);
         }
-        tools.log.cache.hold(handle);
-        let transmission = Transmission { handle, errand: ForwardTask::Collect, pieces };
-        tools.queue.send(hub, transmission, tools.cx.now, &mut tools.log.cache);
-        let late = tools.cx.now + every + tools.settings().ack_timeout;
-        let place = self.awaited.partition_point(|(before, ..)| *before <= late);
-        self.awaited.insert(place, (late, id, handle, hub));
-        tools.arm_by(Timer::Collect, late);
+
+        bcx.log.cache.hold(handle);
+        let transmission = Transmission { handle, task: ForwardTask::Collect, fragment_mask };
+        bcx.queue.send(hub, transmission, bcx.cx.now, &mut bcx.log.cache);
+
+        let deadline = bcx.cx.now + every + bcx.settings().ack_timeout;
+        let index = self.awaited.partition_point(|(before, ..)| *before <= deadline);
+        self.awaited.insert(index, (deadline, id, handle, hub));
+        bcx.arm_by(Timer::Collect, deadline);
     }
 
     /// Adds a message to the next batch.
@@ -71,66 +74,73 @@ impl Collector {
         id: Payload,
         handle: Handle,
         every: Duration,
-        tools: &mut BroadcastCtx<'_, '_>,
+        bcx: &mut BroadcastCtx<'_, '_>,
     ) {
-        let due = tools.cx.now + every;
+        let due = bcx.cx.now + every;
         self.due = if self.batch.is_empty() { due } else { self.due.min(due) };
-        tools.arm_by(Timer::Collect, self.due);
-        tools.log.cache.hold(handle);
+        bcx.arm_by(Timer::Collect, self.due);
+        bcx.log.cache.hold(handle);
         self.batch.push((id, handle));
     }
 
-    /// Notes that the hub has sent an own message on.
-    pub(super) fn on_collected(&mut self, id: Payload, tools: &mut BroadcastCtx<'_, '_>) {
-        if let Some(place) = self.awaited.iter().position(|(_, awaited, ..)| *awaited == id) {
-            self.awaited.remove(place);
-            if let Some(handle) = tools.log.find(id) {
-                tools.log.cache.release(handle);
+    /// Records that the hub has forwarded a local message.
+    pub(super) fn on_collected(&mut self, id: Payload, bcx: &mut BroadcastCtx<'_, '_>) {
+        if let Some(index) = self.awaited.iter().position(|(_, awaited, ..)| *awaited == id) {
+            self.awaited.remove(index);
+            if let Some(handle) = bcx.log.find(id) {
+                bcx.log.cache.release(handle);
             }
         }
     }
 
     /// Sends the batch now, because the node leaves.
-    pub(super) fn flush(&mut self, relay: &mut Relay, tools: &mut BroadcastCtx<'_, '_>) {
-        self.due = tools.cx.now;
-        self.on_due(relay, tools);
+    pub(super) fn flush(&mut self, relay: &mut Relay, bcx: &mut BroadcastCtx<'_, '_>) {
+        self.due = bcx.cx.now;
+        self.on_due(relay, bcx);
     }
 
-    /// Sends the batch, and relays own messages that did not come back in one.
-    pub(super) fn on_due(&mut self, relay: &mut Relay, tools: &mut BroadcastCtx<'_, '_>) {
-        let now = tools.cx.now;
+    /// Sends the batch if it is due, and relays the local messages that the hub has not forwarded in time.
+    pub(super) fn on_due(&mut self, relay: &mut Relay, bcx: &mut BroadcastCtx<'_, '_>) {
+        let now = bcx.cx.now;
         if !self.batch.is_empty() && self.due <= now {
             let batch = core::mem::take(&mut self.batch);
-            for to in tools.peers.receivers() {
+            for to in bcx.peers.receivers() {
                 for (id, handle) in &batch {
-                    // The origin has its message: the offer of it says that it is on its way.
-                    let pieces = u128::from(to != id.origin());
+                    // The origin already has the message, so it only gets an offer as confirmation.
+                    let fragment_mask = u128::from(to != id.origin());
                     let transmission =
-                        Transmission { handle: *handle, errand: ForwardTask::Keep { age: 0 }, pieces };
-                    tools.queue.send(to, transmission, now, &mut tools.log.cache);
+                        Transmission { handle: *handle, task: ForwardTask::Keep { age: 0 }, fragment_mask };
+                    bcx.queue.send(to, transmission, now, &mut bcx.log.cache);
                 }
             }
-            batch.iter().for_each(|(_, handle)| tools.log.cache.release(*handle));
+            for (_, handle) in &batch {
+                bcx.log.cache.release(*handle);
+            }
         }
-        while let Some((_, id, handle, hub)) = self.awaited.front().copied().filter(|(late, ..)| *late <= now)
+
+        while let Some((_, id, handle, hub)) =
+            self.awaited.front().copied().filter(|(deadline, ..)| *deadline <= now)
         {
             self.awaited.pop_front();
-            tools.links.silence(hub);
-            relay.submit(id, handle, None, tools);
-            tools.log.cache.release(handle);
+            bcx.links.mark_silent(hub);
+            relay.submit(id, handle, None, bcx);
+            bcx.log.cache.release(handle);
         }
-        let late = self.awaited.front().map(|(late, ..)| *late);
+
+        let deadline = self.awaited.front().map(|(deadline, ..)| *deadline);
         let due = (!self.batch.is_empty()).then_some(self.due);
-        if let Some(next) = crate::base::deadlines::soonest(late, due) {
-            tools.arm_by(Timer::Collect, next);
+        if let Some(next) = crate::base::deadlines::soonest(deadline, due) {
+            bcx.arm_by(Timer::Collect, next);
         }
     }
 
-    /// Forgets everything, because the node stops.
-    pub(super) fn stop(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
+    /// Releases all messages, because the node stops.
+    pub(super) fn stop(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
         let awaited = self.awaited.iter().map(|(_, _, handle, _)| *handle);
         let held = self.batch.iter().map(|(_, handle)| *handle).chain(awaited);
-        held.for_each(|handle| tools.log.cache.release(handle));
+        for handle in held {
+            bcx.log.cache.release(handle);
+        }
         *self = Self::default();
     }
 }

@@ -7,10 +7,11 @@
 //! - **Feedback.** The sender inserts *markers* into the stream, and the receiver echoes them. An echo shows
 //!   that everything before its marker has arrived or is lost. A marker is never repeated, so each echo is a
 //!   valid round-trip sample.
-//! - **Window.** It follows slow start and AIMD, and halves at most once per round trip (RFC 9002, section 7).
+//! - **Window.** It follows slow start and AIMD, and halves at most once per round trip (RFC 9002, section
+//!   7).
 //! - **Delay.** A standing queue halves the window too. Queues then stay short enough for probes and votes.
-//! - **Pacing.** Many paths can share one thin link, so a window can be smaller than a datagram. The path then
-//!   pauses between datagrams.
+//! - **Pacing.** Many paths can share one thin link, so a window can be smaller than a datagram. The path
+//!   then pauses between datagrams.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -125,7 +126,8 @@ pub(super) struct Path {
     window: u64,
     /// Slow start ends at this window; `None` before the first congestion.
     threshold: Option<u64>,
-    /// What had been sent at the last reduction. Signals about earlier data belong to the same congestion.
+    /// The send position at the last reduction. Signals about earlier data belong to the same congestion
+    /// event.
     recovery: Position,
     /// The bytes that had been sent when the window was last full. An unused window does not grow.
     filled: u64,
@@ -192,9 +194,10 @@ impl Path {
 
     /// Returns when a marker may be sent without new data. The interval doubles until an echo arrives.
     pub(super) fn poll_at(&self) -> Time {
-        let Some(last) = self.markers.back().filter(|_| self.awaits_echo()) else {
+        let Some(last) = self.markers.back() else { return Time::ZERO };
+        if !self.awaits_echo() {
             return Time::ZERO;
-        };
+        }
 
         let timeout = self.delay.timeout();
         let interval = timeout * (1 << (self.polls / 2).min(8));
@@ -284,8 +287,8 @@ impl Path {
         Some(sample)
     }
 
-    /// Removes the lost markers among the first `overtaken`, and returns the position of the last one. A marker
-    /// that was only reordered has one timeout to return (RFC 9002, section 6.1.2).
+    /// Removes the lost markers among the first `overtaken`, and returns the position of the last one. A
+    /// marker that was only reordered has one timeout to return (RFC 9002, section 6.1.2).
     fn detect_loss(&mut self, overtaken: usize, sample: Duration, now: Time) -> Option<Position> {
         let timeout = self.delay.timeout().max(sample);
         let lost =
@@ -371,8 +374,8 @@ impl Path {
         }
     }
 
-    /// Gives up everything in flight, and restarts from the minimum window (RFC 9002, section 7.6). The markers
-    /// stay, because their late echoes still measure the round trip.
+    /// Gives up everything in flight, and restarts from the minimum window (RFC 9002, section 7.6). The
+    /// markers stay, because their late echoes still measure the round trip.
     pub(super) fn on_unreachable(&mut self, now: Time) {
         self.threshold = None;
         self.window = WINDOW_MIN;

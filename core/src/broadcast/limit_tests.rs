@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::vec::Vec;
 
-use super::log::cache::Fresh;
+use super::log::cache::NewMessage;
 use super::queue::Transmission;
 use crate::api::action::Action;
 use crate::api::command::{Broadcast, Command};
@@ -21,24 +21,27 @@ use crate::wire::{
 };
 
 #[test]
-fn an_answer_names_no_more_silent_members_than_the_limit() {
+fn ack_lists_a_bounded_number_of_silent_members() {
     let mut sum = AckCount::default();
-    (1..=20).for_each(|id| sum.add(&AckCount::missing(NodeId(id))));
+    for id in 1..=20 {
+        sum.add(&AckCount::missing(NodeId(id)));
+    }
     assert!(sum.missing.iter().map(|id| id.0).eq(1..=MISSING_MAX as u64));
     assert_eq!(sum.count, 0, "no silent member counts as reached");
 }
 
 #[test]
-fn the_largest_configurable_message_is_delivered_and_a_larger_one_is_refused() {
+fn largest_message_is_delivered_and_larger_is_rejected() {
     let mut config = Config::lan("test");
     config.broadcast.payload_bytes_max = u32::MAX;
     let Err(ConfigError::OutOfRange { max, .. }) = config.validate() else {
         panic!("the setting has a limit")
     };
-    config.broadcast.payload_bytes_max = u32::try_from(max).expect("it is small");
-    let max = usize::try_from(max).expect("it is small");
+    config.broadcast.payload_bytes_max = u32::try_from(max).expect("the number fits");
+    let max = usize::try_from(max).expect("the number fits");
     let topic = "t".repeat(TOPIC_BYTES_MAX);
     assert_eq!(encode_item(&topic, &vec![0; max]).len().div_ceil(FRAGMENT_BYTES), FRAGMENTS_MAX);
+
     let mut lan = Lan::with(2, &config);
     lan.run(3_000);
     let message = |len| Command::Broadcast(Broadcast::new(topic.clone(), vec![0; len]));
@@ -46,41 +49,51 @@ fn the_largest_configurable_message_is_delivered_and_a_larger_one_is_refused() {
         lan.refused(1, message(max + 1)),
         Rejected::Oversized { what: Field::Payload, len: max + 1, max }
     );
+
     lan.command(1, message(max));
     lan.run(1_000);
     assert_eq!(lan.nodes[&2].recent(&topic).count(), 1);
 }
 
 #[test]
-fn a_full_queue_takes_no_transmission_and_refuses_broadcasts() {
+fn full_queue_rejects_transmissions_and_broadcasts() {
     let mut lan = Lan::new(2);
     lan.run(3_000);
-    let machines = lan.nodes[&1].machines();
-    let mut broadcast = machines.siblings.get().broadcast.clone();
-    let (id, item) = (MessageId { origin: NodeId(2), epoch: 1, seq: 1 }.into(), encode_item("t", b"x"));
-    let fresh = Fresh { id, item: &item, age: Duration::ZERO, hops: 1, hidden: false };
-    let handle = broadcast.log.cache.insert(&fresh, lan.now);
-    let transmission = Transmission { handle, errand: ForwardTask::Keep { age: 0 }, pieces: 1 };
+    let subsystems = lan.nodes[&1].machines();
+    let mut broadcast = subsystems.siblings.get().broadcast.clone();
+
+    let id = MessageId { origin: NodeId(2), epoch: 1, seq: 1 }.into();
+    let item = encode_item("t", b"x");
+    let message = NewMessage { id, item: &item, age: Duration::ZERO, hops: 1, hidden: false };
+    let handle = broadcast.log.cache.insert(&message, lan.now);
+    let transmission = Transmission { handle, task: ForwardTask::Keep { age: 0 }, fragment_mask: 1 };
+
     let mut add = || broadcast.queue.add(NodeId(2), transmission, lan.now, &mut broadcast.log.cache);
     assert!((0..QUEUE_MAX).all(|_| add().is_some()));
     assert_eq!(add(), None);
-    let (answer, _) =
-        with_ctx(lan.now, |cx| broadcast.submit(&Broadcast::new("t", "x"), machines.membership.peers(), cx));
+
+    let (answer, _) = with_ctx(lan.now, |cx| {
+        broadcast.submit(&Broadcast::new("t", "x"), subsystems.membership.peers(), cx)
+    });
     assert!(matches!(answer, Err(Rejected::Busy { pending, max }) if pending < max), "{answer:?}");
 }
 
 /// A datagram in which member 2 asks member 1 to relay one message for each of these sequence numbers.
 fn relay_requests(lan: &Lan, seqs: &[u32]) -> Vec<u8> {
-    let (incarnation, boot) = (lan.nodes[&2].incarnation(), lan.nodes[&2].boot());
+    let incarnation = lan.nodes[&2].incarnation();
+    let boot = lan.nodes[&2].boot();
     let item = encode_item("t", b"x");
-    let content = Content::Whole(Item::read(&item).expect("it was just encoded"));
+    let content = Content::Whole(Item::read(&item).expect("the item was just encoded"));
+
     let mut body = Vec::new();
     for &seq in seqs {
         let id = MessageId { origin: NodeId(2), epoch: incarnation.epoch, seq: seq.into() };
-        let errand = ForwardTask::Relay { tag: seq, arc: RingArc::RING };
-        Message::from(Publish { id, hops: 1, errand, content }).encode(&mut body);
+        let task = ForwardTask::Relay { tag: seq, arc: RingArc::RING };
+        Message::from(Publish { id, hops: 1, errand: task, content }).encode(&mut body);
     }
-    let (cluster, sequence) = (wire::cluster_tag("test"), (1 << 40) + u64::from(seqs[0]));
+
+    let cluster = wire::cluster_tag("test");
+    let sequence = (1 << 40) + u64::from(seqs[0]);
     let header = Header { cluster, sender: NodeId(2), incarnation, boot, receiver: NodeId(1), sequence };
     wire::compose(&header, &body)
 }
@@ -88,7 +101,7 @@ fn relay_requests(lan: &Lan, seqs: &[u32]) -> Vec<u8> {
 /// The tags of the relay requests that a datagram declines.
 fn declined(datagram: &[u8]) -> Vec<u32> {
     let mut tags = Vec::new();
-    for message in wire::open(datagram, wire::cluster_tag("test")).expect("a node wrote it").messages {
+    for message in wire::open(datagram, wire::cluster_tag("test")).expect("the datagram is valid").messages {
         if let Ok(Message::Gossip(Gossip::PublishAck(acks))) = message {
             tags.extend(
                 acks.iter(0).filter(|(_, progress)| *progress == Progress::Declined).map(|(tag, _)| tag),
@@ -99,14 +112,15 @@ fn declined(datagram: &[u8]) -> Vec<u32> {
 }
 
 #[test]
-fn a_relay_request_above_the_limit_is_declined() {
+fn relay_request_above_limit_is_declined() {
     let mut lan = Lan::new(3);
     lan.run(5_000);
-    let last = u32::try_from(ERRANDS_MAX + 1).expect("it is small");
+    let last = u32::try_from(ERRANDS_MAX + 1).expect("the number fits");
     let seqs: Vec<u32> = (1..=last).collect();
     let requests: Vec<Vec<u8>> = seqs.chunks(16).map(|seqs| relay_requests(&lan, seqs)).collect();
+
     // No other member runs, so every forward task stays open.
-    let node = lan.nodes.get_mut(&1).expect("it runs");
+    let node = lan.nodes.get_mut(&1).expect("the node is running");
     let mut tags = Vec::new();
     let datagrams = requests.iter().map(|bytes| (Event::Datagram { from: addr(2), bytes }, lan.now));
     for (event, now) in datagrams.chain([(Event::Tick, lan.now + Duration::from_millis(5))]) {
@@ -116,5 +130,6 @@ fn a_relay_request_above_the_limit_is_declined() {
             }
         }
     }
+
     assert_eq!(tags, [last]);
 }

@@ -1,13 +1,12 @@
-//! The log: everything that is known of the broadcasts of all origins (rules C1, C4 and C5).
+//! The log, which tracks the broadcasts of all origins (rules C1, C4 and C5).
 //!
 //! ```text
-//! origin ─► at most two open epochs ─► Seen: a highest number, and what is missing below it
-//!                                   ├► Ages: since when the numbers are known
-//!                                   └► the payloads that are kept
+//! origin ─► at most two open epochs ─► Seen: the highest sequence number, and the gaps below it
+//!                                   ├► Ages: when the sequence numbers became known
+//!                                   └► the cached payloads
 //! ```
 //!
-//! The log sends nothing and draws no random numbers. The consequences of a change are left as [`Event`]s, which its owner
-//! pops in the order in which they arose.
+//! The log sends nothing and uses no randomness. Changes produce [`Event`]s, which the caller pops in order.
 //!
 //! Files: [`epoch`] (one epoch), [`seen`] (sequence numbers), [`ages`] (times), [`cache`] (payloads),
 //! [`reassembly`] (fragmented items), [`disk`] (the persisted seen set), [`store_payloads`] (data relayed for
@@ -35,40 +34,41 @@ use crate::base::time::Time;
 use crate::config::{BroadcastConfig, History, Order, PersistSeen};
 use crate::context::Ctx;
 use crate::wire::{Payload, Run, State};
-use cache::{Cache, Cached, Fresh, Handle};
+use cache::{Cache, Cached, Handle, NewMessage};
 use disk::SeenSet;
 pub(super) use epoch::Epoch;
 use reassembly::Reassembly;
-use seen::{Seen, Take};
+use seen::{Seen, SeenResult};
 use store_payloads::StorePayloads;
 
-/// What was sent so soon after this node has joined may have been sent before: the times of two members differ by that of a datagram.
-const SAME_MOMENT: Duration = Duration::from_millis(50);
+/// A message that appears to be sent this soon after the join may predate it, because ages do not include the
+/// network delay.
+const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
-/// The time for which the clock of a snapshot is taken to have stood still.
-const STOOD_STILL: Duration = Duration::from_secs(24 * 3_600);
+/// The assumed duration of the suspension of a process that has resumed from a snapshot.
+const ASSUMED_SUSPENSION: Duration = Duration::from_secs(24 * 3_600);
 
-/// Everything that this node knows of the broadcasts of all origins.
+/// The received and the missing broadcasts of all origins.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Log {
     me: NodeId,
     /// The epoch in which this process sends.
     epoch: u64,
-    /// The number of the last own message in that epoch.
+    /// The sequence number of the last local message in that epoch.
     seq: u64,
     /// The time at which this node joined.
     joined: Time,
-    /// For how long its clock may have stood still since then.
-    stood_still: Duration,
+    /// For how long the node's clock may have been suspended since the join.
+    suspended_for: Duration,
     origins: ByMember<Origin>,
-    /// The origins that are no members here, because they were forgotten or are only known from the disk. What was seen of them
-    /// is kept, so that nothing is delivered again when they return.
+    /// Origins that are not members, because they have expired or are only known from disk. Their seen sets
+    /// are kept to prevent duplicate deliveries when they return.
     absent: VecDeque<NodeId>,
-    /// The origin whose payloads take the most bytes, and the most that any other one has taken since that was found.
+    /// The origin with the most cached bytes, and an upper bound on the bytes of any other origin.
     largest: (NodeId, usize),
     pub(super) cache: Cache,
     pub(super) reassembly: Reassembly,
-    pub(super) parcels: StorePayloads,
+    pub(super) store_payloads: StorePayloads,
     pub(super) disk: SeenSet,
     events: VecDeque<Event>,
 }
@@ -85,48 +85,48 @@ struct Origin {
 /// The result of inserting a message into the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InsertResult {
-    /// The message is new, and kept from now on.
+    /// The message is new, and is now cached.
     New(Handle),
     /// The message has been received before, or is not wanted.
     Known,
-    /// The message cannot be taken now. It stays missing.
+    /// The message cannot be accepted now. It stays missing.
     Full,
 }
 
-/// A consequence of a change of the log, which the owner of the log carries out.
+/// An effect of a change to the log, which the caller must carry out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Event {
-    /// Something new is known of this origin: that messages exist, or that an epoch does.
-    News(NodeId),
-    /// The messages of this origin's new epoch wait for the last ones of the former epoch.
-    Waits(NodeId),
-    /// Others have messages of this process's epoch that it has not sent: a former self of it did (rule A1).
+    /// This origin has new messages or a new epoch.
+    OriginUpdated(NodeId),
+    /// Delivery in this origin's new epoch waits for the last messages of its previous epoch.
+    AwaitsPreviousEpoch(NodeId),
+    /// Peers have messages in the local epoch that an earlier process with this id sent (rule A1).
     EpochUsed,
-    /// This origin publishes below an epoch in which a former self of it did (rule A1).
-    IsBelow(NodeId),
-    /// These messages will never be delivered, and the application must be told.
+    /// This origin uses a lower epoch than an earlier process with its id (rule A1).
+    EpochRegressed(NodeId),
+    /// These messages will never be delivered, and the application must be notified.
     Lost(Run),
-    /// This message is the next one to be handed to the application.
+    /// This message must be delivered to the application next.
     Ready(Handle),
     /// These bytes must be written to disk as the seen set with this serial.
     Store { serial: u64, bytes: Vec<u8> },
 }
 
 impl Log {
-    /// Makes an empty log for a process that sends in `epoch`.
+    /// Creates an empty log for a process that sends in `epoch`.
     pub(super) fn new(me: NodeId, epoch: u64) -> Self {
         Self {
             me,
             epoch,
             seq: 0,
             joined: Time::ZERO,
-            stood_still: Duration::ZERO,
+            suspended_for: Duration::ZERO,
             origins: ByMember::default(),
             absent: VecDeque::new(),
             largest: (me, 0),
             cache: Cache::default(),
             reassembly: Reassembly::new(),
-            parcels: StorePayloads::default(),
+            store_payloads: StorePayloads::default(),
             disk: SeenSet::default(),
             events: VecDeque::new(),
         }
@@ -142,13 +142,13 @@ impl Log {
         self.epoch
     }
 
-    /// Notes that this node joins now. What was restored from the disk counts as known since then, because the disk tells no
-    /// ages.
+    /// Records the time of the join. The ages of restored sequence numbers start now, because ages are not
+    /// persisted.
     pub(super) fn join(&mut self, now: Time, settings: &BroadcastConfig) {
         self.joined = now;
-        self.stood_still = Duration::ZERO;
+        self.suspended_for = Duration::ZERO;
         for epoch in self.origins.values_mut().flat_map(|known| &mut known.epochs) {
-            epoch.ages.note(epoch.seen.top(), Duration::ZERO, now, settings);
+            epoch.ages.record(epoch.seen.top(), Duration::ZERO, now, settings);
         }
     }
 
@@ -157,23 +157,23 @@ impl Log {
         self.joined = now;
     }
 
-    /// Notes that this process may have gone on from a snapshot (rule C4).
+    /// Records that this process may have resumed from a snapshot (rule C4).
     pub(super) const fn resume(&mut self) {
-        self.stood_still = STOOD_STILL;
+        self.suspended_for = ASSUMED_SUSPENSION;
     }
 
-    /// For how long this node has been a member, at most.
-    pub(super) fn membership(&self, now: Time) -> Duration {
-        now.since(self.joined) + self.stood_still
+    /// Returns an upper bound on the time since this node joined.
+    pub(super) fn time_since_join(&self, now: Time) -> Duration {
+        now.since(self.joined) + self.suspended_for
     }
 
-    /// Issues the id of the next own message.
+    /// Allocates the id of the next local message.
     pub(super) const fn next_id(&mut self) -> MessageId {
         self.seq += 1;
         MessageId { origin: self.me, epoch: self.epoch, seq: self.seq }
     }
 
-    /// Makes this process send in another epoch, beginning with number 1.
+    /// Switches to another epoch, whose sequence numbers start at 1.
     pub(super) const fn use_epoch(&mut self, epoch: u64) {
         self.epoch = epoch;
         self.seq = 0;
@@ -189,7 +189,7 @@ impl Log {
         self.origins.get(origin).map_or(&[], |known| &known.epochs)
     }
 
-    /// The open epochs of an origin of which others know, too, and that have messages.
+    /// Returns the open epochs of an origin that have messages and that peers accept.
     pub(super) fn published(&self, origin: NodeId) -> impl Iterator<Item = &Epoch> {
         self.epochs(origin).iter().filter(|epoch| epoch.published && epoch.seen.top() > 0)
     }
@@ -208,32 +208,32 @@ impl Log {
         self.origins.iter().flat_map(|(origin, known)| known.epochs.iter().map(move |epoch| (origin, epoch)))
     }
 
-    /// The payload of a message, if it is kept.
+    /// Returns the cache handle of a message, if it is cached.
     pub(super) fn find(&self, id: Payload) -> Option<Handle> {
         match id {
             Payload::Broadcast(id) => self.get(id.origin, id.epoch)?.get(id.seq),
-            Payload::StoreWrite(id) => self.parcels.find(id),
+            Payload::StoreWrite(id) => self.store_payloads.find(id),
         }
     }
 
-    /// Whether news of this epoch of an origin are about what this process itself sends, which nobody knows better.
-    pub(super) fn is_own(&self, origin: NodeId, epoch: u64) -> bool {
+    /// Whether the origin is this node, in its current epoch or a later one. Peers cannot add such messages.
+    pub(super) fn is_local(&self, origin: NodeId, epoch: u64) -> bool {
         origin == self.me && epoch >= self.epoch
     }
 
-    /// Whether a message is not wanted from others: it has been received, was given up, or cannot be taken any more.
+    /// Whether a message is no longer needed: it was received or declared lost, or its epoch is closed.
     pub(super) fn has(&self, id: Payload) -> bool {
         let MessageId { origin, epoch, seq } = match id {
             Payload::Broadcast(id) => id,
-            Payload::StoreWrite(id) => return self.parcels.find(id).is_some(),
+            Payload::StoreWrite(id) => return self.store_payloads.find(id).is_some(),
         };
         let is_closed = || self.is_closed(origin, epoch);
-        self.is_own(origin, epoch)
+        self.is_local(origin, epoch)
             || self.get(origin, epoch).map_or_else(is_closed, |open| open.seen.has(seq))
     }
 
-    /// Whether an epoch can no longer be opened, because it is older than the two that are open, or never, because it is at
-    /// the end of the range (rule A3).
+    /// Whether an epoch cannot be opened, because it is older than both open epochs or is out of range (rule
+    /// A3).
     fn is_closed(&self, origin: NodeId, epoch: u64) -> bool {
         epoch >= Incarnation::EPOCH_END || matches!(self.epochs(origin), [oldest, _] if epoch < oldest.epoch)
     }
@@ -241,92 +241,104 @@ impl Log {
     /// Opens an epoch, unless it is open. Returns false if it can no longer be opened.
     #[inline]
     fn open(&mut self, origin: NodeId, epoch: u64, cx: &Ctx<'_>) -> bool {
-        self.get(origin, epoch).is_some() || self.begin(origin, epoch, cx)
+        self.get(origin, epoch).is_some() || self.open_new_epoch(origin, epoch, cx)
     }
 
-    fn begin(&mut self, origin: NodeId, epoch: u64, cx: &Ctx<'_>) -> bool {
-        self.compare_with_former(origin);
+    fn open_new_epoch(&mut self, origin: NodeId, epoch: u64, cx: &Ctx<'_>) -> bool {
+        self.check_epoch_regression(origin);
         if self.is_closed(origin, epoch) {
             return false;
         }
+
+        // At most two epochs are open, so a third one closes the oldest.
         if let [oldest, _] = self.epochs(origin) {
-            self.end(origin, oldest.epoch, cx);
-            let epochs = &mut self.origins.of(origin).epochs;
+            self.close_epoch(origin, oldest.epoch, cx);
+            let epochs = &mut self.origins.get_or_default(origin).epochs;
             epochs.remove(0);
-            epochs[0].waits = None;
+            epochs[0].blocked_until = None;
             self.release(origin, cx);
         }
-        let epochs = &mut self.origins.of(origin).epochs;
-        let place = epochs.partition_point(|older| older.epoch < epoch);
+
+        let epochs = &mut self.origins.get_or_default(origin).epochs;
+        let index = epochs.partition_point(|older| older.epoch < epoch);
         let mut opened = Epoch::new(epoch, Seen::new(0), 0);
-        if place > 0 && origin != self.me && cx.config.broadcast.order == Order::Origin {
-            opened.waits = Some(cx.now + cx.config.broadcast.request_timeout * 2);
-            self.events.push_back(Event::Waits(origin));
+        if index > 0 && origin != self.me && cx.config.broadcast.order == Order::Origin {
+            opened.blocked_until = Some(cx.now + cx.config.broadcast.request_timeout * 2);
+            self.events.push_back(Event::AwaitsPreviousEpoch(origin));
         }
-        epochs.insert(place, opened);
-        self.events.push_back(Event::News(origin));
+
+        epochs.insert(index, opened);
+        self.events.push_back(Event::OriginUpdated(origin));
         true
     }
 
-    /// Ends an epoch of which nothing can be taken any more: what is missing is lost, and what has waited for it becomes ready.
-    /// The payloads are dropped, those that are still to be delivered after that.
-    fn end(&mut self, origin: NodeId, epoch: u64, cx: &Ctx<'_>) {
+    /// Closes an epoch. Its missing messages are declared lost, which releases the messages behind them. Its
+    /// payloads are evicted as soon as they are delivered.
+    fn close_epoch(&mut self, origin: NodeId, epoch: u64, cx: &Ctx<'_>) {
         if let Some(known) = self.get_mut(origin, epoch) {
-            known.waits = None;
+            known.blocked_until = None;
         }
         self.give_up(origin, epoch, (1, u64::MAX), cx);
         self.release(origin, cx);
+
         let Some(known) = self.get_mut(origin, epoch) else { return };
-        let held = core::mem::take(&mut known.held);
-        known.forget_unheld();
+        let held = core::mem::take(&mut known.cached);
+        known.trim_uncached();
         for (_, handle) in held {
             if self.cache.get(handle).is_some_and(Cached::is_delivered) {
                 self.drop_payload(origin, handle);
             } else {
-                self.discount(origin, handle);
+                self.subtract_bytes(origin, handle);
                 self.cache.unlist(handle);
             }
         }
-        self.disk.change();
+
+        self.disk.mark_dirty();
     }
 
-    /// Learns that the messages up to `top` exist, and for how long they have at least. Returns whether any is missing.
+    /// Records that the messages up to `id` have existed for at least `age`. Returns whether any is missing.
     pub(super) fn learn(&mut self, id: MessageId, age: Duration, cx: &Ctx<'_>) -> bool {
         let MessageId { origin, epoch, seq: top } = id;
         if (origin, epoch) == (self.me, self.epoch) && top > self.seq {
             self.events.push_back(Event::EpochUsed);
         }
-        if self.is_own(origin, epoch) || !self.open(origin, epoch, cx) {
+        if self.is_local(origin, epoch) || !self.open(origin, epoch, cx) {
             return false;
         }
-        let predates = age > self.horizon(cx);
-        // The age is that by another clock, which may be fast. Within a second that is less than a moment.
-        let is_early =
-            age - age.saturating_sub(Duration::from_secs(1)) / 8 + SAME_MOMENT >= self.membership(cx.now);
+
+        let predates = age > self.max_age_since_join(cx);
+        // The age comes from a peer's clock, which may run fast. [`JOIN_TOLERANCE`] covers the drift of the
+        // first second.
+        let is_early = age - age.saturating_sub(Duration::from_secs(1)) / 8 + JOIN_TOLERANCE
+            >= self.time_since_join(cx.now);
+
         let Some(known) = self.get_mut(origin, epoch) else { return false };
-        let news = known.seen.learn(top);
+        let has_advanced = known.seen.learn(top);
         if is_early {
-            known.early = known.early.max(top.min(known.seen.top()));
+            known.top_at_join = known.top_at_join.max(top.min(known.seen.top()));
         }
         if top <= known.seen.top() {
-            known.ages.note(top, age, cx.now, &cx.config.broadcast);
+            known.ages.record(top, age, cx.now, &cx.config.broadcast);
         }
-        if news {
-            self.events.push_back(Event::News(origin));
-            self.disk.change();
+
+        if has_advanced {
+            self.events.push_back(Event::OriginUpdated(origin));
+            self.disk.mark_dirty();
         }
+
         if predates {
-            self.end_before(origin, epoch, top, cx);
+            self.mark_before_join(origin, epoch, top, cx);
         }
-        if self.is_ended(origin, epoch, cx) {
+        if self.is_superseded(origin, epoch, cx) {
             self.give_up(origin, epoch, (1, u64::MAX), cx);
         }
+
         self.get(origin, epoch).is_some_and(|known| !known.seen.missing().is_empty())
     }
 
-    /// Notes that the messages up to `before` were sent before this node joined (rule C4): nobody is told if they are lost, and
-    /// without [`History::Cached`] they are not wanted.
-    pub(super) fn end_before(&mut self, origin: NodeId, epoch: u64, before: u64, cx: &Ctx<'_>) {
+    /// Records that the messages up to `before` predate this node's join (rule C4). Their loss is not
+    /// reported, and they are requested only with [`History::Cached`].
+    pub(super) fn mark_before_join(&mut self, origin: NodeId, epoch: u64, before: u64, cx: &Ctx<'_>) {
         let Some(known) = self.get_mut(origin, epoch) else { return };
         known.before = known.before.max(before.min(known.seen.top()));
         if cx.config.broadcast.history == History::SinceJoin {
@@ -334,82 +346,93 @@ impl Log {
         }
     }
 
-    /// Takes a message that was received.
-    pub(super) fn take(&mut self, fresh: &Fresh<'_>, cx: &Ctx<'_>) -> InsertResult {
-        let id = match fresh.id {
+    /// Inserts a received message.
+    pub(super) fn insert(&mut self, message: &NewMessage<'_>, cx: &Ctx<'_>) -> InsertResult {
+        let id = match message.id {
             Payload::Broadcast(id) => id,
             Payload::StoreWrite(id) => {
-                if self.parcels.find(id).is_some() {
+                if self.store_payloads.find(id).is_some() {
                     return InsertResult::Known;
                 }
-                self.reassembly.remove(fresh.id);
-                return InsertResult::New(self.parcels.keep(id, fresh, &mut self.cache, cx.now));
+                self.reassembly.remove(message.id);
+                return InsertResult::New(self.store_payloads.insert(id, message, &mut self.cache, cx.now));
             }
         };
+
         let MessageId { origin, epoch, seq } = id;
-        if self.is_own(origin, epoch) || !self.open(origin, epoch, cx) {
+        if self.is_local(origin, epoch) || !self.open(origin, epoch, cx) {
             return InsertResult::Known;
         }
-        let age = fresh.age;
+
+        let age = message.age;
         let predates = age > Duration::ZERO
             && cx.config.broadcast.history == History::SinceJoin
-            && age > self.horizon(cx);
-        if predates || self.is_ended(origin, epoch, cx) {
-            self.compare_with_former(origin);
+            && age > self.max_age_since_join(cx);
+        if predates || self.is_superseded(origin, epoch, cx) {
+            self.check_epoch_regression(origin);
             self.learn(id, age, cx);
             return InsertResult::Known;
         }
-        // The next message in order may free others, so it has room for longer.
-        let [is_full, is_brimful] = [4, 1].map(|share| self.is_full(fresh.cost(), share, cx));
+
+        // The next message in sequence may unblock others, so it gets a higher limit.
+        let [is_full, is_over_hard_limit] = [4, 1].map(|share| self.is_full(message.cost(), share, cx));
         let Some(known) = self.get_mut(origin, epoch) else { return InsertResult::Known };
         let is_next = seq == known.seen.contiguous() + 1;
-        if !known.seen.has(seq) && (is_brimful || is_full && !is_next) {
+        if !known.seen.has(seq) && (is_over_hard_limit || is_full && !is_next) {
             return InsertResult::Full;
         }
-        let news = seq > known.seen.top();
-        match known.seen.take(seq) {
-            Take::Known => return InsertResult::Known,
-            Take::Full => return InsertResult::Full,
-            Take::New => {}
+
+        let has_advanced = seq > known.seen.top();
+        match known.seen.insert(seq) {
+            SeenResult::Known => return InsertResult::Known,
+            SeenResult::Full => return InsertResult::Full,
+            SeenResult::New => {}
         }
+
         known.received = known.received.max(seq);
-        known.ages.note(seq, age, cx.now, &cx.config.broadcast);
-        if news {
-            self.events.push_back(Event::News(origin));
+        known.ages.record(seq, age, cx.now, &cx.config.broadcast);
+        if has_advanced {
+            self.events.push_back(Event::OriginUpdated(origin));
         }
-        InsertResult::New(self.keep(id, fresh, cx))
+        InsertResult::New(self.cache_message(id, message, cx))
     }
 
-    /// Whether so many messages wait for their order or for the disk that one more must not wait, too.
+    /// Whether `cost` more bytes of undelivered messages would exceed `1 / share` of the cache.
     fn is_full(&self, cost: usize, share: usize, cx: &Ctx<'_>) -> bool {
-        let most = cx.config.broadcast.cache_bytes_max as usize / share;
-        self.cache.pinned() > 0 && self.cache.pinned_bytes() + cost > most
+        let bytes_max = cx.config.broadcast.cache_bytes_max as usize / share;
+        self.cache.pinned() > 0 && self.cache.pinned_bytes() + cost > bytes_max
     }
 
-    /// Takes a new message of this node.
-    pub(super) fn take_own(&mut self, id: MessageId, item: &[u8], cx: &Ctx<'_>) -> Handle {
+    /// Inserts a new local message.
+    pub(super) fn insert_local(&mut self, id: MessageId, item: &[u8], cx: &Ctx<'_>) -> Handle {
         let MessageId { origin, epoch, seq } = id;
         if self.open(origin, epoch, cx)
             && let Some(known) = self.get_mut(origin, epoch)
         {
-            known.seen.take(seq);
+            known.seen.insert(seq);
             known.received = seq;
-            known.ages.note(seq, Duration::ZERO, cx.now, &cx.config.broadcast);
+            known.ages.record(seq, Duration::ZERO, cx.now, &cx.config.broadcast);
         }
-        self.events.push_back(Event::News(origin));
+
+        self.events.push_back(Event::OriginUpdated(origin));
         let payload = Payload::Broadcast(id);
-        self.keep(id, &Fresh { id: payload, item, age: Duration::ZERO, hops: 0, hidden: false }, cx)
+        self.cache_message(
+            id,
+            &NewMessage { id: payload, item, age: Duration::ZERO, hops: 0, hidden: false },
+            cx,
+        )
     }
 
-    fn keep(&mut self, id: MessageId, fresh: &Fresh<'_>, cx: &Ctx<'_>) -> Handle {
-        let cost = fresh.cost();
-        self.reassembly.remove(fresh.id);
-        let handle = self.cache.insert(fresh, cx.now);
-        self.disk.change();
+    fn cache_message(&mut self, id: MessageId, message: &NewMessage<'_>, cx: &Ctx<'_>) -> Handle {
+        let cost = message.cost();
+        self.reassembly.remove(message.id);
+        let handle = self.cache.insert(message, cx.now);
+        self.disk.mark_dirty();
+
         let known = self.origins.get_mut(id.origin);
-        let known = known.map(|Origin { epochs, bytes }| (open_of(epochs, id.epoch), bytes));
+        let known = known.map(|Origin { epochs, bytes }| (find_epoch(epochs, id.epoch), bytes));
         if let Some((Some(epoch), bytes)) = known {
-            epoch.hold(id.seq, handle);
+            epoch.insert(id.seq, handle);
             *bytes += cost;
             if id.origin != self.largest.0 {
                 self.largest.1 = self.largest.1.max(*bytes);
@@ -417,6 +440,7 @@ impl Log {
         } else {
             self.cache.unlist(handle);
         }
+
         match cx.config.broadcast.order {
             Order::Arrival => self.make_ready(handle, cx),
             Order::Origin => self.release(id.origin, cx),
@@ -425,55 +449,63 @@ impl Log {
         handle
     }
 
-    /// With [`Order::Origin`]: makes the messages ready that waited for earlier ones. Those of an epoch wait until nothing is
-    /// missing of the former one, and until others had the time to tell of its last messages.
+    /// Releases the messages that [`Order::Origin`] has held back. An epoch waits until the previous epoch
+    /// has no gaps, and until peers have had time to report that epoch's last messages.
     pub(super) fn release(&mut self, origin: NodeId, cx: &Ctx<'_>) {
         if cx.config.broadcast.order == Order::Arrival {
             return;
         }
+
         let Some(known) = self.origins.get_mut(origin) else { return };
         let mut ready = Vec::new();
         for epoch in &mut known.epochs {
-            if epoch.waits.is_some_and(|until| until > cx.now) {
+            if epoch.blocked_until.is_some_and(|until| until > cx.now) {
                 break;
             }
-            epoch.waits = None;
-            let (first, last) = (epoch.released + 1, epoch.seen.contiguous());
+
+            epoch.blocked_until = None;
+            let first = epoch.released + 1;
+            let last = epoch.seen.contiguous();
             if first <= last {
                 epoch.released = last;
-                ready.extend(epoch.held(first, last).map(|(_, handle)| handle));
+                ready.extend(epoch.cached(first, last).map(|(_, handle)| handle));
             }
             if last < epoch.seen.top() {
                 break;
             }
         }
-        let some = !ready.is_empty();
-        ready.into_iter().for_each(|handle| self.make_ready(handle, cx));
-        if some {
+
+        let has_any = !ready.is_empty();
+        for handle in ready {
+            self.make_ready(handle, cx);
+        }
+        if has_any {
             self.write_ahead(cx);
         }
     }
 
-    /// Whether a message of a later epoch was delivered in the order of the origin, so that none of this one may follow.
-    fn is_ended(&self, origin: NodeId, epoch: u64, cx: &Ctx<'_>) -> bool {
+    /// Whether ordered delivery has moved on to a later epoch, so that this epoch must deliver nothing more.
+    fn is_superseded(&self, origin: NodeId, epoch: u64, cx: &Ctx<'_>) -> bool {
         let begun = |later: &Epoch| later.epoch > epoch && later.released > 0;
         cx.config.broadcast.order == Order::Origin && self.epochs(origin).last().is_some_and(begun)
     }
 
-    /// The origins whose messages wait for the last ones of a former epoch, and the times until which they do.
+    /// Returns the origins that wait for the last messages of a previous epoch, with their deadlines.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (NodeId, Time)> {
-        self.all().filter_map(|(origin, epoch)| Some((origin, epoch.waits?)))
+        self.all().filter_map(|(origin, epoch)| Some((origin, epoch.blocked_until?)))
     }
 
-    /// Ends the time for which messages wait for the last ones of the former epoch, because a member knows no later ones.
+    /// Stops waiting for the last messages of an origin's previous epoch.
     pub(super) fn end_waiting(&mut self, origin: NodeId, cx: &Ctx<'_>) {
         if let Some(known) = self.origins.get_mut(origin) {
-            known.epochs.iter_mut().for_each(|epoch| epoch.waits = None);
+            for epoch in &mut known.epochs {
+                epoch.blocked_until = None;
+            }
             self.release(origin, cx);
         }
     }
 
-    /// Makes a message ready for the application, at once or when the seen set that contains it is durable (rule C2).
+    /// Schedules the delivery of a message, immediately or once the seen set is durable (rule C2).
     fn make_ready(&mut self, handle: Handle, cx: &Ctx<'_>) {
         if cx.config.broadcast.persist_seen == PersistSeen::BeforeDelivery {
             self.disk.wait(handle);
@@ -482,14 +514,14 @@ impl Log {
         }
     }
 
-    /// Writes the seen set if messages wait for it.
+    /// Writes the seen set if it must be durable before delivery.
     fn write_ahead(&mut self, cx: &Ctx<'_>) {
         if cx.config.broadcast.persist_seen == PersistSeen::BeforeDelivery {
             self.write(cx);
         }
     }
 
-    /// Writes the seen set to disk if it has changed. If a write is under way, the next one follows it.
+    /// Writes the seen set to disk if it has changed. A write in flight defers the next one.
     pub(super) fn write(&mut self, cx: &Ctx<'_>) {
         if let Some(serial) = self.disk.begin_write(cx.config.broadcast.persist_seen) {
             let bytes = self.encode_seen(cx.config.broadcast.order);
@@ -497,7 +529,7 @@ impl Log {
         }
     }
 
-    /// Makes the messages ready that have waited until the seen set with this serial was durable.
+    /// Releases the messages that waited for the seen set with this serial to become durable.
     pub(super) fn on_stored(&mut self, serial: u64, cx: &Ctx<'_>) {
         self.disk.end_write(serial);
         while let Some(handle) = self.disk.pop_waiting(serial) {
@@ -506,69 +538,73 @@ impl Log {
         self.write(cx);
     }
 
-    /// Ends the wait for the missing messages in a range. The application is told which are lost, except those that were sent
-    /// before this node joined.
+    /// Declares the missing messages in a range lost. Those that predate this node's join are not reported.
     pub(super) fn give_up(&mut self, origin: NodeId, epoch: u64, (first, last): (u64, u64), cx: &Ctx<'_>) {
         let Some(known) = open_epoch(&mut self.origins, origin, epoch) else { return };
         let given_up = known.seen.give_up(first, last);
         if given_up.is_empty() {
             return;
         }
-        let before = known.before.max(known.early);
+
+        let before = known.before.max(known.top_at_join);
         for (first, last) in given_up {
-            known.unheld.add(first, last);
+            known.uncached.add(first, last);
             if last > before {
                 let first = first.max(before + 1);
                 self.events.push_back(Event::Lost(Run { origin, epoch, first, last }));
             }
         }
-        known.forget_unheld();
-        self.disk.change();
+
+        known.trim_uncached();
+        self.disk.mark_dirty();
         self.release(origin, cx);
         self.write_ahead(cx);
     }
 
     /// Evicts broadcasts until they fit in the cache (rule C5).
     pub(super) fn evict(&mut self, settings: &BroadcastConfig) {
-        let most = settings.cache_bytes_max as usize;
-        // A small cache may have less than one message per origin, so fair shares would evict the newest ones.
+        let bytes_max = settings.cache_bytes_max as usize;
+        // A small cache may have less than one message per origin, so fair shares would evict the newest
+        // ones.
         while settings.is_compact()
-            && self.cache.bytes() > most
-            && self.cache.oldest_spare_origin().is_some_and(|origin| self.drop_oldest(origin))
+            && self.cache.bytes() > bytes_max
+            && self.cache.oldest_evictable_origin().is_some_and(|origin| self.evict_oldest(origin))
         {}
-        self.shrink(most);
+        self.shrink(bytes_max);
     }
 
-    /// Evicts broadcasts until they take at most `most` bytes. Undelivered messages stay, and so do this
+    /// Evicts broadcasts until they take at most `bytes_max` bytes. Undelivered messages stay, and so do this
     /// node's messages during their first phase.
-    fn shrink(&mut self, most: usize) {
-        while self.cache.bytes() > most {
+    fn shrink(&mut self, bytes_max: usize) {
+        while self.cache.bytes() > bytes_max {
             let (largest, others) = self.largest;
             let bytes = self.origins.get(largest).map_or(0, |known| known.bytes);
-            if (bytes == 0 || bytes < others || !self.drop_oldest(largest)) && !self.drop_any() {
+            if (bytes == 0 || bytes < others || !self.evict_oldest(largest)) && !self.evict_from_largest() {
                 return;
             }
         }
     }
 
-    /// Drops the oldest payload of the origin that has the most bytes and one that may be dropped.
-    fn drop_any(&mut self) -> bool {
+    /// Evicts the oldest payload of the largest origin that has an evictable payload.
+    fn evict_from_largest(&mut self) -> bool {
         let mut by_bytes: Vec<(usize, NodeId)> =
             self.origins.iter().map(|(origin, known)| (known.bytes, origin)).collect();
         by_bytes.sort_unstable_by(|one, other| other.cmp(one));
         let second = by_bytes.get(1).map_or(0, |(bytes, _)| *bytes);
         self.largest = by_bytes.first().map_or((self.me, 0), |(_, origin)| (*origin, second));
-        by_bytes.into_iter().take_while(|(bytes, _)| *bytes > 0).any(|(_, origin)| self.drop_oldest(origin))
+        by_bytes.into_iter().take_while(|(bytes, _)| *bytes > 0).any(|(_, origin)| self.evict_oldest(origin))
     }
 
-    /// Drops the first payload of an origin that may be dropped. Returns false if there is none.
-    fn drop_oldest(&mut self, origin: NodeId) -> bool {
+    /// Evicts the oldest evictable payload of an origin. Returns false if there is none.
+    fn evict_oldest(&mut self, origin: NodeId) -> bool {
         let Some(known) = self.origins.get_mut(origin) else { return false };
         for epoch in &mut known.epochs {
-            let spare = epoch.held.iter().position(|(_, handle)| self.cache.is_spare(*handle));
-            let Some((seq, handle)) = spare.and_then(|place| epoch.held.remove(place)) else { continue };
-            epoch.unheld.add(seq, seq);
-            epoch.forget_unheld();
+            let evictable = epoch.cached.iter().position(|(_, handle)| self.cache.is_evictable(*handle));
+            let Some((seq, handle)) = evictable.and_then(|index| epoch.cached.remove(index)) else {
+                continue;
+            };
+            epoch.uncached.add(seq, seq);
+            epoch.trim_uncached();
             self.drop_payload(origin, handle);
             return true;
         }
@@ -577,13 +613,13 @@ impl Log {
 
     /// Removes a payload that its epoch does not list any more.
     fn drop_payload(&mut self, origin: NodeId, handle: Handle) {
-        self.discount(origin, handle);
+        self.subtract_bytes(origin, handle);
         self.disk.forget(handle);
         self.cache.remove(handle);
     }
 
-    /// No longer counts a payload among those of its origin.
-    fn discount(&mut self, origin: NodeId, handle: Handle) {
+    /// Subtracts a payload from the cached bytes of its origin.
+    fn subtract_bytes(&mut self, origin: NodeId, handle: Handle) {
         let cost = self.cache.get(handle).map_or(0, Cached::cost);
         if let Some(known) = self.origins.get_mut(origin) {
             known.bytes -= cost;
@@ -602,48 +638,64 @@ impl Log {
         known.into_iter().flat_map(move |known| known.seen.missing().within(1, known.ages.top_at(delay, now)))
     }
 
-    /// The greatest age of a message that was sent since this node joined. Clocks run at different speeds, and a message is
-    /// under way for a while, so it is a little longer than this node has been a member.
-    pub(super) fn horizon(&self, cx: &Ctx<'_>) -> Duration {
-        let joined = self.membership(cx.now);
+    /// Returns the maximum age of a message sent since this node joined, with a margin for clock drift and
+    /// network delay.
+    pub(super) fn max_age_since_join(&self, cx: &Ctx<'_>) -> Duration {
+        let joined = self.time_since_join(cx.now);
         joined + joined / 8 + cx.config.broadcast.request_timeout
     }
 
-    /// What this node has of an epoch, for a member that has been in the group for `age` and asks for numbers `from` this one.
-    pub(super) fn answer(&self, origin: NodeId, known: &Epoch, age: Duration, from: u64, now: Time) -> State {
-        // If not all gaps can be listed, those are that the other one asks about.
+    /// Returns the state of an epoch for a requester that joined `age` ago. `from` is the lowest requested
+    /// sequence number.
+    pub(super) fn response_state(
+        &self,
+        origin: NodeId,
+        known: &Epoch,
+        age: Duration,
+        from: u64,
+        now: Time,
+    ) -> State {
+        // If the gaps do not all fit, prefer those in the requested range.
         let all = known.state(origin, 0, now);
         let state = if all.more { known.state(origin, from, now) } else { all };
-        // The other one has joined so much later that what may have been sent before this node has joined was sent before that one did.
-        let before = if now.since(self.joined) >= age { known.before.max(known.early) } else { 0 };
+        // If the requester joined after this node, messages that predate the local join also predate its
+        // join.
+        let before = if now.since(self.joined) >= age { known.before.max(known.top_at_join) } else { 0 };
         State { before: known.ages.top_at(age, now).max(before).min(state.top), ..state }
     }
 
-    /// The fingerprint of an origin's marks, which are its open epochs with their highest numbers; `None` if others know of no
-    /// open epoch of it, or if it is no member here.
+    /// Returns a hash of an origin's open epochs and their highest sequence numbers. Returns `None` if the
+    /// origin has no published epoch or is not a member.
     pub(super) fn fingerprint(&self, origin: NodeId) -> Option<u64> {
         let mut bytes = [0; 40];
         bytes[32..].copy_from_slice(&origin.0.to_le_bytes());
+
         let mut chunks = bytes.chunks_exact_mut(16);
-        let mut some = false;
+        let mut has_any = false;
         for epoch in self.published(origin) {
             let Some(chunk) = chunks.next() else { break };
             chunk[..8].copy_from_slice(&epoch.epoch.to_le_bytes());
             chunk[8..].copy_from_slice(&epoch.seen.top().to_le_bytes());
-            some = true;
+            has_any = true;
         }
-        some.then(|| hash64(&bytes))
+        has_any.then(|| hash64(&bytes))
     }
 
-    /// Notes that an origin is no member here any more. Its payloads are dropped, and what was seen of it is kept as long as
-    /// there is room.
+    /// Records that an origin is no longer a member, and evicts its payloads. The seen sets of up to
+    /// [`ABSENT_MAX`] such origins are kept.
     pub(super) fn on_absent(&mut self, origin: NodeId, cx: &Ctx<'_>) {
         let epochs: SmallVec<[u64; 2]> = self.epochs(origin).iter().map(|known| known.epoch).collect();
         if epochs.is_empty() {
             return;
         }
-        epochs.into_iter().for_each(|epoch| self.end(origin, epoch, cx));
-        self.origins.of(origin).epochs.iter_mut().for_each(|known| known.published = false);
+
+        for epoch in epochs {
+            self.close_epoch(origin, epoch, cx);
+        }
+        for known in &mut self.origins.get_or_default(origin).epochs {
+            known.published = false;
+        }
+
         if !self.absent.contains(&origin) {
             self.absent.push_back(origin);
         }
@@ -654,32 +706,32 @@ impl Log {
         }
     }
 
-    /// Notes that an origin is a member here, and which of its epochs `is_published`. Returns whether others know now of more epochs than
-    /// before (rule C3).
+    /// Records that an origin is a member. Returns whether any of its epochs became published (rule C3).
     pub(super) fn on_present(&mut self, origin: NodeId, is_published: impl Fn(u64) -> bool) -> bool {
         self.absent.retain(|absent| *absent != origin);
         let Some(known) = self.origins.get_mut(origin) else { return false };
         let new = known.epochs.iter_mut().filter(|epoch| !epoch.published && is_published(epoch.epoch));
         let has_more = new.map(|epoch| epoch.published = true).count() > 0;
-        self.compare_with_former(origin);
+        self.check_epoch_regression(origin);
         has_more
     }
 
-    /// The last epoch of an origin, if the record of the origin names an earlier one.
-    pub(super) fn above_record(&self, origin: NodeId) -> Option<u64> {
+    /// Returns the latest epoch of an origin if it is higher than the epoch in the origin's member record.
+    pub(super) fn epoch_above_record(&self, origin: NodeId) -> Option<u64> {
         self.epochs(origin).last().filter(|last| !last.published).map(|last| last.epoch)
     }
 
-    /// Notes whether an origin that is a member here publishes below a former epoch of it.
-    fn compare_with_former(&mut self, origin: NodeId) {
-        if self.above_record(origin).is_some() {
-            self.events.push_back(Event::IsBelow(origin));
+    /// Emits an event if an origin uses a lower epoch than an earlier process with its id.
+    fn check_epoch_regression(&mut self, origin: NodeId) {
+        if self.epoch_above_record(origin).is_some() {
+            self.events.push_back(Event::EpochRegressed(origin));
         }
     }
 
-    /// Checks the invariants between the numbers and the payloads.
+    /// Checks that the sequence numbers and the cache are consistent.
     pub(super) fn check(&self) {
         self.cache.check();
+
         let mut held = 0;
         for (_, known) in self.origins.iter() {
             assert!(known.epochs.is_sorted_by_key(|epoch| epoch.epoch), "epochs ascend");
@@ -687,17 +739,19 @@ impl Log {
             let mut bytes = 0;
             for epoch in &known.epochs {
                 epoch.seen.check();
-                assert!(epoch.held.iter().is_sorted(), "payloads are listed in order");
-                let low = epoch.held.front().map_or(u64::MAX, |(seq, _)| *seq);
+                assert!(epoch.cached.iter().is_sorted(), "payloads are listed in order");
+
+                let low = epoch.cached.front().map_or(u64::MAX, |(seq, _)| *seq);
                 let listed = epoch
-                    .unheld
+                    .uncached
                     .within(low, u64::MAX)
                     .chain(epoch.seen.missing().within(low, epoch.seen.top()));
                 let others = listed.map(|(first, last)| last - first + 1).sum::<u64>();
                 let all = (epoch.seen.top() + 1).saturating_sub(low);
-                assert_eq!(others + epoch.held.len() as u64, all, "what is not held is missing or listed");
-                for (seq, handle) in &epoch.held {
-                    let cached = self.cache.get(*handle).expect("what is listed is in the cache");
+                assert_eq!(others + epoch.cached.len() as u64, all, "uncached messages are in gaps");
+
+                for (seq, handle) in &epoch.cached {
+                    let cached = self.cache.get(*handle).expect("listed payloads are cached");
                     let id = MessageId::from(cached.id);
                     assert!(id.seq == *seq && epoch.seen.has(*seq), "{} has been received", cached.id);
                     bytes += cached.cost();
@@ -706,19 +760,20 @@ impl Log {
             }
             assert_eq!(bytes, known.bytes, "the bytes of each origin are counted");
         }
+
         let ended = self.cache.all().filter(|cached| self.find(cached.id).is_none());
         let ended = ended.map(|cached| assert!(!cached.is_delivered(), "{} is dropped", cached.id)).count();
-        let listed = held + self.parcels.len();
+        let listed = held + self.store_payloads.len();
         assert_eq!(listed + ended, self.cache.len(), "each payload is listed, or still to be delivered");
-        assert!(self.events.is_empty(), "what follows from a change has been done");
+        assert!(self.events.is_empty(), "all events have been processed");
     }
 }
 
 fn open_epoch(origins: &mut ByMember<Origin>, origin: NodeId, epoch: u64) -> Option<&mut Epoch> {
-    open_of(&mut origins.get_mut(origin)?.epochs, epoch)
+    find_epoch(&mut origins.get_mut(origin)?.epochs, epoch)
 }
 
-fn open_of(epochs: &mut [Epoch], epoch: u64) -> Option<&mut Epoch> {
+fn find_epoch(epochs: &mut [Epoch], epoch: u64) -> Option<&mut Epoch> {
     epochs.iter_mut().find(|known| known.epoch == epoch)
 }
 

@@ -1,5 +1,6 @@
-//! The push: a member that learns a message sends it to a few random others, and those to whom it is new acknowledge it. If too
-//! few do, it is offered to more (gogossip's PullSync).
+//! The push first phase (gogossip's PullSync). A member forwards each new message to a few random peers,
+//! which acknowledge it if it is new to them. With too few acknowledgements, it offers the message to more
+//! peers.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -15,10 +16,10 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{ForwardTask, Payload};
 
-/// The most pushes that wait for acknowledgements; a further one does not wait.
+/// The maximum number of pushes that await acknowledgements. Further pushes are not tracked.
 const OPEN_MAX: usize = 4_096;
 
-/// The pushes of one node whose acknowledgements are awaited, by their numbers.
+/// The pushes that await acknowledgements, by tag.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Pushes {
     open: BTreeMap<u32, Push>,
@@ -30,7 +31,7 @@ struct Push {
     handle: Handle,
     contacted: Vec<NodeId>,
     acked: Vec<NodeId>,
-    ends: Time,
+    deadline: Time,
 }
 
 impl Pushes {
@@ -45,69 +46,73 @@ impl Pushes {
         handle: Handle,
         from: Option<NodeId>,
         fanout: u8,
-        tools: &mut BroadcastCtx<'_, '_>,
+        bcx: &mut BroadcastCtx<'_, '_>,
     ) {
         let mut contacted = Vec::new();
-        tools
-            .peers
-            .choose(fanout.into(), tools.rng, &mut contacted, |to| Some(to) != from && to != id.origin());
-        let tag = u32::try_from(tools.rng.next_u64() >> 32).expect("half of the bits");
-        let pieces = tools.log.cache.get(handle).map_or(0, Cached::pieces);
-        let due = tools.cx.now + tools.settings().batch;
-        let transmission = Transmission { handle, errand: ForwardTask::Push { tag }, pieces };
+        bcx.peers.choose(fanout.into(), bcx.rng, &mut contacted, |to| Some(to) != from && to != id.origin());
+
+        let tag = u32::try_from(bcx.rng.next_u64() >> 32).expect("32 bits fit in a u32");
+        let fragment_mask = bcx.log.cache.get(handle).map_or(0, Cached::fragment_mask);
+        let due = bcx.cx.now + bcx.settings().batch;
+        let transmission = Transmission { handle, task: ForwardTask::Push { tag }, fragment_mask };
         for to in &contacted {
-            tools.queue.send(*to, transmission, due, &mut tools.log.cache);
+            bcx.queue.send(*to, transmission, due, &mut bcx.log.cache);
         }
+
         if self.open.len() < OPEN_MAX {
-            let ends = due + tools.settings().ack_timeout;
-            self.open.insert(tag, Push { id, handle, contacted, acked: Vec::new(), ends });
-            tools.arm_by(Timer::Push, ends);
+            let deadline = due + bcx.settings().ack_timeout;
+            self.open.insert(tag, Push { id, handle, contacted, acked: Vec::new(), deadline });
+            bcx.arm_by(Timer::Push, deadline);
         }
     }
 
-    /// Notes that a message was new to a member. Returns false if no push has this number.
-    pub(super) fn on_new(&mut self, from: NodeId, tag: u32, tools: &mut BroadcastCtx<'_, '_>) -> bool {
+    /// Records that a message was new to a member. Returns false if no push has this tag.
+    pub(super) fn on_ack(&mut self, from: NodeId, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) -> bool {
         let Some(push) = self.open.get_mut(&tag) else { return false };
         if push.contacted.contains(&from) && !push.acked.contains(&from) {
             push.acked.push(from);
         }
+
         if push.acked.len() * 2 > push.contacted.len()
             && let Some(push) = self.open.remove(&tag)
         {
-            push.tell(tools);
+            push.notify_result(bcx);
         }
         true
     }
 
-    /// Ends the pushes that too few members have acknowledged in time, and offers their messages to twice as many others.
-    pub(super) fn on_due(&mut self, relay: &mut Relay, tools: &mut BroadcastCtx<'_, '_>) {
-        let is_late = |(_, push): &(&u32, &Push)| push.ends <= tools.cx.now;
+    /// Closes the pushes that have timed out, and offers their messages to twice as many other members.
+    pub(super) fn on_due(&mut self, relay: &mut Relay, bcx: &mut BroadcastCtx<'_, '_>) {
+        let is_late = |(_, push): &(&u32, &Push)| push.deadline <= bcx.cx.now;
         let late: Vec<u32> = self.open.iter().filter(is_late).map(|(tag, _)| *tag).collect();
         for push in late.into_iter().filter_map(|tag| self.open.remove(&tag)) {
-            push.tell(tools);
+            push.notify_result(bcx);
+
             let Push { id, handle, contacted, acked, .. } = push;
             let mut chosen = Vec::new();
             let is_other = |to| to != id.origin() && !contacted.contains(&to);
-            tools.peers.choose(contacted.len() * 2, tools.rng, &mut chosen, is_other);
+            bcx.peers.choose(contacted.len() * 2, bcx.rng, &mut chosen, is_other);
             if chosen.is_empty() {
-                // All members were contacted, so it is offered to those that have not acknowledged it.
+                // All members were contacted, so retry those that have not acknowledged.
                 chosen.extend(contacted.into_iter().filter(|to| !acked.contains(to)));
             }
-            relay.give(id, handle, &chosen, true, tools);
+            relay.send_direct(id, handle, &chosen, true, bcx);
         }
-        if let Some(next) = self.open.values().map(|push| push.ends).min() {
-            tools.arm_by(Timer::Push, next);
+
+        if let Some(next) = self.open.values().map(|push| push.deadline).min() {
+            bcx.arm_by(Timer::Push, next);
         }
     }
 }
 
 impl Push {
-    /// Tells the application of the end of an own push.
-    fn tell(&self, tools: &mut BroadcastCtx<'_, '_>) {
-        if self.id.origin() == tools.log.me() {
+    /// Notifies the application of the result, if the message is local.
+    fn notify_result(&self, bcx: &mut BroadcastCtx<'_, '_>) {
+        if self.id.origin() == bcx.log.me() {
             let count = |members: &[NodeId]| u8::try_from(members.len()).unwrap_or(u8::MAX);
-            let (acked, contacted) = (count(&self.acked), count(&self.contacted));
-            tools.cx.out.notify(Notice::Pushed { id: self.id.into(), acked, contacted });
+            let acked = count(&self.acked);
+            let contacted = count(&self.contacted);
+            bcx.cx.out.notify(Notice::Pushed { id: self.id.into(), acked, contacted });
         }
     }
 }

@@ -20,38 +20,38 @@ use crate::wire::{Item, QUERY_TOPIC};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct DeliveredQueries {
     delivered: VecDeque<(MessageId, Duration, Box<[u8]>)>,
-    /// Whether this node plays a member that knows no queries, and takes them for messages.
-    are_unknown: bool,
+    /// Whether this node emulates a release without queries, which delivers them as ordinary broadcasts.
+    is_disabled: bool,
 }
 
 impl DeliveredQueries {
-    pub(super) fn is_one(&self, item: &Item<'_>) -> bool {
-        item.topic() == QUERY_TOPIC && !self.are_unknown
+    pub(super) fn is_query(&self, item: &Item<'_>) -> bool {
+        item.topic() == QUERY_TOPIC && !self.is_disabled
     }
 
-    pub(super) fn take(&mut self, id: MessageId, age: Duration, payload: &[u8]) {
+    pub(super) fn push(&mut self, id: MessageId, age: Duration, payload: &[u8]) {
         self.delivered.push_back((id, age, payload.into()));
     }
 }
 
 impl Broadcast {
-    /// Sends a question to all members.
+    /// Broadcasts a query.
     pub(crate) fn ask(
         &mut self,
-        question: Vec<u8>,
+        query: Vec<u8>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> Result<MessageId, Rejected> {
-        self.send(&command::Broadcast::new(QUERY_TOPIC, question), peers, cx)
+        self.send(&command::Broadcast::new(QUERY_TOPIC, query), peers, cx)
     }
 
-    /// Removes the oldest question that was delivered.
+    /// Removes and returns the oldest delivered query.
     pub(crate) fn next_question(&mut self) -> Option<(MessageId, Duration, Box<[u8]>)> {
-        self.questions.delivered.pop_front()
+        self.queries.delivered.pop_front()
     }
 
-    /// Takes queries for messages from here on, as members of earlier versions.
+    /// Emulates a release without queries, which delivers them as ordinary broadcasts.
     pub(crate) const fn know_no_queries(&mut self) {
-        self.questions.are_unknown = true;
+        self.queries.is_disabled = true;
     }
 }

@@ -1,4 +1,4 @@
-//! The send queues: what waits for each member, and when it is sent (rules C16 and G6).
+//! The send queue of each member, and its scheduling (rules C16 and G6).
 //!
 //! A message is due immediately, or after `batch`. A datagram that is sent to the member earlier carries it
 //! too. A message that closely follows another one waits a moment, so that a flood shares datagrams.
@@ -27,29 +27,29 @@ use crate::membership::Peers;
 use crate::wire::{ForwardTask, Message, Progress, PublishAck, put_progress};
 use peer::{BLOCKED_GAP, MarkerTags, PeerQueue};
 
-pub(super) use peer::{Fate, Transmission};
+pub(super) use peer::{Transmission, TransmissionStatus};
 
 /// The queues of all members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Queue {
-    /// The hash of this node's id, by which its answers are recognised.
-    own: u64,
+    /// The hash of this node's id, which identifies it in acknowledgements.
+    local_hash: u64,
     peers: ByMember<PeerQueue>,
     due: BTreeSet<(Time, NodeId)>,
-    /// The number of transmissions that wait.
+    /// The number of queued transmissions.
     transmissions: usize,
-    /// The bytes that may be sent at once, as computed at `reckoned`; below zero if the last datagram was longer.
+    /// The bytes in the token bucket at `refilled_at`. Negative if the last datagram exceeded the balance.
     tokens: i64,
-    reckoned: Time,
+    refilled_at: Time,
     /// Whether `rate_bytes_max` is set. Otherwise only multicast, which has no window, needs tokens.
     has_rate_limit: bool,
     tags: MarkerTags,
     /// The member that is served first when not all can be served.
-    turn: NodeId,
+    next_receiver: NodeId,
     /// The addresses to which the last flush sent datagrams that a driver may batch, and its time.
     #[serde(skip)]
     batchable: (Vec<SocketAddr>, Time),
-    /// A buffer that is reused while answers are written.
+    /// A reusable buffer for encoding acknowledgements.
     #[serde(skip)]
     bytes: Vec<u8>,
 }
@@ -62,28 +62,29 @@ pub(super) enum Load {
 }
 
 /// The bucket holds at most the bytes of one second divided by this number.
-const BURST: i64 = 8;
+const BURST_DIVISOR: i64 = 8;
 
 /// For how long a member that has missed data gets no batches.
 const UNBATCHED_FOR: Duration = Duration::from_secs(10);
 
 /// The time to wait for tokens when there are none.
-const REFILL: Duration = Duration::from_millis(5);
+const REFILL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The time for which an answer waits for others to the same member, if the last ones are not older.
-pub(super) const COMPANY_OF_ANSWERS: Duration = Duration::from_millis(2);
-/// The same for messages.
-const COMPANY: Duration = Duration::from_millis(1);
-/// The same for short messages on a busy path, where system calls dominate the sender's CPU time.
-const COMPANY_IN_FLOOD: Duration = Duration::from_micros(2_500);
+/// The minimum interval between acknowledgements to one member, so that they share datagrams.
+pub(super) const ACK_COALESCE_INTERVAL: Duration = Duration::from_millis(2);
+/// The minimum interval between messages to one member, so that they share datagrams.
+const COALESCE_INTERVAL: Duration = Duration::from_millis(1);
+/// The interval for short messages on a busy path, where system calls dominate the sender's CPU time.
+const FLOOD_COALESCE_INTERVAL: Duration = Duration::from_micros(2_500);
 
-/// The most answers in one message. When a member falls silent in a flood, more are due at once than the length of a message can count.
-const ANSWERS_MAX: usize = 256;
+/// The maximum number of acknowledgements in one message. Without it, a member that falls silent during a
+/// flood could make them overflow the message's length field.
+const ACKS_MAX: usize = 256;
 
 /// The number of transmissions at the end of a queue that are searched for the same message.
 const SEARCHED_MAX: usize = 64;
 
-/// The hash by which a member counts in a [`AckCount`](crate::wire::AckCount).
+/// Returns the hash that represents a member in an [`AckCount`](crate::wire::AckCount).
 pub(super) fn member_hash(id: NodeId) -> u64 {
     hash64(&id.0.to_le_bytes())
 }
@@ -91,31 +92,31 @@ pub(super) fn member_hash(id: NodeId) -> u64 {
 impl Queue {
     pub(super) fn new(me: NodeId, seed: &[u8], settings: &BroadcastConfig) -> Self {
         Self {
-            own: member_hash(me),
+            local_hash: member_hash(me),
             peers: ByMember::default(),
             due: BTreeSet::new(),
             transmissions: 0,
-            tokens: i64::from(settings.steady_rate()) / BURST,
-            reckoned: Time::ZERO,
+            tokens: i64::from(settings.steady_rate()) / BURST_DIVISOR,
+            refilled_at: Time::ZERO,
             has_rate_limit: !settings.follows_receivers(),
             tags: MarkerTags(hash64(seed)),
-            turn: NodeId::NOBODY,
+            next_receiver: NodeId::NOBODY,
             batchable: (Vec::new(), Time::ZERO),
             bytes: Vec::new(),
         }
     }
 
     /// The hash of this node's id.
-    pub(super) const fn own(&self) -> u64 {
-        self.own
+    pub(super) const fn local_hash(&self) -> u64 {
+        self.local_hash
     }
 
-    /// The number of transmissions that wait.
+    /// Returns the number of queued transmissions.
     pub(super) const fn len(&self) -> usize {
         self.transmissions
     }
 
-    /// Whether `more` further transmissions may wait.
+    /// Whether `more` further transmissions fit in the queue.
     pub(super) const fn has_room(&self, more: usize) -> bool {
         self.transmissions + more <= QUEUE_MAX
     }
@@ -128,16 +129,18 @@ impl Queue {
         self.peers.get(receiver).is_some_and(|peer| peer.due.is_some())
     }
 
-    /// The queue of a member, which is sent at `due` at the latest, or a little after what was `last` sent to it (rule C13).
+    /// Schedules a member's queue for `due` at the latest, and returns the queue. `last` returns the time of
+    /// the previous send and the minimum interval after it, which can postpone `due` (rule C13).
     fn peer(
         &mut self,
         to: NodeId,
         due: Time,
         last: impl FnOnce(&PeerQueue) -> (Time, Duration),
     ) -> &mut PeerQueue {
-        let peer = self.peers.of(to);
-        let (last, company) = last(peer);
-        let due = if due.since(last) < company { last + company } else { due };
+        let peer = self.peers.get_or_default(to);
+        let (last, interval) = last(peer);
+        let due = if due.since(last) < interval { last + interval } else { due };
+
         if peer.due.is_none_or(|known| known > due) {
             if let Some(known) = peer.due.replace(due) {
                 self.due.remove(&(known, to));
@@ -147,7 +150,7 @@ impl Queue {
         peer
     }
 
-    /// Queues a transmission as [`add`](Self::add) does. If the same one waits already, the two are merged.
+    /// Like [`add`](Self::add), but merges the transmission with an equal one that is already queued.
     pub(super) fn send(
         &mut self,
         to: NodeId,
@@ -158,23 +161,25 @@ impl Queue {
         if !self.has_room(1) {
             return None;
         }
-        let Transmission { handle, errand, pieces } = transmission;
+
+        let Transmission { handle, task, fragment_mask } = transmission;
         let is_same = |other: &&mut Transmission| {
             other.handle == handle
-                && (other.errand == errand
-                    || matches!((other.errand, errand), (ForwardTask::Keep { .. }, ForwardTask::Keep { .. })))
+                && (other.task == task
+                    || matches!((other.task, task), (ForwardTask::Keep { .. }, ForwardTask::Keep { .. })))
         };
+
         let waiting = self.peers.get_mut(to).map(|peer| &mut peer.transmissions);
         match waiting.and_then(|all| all.iter_mut().rev().take(SEARCHED_MAX).flatten().find(is_same)) {
             Some(queued) => {
-                queued.pieces |= pieces;
-                self.peer(to, due, |peer| (peer.published, COMPANY)).due
+                queued.fragment_mask |= fragment_mask;
+                self.peer(to, due, |peer| (peer.payload_sent_at, COALESCE_INTERVAL)).due
             }
             None => self.add(to, transmission, due, cache),
         }
     }
 
-    /// Queues a transmission that does not wait yet, and returns when it is sent; `None` if the queue is full.
+    /// Queues a new transmission. Returns its send time, or `None` if the queue is full.
     pub(super) fn add(
         &mut self,
         to: NodeId,
@@ -187,8 +192,8 @@ impl Queue {
         }
 
         let peer = self.peer(to, due, |peer| {
-            let is_flood = transmission.pieces == 1 && peer.path.is_busy();
-            (peer.published, if is_flood { COMPANY_IN_FLOOD } else { COMPANY })
+            let is_flood = transmission.fragment_mask == 1 && peer.path.is_busy();
+            (peer.payload_sent_at, if is_flood { FLOOD_COALESCE_INTERVAL } else { COALESCE_INTERVAL })
         });
         let at = peer.due;
         peer.transmissions.push_back(Some(transmission));
@@ -212,14 +217,20 @@ impl Queue {
         self.peers.get_mut(to).map_or(0, |peer| peer.last())
     }
 
-    /// Returns what has become of a transmission whose acknowledgement is overdue. If it may be in a queue of
-    /// the network, the member is polled until that is known.
-    pub(super) fn inquire(&mut self, to: NodeId, number: u64, load: Load, now: Time) -> Fate {
+    /// Returns the status of a transmission whose acknowledgement is overdue. If it may still be queued in
+    /// the network, the member is polled until the outcome is known.
+    pub(super) fn check_overdue(
+        &mut self,
+        to: NodeId,
+        number: u64,
+        load: Load,
+        now: Time,
+    ) -> TransmissionStatus {
         let Some(peer) = self.peers.get_mut(to).filter(|peer| (1..=peer.last()).contains(&number)) else {
-            return Fate::Lost;
+            return TransmissionStatus::Lost;
         };
         if number <= peer.abandoned {
-            return Fate::Abandoned;
+            return TransmissionStatus::Abandoned;
         }
 
         // On a quiet path, a retransmission is as cheap as a poll, and saves a round trip.
@@ -227,15 +238,17 @@ impl Queue {
         let may_be_delayed =
             is_queued || number <= peer.awaited || load == Load::Heavy || peer.path.is_busy();
         if peer.path.has_passed(number) || !may_be_delayed {
-            return Fate::Lost;
+            return TransmissionStatus::Lost;
         }
 
         peer.awaited = peer.awaited.max(number);
         let silence = peer.path.silence(now);
-        if let Some(at) = peer.next_wake().filter(|_| peer.due.is_none()) {
+        if peer.due.is_none()
+            && let Some(at) = peer.next_wake()
+        {
             self.wake(to, at.max(now));
         }
-        Fate::Delayed { silence }
+        TransmissionStatus::Delayed { silence }
     }
 
     /// Reports that a transmission is lost.
@@ -245,12 +258,12 @@ impl Queue {
         }
     }
 
-    /// Cancels the relay's transmission with this number and tag, unless it has begun. Returns whether it did.
+    /// Cancels the relay's transmission with this number and tag, unless it has begun. Returns whether it
+    /// did.
     pub(super) fn cancel(&mut self, to: NodeId, number: u64, tag: u32) -> bool {
         let Some(peer) = self.peers.get_mut(to) else { return false };
         let index = usize::try_from(number.saturating_sub(peer.path.transmissions() + 1)).unwrap_or(0);
-        let has_tag =
-            |it: &mut Transmission| matches!(it.errand, ForwardTask::Relay { tag: own, .. } if own == tag);
+        let has_tag = |queued: &mut Transmission| matches!(queued.task, ForwardTask::Relay { tag: local_hash, .. } if local_hash == tag);
         index > 0 && peer.transmissions.get_mut(index).and_then(|slot| slot.take_if(has_tag)).is_some()
     }
 
@@ -268,7 +281,7 @@ impl Queue {
         let was_blocked = !peer.path.is_open(now);
         let round_trip = peer.path.on_echo(tag, self.due.len(), now)?;
 
-        // Data that only waits to share a datagram keeps its time.
+        // Data that is only delayed for coalescing keeps its send time.
         if was_blocked && !peer.transmissions.is_empty() {
             let at = peer.path.next_wake(true);
             self.wake(from, at.max(now));
@@ -276,9 +289,9 @@ impl Queue {
         Some(round_trip)
     }
 
-    /// Notes that the last transmission for a member responds to its request.
+    /// Records that the last transmission for a member responds to its request.
     pub(super) fn on_repair(&mut self, to: NodeId) {
-        let peer = self.peers.of(to);
+        let peer = self.peers.get_or_default(to);
         peer.last_repair = peer.last();
     }
 
@@ -297,13 +310,13 @@ impl Queue {
         })
     }
 
-    /// Queues an answer to a publish of a member.
-    pub(super) fn answer(&mut self, to: NodeId, tag: u32, progress: Progress, now: Time) {
-        let peer = self.peer(to, now, |peer| (peer.answered, COMPANY_OF_ANSWERS));
-        peer.answers.push((tag, progress));
+    /// Queues an acknowledgement for a member.
+    pub(super) fn acknowledge(&mut self, to: NodeId, tag: u32, progress: Progress, now: Time) {
+        let peer = self.peer(to, now, |peer| (peer.ack_sent_at, ACK_COALESCE_INTERVAL));
+        peer.acks.push((tag, progress));
     }
 
-    /// Drops everything that waits for a member.
+    /// Drops the queue of a member.
     pub(super) fn forget(&mut self, id: NodeId, cache: &mut Cache) {
         let Some(mut peer) = self.peers.remove(id) else { return };
         if let Some(due) = peer.due {
@@ -313,26 +326,30 @@ impl Queue {
         peer.abandon(cache);
     }
 
-    /// Drops everything that waits.
+    /// Drops all queues.
     pub(super) fn clear(&mut self, cache: &mut Cache) {
         let all: Vec<NodeId> = self.peers.iter().map(|(to, _)| to).collect();
-        all.into_iter().for_each(|to| self.forget(to, cache));
+        for to in all {
+            self.forget(to, cache);
+        }
     }
 
     /// The time at which the next message is due and may be sent.
     pub(super) fn next(&self) -> Option<Time> {
         let (due, _) = *self.due.first()?;
-        Some(if self.tokens <= 0 { due.max(self.reckoned + REFILL) } else { due })
+        Some(if self.tokens <= 0 { due.max(self.refilled_at + REFILL_INTERVAL) } else { due })
     }
 
     /// For how long messages that are due have waited for tokens (rule D3).
     pub(super) fn lateness(&self, now: Time) -> Duration {
-        let first = self.due.first().filter(|_| self.tokens <= 0);
-        first.map_or(Duration::ZERO, |(due, _)| now.since(*due))
+        if self.tokens > 0 {
+            return Duration::ZERO;
+        }
+        self.due.first().map_or(Duration::ZERO, |(due, _)| now.since(*due))
     }
 
-    /// Makes everything that waits due now, regardless of the windows.
-    pub(super) fn hasten(&mut self, now: Time) {
+    /// Makes all queues due now, regardless of their congestion windows.
+    pub(super) fn make_all_due(&mut self, now: Time) {
         let waiting: Vec<NodeId> = self.due.iter().map(|(_, to)| *to).collect();
         for to in waiting {
             self.wake(to, Time::ZERO).path.open_for_leave(now);
@@ -341,11 +358,11 @@ impl Queue {
 
     fn refill(&mut self, cx: &Ctx<'_>) {
         let rate = cx.config.broadcast.steady_rate();
-        let passed = u128::from(nanos(cx.now.since(self.reckoned)));
-        let gained = i64::try_from(u128::from(rate) * passed / 1_000_000_000).unwrap_or(i64::MAX);
+        let elapsed = u128::from(nanos(cx.now.since(self.refilled_at)));
+        let gained = i64::try_from(u128::from(rate) * elapsed / 1_000_000_000).unwrap_or(i64::MAX);
         if gained > 0 || self.tokens <= 0 {
-            self.reckoned = cx.now;
-            self.tokens = self.tokens.saturating_add(gained).min(i64::from(rate) / BURST);
+            self.refilled_at = cx.now;
+            self.tokens = self.tokens.saturating_add(gained).min(i64::from(rate) / BURST_DIVISOR);
         }
     }
 
@@ -356,9 +373,10 @@ impl Queue {
         }
     }
 
-    /// Stops batching datagrams to a member for a while. Some network paths lose every batch without an error.
+    /// Stops batching datagrams to a member for a while. Some network paths lose every batch without an
+    /// error.
     pub(super) fn suspend_batching(&mut self, to: NodeId, now: Time) {
-        self.peers.of(to).unbatched_until = now + UNBATCHED_FOR;
+        self.peers.get_or_default(to).unbatched_until = now + UNBATCHED_FOR;
     }
 
     /// The addresses whose datagrams of the call at `now` may be batched.
@@ -366,7 +384,7 @@ impl Queue {
         if self.batchable.1 == now { &self.batchable.0 } else { &[] }
     }
 
-    /// Sends what is due, as far as the tokens go.
+    /// Sends the messages that are due, within the rate limit.
     pub(super) fn flush(
         &mut self,
         cache: &mut Cache,
@@ -377,12 +395,15 @@ impl Queue {
             return;
         }
         self.refill(cx);
+
+        // Start with the first member that the previous flush could not finish, so that none starves.
         let due = self.due.iter().take_while(|(due, _)| *due <= cx.now);
         let mut receivers: SmallVec<[NodeId; 16]> = due.map(|(_, to)| *to).collect();
         receivers.sort_unstable();
-        let first = receivers.partition_point(|to| *to < self.turn);
+        let first = receivers.partition_point(|to| *to < self.next_receiver);
         receivers.rotate_left(first);
-        let mut turn = None;
+
+        let mut next_receiver = None;
         self.batchable.0.clear();
         self.batchable.1 = cx.now;
         for to in receivers {
@@ -393,6 +414,7 @@ impl Queue {
             if self.peers.get(to).is_some_and(|peer| peer.unbatched_until <= cx.now) {
                 self.batchable.0.push(addr);
             }
+
             while self.may_send(to, cx.now) {
                 let now = cx.now;
                 let mut datagram = cx.datagram(addr, to);
@@ -408,22 +430,24 @@ impl Queue {
             let Some(peer) = self.peers.get(to) else { continue };
             let is_idle = peer.due.is_none() && peer.unbatched_until <= cx.now && peer.path.is_unused();
             if peer.due.is_some_and(|due| due <= cx.now) {
-                turn = turn.or(Some(to));
+                next_receiver = next_receiver.or(Some(to));
             } else if is_idle && cx.config.broadcast.is_compact() {
                 self.forget(to, cache);
             }
         }
-        self.turn = turn.unwrap_or(self.turn);
+
+        self.next_receiver = next_receiver.unwrap_or(self.next_receiver);
     }
 
-    /// Whether anything that waits for a member may be sent now. Answers always may: who lacks them sends its messages again.
+    /// Whether a member's queue may send now. Acknowledgements bypass the rate limit, because delaying them
+    /// causes retransmissions.
     fn may_send(&self, to: NodeId, now: Time) -> bool {
         self.peers.get(to).is_some_and(|peer| {
-            peer.due.is_some_and(|due| due <= now) && (self.tokens > 0 || !peer.answers.is_empty())
+            peer.due.is_some_and(|due| due <= now) && (self.tokens > 0 || !peer.acks.is_empty())
         })
     }
 
-    /// Offers what waits for `to` to a datagram; `push` returns whether a message fitted.
+    /// Adds the messages queued for `to` to a datagram. `push` returns whether a message fitted.
     pub(super) fn pack(
         &mut self,
         to: NodeId,
@@ -432,14 +456,17 @@ impl Queue {
         mut push: impl FnMut(&Message<'_>) -> bool,
     ) {
         let Some(peer) = self.peers.get_mut(to) else { return };
-        let mut count = peer.answers.len().min(ANSWERS_MAX);
+
+        // Acknowledgements go first. Halve their number until they fit.
+        let mut count = peer.acks.len().min(ACKS_MAX);
         while count > 0 {
             self.bytes.clear();
-            let some = peer.answers.iter().take(count);
-            some.for_each(|(tag, progress)| put_progress(&mut self.bytes, *tag, progress, self.own));
+            for (tag, progress) in peer.acks.iter().take(count) {
+                put_progress(&mut self.bytes, *tag, progress, self.local_hash);
+            }
             if push(&PublishAck::of(&self.bytes).into()) {
-                peer.answers.drain(..count);
-                peer.answered = now;
+                peer.acks.drain(..count);
+                peer.ack_sent_at = now;
                 break;
             }
             count /= 2;
@@ -461,7 +488,7 @@ impl Queue {
 
         // The queue stays due while it can send more. Otherwise it waits for an echo, or for the next poll.
         let next = peer.next_wake();
-        if peer.answers.is_empty() && next.is_none_or(|next| next > now) && next != peer.due {
+        if peer.acks.is_empty() && next.is_none_or(|next| next > now) && next != peer.due {
             if let Some(due) = core::mem::replace(&mut peer.due, next) {
                 self.due.remove(&(due, to));
             }

@@ -76,13 +76,13 @@ pub struct Usage {
 impl Broadcast {
     pub(crate) fn recent(&self, topic: &str) -> impl Iterator<Item = (MessageId, &[u8])> {
         let all = self.recent_all();
-        all.filter(move |(_, of, _)| *of == topic).map(|(id, _, payload)| (id, payload))
+        all.filter(move |(_, item_topic, _)| *item_topic == topic).map(|(id, _, payload)| (id, payload))
     }
 
     pub(crate) fn recent_all(&self) -> impl Iterator<Item = (MessageId, &str, &[u8])> {
         let visible = self.log.cache.latest().filter(|cached| !cached.hidden);
         let items = visible.map(|cached| (cached.id.into(), cached.item()));
-        let items = items.filter(|(_, item)| !self.questions.is_one(item));
+        let items = items.filter(|(_, item)| !self.queries.is_query(item));
         items.map(|(id, item)| (id, item.topic(), item.payload()))
     }
 
@@ -123,12 +123,14 @@ impl Broadcast {
         self.log.check();
         self.relay.check();
         self.repair.check(&self.log);
+
         assert!(self.log.reassembly.len() <= REASSEMBLIES_MAX, "reassemblies are bounded");
         let pending = config.broadcast.pending_bytes_max as usize;
-        let waits = self.pending();
-        assert!(waits.bytes <= pending || waits.messages == 1, "what waits is bounded");
-        let most = config.broadcast.cache_bytes_max as usize;
-        assert!(self.log.cache.bytes() <= most, "the cache is bounded");
-        assert!(self.log.cache.parcel_bytes() <= 2 * most, "store payloads are bounded");
+        let backlog = self.pending();
+        assert!(backlog.bytes <= pending || backlog.messages == 1, "pending bytes are bounded");
+
+        let cache_max = config.broadcast.cache_bytes_max as usize;
+        assert!(self.log.cache.bytes() <= cache_max, "the cache is bounded");
+        assert!(self.log.cache.store_bytes() <= 2 * cache_max, "store payloads are bounded");
     }
 }

@@ -1,15 +1,17 @@
-//! The repair: messages that the first phase has not brought are found, requested, and served (rules C1, C3, C7).
+//! Repair: detects, requests and serves the messages that the first phase missed (rules C1, C3, C7).
 //!
 //! ```text
-//! who has what: States ── in rounds, to random members                 ┐
-//!                      ── when the marks of two members differ         ├─► missing ─► Request to one member after the other
-//!                      ── to a member that was silent and is heard     ┘                  └► Publish, and States for the rest
+//! States ── in rounds, to random members     ┐
+//!        ── when high-water marks differ     ├─► missing ─► Request to one member at a time
+//!        ── to a member that responds again  ┘                 └► Publish, and States for the rest
 //! ```
 //!
-//! What is missing is the log's to know. This machine keeps, for each epoch with missing messages, whom to ask and when. A
-//! message is given up only when it has been missing for `lost_after`, and after that `lost_peers` members have said that they
-//! do not hold it. Files: [`marks`] (the comparison that finds the last message of an origin that fell silent),
-//! [`serve`] (responses to requests).
+//! The log tracks which messages are missing. This module schedules the requests for each epoch with gaps. A
+//! message is declared lost only after it has been missing for `lost_after`, and `lost_peers` members have
+//! then reported that they do not have it.
+//!
+//! Files: [`marks`] (anti-entropy, which finds the last message of an idle origin), [`serve`] (responses to
+//! requests).
 
 mod marks;
 pub(super) mod serve;
@@ -33,71 +35,71 @@ use crate::wire::{
     ForwardTask, Purpose, REQUEST_BYTES, RUN_BYTES, Request, Run, Runs, State, States, put_run,
 };
 
-/// The most messages that are requested at a time.
-const CHUNK: u64 = 256;
+/// The maximum number of messages in one request.
+const REQUEST_MESSAGES_MAX: u64 = 256;
 /// The number of members that are asked for the last messages of an epoch.
-const LAST_ASKED: usize = 8;
-/// The members that a newcomer asks at a time what was sent before it has joined, and in all.
-const GREETED: usize = 3;
-const GREETED_MAX: usize = 12;
-/// After so many last questions without an answer a member that is not heard counts as out of reach.
-const ASKS: u8 = 12;
-/// The least number of members that are asked, if there are so many, before a message counts as unknown to all.
-const UNKNOWN_TO: usize = 64;
-/// The number of members that are remembered to hold missing messages.
+const EPOCH_TAIL_PEERS: usize = 8;
+/// The number of peers from which a new member requests the history: at a time, and in total.
+const HISTORY_PEERS: usize = 3;
+const HISTORY_PEERS_MAX: usize = 12;
+/// The number of unanswered polls after which a silent member counts as unreachable.
+const POLL_ATTEMPTS: u8 = 12;
+/// The number of members to poll, if available, before concluding that no member knows a message.
+const UNKNOWN_POLL_PEERS: usize = 64;
+/// The maximum number of known sources for the missing messages of an epoch.
 const SOURCES_MAX: usize = 4;
 /// The number of fruitless requests after which a member with a queued response loses its preference.
-const QUEUED_TRIES: u8 = 8;
+const QUEUED_ATTEMPTS_MAX: u8 = 8;
 
-/// The repair of one node.
+/// The repair state of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Repairs {
-    /// The epochs of which something is missing.
-    wanted: BTreeMap<(NodeId, u64), Wanted>,
+    /// The epochs that have missing messages.
+    schedules: BTreeMap<(NodeId, u64), RequestSchedule>,
     pub(super) marks: Comparison,
-    /// How many members were asked what was sent before this node has joined.
-    greeted: usize,
-    /// How many are to be asked.
-    greets: usize,
+    /// The number of members from which this node has requested the history before its join.
+    history_requests: usize,
+    /// The current limit for `history_requests`.
+    history_requests_max: usize,
     /// The times of the last [`Rounds::rounds`] rounds, oldest first.
     last_rounds: VecDeque<Time>,
 }
 
-/// Whom to ask for the missing messages of an epoch, and when.
+/// The request schedule for the missing messages of an epoch.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Wanted {
+struct RequestSchedule {
     due: Time,
-    /// Members that hold some of the messages; the latest is the last.
+    /// Members that have some of the messages, with the most recent last.
     sources: SmallVec<[NodeId; SOURCES_MAX]>,
-    /// The member that was asked, and how many messages it was asked for that have not come.
-    asked: Option<NodeId>,
+    /// The receiver of the current request, and the number of messages still expected from it.
+    requested_from: Option<NodeId>,
     expected: u64,
     /// Whether that member has reported that it has the messages, so that they probably wait in its queue.
     is_queued: bool,
     /// The highest number that the relay has brought recently, and until when it is expected to bring more.
     relayed: u64,
     relayed_until: Time,
-    /// The number of requests since something came.
-    tries: u8,
+    /// The number of requests since the last progress.
+    attempts: u8,
     poll: Option<Poll>,
 }
 
-/// The last questions for messages that have been missing for `lost_after`.
+/// The final poll for messages that have been missing for `lost_after`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Poll {
-    begun: Time,
-    /// The messages that no member holds that was asked so far.
-    unheld: Ranges,
-    refused: Vec<NodeId>,
+    started_at: Time,
+    /// The messages that none of the polled members has.
+    unavailable: Ranges,
+    responded: Vec<NodeId>,
     /// How often each member was asked.
-    asked: BTreeMap<NodeId, u8>,
-    /// The highest number that one of these members knows. What nobody else knows may never have been sent.
+    attempts: BTreeMap<NodeId, u8>,
+    /// The highest sequence number that a polled member knows. Higher ones may never have been sent.
     known: u64,
 }
 
-impl Wanted {
-    /// Notes that a member holds some of the messages. They are requested from it at `due` at the latest.
-    fn add_source(&mut self, id: NodeId, due: Time, tools: &mut BroadcastCtx<'_, '_>) {
+impl RequestSchedule {
+    /// Records that a member has some of the messages, and schedules a request for `due` at the latest.
+    fn add_source(&mut self, id: NodeId, due: Time, bcx: &mut BroadcastCtx<'_, '_>) {
         if self.sources.last() != Some(&id) {
             self.sources.retain(|source| *source != id);
             if self.sources.len() == SOURCES_MAX {
@@ -105,53 +107,61 @@ impl Wanted {
             }
             self.sources.push(id);
         }
-        if self.asked.is_none() {
+
+        if self.requested_from.is_none() {
             self.due = self.due.min(due);
-            tools.arm_by(Timer::Request, due);
+            bcx.arm_by(Timer::Request, due);
         }
     }
 }
 
 impl Poll {
-    /// Begins to ask for these messages. Members that were `silent` before are asked once more.
-    fn new(unheld: Ranges, silent: impl Iterator<Item = NodeId>, now: Time) -> Self {
-        let asked = one_by_one(silent.map(|id| (id, ASKS - 1)));
-        Self { begun: now, unheld, refused: Vec::new(), asked, known: 0 }
+    /// Starts a poll for these messages. Members that were `silent` in the previous poll get one more
+    /// attempt.
+    fn new(unavailable: Ranges, silent: impl Iterator<Item = NodeId>, now: Time) -> Self {
+        let attempts = one_by_one(silent.map(|id| (id, POLL_ATTEMPTS - 1)));
+        Self { started_at: now, unavailable, responded: Vec::new(), attempts, known: 0 }
     }
 
-    /// Whether a member may still answer that it holds something.
-    fn may_hold(&self, id: NodeId, tools: &BroadcastCtx<'_, '_>) -> bool {
-        let lately = tools.cx.now - tools.settings().lost_after;
-        let is_asked_enough = self.asked.get(&id).is_some_and(|times| *times >= ASKS);
-        !self.refused.contains(&id) && (!is_asked_enough || tools.peers.is_heard_since(id, lately))
+    /// Whether a member may still report that it has some of the messages.
+    fn may_hold(&self, id: NodeId, bcx: &BroadcastCtx<'_, '_>) -> bool {
+        let cutoff = bcx.cx.now - bcx.settings().lost_after;
+        let is_exhausted = self.attempts.get(&id).is_some_and(|times| *times >= POLL_ATTEMPTS);
+        !self.responded.contains(&id) && (!is_exhausted || bcx.peers.is_heard_since(id, cutoff))
     }
 
     /// The members that were asked and have not answered.
     fn silent(&self) -> impl Iterator<Item = NodeId> {
-        self.asked.keys().copied().filter(|id| !self.refused.contains(id))
+        self.attempts.keys().copied().filter(|id| !self.responded.contains(id))
     }
 
-    /// Notes the answer of a member.
-    fn refuse(&mut self, by: NodeId, state: &State) {
-        if !self.refused.contains(&by) {
-            self.refused.push(by);
+    /// Records the response of a polled member.
+    fn on_response(&mut self, by: NodeId, state: &State) {
+        if !self.responded.contains(&by) {
+            self.responded.push(by);
         }
         self.known = self.known.max(state.top);
-        self.unheld.remove(0, state.from.saturating_sub(1));
+
+        self.unavailable.remove(0, state.from.saturating_sub(1));
         let mut held = Ranges::default();
         if state.low > 0 && state.low <= state.known() {
             held.add(state.low, state.known());
         }
-        state.gaps.iter().for_each(|(first, last)| held.remove(*first, *last));
-        held.as_slice().iter().for_each(|(first, last)| self.unheld.remove(*first, *last));
+        for (first, last) in &state.gaps {
+            held.remove(*first, *last);
+        }
+        for (first, last) in held.as_slice() {
+            self.unavailable.remove(*first, *last);
+        }
+
         if state.more {
-            self.unheld.remove(state.known() + 1, state.top);
+            self.unavailable.remove(state.known() + 1, state.top);
         }
     }
 }
 
-/// The number of members to which a node states what it has in a round: `fanout`, and the share β of the others, but no more
-/// than there are.
+/// Returns the number of digest receivers in a round: `fanout` plus the share β of the other members, capped
+/// by `fanout_max` and by their number.
 fn fanout(rounds: &Rounds, others: usize) -> usize {
     let share = u128::from(rounds.beta.of) * (others as u128) / u128::from(rounds.beta.out_of);
     let share = usize::try_from(share).unwrap_or(usize::MAX);
@@ -161,69 +171,77 @@ fn fanout(rounds: &Rounds, others: usize) -> usize {
 impl Repairs {
     pub(super) fn new() -> Self {
         Self {
-            wanted: BTreeMap::new(),
+            schedules: BTreeMap::new(),
             marks: Comparison::new(MARKS),
-            greeted: 0,
-            greets: GREETED,
+            history_requests: 0,
+            history_requests_max: HISTORY_PEERS,
             last_rounds: VecDeque::new(),
         }
     }
 
     /// Starts the repair when the node starts or rejoins.
-    pub(super) fn start(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
-        self.marks.sync.start(tools.cx);
-        self.greeted = 0;
-        self.greets = GREETED;
-        self.compare(tools.log.me(), tools.log);
-        self.arm_quiet(tools);
-        let origins: Vec<NodeId> = tools.log.all().map(|(origin, _)| origin).collect();
-        origins.into_iter().for_each(|origin| self.on_news(origin, tools));
-        self.arm_round(tools);
+    pub(super) fn start(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
+        self.marks.sync.start(bcx.cx);
+        self.history_requests = 0;
+        self.history_requests_max = HISTORY_PEERS;
+
+        self.update_fingerprint(bcx.log.me(), bcx.log);
+        self.arm_quiet(bcx);
+        let origins: Vec<NodeId> = bcx.log.all().map(|(origin, _)| origin).collect();
+        for origin in origins {
+            self.on_origin_updated(origin, bcx);
+        }
+        self.arm_round(bcx);
     }
 
-    /// Notes that something new is known of an origin.
-    pub(super) fn on_news(&mut self, origin: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
-        self.touch(origin, tools);
-        self.want(origin, tools);
-        self.arm_round(tools);
+    /// Handles new messages or a new epoch of an origin.
+    pub(super) fn on_origin_updated(&mut self, origin: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
+        self.touch(origin, bcx);
+        self.schedule_requests(origin, bcx);
+        self.arm_round(bcx);
     }
 
-    /// Makes sure that the missing messages of an origin are asked for.
-    pub(super) fn want(&mut self, origin: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
-        for epoch in tools.log.epochs(origin).iter().filter(|epoch| !epoch.seen.missing().is_empty()) {
-            let due = tools.cx.now + tools.settings().request_delay;
-            let new = || Wanted { due, ..Wanted::default() };
-            let wanted = self.wanted.entry((origin, epoch.epoch)).or_insert_with(new);
-            if wanted.due == Time::MAX {
-                (wanted.due, wanted.tries) = (due, 0);
+    /// Schedules requests for the missing messages of an origin.
+    pub(super) fn schedule_requests(&mut self, origin: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
+        for epoch in bcx.log.epochs(origin).iter().filter(|epoch| !epoch.seen.missing().is_empty()) {
+            let due = bcx.cx.now + bcx.settings().request_delay;
+            let new = || RequestSchedule { due, ..RequestSchedule::default() };
+            let schedule = self.schedules.entry((origin, epoch.epoch)).or_insert_with(new);
+            if schedule.due == Time::MAX {
+                schedule.due = due;
+                schedule.attempts = 0;
             }
-            tools.deadlines.arm_by(Timer::Request, wanted.due, tools.cx.now);
+            bcx.deadlines.arm_by(Timer::Request, schedule.due, bcx.cx.now);
         }
     }
 
-    /// Notes that a message has come that cannot be taken now. Somebody holds it, so it is not lost.
-    pub(super) fn on_unwanted(&mut self, id: MessageId) {
-        let wanted = self.wanted.get_mut(&(id.origin, id.epoch));
-        if let Some(poll) = wanted.and_then(|wanted| wanted.poll.as_mut()) {
-            poll.unheld.remove(id.seq, id.seq);
+    /// Records a received message that cannot be accepted now. A peer has it, so it must not be declared
+    /// lost.
+    pub(super) fn on_rejected(&mut self, id: MessageId) {
+        let schedule = self.schedules.get_mut(&(id.origin, id.epoch));
+        if let Some(poll) = schedule.and_then(|schedule| schedule.poll.as_mut()) {
+            poll.unavailable.remove(id.seq, id.seq);
         }
     }
 
-    /// Notes that a message was received from this member. If it was the last one that was requested, the next ones follow.
-    pub(super) fn on_received(&mut self, id: MessageId, from: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
-        let now = tools.cx.now;
-        let Some(wanted) = self.wanted.get_mut(&(id.origin, id.epoch)) else { return };
-        if let Some(poll) = &mut wanted.poll {
-            poll.unheld.remove(id.seq, id.seq);
+    /// Records a message from this member. If it completes the current request, the next request is due.
+    pub(super) fn on_received(&mut self, id: MessageId, from: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
+        let now = bcx.cx.now;
+        let Some(schedule) = self.schedules.get_mut(&(id.origin, id.epoch)) else { return };
+        if let Some(poll) = &mut schedule.poll {
+            poll.unavailable.remove(id.seq, id.seq);
         }
-        if wanted.asked != Some(from) {
-            let due = now + tools.settings().request_delay;
-            return wanted.add_source(from, due, tools);
+
+        if schedule.requested_from != Some(from) {
+            let due = now + bcx.settings().request_delay;
+            return schedule.add_source(from, due, bcx);
         }
-        (wanted.expected, wanted.tries) = (wanted.expected.saturating_sub(1), 0);
-        if wanted.expected == 0 {
-            wanted.asked = None;
-            wanted.add_source(from, now, tools);
+
+        schedule.expected = schedule.expected.saturating_sub(1);
+        schedule.attempts = 0;
+        if schedule.expected == 0 {
+            schedule.requested_from = None;
+            schedule.add_source(from, now, bcx);
         }
     }
 
@@ -234,17 +252,17 @@ impl Repairs {
         id: MessageId,
         from: NodeId,
         task: ForwardTask,
-        tools: &BroadcastCtx<'_, '_>,
+        bcx: &BroadcastCtx<'_, '_>,
     ) {
-        let Some(wanted) = self.wanted.get_mut(&(id.origin, id.epoch)) else { return };
-        let now = tools.cx.now;
+        let Some(schedule) = self.schedules.get_mut(&(id.origin, id.epoch)) else { return };
+        let now = bcx.cx.now;
         match task {
-            ForwardTask::Keep { age } if age > 0 && wanted.asked == Some(from) => {
-                wanted.due = wanted.due.max(now + answer_time(tools));
+            ForwardTask::Keep { age } if age > 0 && schedule.requested_from == Some(from) => {
+                schedule.due = schedule.due.max(now + response_timeout(bcx));
             }
-            ForwardTask::Relay { .. } if id.seq >= wanted.relayed => {
-                wanted.relayed = id.seq;
-                wanted.relayed_until = now + answer_time(tools) * 2;
+            ForwardTask::Relay { .. } if id.seq >= schedule.relayed => {
+                schedule.relayed = id.seq;
+                schedule.relayed_until = now + response_timeout(bcx) * 2;
             }
             ForwardTask::Keep { .. }
             | ForwardTask::Relay { .. }
@@ -253,451 +271,515 @@ impl Repairs {
         }
     }
 
-    /// Asks for what has been missing for long enough, and gives up what is lost.
-    pub(super) fn on_request_due(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
-        let is_due = |(_, wanted): &(&(NodeId, u64), &Wanted)| wanted.due <= tools.cx.now;
-        let due: Vec<(NodeId, u64)> = self.wanted.iter().filter(is_due).map(|(key, _)| *key).collect();
-        let mut asks: BTreeMap<NodeId, Vec<Run>> = BTreeMap::new();
+    /// Sends the requests that are due, and declares unavailable messages lost.
+    pub(super) fn on_request_due(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
+        let is_due = |(_, schedule): &(&(NodeId, u64), &RequestSchedule)| schedule.due <= bcx.cx.now;
+        let due: Vec<(NodeId, u64)> = self.schedules.iter().filter(is_due).map(|(key, _)| *key).collect();
+
+        let mut requests: BTreeMap<NodeId, Vec<Run>> = BTreeMap::new();
         for (origin, epoch) in due {
-            if let Some((to, runs)) = self.next_ask(origin, epoch, tools) {
-                tools.cx.stats.broadcasts_requested +=
+            if let Some((to, runs)) = self.next_request(origin, epoch, bcx) {
+                bcx.cx.stats.broadcasts_requested +=
                     runs.iter().map(|run| run.last - run.first + 1).sum::<u64>();
-                asks.entry(to).or_default().extend(runs);
+                requests.entry(to).or_default().extend(runs);
             }
         }
-        for (to, runs) in asks {
-            request(to, &runs, tools);
+
+        for (to, runs) in requests {
+            request(to, &runs, bcx);
         }
-        let next = self.wanted.values().map(|wanted| wanted.due).min();
+
+        let next = self.schedules.values().map(|schedule| schedule.due).min();
         if let Some(next) = next.filter(|next| *next < Time::MAX) {
-            tools.arm(Timer::Request, next);
+            bcx.arm(Timer::Request, next);
         }
     }
 
-    /// The member that is asked next for missing messages of an epoch, and for which.
-    fn next_ask(
+    /// Chooses the receiver and the ranges of the next request for an epoch.
+    fn next_request(
         &mut self,
         origin: NodeId,
         epoch: u64,
-        tools: &mut BroadcastCtx<'_, '_>,
+        bcx: &mut BroadcastCtx<'_, '_>,
     ) -> Option<(NodeId, Vec<Run>)> {
-        let (now, settings) = (tools.cx.now, tools.settings());
-        let known = tools.log.get(origin, epoch);
-        // Nobody's word is taken about the messages of who is no member: they are wanted again when it becomes one.
-        let known = known.filter(|_| tools.peers.is_origin(origin, epoch));
+        let now = bcx.cx.now;
+        let settings = bcx.settings();
+        let is_member = bcx.peers.is_origin(origin, epoch);
+
+        // Responses about a non-member would be rejected. Requests resume when the origin becomes a member.
+        let known = if is_member { bcx.log.get(origin, epoch) } else { None };
         let missing = known.and_then(|known| Some((known, known.seen.missing().first()?)));
         let Some((known, first)) = missing else {
-            self.wanted.remove(&(origin, epoch));
+            self.schedules.remove(&(origin, epoch));
             return None;
         };
-        let wanted = self.wanted.get_mut(&(origin, epoch))?;
+
+        let schedule = self.schedules.get_mut(&(origin, epoch))?;
         let age = known.ages.age_of(first, now);
         if age < settings.request_delay {
-            wanted.due = now + (settings.request_delay - age);
+            schedule.due = now + (settings.request_delay - age);
             return None;
         }
 
         // The relay sends in order, so the messages after its latest one are still queued (rule C17).
-        let end = if now < wanted.relayed_until { wanted.relayed } else { u64::MAX };
+        let end = if now < schedule.relayed_until { schedule.relayed } else { u64::MAX };
         if first >= end {
-            wanted.due = wanted.relayed_until;
-            wanted.asked = None;
+            schedule.due = schedule.relayed_until;
+            schedule.requested_from = None;
             return None;
         }
 
-        let polls = age >= settings.lost_after;
-        let ranges: Vec<(u64, u64)> = if polls {
-            if !self.poll(origin, epoch, tools) {
+        let is_polling = age >= settings.lost_after;
+        let ranges: Vec<(u64, u64)> = if is_polling {
+            if !self.poll(origin, epoch, bcx) {
                 return None;
             }
-            self.wanted.get(&(origin, epoch))?.poll.as_ref()?.unheld.as_slice().to_vec()
+            self.schedules.get(&(origin, epoch))?.poll.as_ref()?.unavailable.as_slice().to_vec()
         } else {
-            let missing = tools.log.missing_for(origin, epoch, settings.request_delay, now);
+            let missing = bcx.log.missing_for(origin, epoch, settings.request_delay, now);
             missing
                 .filter(|(first, _)| *first < end)
                 .map(|(first, last)| (first, last.min(end - 1)))
                 .collect()
         };
-        let wanted = self.wanted.get_mut(&(origin, epoch))?;
-        wanted.sources.retain(|source| tools.peers.receiver(*source).is_some());
-        let to = if polls {
-            let poll = wanted.poll.as_mut()?;
-            // Who is known to hold some of them is asked first: enough others may not, and they would be given up.
-            let source = wanted.sources.iter().rev().copied().find(|id| poll.may_hold(*id, tools));
+
+        let schedule = self.schedules.get_mut(&(origin, epoch))?;
+        schedule.sources.retain(|source| bcx.peers.receiver(*source).is_some());
+        let to = if is_polling {
+            let poll = schedule.poll.as_mut()?;
+            // Poll known sources first. Otherwise negative responses could cause a false loss.
+            let source = schedule.sources.iter().rev().copied().find(|id| poll.may_hold(*id, bcx));
             let to = source.or_else(|| {
-                let left: Vec<NodeId> =
-                    tools.peers.receivers().filter(|id| poll.may_hold(*id, tools)).collect();
-                left.get(tools.rng.below(left.len())).copied()
+                let remaining: Vec<NodeId> =
+                    bcx.peers.receivers().filter(|id| poll.may_hold(*id, bcx)).collect();
+                remaining.get(bcx.rng.below(remaining.len())).copied()
             });
             if let Some(to) = to {
-                let times = poll.asked.entry(to).or_insert(0);
+                let times = poll.attempts.entry(to).or_insert(0);
                 *times = times.saturating_add(1);
             }
             to
-        } else if core::mem::take(&mut wanted.is_queued)
-            && wanted.tries < QUEUED_TRIES
-            && wanted.asked.is_some()
+        } else if core::mem::take(&mut schedule.is_queued)
+            && schedule.attempts < QUEUED_ATTEMPTS_MAX
+            && schedule.requested_from.is_some()
         {
             // Only that member knows what it has queued. Another one would send a second copy (rule C17).
-            wanted.asked
+            schedule.requested_from
         } else {
-            // What the last questions were for has come. While they last, each answer draws the next request at once.
-            wanted.poll = None;
-            let before = wanted.asked;
-            let source = wanted.sources.pop().filter(|source| Some(*source) != before);
+            // The polled messages have arrived. Close the poll, or each response would trigger another
+            // request immediately.
+            schedule.poll = None;
+            let before = schedule.requested_from;
+            let source = schedule.sources.pop().filter(|source| Some(*source) != before);
             source.or_else(|| {
                 let mut chosen = Vec::new();
-                tools.peers.choose(1, tools.rng, &mut chosen, |id| Some(id) != before);
+                bcx.peers.choose(1, bcx.rng, &mut chosen, |id| Some(id) != before);
                 chosen.pop()
             })
         };
-        let runs = next_runs(origin, epoch, ranges, wanted.tries, tools);
-        wanted.tries = wanted.tries.saturating_add(1);
-        wanted.asked = to;
-        wanted.expected = runs.iter().map(|run| run.last - run.first + 1).sum();
-        wanted.due = now + pause(answer_time(tools), wanted.tries);
+
+        let runs = next_runs(origin, epoch, ranges, schedule.attempts, bcx);
+        schedule.attempts = schedule.attempts.saturating_add(1);
+        schedule.requested_from = to;
+        schedule.expected = runs.iter().map(|run| run.last - run.first + 1).sum();
+        schedule.due = now + retry_delay(response_timeout(bcx), schedule.attempts);
         to.map(|to| (to, runs))
     }
 
-    /// Goes on with the last questions for messages that have been missing for so long, and gives them up if enough members do
-    /// not hold them. Returns whether more members are to be asked.
-    fn poll(&mut self, origin: NodeId, epoch: u64, tools: &mut BroadcastCtx<'_, '_>) -> bool {
-        let (after, now) = (tools.settings().lost_after, tools.cx.now);
-        let Some(wanted) = self.wanted.get_mut(&(origin, epoch)) else { return false };
-        let old = || Ranges::of(tools.log.missing_for(origin, epoch, after, now).collect());
-        let poll = wanted.poll.get_or_insert_with(|| Poll::new(old(), core::iter::empty(), now));
-        // What was given up meanwhile is not asked for.
-        let missing = tools.log.get(origin, epoch).map(|known| known.seen.missing());
-        poll.unheld = Ranges::of(missing.map_or_else(Vec::new, |missing| missing.common(&poll.unheld)));
-        let is_unknown = poll.unheld.first().is_some_and(|first| poll.known < first);
-        let least = if is_unknown { UNKNOWN_TO } else { 0 };
-        let few = poll.refused.len() < least.max(tools.settings().lost_peers.into());
-        let left = || tools.peers.receivers().any(|id| poll.may_hold(id, tools));
-        if few && !poll.unheld.is_empty() && left() {
+    /// Advances the final poll, and declares its messages lost once enough members do not have them. Returns
+    /// whether more members must be polled.
+    fn poll(&mut self, origin: NodeId, epoch: u64, bcx: &mut BroadcastCtx<'_, '_>) -> bool {
+        let lost_after = bcx.settings().lost_after;
+        let now = bcx.cx.now;
+        let Some(schedule) = self.schedules.get_mut(&(origin, epoch)) else { return false };
+        let overdue = || Ranges::of(bcx.log.missing_for(origin, epoch, lost_after, now).collect());
+        let poll = schedule.poll.get_or_insert_with(|| Poll::new(overdue(), core::iter::empty(), now));
+
+        // Exclude the messages that are no longer missing.
+        let missing = bcx.log.get(origin, epoch).map(|known| known.seen.missing());
+        poll.unavailable =
+            Ranges::of(missing.map_or_else(Vec::new, |missing| missing.common(&poll.unavailable)));
+
+        let is_unknown = poll.unavailable.first().is_some_and(|first| poll.known < first);
+        let peers_min = if is_unknown { UNKNOWN_POLL_PEERS } else { 0 };
+        let needs_more = poll.responded.len() < peers_min.max(bcx.settings().lost_peers.into());
+        let remaining = || bcx.peers.receivers().any(|id| poll.may_hold(id, bcx));
+        if needs_more && !poll.unavailable.is_empty() && remaining() {
             return true;
         }
-        // What somebody did not hold long ago may have come to it since: members that were silent cost another round.
-        let patience = answer_time(tools) * u32::try_from(poll.asked.len() + 1).unwrap_or(u32::MAX);
-        if now.since(poll.begun) > patience {
-            (*poll, wanted.due) = (Poll::new(old(), poll.silent(), now), now);
-            tools.arm_by(Timer::Request, now);
+
+        // Restart a poll that silent members have prolonged, because its early responses may be outdated.
+        let duration_max = response_timeout(bcx) * u32::try_from(poll.attempts.len() + 1).unwrap_or(u32::MAX);
+        if now.since(poll.started_at) > duration_max {
+            *poll = Poll::new(overdue(), poll.silent(), now);
+            schedule.due = now;
+            bcx.arm_by(Timer::Request, now);
             return false;
         }
-        let others = tools.peers.receivers().count();
-        let received = tools.log.get(origin, epoch).map_or(0, |known| known.received);
+
+        let others = bcx.peers.receivers().count();
+        let received = bcx.log.get(origin, epoch).map_or(0, |known| known.received);
         let known = if others == 0 { received } else { poll.known };
-        let lost: Vec<(u64, u64)> = poll.unheld.within(1, known).collect();
-        // What nobody knows is asked for again when there is news of it.
-        let (is_held, ended) = (poll.unheld.is_empty(), lost.is_empty() && !poll.unheld.is_empty());
-        wanted.poll = None;
-        wanted.due = match ended {
-            true if others == 0 => tools.cx.now + after,
+        let lost: Vec<(u64, u64)> = poll.unavailable.within(1, known).collect();
+
+        // Messages that no member knows are requested again only after an update about their origin.
+        let is_available = poll.unavailable.is_empty();
+        let is_unknown_to_all = lost.is_empty() && !poll.unavailable.is_empty();
+        schedule.poll = None;
+        schedule.due = match is_unknown_to_all {
+            true if others == 0 => bcx.cx.now + lost_after,
             true => Time::MAX,
-            // It is on its way.
-            false if is_held => tools.cx.now + tools.settings().request_timeout,
-            false => tools.cx.now,
+            // A member has the messages, so they should arrive soon.
+            false if is_available => bcx.cx.now + bcx.settings().request_timeout,
+            false => bcx.cx.now,
         };
-        lost.into_iter().for_each(|range| tools.log.give_up(origin, epoch, range, tools.cx));
+
+        for range in lost {
+            bcx.log.give_up(origin, epoch, range, bcx.cx);
+        }
         false
     }
 
-    /// Handles what a member states of some origins.
+    /// Handles a digest from a member.
     pub(super) fn on_states(
         &mut self,
         from: NodeId,
         purpose: Purpose,
         states: &[State],
-        tools: &mut BroadcastCtx<'_, '_>,
+        bcx: &mut BroadcastCtx<'_, '_>,
     ) {
         for state in states {
-            self.on_state(from, purpose, state, tools);
+            self.on_state(from, purpose, state, bcx);
         }
+
         match purpose {
             Purpose::Tell => {}
-            Purpose::Ask => self.tell_news(from, states, tools),
-            Purpose::Answer(_) => self.on_refused(from, states, tools),
+            Purpose::Ask => self.respond_with_digest(from, states, bcx),
+            Purpose::Answer(_) => self.on_partial_response(from, states, bcx),
         }
     }
 
-    fn on_state(&mut self, from: NodeId, purpose: Purpose, state: &State, tools: &mut BroadcastCtx<'_, '_>) {
+    fn on_state(&mut self, from: NodeId, purpose: Purpose, state: &State, bcx: &mut BroadcastCtx<'_, '_>) {
         let State { origin, epoch, before, top, idle, .. } = *state;
         let idle = Duration::from_millis(idle.into());
-        let mark = tools.log.fingerprint(origin);
-        let lacks = tools.log.learn(MessageId { origin, epoch, seq: top }, idle, tools.cx);
-        // A request that was under way for long says too little of the time since this node has joined.
-        let in_time = |age: u32| Duration::from_millis(age.into()) >= tools.log.membership(tools.cx.now);
+        let mark = bcx.log.fingerprint(origin);
+        let has_gaps = bcx.log.learn(MessageId { origin, epoch, seq: top }, idle, bcx.cx);
+
+        // A long-delayed request understates the time since this node joined, so its `before` is ignored.
+        let in_time = |age: u32| Duration::from_millis(age.into()) >= bcx.log.time_since_join(bcx.cx.now);
         if before > 0 && matches!(purpose, Purpose::Answer(age) if in_time(age)) {
-            tools.log.end_before(origin, epoch, before, tools.cx);
+            bcx.log.mark_before_join(origin, epoch, before, bcx.cx);
         }
-        self.want(origin, tools);
-        if idle >= tools.settings().quiet_after && tools.log.fingerprint(origin) != mark {
-            // It is old to others: the origin takes part at once, and the next exchange follows.
-            self.compare(origin, tools.log);
-            self.marks.sync.find(tools.cx);
+        self.schedule_requests(origin, bcx);
+
+        if idle >= bcx.settings().quiet_after && bcx.log.fingerprint(origin) != mark {
+            // Peers already compare this high-water mark, so include it now and schedule another exchange.
+            self.update_fingerprint(origin, bcx.log);
+            self.marks.sync.find(bcx.cx);
         }
-        let holds = lacks && purpose == Purpose::Tell;
-        let missing = tools.log.get(origin, epoch).map(|known| known.seen.missing().as_slice());
-        if holds
+
+        let has_missing = has_gaps && purpose == Purpose::Tell;
+        let missing = bcx.log.get(origin, epoch).map(|known| known.seen.missing().as_slice());
+        if has_missing
             && missing
                 .is_some_and(|all| all.iter().any(|(first, last)| state.holds(*first) || state.holds(*last)))
-            && let Some(wanted) = self.wanted.get_mut(&(origin, epoch))
+            && let Some(schedule) = self.schedules.get_mut(&(origin, epoch))
         {
-            wanted.add_source(from, tools.cx.now, tools);
+            schedule.add_source(from, bcx.cx.now, bcx);
         }
     }
 
-    /// Handles the answer of a member that could not send all that it was asked for.
-    fn on_refused(&mut self, from: NodeId, states: &[State], tools: &mut BroadcastCtx<'_, '_>) {
-        let now = tools.cx.now;
-        let asked = |wanted: &Wanted| {
-            // The answer to a last question may come after the next one was sent. It counts once, however often it comes.
-            let awaits = |poll: &Poll| poll.asked.contains_key(&from) && !poll.refused.contains(&from);
-            wanted.asked == Some(from) || wanted.poll.as_ref().is_some_and(awaits)
+    /// Handles the response of a member that could not send all requested messages.
+    fn on_partial_response(&mut self, from: NodeId, states: &[State], bcx: &mut BroadcastCtx<'_, '_>) {
+        let now = bcx.cx.now;
+        let is_expected = |schedule: &RequestSchedule| {
+            // A poll response may arrive after the next poll was sent. Duplicates count only once.
+            let awaits = |poll: &Poll| poll.attempts.contains_key(&from) && !poll.responded.contains(&from);
+            schedule.requested_from == Some(from) || schedule.poll.as_ref().is_some_and(awaits)
         };
-        for ((origin, epoch), wanted) in self.wanted.iter_mut().filter(|(_, wanted)| asked(wanted)) {
+
+        for ((origin, epoch), schedule) in
+            self.schedules.iter_mut().filter(|(_, schedule)| is_expected(schedule))
+        {
             let state = states.iter().find(|state| (state.origin, state.epoch) == (*origin, *epoch));
-            // An answer to another request says nothing of this one.
+            // The response may belong to a request for another epoch.
             let Some(state) = state else { continue };
-            let missing = || {
-                tools.log.get(*origin, *epoch).into_iter().flat_map(|known| known.seen.missing().as_slice())
-            };
-            let holds =
+
+            let missing =
+                || bcx.log.get(*origin, *epoch).into_iter().flat_map(|known| known.seen.missing().as_slice());
+            let has_missing =
                 |state: &State| missing().any(|(first, last)| state.holds(*first) || state.holds(*last));
-            if wanted.poll.is_none() && holds(state) {
-                wanted.is_queued = true;
+            if schedule.poll.is_none() && has_missing(state) {
+                schedule.is_queued = true;
                 continue;
             }
-            wanted.asked = None;
-            if wanted.tries == 0 && !wanted.sources.contains(&from) && wanted.sources.len() < SOURCES_MAX {
-                // It has sent some, and may hold more than was asked for.
-                wanted.sources.push(from);
+
+            schedule.requested_from = None;
+            if schedule.attempts == 0
+                && !schedule.sources.contains(&from)
+                && schedule.sources.len() < SOURCES_MAX
+            {
+                // The member has sent some messages, and may have more than were requested.
+                schedule.sources.push(from);
             }
-            let at_once = !wanted.sources.is_empty() || wanted.poll.is_some();
-            if let Some(poll) = &mut wanted.poll {
-                poll.refuse(from, state);
-                wanted.tries = 0;
+
+            let is_immediate = !schedule.sources.is_empty() || schedule.poll.is_some();
+            if let Some(poll) = &mut schedule.poll {
+                poll.on_response(from, state);
+                schedule.attempts = 0;
             }
-            let wait =
-                if at_once { Duration::ZERO } else { pause(tools.settings().request_timeout, wanted.tries) };
-            wanted.due = wanted.due.min(now + wait);
-            tools.deadlines.arm_by(Timer::Request, wanted.due, now);
+
+            let wait = if is_immediate {
+                Duration::ZERO
+            } else {
+                retry_delay(bcx.settings().request_timeout, schedule.attempts)
+            };
+            schedule.due = schedule.due.min(now + wait);
+            bcx.deadlines.arm_by(Timer::Request, schedule.due, now);
         }
     }
 
-    /// States to some random members what was received lately, or asks them for what they have.
-    pub(super) fn on_round(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
-        let (rounds, purpose) = match tools.settings().repair {
+    /// Runs a gossip round: sends a digest of recent messages to random members, or requests theirs.
+    pub(super) fn on_round(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
+        let (rounds, purpose) = match bcx.settings().repair {
             Repair::None => return,
             Repair::Tell(rounds) => (rounds, Purpose::Tell),
             Repair::Ask(rounds) => (rounds, Purpose::Ask),
         };
-        let within = self.count_round(rounds.rounds, tools.cx.now);
-        let states = self.recent(within, purpose, tools);
+
+        let within = self.count_round(rounds.rounds, bcx.cx.now);
+        let states = self.recent(within, purpose, bcx);
         if purpose == Purpose::Ask || !states.is_empty() {
             let mut chosen = Vec::new();
-            tools.peers.choose(fanout(&rounds, tools.peers.others()), tools.rng, &mut chosen, |_| true);
-            chosen.into_iter().for_each(|to| send_states(to, purpose, &states, tools));
+            bcx.peers.choose(fanout(&rounds, bcx.peers.others()), bcx.rng, &mut chosen, |_| true);
+            for to in chosen {
+                send_states(to, purpose, &states, bcx);
+            }
         }
-        self.arm_round(tools);
+
+        self.arm_round(bcx);
     }
 
-    /// Notes a round, and returns the greatest age of a message that has been in fewer than `rounds` digests.
-    /// A multiple of the period would be off by a round for some messages, because the period has jitter.
+    /// Records a round, and returns the greatest age of a message that has been in fewer than `rounds`
+    /// digests. A multiple of the period would be off by a round for some messages, because the period has
+    /// jitter.
     fn count_round(&mut self, rounds: u8, now: Time) -> Duration {
         self.last_rounds.push_back(now);
         let oldest = if self.last_rounds.len() > rounds.into() { self.last_rounds.pop_front() } else { None };
         oldest.map_or(Duration::MAX, |oldest| now.since(oldest))
     }
 
-    fn arm_round(&self, tools: &mut BroadcastCtx<'_, '_>) {
-        let rounds = match tools.settings().repair {
-            Repair::Tell(rounds) if !self.marks.busy().is_empty() => rounds,
+    fn arm_round(&self, bcx: &mut BroadcastCtx<'_, '_>) {
+        let rounds = match bcx.settings().repair {
+            Repair::Tell(rounds) if !self.marks.recent_changes().is_empty() => rounds,
             Repair::Ask(rounds) => rounds,
             Repair::None | Repair::Tell(_) => return,
         };
-        if tools.deadlines.at(Timer::Round).is_none() && !tools.stopped {
-            // The period is random within a tenth around its length, so that members do not start their rounds together.
-            let jitter = tools.rng.jitter(rounds.period / 5);
-            tools.arm(Timer::Round, tools.cx.now + rounds.period * 9 / 10 + jitter);
+        if bcx.deadlines.at(Timer::Round).is_none() && !bcx.stopped {
+            // A jitter of ±10 % keeps the rounds of different members from synchronising.
+            let jitter = bcx.rng.jitter(rounds.period / 5);
+            bcx.arm(Timer::Round, bcx.cx.now + rounds.period * 9 / 10 + jitter);
         }
     }
 
-    /// Tells a member that asks what was received here lately, and what it has not. What came within the last `request_delay` is
-    /// probably on its way to that member, too, and it would not ask for it yet.
-    fn tell_news(&self, to: NodeId, asked: &[State], tools: &mut BroadcastCtx<'_, '_>) {
-        let (now, delay) = (tools.cx.now, tools.settings().request_delay);
-        let mut states = self.recent(Duration::MAX, Purpose::Tell, tools);
+    /// Responds with a digest of the recent messages that the requester is missing. Messages younger than
+    /// `request_delay` do not count: they are probably in flight, and would not be requested yet.
+    fn respond_with_digest(&self, to: NodeId, remote: &[State], bcx: &mut BroadcastCtx<'_, '_>) {
+        let now = bcx.cx.now;
+        let delay = bcx.settings().request_delay;
+        let mut states = self.recent(Duration::MAX, Purpose::Tell, bcx);
+
         states.retain(|state| {
-            let same = asked.iter().find(|known| (known.origin, known.epoch) == (state.origin, state.epoch));
-            let settled = tools.log.get(state.origin, state.epoch).map(|known| known.ages.top_at(delay, now));
+            let same = remote.iter().find(|known| (known.origin, known.epoch) == (state.origin, state.epoch));
+            let settled = bcx.log.get(state.origin, state.epoch).map(|known| known.ages.top_at(delay, now));
             same.is_none_or(|known| {
                 let is_old = |first| settled.is_some_and(|top| first <= top);
                 is_old(known.top + 1)
                     || known.gaps.iter().any(|(first, _)| is_old(*first) && state.holds(*first))
             })
         });
+
         if !states.is_empty() {
-            send_states(to, Purpose::Tell, &states, tools);
+            send_states(to, Purpose::Tell, &states, bcx);
         }
     }
 
-    /// Asks the first members that a newcomer meets what was sent so far: they may be the last ones that know it (rule C4).
-    pub(super) fn on_met(&mut self, id: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
-        if self.greeted < self.greets && tools.peers.receiver(id).is_some() {
-            self.greeted += 1;
-            send_states(id, Purpose::Ask, &[], tools);
+    /// Requests the history from the first peers of a new member, which may be the last to have it (rule C4).
+    pub(super) fn on_peer_discovered(&mut self, id: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
+        if self.history_requests < self.history_requests_max && bcx.peers.receiver(id).is_some() {
+            self.history_requests += 1;
+            send_states(id, Purpose::Ask, &[], bcx);
         }
     }
 
-    /// Notes that a member has told of an origin whose record is missing here. A newcomer then asks the next members that it meets as
-    /// well (rule C4).
-    pub(super) fn on_unknown_origin(&mut self, tools: &BroadcastCtx<'_, '_>) {
-        if tools.log.membership(tools.cx.now) < tools.settings().quiet_after {
-            self.greets = (self.greeted + GREETED).min(GREETED_MAX);
+    /// Handles a digest with an unknown origin. A new member then requests the history from more peers (rule
+    /// C4).
+    pub(super) fn on_unknown_origin(&mut self, bcx: &BroadcastCtx<'_, '_>) {
+        if bcx.log.time_since_join(bcx.cx.now) < bcx.settings().quiet_after {
+            self.history_requests_max = (self.history_requests + HISTORY_PEERS).min(HISTORY_PEERS_MAX);
         }
     }
 
-    /// Tells a member that was silent, and is heard again, what it may have missed.
-    pub(super) fn on_member_heard(&self, id: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
-        let states = self.recent(Duration::MAX, Purpose::Tell, tools);
+    /// Sends a digest of recent messages to a member that responds again after a silence.
+    pub(super) fn on_member_heard(&self, id: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
+        let states = self.recent(Duration::MAX, Purpose::Tell, bcx);
         if !states.is_empty() {
-            send_states(id, Purpose::Tell, &states, tools);
+            send_states(id, Purpose::Tell, &states, bcx);
         }
     }
 
     /// Forgets an origin.
     pub(super) fn forget(&mut self, origin: NodeId) {
         self.marks.set(origin, None);
-        self.wanted.retain(|(of, _), _| *of != origin);
+        self.schedules.retain(|(of, _), _| *of != origin);
     }
 
-    /// The number of epochs of which something is asked for.
+    /// Returns the number of epochs whose missing messages are being requested.
     pub(super) fn wanted(&self) -> usize {
-        self.wanted.len()
+        self.schedules.len()
     }
 }
 
-/// Asks for the last messages of an origin's former epoch: with [`Order::Origin`] those of its new one wait for them.
-pub(super) fn ask_for_the_last(origin: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
-    if let [former, latest] = tools.log.epochs(origin)
-        && let Some(until) = latest.waits
+/// Requests the last messages of an origin's previous epoch, which [`Order::Origin`] delivers first.
+pub(super) fn request_epoch_tail(origin: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
+    if let [former, latest] = bcx.log.epochs(origin)
+        && let Some(until) = latest.blocked_until
     {
         let first = former.seen.top() + 1;
-        let run = Run { origin, epoch: former.epoch, first, last: first + CHUNK - 1 };
-        tools.arm_by(Timer::Order, until);
+        let run = Run { origin, epoch: former.epoch, first, last: first + REQUEST_MESSAGES_MAX - 1 };
+        bcx.arm_by(Timer::Order, until);
         let mut chosen = Vec::new();
-        tools.peers.choose(LAST_ASKED, tools.rng, &mut chosen, |id| id != origin);
-        chosen.into_iter().for_each(|to| request(to, &[run], tools));
+        bcx.peers.choose(EPOCH_TAIL_PEERS, bcx.rng, &mut chosen, |id| id != origin);
+        for to in chosen {
+            request(to, &[run], bcx);
+        }
     }
 }
 
-/// Ends the waits for the last messages of former epochs that have lasted long enough.
-pub(super) fn on_order_due(tools: &mut BroadcastCtx<'_, '_>) {
-    let over = tools.log.waiting().filter(|(_, until)| *until <= tools.cx.now);
-    let over: Vec<NodeId> = over.map(|(origin, _)| origin).collect();
-    over.into_iter().for_each(|origin| tools.log.end_waiting(origin, tools.cx));
-    if let Some(next) = tools.log.waiting().map(|(_, until)| until).min() {
-        tools.arm_by(Timer::Order, next);
+/// Resumes delivery for the origins whose wait for a previous epoch has timed out.
+pub(super) fn on_order_due(bcx: &mut BroadcastCtx<'_, '_>) {
+    let expired = bcx.log.waiting().filter(|(_, until)| *until <= bcx.cx.now);
+    let expired: Vec<NodeId> = expired.map(|(origin, _)| origin).collect();
+    for origin in expired {
+        bcx.log.end_waiting(origin, bcx.cx);
+    }
+    if let Some(next) = bcx.log.waiting().map(|(_, until)| until).min() {
+        bcx.arm_by(Timer::Order, next);
     }
 }
 
-/// How long a member has to answer a request: `request_timeout`, and no less than the round trips that the probes show.
-fn answer_time(tools: &BroadcastCtx<'_, '_>) -> Duration {
-    tools.settings().request_timeout.max(tools.peers.timeout().unwrap_or_default()) * tools.cx.backoff
+/// Returns the timeout of a request: `request_timeout`, but at least the round trip measured by probes.
+fn response_timeout(bcx: &BroadcastCtx<'_, '_>) -> Duration {
+    bcx.settings().request_timeout.max(bcx.peers.timeout().unwrap_or_default()) * bcx.cx.backoff
 }
 
-/// The time until the next member is asked, after so many requests in a row have brought nothing.
-fn pause(timeout: Duration, tries: u8) -> Duration {
-    timeout * (1 << (tries / 4).min(4))
+/// Returns the delay before the next request after `attempts` consecutive failures.
+fn retry_delay(timeout: Duration, attempts: u8) -> Duration {
+    timeout * (1 << (attempts / 4).min(4))
 }
 
-/// What is requested of these ranges, after so many requests have brought no whole message.
+/// Selects the ranges to request, after `attempts` requests without a complete message.
 ///
-/// Of a long answer, a narrow link passes only the front. So messages of which fragments have come go first, each with the fragments that it
-/// lacks. While fragments come and no message does, nothing else is asked for (rule C8).
+/// A slow link drops the tail of a long response, so the missing fragments of partial messages go first.
+/// While fragments arrive but no message completes, nothing else is requested (rule C8).
 fn next_runs(
     origin: NodeId,
     epoch: u64,
     ranges: Vec<(u64, u64)>,
-    tries: u8,
-    tools: &BroadcastCtx<'_, '_>,
+    attempts: u8,
+    bcx: &BroadcastCtx<'_, '_>,
 ) -> Vec<Run> {
-    let (mut rest, mut runs, mut is_coming) = (Ranges::of(ranges), Vec::new(), false);
-    for (seq, is_fresh) in tools.log.reassembly.begun(origin, epoch, tools.cx.now) {
+    let mut rest = Ranges::of(ranges);
+    let mut runs = Vec::new();
+    let mut is_arriving = false;
+    for (seq, is_fresh) in bcx.log.reassembly.partial_messages(origin, epoch, bcx.cx.now) {
         if rest.within(seq, seq).next().is_some() {
             rest.remove(seq, seq);
             runs.push(Run { origin, epoch, first: seq, last: seq });
-            is_coming |= is_fresh;
+            is_arriving |= is_fresh;
         }
     }
-    if tries == 0 || !is_coming {
-        runs.extend(first_runs(origin, epoch, rest.as_slice(), tools.settings().order));
+
+    if attempts == 0 || !is_arriving {
+        runs.extend(first_runs(origin, epoch, rest.as_slice(), bcx.settings().order));
     }
     runs
 }
 
-/// The first ranges to be requested, as far as one request goes: the latest messages, or in the order of the origin the
-/// earliest ones.
+/// Selects up to [`REQUEST_MESSAGES_MAX`] messages: the latest, or the earliest with [`Order::Origin`].
 fn first_runs(origin: NodeId, epoch: u64, ranges: &[(u64, u64)], order: Order) -> Vec<Run> {
-    let mut left = CHUNK;
+    let mut remaining = REQUEST_MESSAGES_MAX;
     let mut runs = Vec::new();
     let mut add = |(first, last): (u64, u64)| {
-        if left > 0 {
-            let count = left.min(last - first + 1);
+        if remaining > 0 {
+            let count = remaining.min(last - first + 1);
             let (first, last) = match order {
                 Order::Arrival => (last - count + 1, last),
                 Order::Origin => (first, first + count - 1),
             };
             runs.push(Run { origin, epoch, first, last });
-            left -= count;
+            remaining -= count;
         }
     };
+
     match order {
-        Order::Arrival => ranges.iter().rev().copied().for_each(&mut add),
-        Order::Origin => ranges.iter().copied().for_each(&mut add),
+        Order::Arrival => {
+            for range in ranges.iter().rev() {
+                add(*range);
+            }
+        }
+        Order::Origin => {
+            for range in ranges {
+                add(*range);
+            }
+        }
     }
     runs
 }
 
-/// Sends a request for these messages, and one more for each of which only some fragments are missing.
-fn request(to: NodeId, runs: &[Run], tools: &mut BroadcastCtx<'_, '_>) {
-    let age = u32::try_from(tools.log.horizon(tools.cx).as_millis()).unwrap_or(u32::MAX);
-    let history = tools.settings().history == History::Cached;
-    let room = (tools.cx.config.payload_max() - REQUEST_BYTES) / RUN_BYTES;
+/// Requests these messages. Each partial message gets a separate request for its missing fragments.
+fn request(to: NodeId, runs: &[Run], bcx: &mut BroadcastCtx<'_, '_>) {
+    let age = u32::try_from(bcx.log.max_age_since_join(bcx.cx).as_millis()).unwrap_or(u32::MAX);
+    let history = bcx.settings().history == History::Cached;
+    let room = (bcx.cx.config.payload_max() - REQUEST_BYTES) / RUN_BYTES;
+
     let mut bytes = Vec::new();
     for run in runs.iter().take(room) {
         let id = MessageId { origin: run.origin, epoch: run.epoch, seq: run.first };
-        match tools.log.reassembly.missing(id.into()).filter(|_| run.first == run.last) {
-            Some(pieces) => {
+        match bcx.log.reassembly.missing(id.into()) {
+            Some(fragment_mask) if run.first == run.last => {
                 let mut one = Vec::new();
                 put_run(&mut one, *run);
-                tools.send(to, &Request { age, history, pieces, runs: Runs::of(&one) }.into());
+                bcx.send(to, &Request { age, history, pieces: fragment_mask, runs: Runs::of(&one) }.into());
             }
-            None => put_run(&mut bytes, *run),
+            _ => put_run(&mut bytes, *run),
         }
     }
+
     if !bytes.is_empty() {
-        tools.send(to, &Request { age, history, pieces: u128::MAX, runs: Runs::of(&bytes) }.into());
+        bcx.send(to, &Request { age, history, pieces: u128::MAX, runs: Runs::of(&bytes) }.into());
     }
 }
 
-/// Sends states to a member, in as many datagrams as they need; one without any if there are none.
-fn send_states(to: NodeId, purpose: Purpose, states: &[State], tools: &mut BroadcastCtx<'_, '_>) {
-    let room = tools.cx.config.payload_max() - 8;
+/// Sends states to a member in as many datagrams as needed. An empty list is sent too.
+fn send_states(to: NodeId, purpose: Purpose, states: &[State], bcx: &mut BroadcastCtx<'_, '_>) {
+    let room = bcx.cx.config.payload_max() - 8;
     let mut bytes = Vec::new();
+
     for state in states {
         let before = bytes.len();
         state.put(&mut bytes);
         if bytes.len() > room {
             let last = bytes.split_off(before);
-            tools.send(to, &States::of(purpose, &bytes).into());
+            bcx.send(to, &States::of(purpose, &bytes).into());
             bytes = last;
         }
     }
-    tools.send(to, &States::of(purpose, &bytes).into());
+
+    bcx.send(to, &States::of(purpose, &bytes).into());
 }
 
-/// What this node states of an epoch.
+/// Returns the digest entry of an epoch.
 fn state_of(origin: NodeId, epoch: &Epoch, purpose: Purpose, now: Time) -> State {
     if purpose == Purpose::Ask { epoch.received(origin, now) } else { epoch.state(origin, 0, now) }
 }
@@ -708,13 +790,14 @@ mod tests {
     use crate::config::Ratio;
 
     #[test]
-    fn the_fanout_is_a_share_of_the_others_and_one_more() {
+    fn fanout_adds_capped_share_of_members() {
         let check = |of, out_of, others, expected| {
             let period = Duration::from_millis(100);
             let beta = Ratio { of, out_of };
             let rounds = Rounds { fanout: 1, beta, fanout_max: 8, period, rounds: 1 };
             assert_eq!(fanout(&rounds, others), expected, "{of}/{out_of} of {others}");
         };
+
         check(3, 10, 0, 0);
         check(3, 10, 1, 1);
         check(3, 10, 9, 3);
@@ -725,7 +808,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_no_member_holds_is_lost_and_only_what_one_knows() {
+    fn poll_keeps_only_messages_that_no_member_has() {
         let state = |low, top, gaps: &[(u64, u64)], more| State {
             origin: NodeId(1),
             epoch: 1,
@@ -737,13 +820,16 @@ mod tests {
             more,
             gaps: gaps.iter().copied().collect(),
         };
+
         let mut poll = Poll::new(Ranges::of(vec![(1, 9), (20, 29)]), core::iter::empty(), Time::ZERO);
-        poll.refuse(NodeId(3), &state(5, 22, &[(8, 8)], false));
-        assert_eq!((poll.unheld.as_slice(), poll.known), (&[(1, 4), (8, 8), (23, 29)][..], 22));
-        poll.refuse(NodeId(3), &state(0, 25, &[], false));
-        poll.refuse(NodeId(4), &state(8, 26, &[(8, 8)], true));
-        assert_eq!((poll.unheld.as_slice(), poll.refused.len()), (&[(1, 4), (8, 8), (27, 29)][..], 2));
-        poll.refuse(NodeId(5), &State { from: 3, ..state(0, 29, &[], false) });
-        assert_eq!(poll.unheld.as_slice(), [(3, 4), (8, 8), (27, 29)], "nothing was said of 1 and 2");
+        poll.on_response(NodeId(3), &state(5, 22, &[(8, 8)], false));
+        assert_eq!((poll.unavailable.as_slice(), poll.known), (&[(1, 4), (8, 8), (23, 29)][..], 22));
+
+        poll.on_response(NodeId(3), &state(0, 25, &[], false));
+        poll.on_response(NodeId(4), &state(8, 26, &[(8, 8)], true));
+        assert_eq!((poll.unavailable.as_slice(), poll.responded.len()), (&[(1, 4), (8, 8), (27, 29)][..], 2));
+
+        poll.on_response(NodeId(5), &State { from: 3, ..state(0, 29, &[], false) });
+        assert_eq!(poll.unavailable.as_slice(), [(3, 4), (8, 8), (27, 29)], "the response omits 1 and 2");
     }
 }

@@ -1,8 +1,8 @@
-//! Delivery reports (rule C6): how far an own message has spread among the members that were alive when it was submitted.
+//! Delivery reports, which track a local message among the members alive at its submission (rule C6).
 //!
-//! The relay brings back a tally for each arc: a count and a sum of hashes. An arc whose tally equals that of its members here
-//! has the message as a whole. Members of the other arcs are asked one by one until the report ends, so `All` never rests on a
-//! count alone.
+//! For each arc, the relay returns a member count and a sum of hashes. If both match the local view, the
+//! whole arc has the message. Members of other arcs are polled individually until the report expires, so
+//! `All` never relies on a count alone.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -20,43 +20,43 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::wire::{AckCount, Payload, RingArc};
 
-/// The number of members that are asked at a time.
-const ASKED_MAX: usize = 32;
+/// The maximum number of members that are polled individually in one round.
+const POLLED_MAX: usize = 32;
 
-/// The reports on own messages.
+/// The delivery reports of local messages.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Reports {
-    open: BTreeMap<MessageId, Open>,
+    open: BTreeMap<MessageId, OpenReport>,
 }
 
-/// One message that is reported on.
+/// The delivery state of one message.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Open {
-    /// The other members that were alive when the message was submitted and have not failed since, by their positions, and
-    /// whether they have the message.
+struct OpenReport {
+    /// The other members alive at submission that have not failed since: ring position, id, and whether the
+    /// member has the message.
     members: Vec<(u64, NodeId, bool)>,
-    /// The members that failed or left before they had it.
+    /// The members that failed or left before they had the message.
     without: Vec<NodeId>,
-    majority_told: bool,
-    /// The time at which the report ends.
-    ends: Time,
-    /// The time at which missing members are asked; `MAX` while they are.
-    asks: Time,
-    /// The number of times that they were asked.
-    turns: u32,
+    majority_notified: bool,
+    /// The time at which the report expires.
+    deadline: Time,
+    /// The time of the next poll, or `Time::MAX` while a poll is running.
+    poll_at: Time,
+    /// The number of polls so far.
+    polls: u32,
 }
 
-impl Open {
+impl OpenReport {
     fn missing(&self) -> impl Iterator<Item = NodeId> {
-        self.members.iter().filter(|(_, _, has)| !has).map(|(_, id, _)| *id)
+        self.members.iter().filter(|(_, _, has_message)| !has_message).map(|(_, id, _)| *id)
     }
 
-    fn of(&self) -> usize {
+    fn member_count(&self) -> usize {
         self.members.len() + self.without.len() + 1
     }
 
-    fn have(&self) -> usize {
-        self.members.iter().filter(|(_, _, has)| *has).count() + 1
+    fn reached_count(&self) -> usize {
+        self.members.iter().filter(|(_, _, has_message)| *has_message).count() + 1
     }
 }
 
@@ -69,36 +69,45 @@ impl Reports {
         let report = self.open.get(&id)?;
         let mut missing: Vec<NodeId> = report.missing().collect();
         missing.sort_unstable();
-        Some(Report { id, of: report.of(), have: report.have(), missing })
+        Some(Report { id, of: report.member_count(), have: report.reached_count(), missing })
     }
 
-    /// Opens a report on an own message, which ends after `within`. If the first phase brings no tallies, members are asked
-    /// `after` this time.
+    /// Opens a report that expires after `within`. `after` is the delay of the first poll, for first phases
+    /// that return no acknowledgement counts.
     pub(super) fn open(
         &mut self,
         id: MessageId,
         within: Duration,
         after: Option<Duration>,
         relay: &mut Relay,
-        tools: &mut BroadcastCtx<'_, '_>,
+        bcx: &mut BroadcastCtx<'_, '_>,
     ) {
-        let members = relay.ring(tools).members().iter().map(|(at, id)| (*at, *id, false)).collect();
-        let ends = tools.cx.now + within;
-        let asks = after.map_or(Time::MAX, |after| tools.cx.now + after);
-        let report = Open { members, without: Vec::new(), majority_told: false, ends, asks, turns: 0 };
+        let members = relay.ring(bcx).members().iter().map(|(at, id)| (*at, *id, false)).collect();
+        let deadline = bcx.cx.now + within;
+        let poll_at = after.map_or(Time::MAX, |after| bcx.cx.now + after);
+        let report = OpenReport {
+            members,
+            without: Vec::new(),
+            majority_notified: false,
+            deadline,
+            poll_at,
+            polls: 0,
+        };
         self.open.insert(id, report);
-        tools.arm_by(Timer::Report, ends.min(asks));
-        self.tell(tools.cx);
+
+        bcx.arm_by(Timer::Report, deadline.min(poll_at));
+        self.notify_progress(bcx.cx);
     }
 
-    /// Reports to the application how far messages have spread, and closes the reports that have ended.
-    pub(super) fn tell(&mut self, cx: &mut Ctx<'_>) {
+    /// Notifies the application of progress, and closes the reports that have completed or expired.
+    pub(super) fn notify_progress(&mut self, cx: &mut Ctx<'_>) {
         self.open.retain(|id, report| {
             let id = *id;
-            if !report.majority_told && report.have() > report.of() / 2 {
-                report.majority_told = true;
+            if !report.majority_notified && report.reached_count() > report.member_count() / 2 {
+                report.majority_notified = true;
                 cx.out.notify(Notice::Report { id, reached: Reached::Majority });
             }
+
             let mut missing: Vec<NodeId> = report.missing().collect();
             if missing.is_empty() {
                 let mut without = core::mem::take(&mut report.without);
@@ -106,7 +115,8 @@ impl Reports {
                 cx.out.notify(Notice::Report { id, reached: Reached::All { without } });
                 return false;
             }
-            if report.ends <= cx.now {
+
+            if report.deadline <= cx.now {
                 missing.sort_unstable();
                 cx.out.notify(Notice::Report { id, reached: Reached::TimedOut { missing } });
                 return false;
@@ -115,68 +125,75 @@ impl Reports {
         });
     }
 
-    /// Handles the tally of an arc: if it equals that of the members here, they all have the message.
+    /// Marks all members of an arc as reached if its acknowledgement count matches the local view.
     pub(super) fn on_reached(
         &mut self,
         id: MessageId,
         arc: RingArc,
-        tally: &AckCount,
-        tools: &mut BroadcastCtx<'_, '_>,
+        ack_count: &AckCount,
+        bcx: &mut BroadcastCtx<'_, '_>,
     ) {
         let Some(report) = self.open.get_mut(&id) else { return };
-        let on_arc = || report.members.iter().filter(|(at, ..)| arc.contains(*at));
-        let sum = on_arc().fold(0_u64, |sum, (_, id, _)| sum.wrapping_add(member_hash(*id)));
-        if (tally.count as usize, tally.sum) == (on_arc().count(), sum) {
-            report
-                .members
-                .iter_mut()
-                .filter(|(at, ..)| arc.contains(*at))
-                .for_each(|(_, _, has)| *has = true);
-            self.tell(tools.cx);
+        let members_on_arc = || report.members.iter().filter(|(at, ..)| arc.contains(*at));
+        let sum = members_on_arc().fold(0_u64, |sum, (_, id, _)| sum.wrapping_add(member_hash(*id)));
+
+        if (ack_count.count as usize, ack_count.sum) == (members_on_arc().count(), sum) {
+            for (_, _, has_message) in report.members.iter_mut().filter(|(at, ..)| arc.contains(*at)) {
+                *has_message = true;
+            }
+            self.notify_progress(bcx.cx);
         }
     }
 
     /// Handles the completion of a forward task. Members that are still missing are contacted next.
-    pub(super) fn on_ended(&mut self, id: MessageId, tools: &mut BroadcastCtx<'_, '_>) {
+    pub(super) fn on_ended(&mut self, id: MessageId, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(report) = self.open.get_mut(&id) else { return };
-        report.asks = tools.cx.now + tools.settings().request_delay * report.turns.min(10);
-        tools.arm_by(Timer::Report, report.asks);
+        report.poll_at = bcx.cx.now + bcx.settings().request_delay * report.polls.min(10);
+        bcx.arm_by(Timer::Report, report.poll_at);
     }
 
     /// Removes a member that has failed or left from all reports, so that none waits for it.
-    pub(super) fn on_member_gone(&mut self, id: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
+    pub(super) fn on_member_gone(&mut self, id: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
         for report in self.open.values_mut() {
-            if let Some(place) = report.members.iter().position(|(_, member, has)| *member == id && !has) {
-                report.members.remove(place);
+            if let Some(index) =
+                report.members.iter().position(|(_, member, has_message)| *member == id && !has_message)
+            {
+                report.members.remove(index);
                 report.without.push(id);
             }
         }
-        self.tell(tools.cx);
+        self.notify_progress(bcx.cx);
     }
 
-    /// Asks some of the members that are missing in reports, and closes the reports that have ended.
-    pub(super) fn on_due(&mut self, relay: &mut Relay, tools: &mut BroadcastCtx<'_, '_>) {
-        self.tell(tools.cx);
-        let now = tools.cx.now;
-        for (id, report) in self.open.iter_mut().filter(|(_, report)| report.asks <= now) {
-            (report.asks, report.turns) = (Time::MAX, report.turns + 1);
+    /// Closes expired reports, and polls members that have not acknowledged.
+    pub(super) fn on_due(&mut self, relay: &mut Relay, bcx: &mut BroadcastCtx<'_, '_>) {
+        self.notify_progress(bcx.cx);
+
+        let now = bcx.cx.now;
+        for (id, report) in self.open.iter_mut().filter(|(_, report)| report.poll_at <= now) {
+            report.poll_at = Time::MAX;
+            report.polls = report.polls + 1;
             let id = Payload::Broadcast(*id);
-            let Some(handle) = tools.log.find(id) else { continue };
-            let missing: Vec<NodeId> = report.missing().take(ASKED_MAX).collect();
-            if report.missing().nth(ASKED_MAX).is_some() {
-                relay.offer(id, handle, tools);
+            let Some(handle) = bcx.log.find(id) else { continue };
+
+            let missing: Vec<NodeId> = report.missing().take(POLLED_MAX).collect();
+            if report.missing().nth(POLLED_MAX).is_some() {
+                relay.offer(id, handle, bcx);
             } else {
-                relay.give(id, handle, &missing, true, tools);
+                relay.send_direct(id, handle, &missing, true, bcx);
             }
         }
-        if let Some(due) = self.open.values().map(|report| report.ends.min(report.asks)).min() {
-            tools.arm_by(Timer::Report, due);
+
+        if let Some(due) = self.open.values().map(|report| report.deadline.min(report.poll_at)).min() {
+            bcx.arm_by(Timer::Report, due);
         }
     }
 
     /// Ends all reports, because the node stops.
     pub(super) fn stop(&mut self, cx: &mut Ctx<'_>) {
-        self.open.values_mut().for_each(|report| report.ends = Time::ZERO);
-        self.tell(cx);
+        for report in self.open.values_mut() {
+            report.deadline = Time::ZERO;
+        }
+        self.notify_progress(cx);
     }
 }

@@ -6,7 +6,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Broadcast;
-use super::log::cache::Fresh;
+use super::log::cache::NewMessage;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
@@ -22,21 +22,21 @@ pub(crate) struct StorePayload {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The time between two parcels with fresh writes. What is written meanwhile shares one.
-const PAUSE: Duration = Duration::from_millis(5);
-/// The number of parcels under way from which on the pause grows.
-const UNDER_WAY: u32 = 4;
+/// The minimum interval between payloads of new writes. Writes within the interval share a payload.
+const INTERVAL_MIN: Duration = Duration::from_millis(5);
+/// With this many payloads in flight, the interval grows.
+const IN_FLIGHT_TARGET: u32 = 4;
 
 /// How well the members keep up with the store payloads that this node sends to all of them. Lagging members
 /// are excluded.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Flow {
-    /// Whether a parcel has not been sent yet, because others are under way.
+    /// Whether a payload is waiting for room in the relay's window.
     pub(super) is_full: bool,
-    /// The number of parcels that are under way.
-    pub(super) under_way: u32,
-    /// The time until the members have one.
-    pub(super) took: Duration,
+    /// The number of payloads in flight.
+    pub(super) in_flight: u32,
+    /// The time that a payload takes to reach the members.
+    pub(super) latency: Duration,
 }
 
 /// With several payloads in flight for this long, the relay has a backlog.
@@ -44,12 +44,16 @@ const SLOW_RELAY: Duration = Duration::from_millis(500);
 
 impl Flow {
     pub(crate) fn is_backlogged(self) -> bool {
-        self.under_way > 1 && self.took >= SLOW_RELAY
+        self.in_flight > 1 && self.latency >= SLOW_RELAY
     }
 
-    /// The time between two parcels. Where the group is slow, about four are under way, and not ever more.
-    fn pause(self) -> Duration {
-        if self.under_way < UNDER_WAY { PAUSE } else { PAUSE.max(self.took / UNDER_WAY) }
+    /// Returns the interval between payloads, which keeps about four in flight in a slow cluster.
+    fn interval(self) -> Duration {
+        if self.in_flight < IN_FLIGHT_TARGET {
+            INTERVAL_MIN
+        } else {
+            INTERVAL_MIN.max(self.latency / IN_FLIGHT_TARGET)
+        }
     }
 }
 
@@ -57,53 +61,58 @@ impl Flow {
 /// sent immediately (rule D3).
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Pace {
-    /// The time at which the last parcel was sent.
+    /// The time at which the last payload was sent.
     last: Option<Time>,
 }
 
 impl Pace {
-    /// Whether a parcel is sent now. If earlier ones still wait, it waits as well.
+    /// Returns whether a payload may be sent now, and records the send. It may not while earlier ones wait.
     pub(crate) fn allows(&mut self, flow: Flow, now: Time) -> bool {
-        let is_due = !flow.is_full && self.last.is_none_or(|last| now.since(last) >= flow.pause());
+        let is_due = !flow.is_full && self.last.is_none_or(|last| now.since(last) >= flow.interval());
         if is_due {
             self.last = Some(now);
         }
         is_due
     }
 
-    /// The time at which to ask again, if there is more.
+    /// Returns when to call [`allows`](Self::allows) again if writes remain.
     pub(crate) fn next(&self, flow: Flow, now: Time) -> Time {
-        self.last.map_or(now, |last| last + flow.pause()).max(now + PAUSE)
+        self.last.map_or(now, |last| last + flow.interval()).max(now + INTERVAL_MIN)
     }
 }
 
 impl Broadcast {
-    /// Sends a parcel, until its receivers have it or do not answer any more. One member is sent no more than its share of the rate
-    /// (rule C12): what is beyond it is dropped, and asked for again.
-    pub(crate) fn send_parcel(&mut self, parcel: &StorePayload, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let StorePayload { id, to, ref bytes } = *parcel;
-        let share = cx.config.broadcast.served_rate();
+    /// Sends a store payload until its receivers acknowledge it or stop responding. A repair that exceeds the
+    /// receiver's rate limit is dropped, and the receiver requests it again (rule C12).
+    pub(crate) fn send_parcel(&mut self, update: &StorePayload, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let StorePayload { id, to, ref bytes } = *update;
+        let rate = cx.config.broadcast.served_rate();
+
         // Repairs pin at most half of the budget, so that the rest is free for new writes and for relaying.
         let is_full =
-            self.log.cache.parcel_bytes_pending() >= cx.config.broadcast.cache_bytes_max as usize / 2;
-        if to.is_some_and(|to| is_full || !self.links.may_serve(to, bytes.len(), share, cx.now)) {
+            self.log.cache.store_bytes_pending() >= cx.config.broadcast.cache_bytes_max as usize / 2;
+        if to.is_some_and(|to| is_full || !self.links.may_serve(to, bytes.len(), rate, cx.now)) {
             cx.stats.requests_ignored += 1;
             return;
         }
-        let (payload, item) = (Payload::StoreWrite(id), encode_item("", bytes));
-        let fresh = Fresh { id: payload, item: &item, age: Duration::ZERO, hops: 0, hidden: true };
-        let (machines, tools) = &mut self.parts(peers, cx);
-        let handle = tools.log.parcels.keep(id, &fresh, &mut tools.log.cache, tools.cx.now);
-        tools.log.cache.begin(handle);
+
+        let payload = Payload::StoreWrite(id);
+        let item = encode_item("", bytes);
+        let message = NewMessage { id: payload, item: &item, age: Duration::ZERO, hops: 0, hidden: true };
+        let (parts, bcx) = &mut self.parts(peers, cx);
+        let handle = bcx.log.store_payloads.insert(id, &message, &mut bcx.log.cache, bcx.cx.now);
+
+        bcx.log.cache.begin(handle);
         match to {
             Some(to) => {
-                machines.relay.give(payload, handle, &[to], false, tools);
-                tools.queue.on_repair(to);
+                parts.relay.send_direct(payload, handle, &[to], false, bcx);
+                bcx.queue.on_repair(to);
             }
-            None => machines.relay.submit(payload, handle, None, tools),
+            None => parts.relay.submit(payload, handle, None, bcx),
         }
-        tools.log.cache.release(handle);
-        self.settle(peers, cx);
+        bcx.log.cache.release(handle);
+
+        self.process_events(peers, cx);
     }
 
     /// Whether an earlier response to this member still waits for the congestion window (rule C17).
@@ -118,7 +127,11 @@ impl Broadcast {
 
     /// Brings store payloads back within their budget. The store must have read those that have arrived.
     pub(crate) fn evict_parcels(&mut self, cx: &Ctx<'_>) {
-        self.log.parcels.evict(cx.config.broadcast.cache_bytes_max as usize, &mut self.log.cache, cx.now);
+        self.log.store_payloads.evict(
+            cx.config.broadcast.cache_bytes_max as usize,
+            &mut self.log.cache,
+            cx.now,
+        );
     }
 
     /// For how long this node's writes to the store have reached no other member, if that is a stall.
@@ -126,17 +139,17 @@ impl Broadcast {
         self.relay.replication_stall(now)
     }
 
-    /// How the members keep up with the parcels of this node.
+    /// Returns how well the members keep up with this node's store payloads.
     pub(crate) fn flow(&self, now: Time) -> Flow {
         self.relay.flow(now)
     }
 
-    /// Whether parcels have arrived that the store has not seen.
+    /// Whether there are received payloads that the store has not read.
     pub(crate) fn has_arrived(&self) -> bool {
         !self.arrived.is_empty()
     }
 
-    /// Removes the oldest parcel that has arrived, and shows it: the member that sent it to this node, its id and its bytes.
+    /// Removes the oldest received store payload, and returns its sender, id and bytes.
     pub(crate) fn next_arrived(&mut self) -> Option<(NodeId, StoreWrite, &[u8])> {
         let (from, handle) = self.arrived.pop_front()?;
         let cached = self.log.cache.get(handle)?;

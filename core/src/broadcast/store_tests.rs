@@ -28,17 +28,19 @@ fn broadcast(lan: &mut Lan, count: usize, bytes: usize) {
 
 // Rule C5.
 #[test]
-fn the_store_replicates_while_broadcasts_fill_the_cache() {
+fn store_replicates_while_broadcasts_fill_cache() {
     let (mut lan, config) = cluster();
     broadcast(&mut lan, 40, 8_000);
     lan.command(1, Command::Kv(vec![Write::put("k", vec![1; 40_000])]));
     lan.command(1, Command::Write(vec![Write::put("m", vec![1; 40_000])]));
     lan.run(100);
+
     let has_both = |lan: &Lan, id| {
         let node = &lan.nodes[&id];
         node.kv().get("k").is_some() && node.store().get(NodeId(1), "m").is_some()
     };
     assert!(has_both(&lan, 2) && has_both(&lan, 3));
+
     lan.start(boot(4, 1), &config);
     lan.run(3_000);
     assert!(has_both(&lan, 4) && lan.nodes[&4].kv().is_complete(), "a new member is served too");
@@ -50,6 +52,7 @@ fn store_updates_evict_no_broadcast_and_stay_within_their_budget() {
     let (mut lan, _) = cluster();
     broadcast(&mut lan, 40, 8_000);
     let cached = lan.nodes[&2].recent("").count();
+
     for round in 0..40 {
         lan.command(1, Command::Kv(vec![Write::put("k", vec![round; 60_000])]));
         lan.run(50);
@@ -59,18 +62,21 @@ fn store_updates_evict_no_broadcast_and_stay_within_their_budget() {
 }
 
 #[test]
-fn a_member_reports_writes_that_it_cannot_replicate_until_it_can() {
+fn replication_stall_is_reported_until_writes_replicate() {
     let (mut lan, _) = cluster();
     let stall = |lan: &Lan| lan.nodes[&1].replication_stall(lan.now);
+
     lan.lost.push(Kind::Publish);
     lan.command(1, Command::Kv(vec![Write::put("k", "v")]));
     lan.run(4_000);
     assert_eq!(stall(&lan), None, "a short outage is no stall");
+
     lan.run(16_000);
     for _ in 0..60 {
         lan.run(1_000);
         assert!(stall(&lan).is_some_and(|stall| stall >= Duration::from_secs(20)), "{:?}", lan.now);
     }
+
     lan.lost.clear();
     lan.run(15_000);
     assert_eq!((stall(&lan), lan.nodes[&2].kv().get("k")), (None, Some(&b"v"[..])));
@@ -83,14 +89,17 @@ fn batching_is_suspended_for_a_member_that_misses_retransmissions() {
         lan.command(1, Command::Broadcast(Broadcast::new("", vec![0; 8_000])));
         lan.nodes[&1].batch_receivers().any(|to| to == addr(2))
     };
+
     assert!(may_batch(&mut lan));
     lan.run(100);
     assert_eq!(lan.nodes[&1].batch_receivers().count(), 0, "only the last call counts");
+
     lan.lost.push(Kind::Publish);
     broadcast(&mut lan, 3, 8_000);
     lan.lost.clear();
     lan.run(1_000);
     assert!(!may_batch(&mut lan));
+
     lan.run(12_000);
     assert!(may_batch(&mut lan));
 }

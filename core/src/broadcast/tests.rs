@@ -44,13 +44,13 @@ fn lan(members: u64, broadcast: BroadcastConfig) -> Lan {
 }
 
 impl Lan {
-    fn say(&mut self, id: u64, text: &str) {
+    fn send_text(&mut self, id: u64, text: &str) {
         self.command(id, Command::Broadcast(Broadcast::new("t", text)));
     }
 
-    /// The notices that one node gave its application, in order: deliveries as their texts, a loss as `lost 3-5`.
-    fn heard(&self, id: u64) -> Vec<String> {
-        let heard = |(at, notice): &(u64, Notice<'static>)| {
+    /// Returns a node's deliveries and losses in order, as payload strings or as `lost 3-5`.
+    fn delivered(&self, id: u64) -> Vec<String> {
+        let delivered = |(at, notice): &(u64, Notice<'static>)| {
             if *at != id {
                 None
             } else if let Notice::Delivered { payload, .. } = notice {
@@ -61,7 +61,7 @@ impl Lan {
                 None
             }
         };
-        self.notices.iter().filter_map(heard).collect()
+        self.notices.iter().filter_map(delivered).collect()
     }
 
     fn reached(&self, id: u64) -> Vec<Reached> {
@@ -72,49 +72,52 @@ impl Lan {
         self.notices.iter().filter_map(reached).collect()
     }
 
-    fn sent_of(&self, kind: Kind) -> u64 {
+    fn sent_count(&self, kind: Kind) -> u64 {
         self.kinds.get(&kind).copied().unwrap_or(0)
     }
 }
 
 #[test]
-fn every_preset_delivers_once_to_all_and_at_the_origin() {
+fn every_preset_delivers_exactly_once_to_all_members() {
     for (preset, broadcast) in presets().into_iter().enumerate() {
         let mut lan = lan(10, broadcast);
-        lan.say(3, "a");
-        assert_eq!(lan.heard(3), ["a"], "in the call");
-        lan.say(7, "b");
+        lan.send_text(3, "a");
+        assert_eq!(lan.delivered(3), ["a"], "the origin delivers synchronously");
+        lan.send_text(7, "b");
         lan.run(5_000);
+
         for id in 1..=10 {
-            let mut heard = lan.heard(id);
-            heard.sort();
-            assert_eq!(heard, ["a", "b"], "preset {preset} at {id}");
+            let mut delivered = lan.delivered(id);
+            delivered.sort();
+            assert_eq!(delivered, ["a", "b"], "preset {preset} at {id}");
         }
         assert!(lan.agree(), "the marks are equal");
     }
 }
 
 #[test]
-fn a_relayed_message_is_one_copy_for_each_member_also_the_first_one() {
+fn relay_sends_one_copy_per_member_from_the_first_message() {
     let mut lan = lan(20, BroadcastConfig::relay());
     let copies = |lan: &Lan| lan.nodes.values().map(|node| node.stats().broadcasts_received).sum::<u64>();
-    // Newcomers have asked what was sent before.
-    let repairs = |lan: &Lan| lan.sent_of(Kind::Request) + lan.sent_of(Kind::States);
+    // New members have already requested the history.
+    let repairs = |lan: &Lan| lan.sent_count(Kind::Request) + lan.sent_count(Kind::States);
     let before = repairs(&lan);
+
     for round in 1..=5 {
-        lan.say(round, "a");
+        lan.send_text(round, "a");
         lan.run(1_000);
         assert_eq!(copies(&lan), 19 * round);
-        assert_eq!(lan.sent_of(Kind::Publish), 19 * round, "nothing is offered before it is sent");
+        assert_eq!(lan.sent_count(Kind::Publish), 19 * round, "nothing is offered before it is sent");
     }
     assert_eq!(repairs(&lan), before, "nothing is left for the repair");
 }
 
 #[test]
-fn a_delivery_names_the_number_of_nodes_that_have_sent_the_message_on_its_way() {
+fn delivery_reports_hop_count() {
     let mut lan = lan(20, BroadcastConfig::relay());
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     lan.run(1_000);
+
     let mut hops = [0; 3];
     for (_, notice) in &lan.notices {
         if let Notice::Delivered { hops: after, .. } = notice {
@@ -125,10 +128,10 @@ fn a_delivery_names_the_number_of_nodes_that_have_sent_the_message_on_its_way() 
 }
 
 #[test]
-fn a_member_that_sleeps_does_not_hold_the_next_messages_back() {
+fn paused_member_does_not_keep_message_pending() {
     let mut lan = lan(6, BroadcastConfig::relay());
     lan.deaf.push(4);
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     assert_eq!(lan.nodes[&1].pending().messages, 1);
     lan.run(40);
     assert_eq!(lan.nodes[&1].pending().messages, 0, "the others have it");
@@ -136,24 +139,25 @@ fn a_member_that_sleeps_does_not_hold_the_next_messages_back() {
 
 // Rule C10.
 #[test]
-fn a_relayed_message_passes_by_a_member_that_has_crashed() {
+fn relay_bypasses_crashed_members() {
     let mut lan = lan(20, BroadcastConfig::relay());
     lan.deaf = vec![4, 9, 16];
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     lan.run(400);
-    let without = |id: &u64| lan.heard(*id) != ["a"];
+    let without = |id: &u64| lan.delivered(*id) != ["a"];
     assert_eq!((1..=20).filter(without).collect::<Vec<u64>>(), [4, 9, 16]);
 }
 
 // Rule C10.
 #[test]
-fn the_end_of_a_task_that_took_long_is_known_soon_if_its_first_answer_is_lost() {
-    // The millisecond in which the origin knows that all have it, if it hears nothing in that one.
-    let known_at = |lost_at: Option<u64>| {
+fn slow_task_completes_promptly_despite_lost_ack() {
+    // Returns the millisecond in which the report completes, if the origin receives nothing at `lost_at`.
+    let completed_at = |lost_at: Option<u64>| {
         let mut lan = lan(20, BroadcastConfig::relay());
         lan.command(1, Command::Broadcast(Broadcast::new("t", "a").report(Duration::from_secs(5))));
         lan.run(1);
-        let late = (2..=20).find(|id| lan.heard(*id).is_empty()).expect("most get it from a delegate");
+        let late = (2..=20).find(|id| lan.delivered(*id).is_empty()).expect("most members are two hops away");
+
         (2..1_000).find(|now| {
             lan.deaf = if *now < 70 {
                 vec![late]
@@ -164,115 +168,123 @@ fn the_end_of_a_task_that_took_long_is_known_soon_if_its_first_answer_is_lost() 
             matches!(lan.reached(1).last(), Some(Reached::All { .. }))
         })
     };
-    let first = known_at(None).expect("all get it");
-    let second = known_at(Some(first)).expect("all get it");
+
+    let first = completed_at(None).expect("the report completes");
+    let second = completed_at(Some(first)).expect("the report completes");
     assert!((first + 1..=first + 6).contains(&second), "after {first} ms without the loss, {second} with it");
 }
 
 #[test]
-fn collected_messages_of_many_origins_are_few_datagrams() {
+fn collector_sends_each_message_once_per_member() {
     let mut lan = lan(10, BroadcastConfig::collected());
     lan.kinds.clear();
     for id in 1..=10 {
-        lan.say(id, "a");
+        lan.send_text(id, "a");
     }
     lan.run(1_000);
-    assert!((1..=10).all(|id| lan.heard(id).len() == 10));
+
+    assert!((1..=10).all(|id| lan.delivered(id).len() == 10));
     assert!(
-        lan.sent_of(Kind::Publish) <= 10 * 10 + 9,
+        lan.sent_count(Kind::Publish) <= 10 * 10 + 9,
         "each message once to the hub, and once to each member"
     );
 }
 
 #[test]
-fn a_multicast_is_one_datagram_to_each_and_none_beyond() {
+fn multicast_sends_one_datagram_per_member() {
     let broadcast = BroadcastConfig { repair: Repair::None, ..BroadcastConfig::bimodal() };
     let mut lan = lan(9, broadcast);
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     lan.run(1_000);
-    assert_eq!(lan.sent_of(Kind::Publish), 8);
+    assert_eq!(lan.sent_count(Kind::Publish), 8);
 }
 
 #[test]
-fn the_first_phase_may_be_another_for_one_message() {
+fn message_can_override_first_phase() {
     let mut lan = lan(9, BroadcastConfig::relay());
     let first = Some(FirstPhase::Multicast { group: None });
     lan.command(1, Command::Broadcast(Broadcast { first, ..Broadcast::new("t", "a") }));
     lan.run(100);
-    assert_eq!(lan.sent_of(Kind::Publish), 8);
-    assert!((1..=9).all(|id| lan.heard(id) == ["a"]));
+    assert_eq!(lan.sent_count(Kind::Publish), 8);
+    assert!((1..=9).all(|id| lan.delivered(id) == ["a"]));
 }
 
 // Rule C8.
 #[test]
-fn long_payloads_go_in_pieces_and_only_what_is_missing_is_asked_for_again() {
+fn only_lost_fragment_is_retransmitted() {
     let mut lan = lan(2, BroadcastConfig::relay());
     lan.run(3_000);
     lan.kinds.clear();
+
     let text = "0123456789abcdef".repeat(4 << 10);
     assert_eq!(text.len(), 64 << 10);
-    lan.say(1, &text);
+    lan.send_text(1, &text);
+
     let wires: Vec<_> = lan.wires.keys().copied().collect();
     let lost = wires[wires.len() / 2];
     lan.wires.remove(&lost);
     lan.run(3_000);
-    assert_eq!(lan.heard(2), [text]);
+    assert_eq!(lan.delivered(2), [text]);
 
     // The 65 fragments arrive once each, and the relay retransmits the lost one without a repair.
     assert_eq!(lan.nodes[&2].stats().broadcasts_received, 65);
-    assert_eq!(lan.sent_of(Kind::Request), 0);
+    assert_eq!(lan.sent_count(Kind::Request), 0);
 }
 
 #[test]
-fn in_order_mode_a_message_waits_for_those_before_it() {
+fn origin_order_waits_for_earlier_messages() {
     let broadcast = BroadcastConfig { order: Order::Origin, ..BroadcastConfig::bimodal() };
     let mut lan = lan(3, broadcast);
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     lan.run(500);
+
     lan.lost.push(Kind::Publish);
-    lan.say(1, "b");
+    lan.send_text(1, "b");
     lan.lost.clear();
-    lan.say(1, "c");
+    lan.send_text(1, "c");
     lan.run(20);
-    assert_eq!(lan.heard(2), ["a"], "c waits for b");
+    assert_eq!(lan.delivered(2), ["a"], "c waits for b");
+
     lan.run(2_000);
-    assert_eq!(lan.heard(2), ["a", "b", "c"]);
+    assert_eq!(lan.delivered(2), ["a", "b", "c"]);
 }
 
 // Rule C3.
 #[test]
-fn the_last_message_of_a_silent_origin_is_found_by_the_marks() {
+fn anti_entropy_repairs_last_message_of_idle_origin() {
     let broadcast = BroadcastConfig { repair: Repair::None, ..BroadcastConfig::bimodal() };
     let mut lan = lan(4, broadcast);
     lan.lost.push(Kind::Publish);
-    lan.say(1, "last");
+    lan.send_text(1, "last");
     lan.lost.clear();
     lan.run(1_000);
-    assert!(lan.heard(2).is_empty());
+    assert!(lan.delivered(2).is_empty());
     lan.run(9_000);
-    assert!((1..=4).all(|id| lan.heard(id) == ["last"]));
+    assert!((1..=4).all(|id| lan.delivered(id) == ["last"]));
 }
 
 #[test]
-fn what_does_not_come_is_not_asked_for_at_every_moment() {
+fn failing_repair_requests_are_paced() {
     let mut lan = lan(5, BroadcastConfig::bimodal());
     lan.lost.push(Kind::Publish);
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     lan.run(10_000);
-    let asked = lan.sent_of(Kind::Request);
+    let asked = lan.sent_count(Kind::Request);
     assert!((8..400).contains(&asked), "four members have asked {asked} times");
 }
 
 #[test]
-fn an_answer_to_a_request_that_was_under_way_for_long_ends_no_wait() {
+fn delayed_request_does_not_skip_messages_sent_after_join() {
     let broadcast = BroadcastConfig { history: History::SinceJoin, ..BroadcastConfig::bimodal() };
     let mut lan = lan(3, broadcast.clone());
     lan.start(boot(4, 1), &config(broadcast));
     lan.run(1_000);
+
     lan.deaf.push(4);
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     lan.run(10);
     lan.deaf.clear();
+
     let is_request =
         |bytes: &[u8]| describe(bytes).is_ok_and(|all| all.kinds().any(|kind| kind == Kind::Request));
     let mut first = None;
@@ -283,16 +295,17 @@ fn an_answer_to_a_request_that_was_under_way_for_long_ends_no_wait() {
         lan.wires = others;
         first = first.or_else(|| requests.into_values().next());
     }
-    // To who answers now, the message is older than the membership of node 4 was when it asked.
+
+    // The message is now older than the membership age in node 4's delayed request.
     lan.wires.insert((lan.now, 0), first.expect("node 4 knows of the message"));
     lan.run(8_000);
-    assert_eq!(lan.heard(4), ["a"]);
+    assert_eq!(lan.delivered(4), ["a"]);
 }
 
 // Rule C1.
 #[test]
 #[ignore = "long"]
-fn what_nobody_holds_any_more_is_told_as_lost_and_never_delivered() {
+fn message_evicted_everywhere_is_reported_lost() {
     let broadcast = BroadcastConfig {
         repair: Repair::None,
         lost_after: Duration::from_secs(5),
@@ -300,69 +313,82 @@ fn what_nobody_holds_any_more_is_told_as_lost_and_never_delivered() {
         ..BroadcastConfig::bimodal()
     };
     let mut lan = lan(3, broadcast);
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     lan.run(500);
-    // There are so many messages that the origin itself cannot keep all, and nobody else hears of any.
+
+    // The messages overflow the origin's cache, and no other member receives them.
     lan.lost.push(Kind::Publish);
     for _ in 0..100 {
-        lan.say(1, &"big".repeat(21_000));
+        lan.send_text(1, &"big".repeat(21_000));
         lan.run(100);
     }
+
     lan.lost.clear();
-    lan.say(1, "z");
+    lan.send_text(1, "z");
     lan.run(40_000);
-    let heard: Vec<String> = lan.heard(2).into_iter().map(|text| text.chars().take(9).collect()).collect();
-    assert_eq!(heard[..1], ["a"]);
-    assert!(heard[1].starts_with("lost 2-"), "{heard:?}");
-    assert_eq!(heard.last().map(String::as_str), Some("z"));
-    let lost = usize::try_from(lan.nodes[&2].stats().broadcasts_lost).expect("few");
+
+    let delivered: Vec<String> =
+        lan.delivered(2).into_iter().map(|text| text.chars().take(9).collect()).collect();
+    assert_eq!(delivered[..1], ["a"]);
+    assert!(delivered[1].starts_with("lost 2-"), "{delivered:?}");
+    assert_eq!(delivered.last().map(String::as_str), Some("z"));
+
+    let lost = usize::try_from(lan.nodes[&2].stats().broadcasts_lost).expect("the count fits in usize");
     assert!(lost > 30, "{lost}");
-    let told = heard.iter().filter(|text| text.starts_with("lost")).count();
-    assert_eq!(lost + heard.len() - told, 102, "each is delivered or told");
+    let loss_notices = delivered.iter().filter(|text| text.starts_with("lost")).count();
+    assert_eq!(lost + delivered.len() - loss_notices, 102, "each message is delivered or reported lost");
 }
 
 #[test]
-fn a_late_joiner_hears_what_is_cached_or_nothing_of_the_past() {
+fn late_joiner_receives_history_only_if_configured() {
     for (history, expected) in [(History::Cached, vec!["a", "b"]), (History::SinceJoin, vec![])] {
         let mut lan = lan(3, BroadcastConfig { history, ..BroadcastConfig::relay() });
-        lan.say(1, "a");
-        lan.say(1, "b");
+        lan.send_text(1, "a");
+        lan.send_text(1, "b");
         lan.run(5_000);
+
         lan.start(boot(4, 1), &config(BroadcastConfig { history, ..BroadcastConfig::relay() }));
         lan.run(8_000);
-        let mut heard = lan.heard(4);
-        heard.sort();
-        assert_eq!(heard, expected, "{history:?}");
-        lan.say(1, "c");
+        let mut delivered = lan.delivered(4);
+        delivered.sort();
+        assert_eq!(delivered, expected, "{history:?}");
+
+        lan.send_text(1, "c");
         lan.run(2_000);
-        assert_eq!(lan.heard(4).last().map(String::as_str), Some("c"));
-        assert!(lan.heard(4).iter().all(|text| !text.starts_with("lost")), "the past is not lost");
+        assert_eq!(lan.delivered(4).last().map(String::as_str), Some("c"));
+        assert!(
+            lan.delivered(4).iter().all(|text| !text.starts_with("lost")),
+            "skipped history is not a loss"
+        );
     }
 }
 
 // Rule C4.
 #[test]
-fn history_begins_at_the_first_contact_and_not_at_the_start() {
+fn history_begins_at_first_contact() {
     for (history, expected) in
         [(History::Cached, vec!["after", "before"]), (History::SinceJoin, vec!["after"])]
     {
         let config = config(BroadcastConfig { history, ..BroadcastConfig::relay() });
         let mut lan = Lan::with(1, &config);
+
         // Member 2 has no seed, and the seed of member 3 starts late.
         lan.start_with_seeds(2, boot(2, 1), &config, &[]);
         lan.start_with_seeds(3, boot(3, 1), &config, &[4]);
         lan.run(5_000);
-        lan.say(1, "before");
+        lan.send_text(1, "before");
         lan.run(5_000);
+
         lan.command(2, Command::AddPeer(addr(1)));
         lan.start(boot(4, 1), &config);
         lan.run(2_000);
-        lan.say(1, "after");
+        lan.send_text(1, "after");
         lan.run(15_000);
+
         for id in [2, 3] {
-            let mut heard = lan.heard(id);
-            heard.sort();
-            assert_eq!(heard, expected, "member {id} with {history:?}");
+            let mut delivered = lan.delivered(id);
+            delivered.sort();
+            assert_eq!(delivered, expected, "member {id} with {history:?}");
         }
     }
 }
@@ -375,21 +401,24 @@ fn clusters_that_merge_exchange_their_earlier_broadcasts() {
     lan.start_with_seeds(3, boot(3, 1), &config, &[]);
     lan.start_with_seeds(4, boot(4, 1), &config, &[3]);
     lan.run(5_000);
-    lan.say(1, "left");
-    lan.say(3, "right");
+
+    lan.send_text(1, "left");
+    lan.send_text(3, "right");
     lan.run(5_000);
+
     lan.command(4, Command::AddPeer(addr(2)));
     lan.run(15_000);
+
     for id in 1..=4 {
-        let mut heard = lan.heard(id);
-        heard.sort();
-        assert_eq!(heard, ["left", "right"], "member {id}");
+        let mut delivered = lan.delivered(id);
+        delivered.sort();
+        assert_eq!(delivered, ["left", "right"], "member {id}");
     }
 }
 
 // Rule C2.
 #[test]
-fn a_seen_set_that_was_kept_ends_repetitions_across_a_restart() {
+fn persisted_seen_set_prevents_redelivery_after_restart() {
     let broadcast = BroadcastConfig {
         persist_seen: PersistSeen::BeforeDelivery,
         history: History::Cached,
@@ -401,49 +430,57 @@ fn a_seen_set_that_was_kept_ends_repetitions_across_a_restart() {
             lan.event(id, Event::Stored { slot, serial });
         }
     };
-    lan.say(1, "a");
+
+    lan.send_text(1, "a");
     lan.run(1_000);
-    assert!((1..=3).all(|id| lan.heard(id).is_empty()), "nothing before it is durable");
-    let kept = lan.stored.iter().rfind(|(id, slot, ..)| *id == 2 && *slot == Slot::SeenSet);
-    let kept = kept.expect("node 2 has asked for it").3.clone();
+    assert!((1..=3).all(|id| lan.delivered(id).is_empty()), "nothing before it is durable");
+
+    let seen_set = lan.stored.iter().rfind(|(id, slot, ..)| *id == 2 && *slot == Slot::SeenSet);
+    let seen_set = seen_set.expect("the seen set was stored").3.clone();
     confirm(&mut lan);
-    assert!((1..=3).all(|id| lan.heard(id) == ["a"]));
+    assert!((1..=3).all(|id| lan.delivered(id) == ["a"]));
+
     lan.nodes.remove(&2);
-    let mut again = boot(2, 2);
-    again.restored.push((Slot::SeenSet, kept));
-    lan.start(again, &config(broadcast));
+    let mut reboot = boot(2, 2);
+    reboot.restored.push((Slot::SeenSet, seen_set));
+    lan.start(reboot, &config(broadcast));
     for _ in 0..20 {
         lan.run(500);
         confirm(&mut lan);
     }
-    lan.say(1, "b");
+
+    lan.send_text(1, "b");
     for _ in 0..4 {
         lan.run(500);
         confirm(&mut lan);
     }
-    assert_eq!(lan.heard(2), ["a", "b"], "a before the restart, b after it");
+    assert_eq!(lan.delivered(2), ["a", "b"], "a before the restart, b after it");
 }
 
 // Rule C3.
 #[test]
-fn a_mark_from_the_disk_is_compared_once_its_origin_is_a_member_again() {
+fn restored_mark_is_compared_only_after_origin_rejoins() {
     let broadcast = BroadcastConfig {
         persist_seen: PersistSeen::Every(Duration::from_secs(1)),
         ..BroadcastConfig::relay()
     };
     let mut lan = lan(3, broadcast.clone());
-    lan.say(3, "a");
+    lan.send_text(3, "a");
     lan.run(5_000);
-    let kept = lan.stored.iter().rfind(|(id, slot, ..)| *id == 1 && *slot == Slot::SeenSet);
-    let kept = kept.expect("node 1 has asked for it").3.clone();
-    // All fail, and only the origin does not come back: node 2 has never heard of it, and would refuse its mark for ever.
+
+    let seen_set = lan.stored.iter().rfind(|(id, slot, ..)| *id == 1 && *slot == Slot::SeenSet);
+    let seen_set = seen_set.expect("the seen set was stored").3.clone();
+
+    // All members crash, and all but the origin restart. Node 2 does not know the origin, and would reject
+    // its high-water mark forever.
     lan.nodes.clear();
-    let mut again = boot(1, 2);
-    again.restored.push((Slot::SeenSet, kept));
-    lan.start(again, &config(broadcast.clone()));
+    let mut reboot = boot(1, 2);
+    reboot.restored.push((Slot::SeenSet, seen_set));
+    lan.start(reboot, &config(broadcast.clone()));
     lan.start(boot(2, 2), &config(broadcast.clone()));
     lan.run(60_000);
     assert!(lan.agree(), "the mark of an origin that is no member differs for ever");
+
     let before = lan.nodes[&2].roots();
     lan.start(boot(3, 2), &config(broadcast));
     lan.run(60_000);
@@ -452,66 +489,72 @@ fn a_mark_from_the_disk_is_compared_once_its_origin_is_a_member_again() {
 
 // Rule A1.
 #[test]
-fn an_origin_below_an_epoch_that_a_disk_remembers_is_told_of_it() {
+fn origin_moves_above_epoch_persisted_by_peer() {
     let broadcast = BroadcastConfig {
         persist_seen: PersistSeen::Every(Duration::from_secs(1)),
         ..BroadcastConfig::relay()
     };
     let mut lan = Lan::new(0);
-    let former = 1 << 40;
+    let previous_epoch = 1 << 40;
     lan.start(boot(1, 1), &config(broadcast.clone()));
-    lan.start(boot(2, former), &config(broadcast.clone()));
+    lan.start(boot(2, previous_epoch), &config(broadcast.clone()));
     lan.run(5_000);
-    lan.say(2, "a");
+    lan.send_text(2, "a");
     lan.run(5_000);
-    let kept = lan.stored.iter().rfind(|(id, slot, ..)| *id == 1 && *slot == Slot::SeenSet);
-    let kept = kept.expect("node 1 has asked for it").3.clone();
-    // Both fail, and the origin has lost its disk, and its clock is set back.
+
+    let seen_set = lan.stored.iter().rfind(|(id, slot, ..)| *id == 1 && *slot == Slot::SeenSet);
+    let seen_set = seen_set.expect("the seen set was stored").3.clone();
+
+    // Both members crash. The origin loses its disk, and its clock is set back.
     lan.nodes.clear();
-    let mut again = boot(1, 2);
-    again.restored.push((Slot::SeenSet, kept));
-    lan.start(again, &config(broadcast.clone()));
+    let mut reboot = boot(1, 2);
+    reboot.restored.push((Slot::SeenSet, seen_set));
+    lan.start(reboot, &config(broadcast.clone()));
     lan.start(boot(2, 2), &config(broadcast));
     lan.run(10_000);
-    assert!(lan.nodes[&2].incarnation().epoch > former, "{:?}", lan.nodes[&2].incarnation());
-    lan.say(2, "b");
+    assert!(lan.nodes[&2].incarnation().epoch > previous_epoch, "{:?}", lan.nodes[&2].incarnation());
+
+    lan.send_text(2, "b");
     lan.run(1_000);
-    assert_eq!(lan.heard(1), ["a", "b"]);
+    assert_eq!(lan.delivered(1), ["a", "b"]);
 }
 
 #[test]
 #[ignore = "long"]
-fn the_mark_of_an_origin_that_has_gone_is_not_compared() {
+fn mark_of_expired_origin_is_not_compared() {
     let broadcast = BroadcastConfig::relay();
     let mut lan = lan(3, broadcast.clone());
-    lan.say(3, "a");
+    lan.send_text(3, "a");
     lan.run(5_000);
     lan.nodes.remove(&3);
-    // A day later it is no member any more.
+    // The origin's record expires after a day.
     lan.run(90_000_000);
-    // Node 4 has never heard of the origin, and would refuse its mark for ever.
+
+    // Node 4 does not know the origin, and would reject its high-water mark forever.
     lan.start(boot(4, 2), &config(broadcast));
     lan.run(60_000);
     assert!(lan.agree(), "the mark of an origin that has gone differs for ever");
 }
 
 #[test]
-fn what_is_missing_of_an_origin_that_is_no_member_is_not_asked_for() {
+fn messages_of_non_member_are_not_requested() {
     let broadcast = BroadcastConfig {
         persist_seen: PersistSeen::Every(Duration::from_secs(1)),
         ..BroadcastConfig::relay()
     };
     let mut lan = lan(3, broadcast.clone());
     lan.lost.push(Kind::Publish);
-    lan.say(3, "a");
+    lan.send_text(3, "a");
     lan.run(5_000);
-    let kept = lan.stored.iter().rfind(|(id, slot, ..)| *id == 1 && *slot == Slot::SeenSet);
-    let kept = kept.expect("node 1 has asked for it").3.clone();
+
+    let seen_set = lan.stored.iter().rfind(|(id, slot, ..)| *id == 1 && *slot == Slot::SeenSet);
+    let seen_set = seen_set.expect("the seen set was stored").3.clone();
+
     lan.nodes.clear();
     lan.kinds.clear();
-    let mut again = boot(1, 2);
-    again.restored.push((Slot::SeenSet, kept));
-    lan.start(again, &config(broadcast.clone()));
+    let mut reboot = boot(1, 2);
+    reboot.restored.push((Slot::SeenSet, seen_set));
+    lan.start(reboot, &config(broadcast.clone()));
     lan.start(boot(2, 2), &config(broadcast));
     lan.run(60_000);
     assert_eq!(lan.kinds.get(&Kind::Request), None);
@@ -519,12 +562,13 @@ fn what_is_missing_of_an_origin_that_is_no_member_is_not_asked_for() {
 
 // Rule C6.
 #[test]
-fn a_report_says_majority_then_all_or_who_is_missing() {
+fn report_gives_majority_then_all_or_missing_members() {
     let mut lan = lan(5, BroadcastConfig::relay());
     let report = |text: &str| Command::Broadcast(Broadcast::new("t", text).report(Duration::from_secs(3)));
     lan.command(1, report("a"));
     lan.run(1_000);
     assert_eq!(lan.reached(1), [Reached::Majority, Reached::All { without: vec![] }]);
+
     lan.notices.clear();
     lan.deaf.push(4);
     lan.command(1, report("b"));
@@ -535,12 +579,13 @@ fn a_report_says_majority_then_all_or_who_is_missing() {
 }
 
 #[test]
-fn a_report_waits_for_the_disks() {
+fn report_waits_for_durable_seen_sets() {
     let broadcast = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
     let mut lan = lan(3, broadcast);
     lan.command(1, Command::Broadcast(Broadcast::new("t", "a").report(Duration::from_secs(9))));
     lan.run(2_000);
     assert_eq!(lan.reached(1), []);
+
     for _ in 0..5 {
         for (id, slot, serial, _) in core::mem::take(&mut lan.stored) {
             lan.event(id, Event::Stored { slot, serial });
@@ -551,14 +596,15 @@ fn a_report_waits_for_the_disks() {
 }
 
 #[test]
-fn a_member_that_relays_waits_for_its_own_disk_too() {
-    // Of four others two relay to the other two.
+fn delegate_acknowledges_only_after_its_own_disk_write() {
+    // Two of the four other members relay to the remaining two.
     let first = FirstPhase::Relay { fanout: 2 };
     let broadcast =
         BroadcastConfig { first, persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
     for slow in 2..=5 {
         let mut lan = lan(5, broadcast.clone());
         lan.command(1, Command::Broadcast(Broadcast::new("t", "a").report(Duration::from_secs(9))));
+
         for _ in 0..5 {
             lan.run(500);
             for (id, slot, serial, _) in core::mem::take(&mut lan.stored) {
@@ -567,24 +613,26 @@ fn a_member_that_relays_waits_for_its_own_disk_too() {
                 }
             }
         }
+
         assert!(!lan.reached(1).contains(&Reached::All { without: vec![] }), "node {slow} has not stored it");
     }
 }
 
 #[test]
-fn a_hub_that_fails_is_passed_by() {
+fn collector_bypasses_failed_hub() {
     let mut lan = lan(6, BroadcastConfig::collected());
-    let hub = (1..=6).min_by_key(|id| crate::base::id::hash64(&u64::to_le_bytes(*id))).expect("six");
+    let hub =
+        (1..=6).min_by_key(|id| crate::base::id::hash64(&u64::to_le_bytes(*id))).expect("there are members");
     let other = hub % 6 + 1;
     lan.deaf = vec![hub];
-    lan.say(other, "a");
+    lan.send_text(other, "a");
     lan.run(1_000);
-    assert!((1..=6).filter(|id| *id != hub).all(|id| lan.heard(id) == ["a"]));
+    assert!((1..=6).filter(|id| *id != hub).all(|id| lan.delivered(id) == ["a"]));
 }
 
 // Rule C6.
 #[test]
-fn a_lost_answer_is_asked_for() {
+fn report_completes_despite_lost_acks() {
     let mut lan = lan(3, BroadcastConfig::relay());
     lan.lost.push(Kind::PublishAck);
     lan.command(1, Command::Broadcast(Broadcast::new("t", "a").report(Duration::from_secs(9))));
@@ -595,22 +643,23 @@ fn a_lost_answer_is_asked_for() {
 }
 
 #[test]
-fn too_few_acknowledgements_of_a_push_tell_more_members() {
+fn push_with_too_few_acks_is_offered_to_more_members() {
     let mut lan = lan(10, BroadcastConfig { repair: Repair::None, ..BroadcastConfig::push_ack() });
     lan.lost.push(Kind::PublishAck);
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     lan.run(1_300);
-    assert!((1..=10).all(|id| lan.heard(id) == ["a"]));
+    assert!((1..=10).all(|id| lan.delivered(id) == ["a"]));
+
     let pushed = lan
         .notices
         .iter()
         .any(|(id, notice)| *id == 1 && matches!(notice, Notice::Pushed { acked: 0, contacted: 3, .. }));
-    assert!(pushed, "the origin is told");
+    assert!(pushed, "the origin is notified");
 }
 
 // Rule C1.
 #[test]
-fn a_message_from_a_member_unknown_here_waits_for_its_record() {
+fn message_from_unknown_origin_waits_for_member_record() {
     let mut lan = lan(3, BroadcastConfig::bimodal());
     lan.deaf.push(2);
     lan.start(boot(4, 1), &config(BroadcastConfig::bimodal()));
@@ -618,13 +667,14 @@ fn a_message_from_a_member_unknown_here_waits_for_its_record() {
     lan.deaf.clear();
     assert!(lan.nodes[&2].member(NodeId(4)).is_none());
     assert!(lan.nodes[&4].member(NodeId(2)).is_some());
-    lan.say(4, "hello");
+
+    lan.send_text(4, "hello");
     lan.run(1_500);
-    assert_eq!(lan.heard(2), ["hello"]);
+    assert_eq!(lan.delivered(2), ["hello"]);
 }
 
 #[test]
-fn commands_are_refused_with_their_limits() {
+fn invalid_broadcasts_are_rejected_with_reason() {
     let mut lan = Lan::with(1, &Config::lan("test"));
     let refused = |lan: &mut Lan, broadcast| lan.refused(1, Command::Broadcast(broadcast));
     let long = refused(&mut lan, Broadcast::new("t".repeat(65), ""));
@@ -632,37 +682,40 @@ fn commands_are_refused_with_their_limits() {
     let big = refused(&mut lan, Broadcast::new("", vec![0; 65_537]));
     assert_eq!(big, Rejected::Oversized { what: Field::Payload, len: 65_537, max: 65_536 });
     assert_eq!(refused(&mut lan, Broadcast::new("bruit.x", "")), Rejected::ReservedTopic);
+
     lan.start(boot(2, 1), &Config::lan("test"));
     assert_eq!(lan.refused(2, Command::Broadcast(Broadcast::new("t", ""))), Rejected::NotJoined);
-    lan.say(1, "alone is a cluster of one");
+    lan.send_text(1, "alone is a cluster of one");
 }
 
 // Rule C5.
 #[test]
 #[ignore = "long"]
-fn a_flood_is_answered_busy_and_what_was_taken_arrives() {
+fn flood_is_rejected_as_busy_and_accepted_messages_arrive() {
     let mut lan = lan(3, BroadcastConfig { batch: Duration::from_millis(50), ..BroadcastConfig::bimodal() });
-    let mut taken = 0;
+    let mut accepted = 0;
     let busy = loop {
         lan.event(1, Event::Command(Command::Broadcast(Broadcast::new("t", vec![b'x'; 1_000]))));
         match lan.answers.pop().expect("answered").1 {
-            Ok(_) => taken += 1,
+            Ok(_) => accepted += 1,
             Err(refused) => break refused,
         }
     };
+
     let pending = lan.nodes[&1].pending();
-    assert_eq!((pending.messages, pending.bytes), (taken, taken * 1_007));
+    assert_eq!((pending.messages, pending.bytes), (accepted, accepted * 1_007));
     assert_eq!(busy, Rejected::Busy { pending: pending.bytes + 1_007, max: 1 << 20 });
+
     lan.run(3_000);
     assert_eq!(lan.nodes[&1].pending().messages, 0);
-    assert!((1..=3).all(|id| lan.heard(id).len() == taken));
+    assert!((1..=3).all(|id| lan.delivered(id).len() == accepted));
 }
 
 // Rule C13.
 #[test]
 #[ignore = "long"]
-fn what_arrives_makes_room_for_as_much() {
-    let taken = |rate_bytes_max| {
+fn throughput_exceeds_fixed_rate_without_rate_limit() {
+    let accepted = |rate_bytes_max| {
         let mut lan = lan(2, BroadcastConfig { rate_bytes_max, ..BroadcastConfig::relay() });
         for _ in 0..100 {
             while lan.nodes[&1].pending().bytes < 1 << 19 {
@@ -672,15 +725,16 @@ fn what_arrives_makes_room_for_as_much() {
         }
         lan.nodes[&2].stats().broadcasts_delivered
     };
-    let [fixed, follows] = [16 << 20, u32::MAX].map(taken);
-    assert!(follows > 2 * fixed, "{fixed} and {follows} messages of 64 KiB");
+
+    let [fixed, unlimited] = [16 << 20, u32::MAX].map(accepted);
+    assert!(unlimited > 2 * fixed, "{fixed} and {unlimited} messages of 64 KiB");
 }
 
 // Rule C13.
 #[test]
 #[ignore = "long"]
-fn a_member_that_lags_keeps_the_sender_at_the_steady_rate() {
-    let taken = |rate_bytes_max| {
+fn lagging_member_keeps_sender_at_steady_rate() {
+    let accepted = |rate_bytes_max| {
         let mut lan = lan(3, BroadcastConfig { rate_bytes_max, ..BroadcastConfig::relay() });
         for millis in 0..400 {
             lan.deaf = if millis % 40 < 30 { vec![3] } else { vec![] };
@@ -691,17 +745,19 @@ fn a_member_that_lags_keeps_the_sender_at_the_steady_rate() {
         }
         lan.nodes[&2].stats().broadcasts_delivered
     };
-    let [fixed, follows] = [16 << 20, u32::MAX].map(taken);
-    assert!(follows < fixed * 4 / 3, "{fixed} and {follows} messages of 16 KiB");
+
+    let [fixed, unlimited] = [16 << 20, u32::MAX].map(accepted);
+    assert!(unlimited < fixed * 4 / 3, "{fixed} and {unlimited} messages of 16 KiB");
 }
 
 // Rule C13.
 #[test]
-fn a_flood_waits_a_moment_before_it_pushes_out_what_a_sleeper_lacks() {
+fn flood_waits_briefly_before_evicting_messages_of_paused_member() {
     let mut lan = lan(
         3,
         BroadcastConfig { cache_bytes_max: 1 << 19, pending_bytes_max: 1 << 17, ..BroadcastConfig::relay() },
     );
+
     let mut flood = |millis, deaf: &[u64]| {
         lan.deaf = deaf.to_vec();
         for _ in 0..millis {
@@ -712,32 +768,37 @@ fn a_flood_waits_a_moment_before_it_pushes_out_what_a_sleeper_lacks() {
         }
         [2, 3].map(|id| lan.nodes[&id].stats().broadcasts_delivered)
     };
+
     let [ahead, _] = flood(150, &[3]);
     assert!((12..=18).contains(&ahead), "{ahead} messages, of which the cache holds 31");
     let [ahead, _] = flood(400, &[3]);
-    assert!(ahead > 40, "{ahead} messages: nobody waits for long");
+    assert!(ahead > 40, "{ahead} messages: the wait is bounded");
 }
 
 // Rule C13.
 #[test]
-fn a_member_that_sleeps_in_a_flood_is_spared_most_repetitions() {
+fn paused_member_gets_few_retransmissions_during_flood() {
     let mut lan = lan(2, BroadcastConfig::relay());
     lan.deaf = vec![2];
-    (0..200).for_each(|_| lan.say(1, "a"));
+    for _ in 0..200 {
+        lan.send_text(1, "a");
+    }
     lan.run(90);
-    let sent = lan.sent_of(Kind::Publish);
+    let sent = lan.sent_count(Kind::Publish);
     assert!((200..250).contains(&sent), "200 messages were sent {sent} times");
     lan.deaf.clear();
     lan.run(5_000);
-    assert_eq!(lan.heard(2).len(), 200);
+    assert_eq!(lan.delivered(2).len(), 200);
 }
 
 #[test]
-fn more_answers_than_a_message_can_count_are_sent_in_several() {
-    let (mut queue, mut cache) = (Queue::new(NodeId(1), &[], &BroadcastConfig::relay()), Cache::default());
-    (0..4_000).for_each(|tag| {
-        queue.answer(NodeId(2), tag, Progress::Done(AckCount::missing(NodeId(3))), Time::ZERO)
-    });
+fn excess_acks_are_split_across_messages() {
+    let mut queue = Queue::new(NodeId(1), &[], &BroadcastConfig::relay());
+    let mut cache = Cache::default();
+    for tag in 0..4_000 {
+        queue.acknowledge(NodeId(2), tag, Progress::Done(AckCount::missing(NodeId(3))), Time::ZERO);
+    }
+
     let mut sent = 0;
     while queue.has_for(NodeId(2)) {
         queue.pack(NodeId(2), &mut cache, Time::ZERO, |message| {
@@ -748,17 +809,19 @@ fn more_answers_than_a_message_can_count_are_sent_in_several() {
             fits
         });
     }
+
     assert_eq!(sent, 4_000 * 26, "each is sent once");
 }
 
 #[test]
-fn recent_messages_of_a_topic_come_newest_first() {
+fn recent_messages_are_listed_newest_first() {
     let mut lan = lan(2, BroadcastConfig::relay());
-    lan.say(1, "a");
+    lan.send_text(1, "a");
     lan.command(1, Command::Broadcast(Broadcast::new("other", "x")));
     lan.run(100);
-    lan.say(2, "b");
+    lan.send_text(2, "b");
     lan.run(100);
+
     let recent = |node: &Node| {
         let texts = node.recent("t").map(|(_, bytes)| String::from_utf8_lossy(bytes).into_owned());
         texts.collect::<Vec<_>>()
@@ -769,8 +832,8 @@ fn recent_messages_of_a_topic_come_newest_first() {
 #[test]
 fn queued_messages_are_sent_before_a_leave() {
     let mut lan = lan(3, BroadcastConfig { batch: Duration::from_millis(500), ..BroadcastConfig::bimodal() });
-    lan.say(1, "bye");
+    lan.send_text(1, "bye");
     lan.command(1, Command::Leave { within: Duration::from_secs(1) });
     lan.run(300);
-    assert_eq!((lan.heard(2), lan.heard(3)), (vec!["bye".into()], vec!["bye".into()]));
+    assert_eq!((lan.delivered(2), lan.delivered(3)), (vec!["bye".into()], vec!["bye".into()]));
 }

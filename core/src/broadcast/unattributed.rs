@@ -1,5 +1,5 @@
-//! Messages that were received before the record of their origin, or before the one of their epoch (rule C1). They wait for the
-//! record, which is requested from the member that sent them.
+//! Buffers messages that arrive before the member record of their origin and epoch (rule C1). The record is
+//! requested from the sender.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -14,7 +14,8 @@ use crate::membership::Peers;
 use crate::reconcile::{MEMBERS, Partner};
 use crate::wire::{ForwardTask, Item, Payload, Want};
 
-/// The number of messages that may wait; beyond it the oldest is dropped, and is found missing once the origin is known.
+/// The capacity of the buffer. On overflow the oldest message is dropped, and is repaired once its origin is
+/// known.
 const WAITING_MAX: usize = 64;
 
 /// The messages that wait for the record of their origin.
@@ -22,10 +23,10 @@ const WAITING_MAX: usize = 64;
 pub(super) struct Unattributed {
     oldest_first: VecDeque<Waiting>,
     /// The time at which a record was last requested.
-    asked: Option<Time>,
+    requested_at: Option<Time>,
 }
 
-/// A message that waits: a [`Received`] that owns its bytes.
+/// A buffered [`Received`] that owns its bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Waiting {
     from: Partner,
@@ -35,56 +36,58 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    /// The message. Its errand was refused when it came.
+    /// Returns the message without its forward task, which was rejected on arrival.
     pub(super) fn received(&self) -> Received<'_> {
         let Self { from, id, hops, .. } = *self;
-        let item = Item::read(&self.item).expect("an item was read when it came");
-        Received { from, id, hops, errand: ForwardTask::Keep { age: 0 }, item }
+        let item = Item::read(&self.item).expect("the item was validated on arrival");
+        Received { from, id, hops, task: ForwardTask::Keep { age: 0 }, item }
     }
 }
 
 impl Unattributed {
-    /// Keeps a message until the record of its origin is received, and requests the record from the member that sent
-    /// the message.
+    /// Keeps a message until the record of its origin is received, and requests the record from the member
+    /// that sent the message.
     pub(super) fn add(&mut self, received: &Received<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Received { from, id, hops, item, .. } = *received;
         if self.oldest_first.iter().any(|waiting| waiting.id == id) {
             return;
         }
-        self.ask_record(id.origin(), from, peers, cx);
+
+        self.request_record(id.origin(), from, peers, cx);
         if self.oldest_first.len() == WAITING_MAX {
             self.oldest_first.pop_front();
         }
         self.oldest_first.push_back(Waiting { from, id, hops, item: item.bytes().into() });
     }
 
-    /// Requests the record of an origin from a member, at most once in a call: an answer must not be longer than its
-    /// question (rule F6).
-    pub(super) fn ask_record(&mut self, id: NodeId, of: Partner, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if self.asked.replace(cx.now) != Some(cx.now) {
+    /// Requests an origin's record from a member. At most one request is sent per call, to prevent traffic
+    /// amplification (rule F6).
+    pub(super) fn request_record(&mut self, id: NodeId, of: Partner, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if self.requested_at.replace(cx.now) != Some(cx.now) {
             // The request goes to the address in the member's record, wherever the datagram came from.
             let Some(addr) = peers.receiver(of.id) else { return };
-            let (bytes, credit) = (id.0.to_le_bytes(), cx.config.membership.reconcile_credit);
+            let bytes = id.0.to_le_bytes();
+            let credit = cx.config.membership.reconcile_credit;
             let mut datagram = cx.datagram(addr, of.id);
             datagram.push(&Want::of(MEMBERS, credit, &bytes).into());
             datagram.send_alone();
         }
     }
 
-    /// Whether messages of this origin wait.
+    /// Whether messages of this origin are buffered.
     pub(super) fn has(&self, origin: NodeId) -> bool {
         self.oldest_first.iter().any(|waiting| waiting.id.origin() == origin)
     }
 
-    /// Removes and returns the messages of an origin that are of an epoch that `is_known`, the oldest first.
+    /// Removes and returns an origin's messages whose epochs satisfy `is_known`, oldest first.
     pub(super) fn take(&mut self, origin: NodeId, is_known: impl Fn(u64) -> bool) -> VecDeque<Waiting> {
         let all = core::mem::take(&mut self.oldest_first);
         let ready = |waiting: &Waiting| {
             let (issuer, epoch) = waiting.id.issued_by();
             issuer == origin && is_known(epoch)
         };
-        let (taken, left) = all.into_iter().partition(ready);
-        self.oldest_first = left;
+        let (taken, remaining) = all.into_iter().partition(ready);
+        self.oldest_first = remaining;
         taken
     }
 }

@@ -43,6 +43,7 @@ impl Bottleneck {
     fn run(&mut self, seconds: u32) -> Outcome {
         let mut outcome = Outcome::default();
         let count = self.paths.len();
+
         for _ in 0..seconds * 1_000 {
             self.now = self.now + Duration::from_millis(1);
             while let Some(&(_, index, tag)) = self.echoes.front().filter(|echo| echo.0 <= self.now) {
@@ -95,7 +96,7 @@ impl Bottleneck {
 
 // Rule C16.
 #[test]
-fn a_deep_queue_stays_short() {
+fn delay_stays_low_with_deep_queue() {
     for paths in [1, 4] {
         let mut link = Bottleneck::new(paths, 125_000, 10_000);
         link.run(10);
@@ -106,7 +107,7 @@ fn a_deep_queue_stays_short() {
 
 // Rule C16.
 #[test]
-fn a_shallow_queue_rarely_overflows() {
+fn shallow_queue_rarely_overflows() {
     let mut link = Bottleneck::new(2, 1_250_000, 20);
     link.run(2);
     link.assert_efficient();
@@ -114,7 +115,7 @@ fn a_shallow_queue_rarely_overflows() {
 
 // Rule C16.
 #[test]
-fn a_longer_route_is_not_mistaken_for_a_queue_permanently() {
+fn throughput_recovers_after_route_gets_longer() {
     let mut link = Bottleneck::new(1, 125_000, 10_000);
     link.run(2);
     link.round_trip = Duration::from_millis(200);
@@ -124,7 +125,7 @@ fn a_longer_route_is_not_mistaken_for_a_queue_permanently() {
 
 // Rule C16.
 #[test]
-fn a_silent_member_gets_one_window_and_ever_rarer_markers() {
+fn silent_member_gets_one_window_and_markers_back_off() {
     let mut link = Bottleneck::new(1, 125_000, 10_000);
     link.round_trip = Duration::from_secs(100);
     let outcome = link.run(10);

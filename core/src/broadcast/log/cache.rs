@@ -1,7 +1,7 @@
-//! The payloads that are kept to serve others, bounded in bytes (rule C5). When bytes are needed, the origin that holds
-//! the most loses its oldest messages, so a flood costs only its own origin.
+//! The payload cache, which serves repairs and is bounded in bytes (rule C5). Eviction removes the oldest
+//! messages of the largest origin, so a flood only displaces its own messages.
 //!
-//! The payloads lie in a slab. Callers keep a payload's [`Handle`], so that it is looked up only once.
+//! The payloads are stored in a slab. Callers keep a [`Handle`] to avoid repeated lookups.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -16,82 +16,81 @@ use crate::base::time::Time;
 use crate::broadcast::read::Pending;
 use crate::wire::{Item, Payload};
 
-/// The approximate number of bytes that an entry costs beside its item. They are counted, so that a flood of empty
-/// messages is bounded too.
+/// The approximate overhead of an entry in bytes. Counting it also bounds a flood of empty messages.
 pub(crate) const ENTRY_BYTES: usize = 128;
-/// An item that is not longer lies in its entry. Most messages are short, and so they need no memory of their own.
-const SHORT: usize = 64 + 8;
+/// Items up to this size are stored inline, which saves an allocation for most messages.
+const INLINE_BYTES: usize = 64 + 8;
 
-/// Names a payload. Once that is dropped, the handle leads to nothing: another payload in its place has another number.
+/// Identifies a cached payload. The serial invalidates the handle when its slab entry is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Handle {
-    place: u32,
-    number: u32,
+    index: u32,
+    serial: u32,
 }
 
-/// A broadcast that has just come, and may be kept.
+/// A message to insert into the cache.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Fresh<'a> {
+pub(crate) struct NewMessage<'a> {
     pub(crate) id: Payload,
     pub(crate) item: &'a [u8],
-    /// The time since it was sent first.
+    /// The time since the origin sent the message.
     pub(crate) age: Duration,
-    /// The number of nodes that have sent it on its way here.
+    /// The number of hops from the origin.
     pub(crate) hops: u8,
-    /// Whether the application does not see the origin (rule B5).
+    /// Whether the origin is hidden from the application (rule B5).
     pub(crate) hidden: bool,
 }
 
-/// A broadcast that is kept.
+/// A cached message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cached {
     pub(crate) id: Payload,
-    /// The number in its handle.
-    number: u32,
-    item: SmallVec<[u8; SHORT]>,
-    /// The time at which it was received, and its age then.
+    /// The serial of this entry's [`Handle`].
+    serial: u32,
+    item: SmallVec<[u8; INLINE_BYTES]>,
+    /// The time at which the message was received, and its age at that time.
     received: Time,
     age: Duration,
-    /// The number of nodes that have sent the message on its way here.
+    /// The number of hops from the origin.
     pub(crate) hops: u8,
-    /// Whether the application does not see the origin (rule B5).
+    /// Whether the origin is hidden from the application (rule B5).
     pub(crate) hidden: bool,
     /// The number of forward tasks that this node was given for the message.
     pub(crate) relays: u8,
     /// The number of members to which this node has forwarded the message as a bridge.
     pub(crate) bridged: u16,
     stage: Stage,
-    /// Whether it is an own message in its first phase. What is sent afterwards is repair, which holds nothing.
-    begins: bool,
-    /// The number of transmissions of the first phase that wait in the queue, and that of those that bring it about.
+    /// Whether this is a local message in its first phase. Later repairs do not keep it pending.
+    in_first_phase: bool,
+    /// The number of queued transmissions and tasks that keep the first phase open.
     holds: u32,
-    /// Whether its epoch does not list it, so that it is dropped once it is delivered.
+    /// Whether no epoch references the message, so that it is evicted after delivery.
     unlisted: bool,
-    /// The places of the messages that were delivered before and after this one.
+    /// The slab indices of the previous and the next message in delivery order.
     older: Option<u32>,
     newer: Option<u32>,
 }
 
-/// How far a message is on its way to the application.
+/// The delivery state of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Stage {
-    /// It waits for its origin's order or for the disk, and must not be dropped.
+    /// The message waits for earlier messages or for the disk, and must not be evicted.
     Pinned,
     Delivered,
 }
 
-impl Fresh<'_> {
+impl NewMessage<'_> {
     pub(crate) const fn cost(&self) -> usize {
         self.item.len() + ENTRY_BYTES
     }
 }
 
 impl Cached {
-    fn new(fresh: &Fresh<'_>, number: u32, received: Time) -> Self {
-        let Fresh { id, item, age, hops, hidden } = *fresh;
+    fn new(message: &NewMessage<'_>, serial: u32, received: Time) -> Self {
+        let NewMessage { id, item, age, hops, hidden } = *message;
         Self {
             id,
-            number,
+            serial,
             item: SmallVec::from_slice(item),
             received,
             age,
@@ -100,7 +99,7 @@ impl Cached {
             relays: 0,
             bridged: 0,
             stage: Stage::Pinned,
-            begins: false,
+            in_first_phase: false,
             holds: 0,
             unlisted: false,
             older: None,
@@ -109,7 +108,7 @@ impl Cached {
     }
 
     pub(crate) fn item(&self) -> Item<'_> {
-        Item::read(&self.item).expect("an item was read when it was taken")
+        Item::read(&self.item).expect("the item was validated on insertion")
     }
 
     /// The length of topic and payload in bytes, as they are sent.
@@ -118,12 +117,12 @@ impl Cached {
     }
 
     /// One bit for each fragment in which the message is sent.
-    pub(crate) fn pieces(&self) -> u128 {
+    pub(crate) fn fragment_mask(&self) -> u128 {
         let count = self.len().div_ceil(FRAGMENT_BYTES).max(1);
         u128::MAX >> (u128::BITS as usize - count)
     }
 
-    /// The time since the message was sent first.
+    /// Returns the time since the origin sent the message.
     pub(crate) fn age(&self, now: Time) -> Duration {
         now.since(self.received).saturating_add(self.age)
     }
@@ -142,16 +141,16 @@ impl Cached {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Cache {
     slab: Slab<Cached>,
-    /// The number of the payload that was added last.
-    number: u32,
+    /// The serial of the last inserted payload.
+    serial: u32,
     /// The bytes of broadcasts and of store payloads. Each kind has its own budget.
     bytes: usize,
-    parcel_bytes: usize,
+    store_bytes: usize,
     /// The bytes of this node's store payloads that are not sent yet, or not acknowledged.
-    parcel_bytes_pending: usize,
+    store_bytes_pending: usize,
     pinned: usize,
     pinned_bytes: usize,
-    /// Own messages whose first phase has not ended.
+    /// Local messages whose first phase has not completed.
     pending: Pending,
     oldest: Option<u32>,
     newest: Option<u32>,
@@ -159,11 +158,11 @@ pub(crate) struct Cache {
 
 impl Cache {
     pub(crate) fn get(&self, handle: Handle) -> Option<&Cached> {
-        self.slab.get(handle.place).filter(|cached| cached.number == handle.number)
+        self.slab.get(handle.index).filter(|cached| cached.serial == handle.serial)
     }
 
     pub(crate) fn get_mut(&mut self, handle: Handle) -> Option<&mut Cached> {
-        self.slab.get_mut(handle.place).filter(|cached| cached.number == handle.number)
+        self.slab.get_mut(handle.index).filter(|cached| cached.serial == handle.serial)
     }
 
     /// The number of messages.
@@ -177,42 +176,42 @@ impl Cache {
     }
 
     /// The bytes of store payloads.
-    pub(crate) const fn parcel_bytes(&self) -> usize {
-        self.parcel_bytes
+    pub(crate) const fn store_bytes(&self) -> usize {
+        self.store_bytes
     }
 
     /// The bytes of this node's store payloads that may not be evicted yet.
-    pub(crate) const fn parcel_bytes_pending(&self) -> usize {
-        self.parcel_bytes_pending
+    pub(crate) const fn store_bytes_pending(&self) -> usize {
+        self.store_bytes_pending
     }
 
     const fn bytes_of(&mut self, id: Payload) -> &mut usize {
-        if id.is_broadcast() { &mut self.bytes } else { &mut self.parcel_bytes }
+        if id.is_broadcast() { &mut self.bytes } else { &mut self.store_bytes }
     }
 
-    /// The number and the bytes of own messages whose first phase has not ended.
+    /// Returns the count and size of the local messages whose first phase has not completed.
     pub(crate) const fn pending(&self) -> Pending {
         self.pending
     }
 
-    /// The number of messages that wait for their origin's order or for the disk.
+    /// Returns the number of messages that wait for earlier messages or for the disk.
     pub(crate) const fn pinned(&self) -> usize {
         self.pinned
     }
 
-    /// The bytes of these messages.
+    /// Returns the total size of the [pinned](Self::pinned) messages.
     pub(crate) const fn pinned_bytes(&self) -> usize {
         self.pinned_bytes
     }
 
     /// Adds a message that waits to be delivered.
-    pub(crate) fn insert(&mut self, fresh: &Fresh<'_>, now: Time) -> Handle {
-        self.number = self.number.wrapping_add(1);
-        *self.bytes_of(fresh.id) += fresh.cost();
+    pub(crate) fn insert(&mut self, message: &NewMessage<'_>, now: Time) -> Handle {
+        self.serial = self.serial.wrapping_add(1);
+        *self.bytes_of(message.id) += message.cost();
         self.pinned += 1;
-        self.pinned_bytes += fresh.cost();
-        let place = self.slab.insert(Cached::new(fresh, self.number, now));
-        Handle { place, number: self.number }
+        self.pinned_bytes += message.cost();
+        let index = self.slab.insert(Cached::new(message, self.serial, now));
+        Handle { index, serial: self.serial }
     }
 
     /// Removes a message.
@@ -220,8 +219,10 @@ impl Cache {
         if self.get(handle).is_none() {
             return;
         }
-        self.unlink(handle.place);
-        let Some(cached) = self.slab.remove(handle.place) else { return };
+
+        self.unlink(handle.index);
+        let Some(cached) = self.slab.remove(handle.index) else { return };
+
         *self.bytes_of(cached.id) -= cached.cost();
         if cached.stage == Stage::Pinned {
             self.unpin(cached.cost());
@@ -236,7 +237,7 @@ impl Cache {
             self.pending.messages -= 1;
             self.pending.bytes -= len;
         } else {
-            self.parcel_bytes_pending -= len;
+            self.store_bytes_pending -= len;
         }
     }
 
@@ -245,23 +246,26 @@ impl Cache {
         self.pinned_bytes -= cost;
     }
 
-    /// Puts a message at the end of the order of delivery.
+    /// Marks a message as delivered, and appends it to the delivery list.
     pub(crate) fn deliver(&mut self, handle: Handle) {
         let older = self.newest;
         let Some(cached) = self.get_mut(handle).filter(|cached| cached.stage == Stage::Pinned) else {
             return;
         };
-        (cached.stage, cached.older) = (Stage::Delivered, older);
+
+        cached.stage = Stage::Delivered;
+        cached.older = older;
         let cost = cached.cost();
         self.unpin(cost);
-        self.newest = Some(handle.place);
+
+        self.newest = Some(handle.index);
         match older.and_then(|older| self.slab.get_mut(older)) {
-            Some(older) => older.newer = Some(handle.place),
-            None => self.oldest = Some(handle.place),
+            Some(older) => older.newer = Some(handle.index),
+            None => self.oldest = Some(handle.index),
         }
     }
 
-    /// Notes that no epoch lists a message that waits to be delivered: it is dropped after that.
+    /// Marks an undelivered message for eviction after delivery, because no epoch references it.
     pub(super) fn unlist(&mut self, handle: Handle) {
         if let Some(cached) = self.get_mut(handle) {
             cached.unlisted = true;
@@ -275,10 +279,11 @@ impl Cache {
         }
     }
 
-    /// Takes a message out of the order of delivery.
-    fn unlink(&mut self, place: u32) {
-        let Some(cached) = self.slab.get(place).filter(|cached| cached.is_delivered()) else { return };
-        let (older, newer) = (cached.older, cached.newer);
+    /// Removes a message from the delivery list.
+    fn unlink(&mut self, index: u32) {
+        let Some(cached) = self.slab.get(index).filter(|cached| cached.is_delivered()) else { return };
+        let older = cached.older;
+        let newer = cached.newer;
         match older.and_then(|older| self.slab.get_mut(older)) {
             Some(older) => older.newer = newer,
             None => self.oldest = newer,
@@ -289,45 +294,47 @@ impl Cache {
         }
     }
 
-    /// An own message in its first phase.
-    fn own(&mut self, handle: Handle) -> Option<&mut Cached> {
-        self.get_mut(handle).filter(|cached| cached.begins)
+    /// Returns the message if it is local and in its first phase.
+    fn pending_mut(&mut self, handle: Handle) -> Option<&mut Cached> {
+        self.get_mut(handle).filter(|cached| cached.in_first_phase)
     }
 
-    /// Begins the first phase of an own message, and [holds](Self::hold) it. It is pending, and is not dropped, as long as
-    /// something does.
+    /// Starts the first phase of a local message with one [hold](Self::hold). The message stays pending, and
+    /// cannot be evicted, until all holds are released.
     pub(crate) fn begin(&mut self, handle: Handle) {
         let Some(cached) = self.get_mut(handle) else { return };
-        (cached.begins, cached.holds) = (true, 1);
+        cached.in_first_phase = true;
+        cached.holds = 1;
         let len = cached.len();
         if cached.id.is_broadcast() {
             self.pending.messages += 1;
             self.pending.bytes += len;
         } else {
-            self.parcel_bytes_pending += len;
+            self.store_bytes_pending += len;
         }
     }
 
-    /// Counts a transmission of the first phase that waits, or what brings the phase about.
+    /// Keeps a local message pending on behalf of a queued transmission or a task.
     pub(crate) fn hold(&mut self, handle: Handle) {
-        if let Some(cached) = self.own(handle) {
+        if let Some(cached) = self.pending_mut(handle) {
             cached.holds += 1;
         }
     }
 
-    /// Ends what [`hold`](Self::hold) has begun.
+    /// Releases one [`hold`](Self::hold).
     pub(crate) fn release(&mut self, handle: Handle) {
-        let Some(cached) = self.own(handle) else { return };
+        let Some(cached) = self.pending_mut(handle) else { return };
         cached.holds -= 1;
-        cached.begins = cached.holds > 0;
-        if !cached.begins {
-            let (id, len) = (cached.id, cached.len());
+        cached.in_first_phase = cached.holds > 0;
+        if !cached.in_first_phase {
+            let id = cached.id;
+            let len = cached.len();
             self.end_pending(id, len);
         }
     }
 
     /// Whether a message may be dropped to make room.
-    pub(super) fn is_spare(&self, handle: Handle) -> bool {
+    pub(super) fn is_evictable(&self, handle: Handle) -> bool {
         self.get(handle).is_some_and(|cached| cached.is_delivered() && cached.holds == 0)
     }
 
@@ -342,7 +349,7 @@ impl Cache {
     }
 
     /// The origin of the first delivered broadcast that may be evicted.
-    pub(super) fn oldest_spare_origin(&self) -> Option<NodeId> {
+    pub(super) fn oldest_evictable_origin(&self) -> Option<NodeId> {
         let first = self.slab.get(self.oldest?);
         core::iter::successors(first, |cached| self.slab.get(cached.newer?)).find_map(|cached| {
             match cached.id {
@@ -359,18 +366,24 @@ impl Cache {
 
     pub(super) fn check(&self) {
         let all = || self.all();
-        assert_eq!(all().count(), self.len(), "each place is vacant or not");
-        let bytes = self.bytes + self.parcel_bytes;
+        assert_eq!(all().count(), self.len(), "the slab counts its entries");
+        let bytes = self.bytes + self.store_bytes;
         assert_eq!(all().map(Cached::cost).sum::<usize>(), bytes, "the bytes of the cache are counted");
+
         let pinned: Vec<usize> = all().filter(|cached| !cached.is_delivered()).map(Cached::cost).collect();
-        assert_eq!((pinned.len(), pinned.iter().sum()), (self.pinned, self.pinned_bytes), "and what waits");
+        assert_eq!(
+            (pinned.len(), pinned.iter().sum()),
+            (self.pinned, self.pinned_bytes),
+            "pinned totals match"
+        );
         assert_eq!(
             self.latest().count(),
             self.len() - self.pinned,
-            "what was delivered has its place in the order"
+            "delivered messages are in the delivery list"
         );
-        let held = all().filter(|cached| cached.begins);
-        let pending = self.pending.bytes + self.parcel_bytes_pending;
+
+        let held = all().filter(|cached| cached.in_first_phase);
+        let pending = self.pending.bytes + self.store_bytes_pending;
         assert_eq!(held.map(Cached::len).sum::<usize>(), pending, "pending bytes are counted");
     }
 }
@@ -387,8 +400,8 @@ mod tests {
 
     fn insert(cache: &mut Cache, seq: u64) -> Handle {
         let item = encode_item("t", &[0; 65]);
-        let fresh = Fresh { id: id(seq), item: &item, age: Duration::ZERO, hops: 0, hidden: false };
-        cache.insert(&fresh, Time::ZERO)
+        let message = NewMessage { id: id(seq), item: &item, age: Duration::ZERO, hops: 0, hidden: false };
+        cache.insert(&message, Time::ZERO)
     }
 
     fn cache(seqs: &[u64]) -> (Cache, Vec<Handle>) {
@@ -408,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_delivered_comes_first_and_any_can_go() {
+    fn delivery_order_survives_removal_at_any_position() {
         let (mut cache, handles) = cache(&[1, 2, 3, 4]);
         assert_eq!(latest(&cache), [4, 3, 2, 1]);
         cache.remove(handles[2]);
@@ -421,28 +434,29 @@ mod tests {
     }
 
     #[test]
-    fn the_handle_of_a_dropped_message_does_not_lead_to_another_one_in_its_place() {
+    fn stale_handle_does_not_resolve_to_reused_entry() {
         let (mut cache, handles) = cache(&[1]);
         cache.remove(handles[0]);
         let other = insert(&mut cache, 2);
-        assert_eq!(other.place, handles[0].place);
+        assert_eq!(other.index, handles[0].index);
         cache.remove(handles[0]);
         assert!(cache.get(handles[0]).is_none() && cache.get(other).is_some());
     }
 
     #[test]
-    fn an_own_message_is_pending_while_something_holds_it() {
+    fn local_message_is_pending_until_all_holds_are_released() {
         let (mut cache, handles) = cache(&[1]);
         cache.begin(handles[0]);
         cache.hold(handles[0]);
         cache.release(handles[0]);
-        assert_eq!((cache.pending().messages, cache.is_spare(handles[0])), (1, false));
+        assert_eq!((cache.pending().messages, cache.is_evictable(handles[0])), (1, false));
+
         cache.release(handles[0]);
         cache.hold(handles[0]);
         assert_eq!(
-            (cache.pending(), cache.is_spare(handles[0])),
+            (cache.pending(), cache.is_evictable(handles[0])),
             (Pending::default(), true),
-            "repair holds nothing"
+            "a repair does not make the message pending"
         );
     }
 }

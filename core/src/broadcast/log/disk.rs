@@ -1,4 +1,4 @@
-//! The seen set on disk (rule C2): after a restart no message is delivered again that the last written set contains.
+//! The persisted seen set, whose messages are not delivered again after a restart (rule C2).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -21,15 +21,15 @@ pub(crate) struct SeenSet {
     /// The serial of the last set that was written.
     serial: u64,
     /// The serial of a set that is being written and not yet durable.
-    under_way: Option<u64>,
+    in_flight: Option<u64>,
     /// Whether the set in memory differs from the last one that was written.
     changed: bool,
-    /// The messages that are delivered once the set that contains them is durable, each with the serial of that set.
+    /// Messages that wait for a durable seen set, each with the serial of the set that contains it.
     waiting: VecDeque<(u64, Handle)>,
 }
 
 impl SeenSet {
-    pub(crate) const fn change(&mut self) {
+    pub(crate) const fn mark_dirty(&mut self) {
         self.changed = true;
     }
 
@@ -43,32 +43,32 @@ impl SeenSet {
         self.waiting.push_back((self.serial + 1, handle));
     }
 
-    /// Ends the wait of a message that is dropped.
+    /// Removes an evicted message from the waiting list.
     pub(crate) fn forget(&mut self, handle: Handle) {
         if !self.waiting.is_empty() {
             self.waiting.retain(|(_, waiting)| *waiting != handle);
         }
     }
 
-    /// Returns the serial of the set that must be written now; `None` if nothing has changed, or if another write is
-    /// under way, which the next one will follow.
+    /// Returns the serial of the set to write now, or `None` if nothing has changed or a write is in flight.
     pub(crate) fn begin_write(&mut self, when: PersistSeen) -> Option<u64> {
-        if when == PersistSeen::Never || self.under_way.is_some() || !core::mem::take(&mut self.changed) {
+        if when == PersistSeen::Never || self.in_flight.is_some() || !core::mem::take(&mut self.changed) {
             return None;
         }
+
         self.serial += 1;
-        // If the set is written at an interval, no delivery waits for the disk, and the next set replaces one that was
-        // lost.
+        // Periodic writes are not tracked: no delivery waits for them, and the next write replaces a lost
+        // one.
         if when == PersistSeen::BeforeDelivery {
-            self.under_way = Some(self.serial);
+            self.in_flight = Some(self.serial);
         }
         Some(self.serial)
     }
 
-    /// Notes that the set with this serial is durable.
+    /// Records that the set with this serial is durable.
     pub(crate) fn end_write(&mut self, serial: u64) {
-        if self.under_way.is_some_and(|under_way| under_way <= serial) {
-            self.under_way = None;
+        if self.in_flight.is_some_and(|in_flight| in_flight <= serial) {
+            self.in_flight = None;
         }
     }
 
@@ -84,14 +84,16 @@ impl SeenSet {
 }
 
 impl Log {
-    /// Encodes the seen set. What waits for its order was not delivered, and is written as missing.
+    /// Encodes the seen set. Messages held back for ordering are undelivered, so they are written as missing.
     pub(crate) fn encode_seen(&self, order: Order) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_u8(VERSION);
+
         for (origin, epoch) in self.all().filter(|(_, epoch)| epoch.seen.top() > 0) {
             bytes.put_id(origin);
             bytes.put_u64(epoch.epoch);
             bytes.put_u64(epoch.seen.top());
+
             let waiting = [(epoch.released + 1, epoch.seen.top())];
             let missing = match order {
                 Order::Origin if epoch.released < epoch.seen.top() => &waiting[..],
@@ -113,29 +115,38 @@ impl Log {
         if reader.u8().ok()? != VERSION {
             return None;
         }
+
         while reader.remaining() > 0 {
-            let (origin, epoch, top) = (reader.id().ok()?, reader.u64().ok()?, reader.u64().ok()?);
+            let origin = reader.id().ok()?;
+            let epoch = reader.u64().ok()?;
+            let top = reader.u64().ok()?;
             if !(1..SEQ_END).contains(&top) {
                 return None;
             }
+
             let count = usize::from(reader.u16().ok()?);
-            let (mut missing, mut after) = (Vec::new(), 1);
+            let mut missing = Vec::new();
+            let mut next_min = 1;
             for _ in 0..count {
-                let (first, last) = (reader.u64().ok()?, reader.u64().ok()?);
-                if first < after || last < first || last > top {
+                let first = reader.u64().ok()?;
+                let last = reader.u64().ok()?;
+                if first < next_min || last < first || last > top {
                     return None;
                 }
-                after = last + 2;
+                next_min = last + 2;
                 missing.push((first, last));
             }
-            let known = &mut self.origins.of(origin).epochs;
+
+            let known = &mut self.origins.get_or_default(origin).epochs;
             let ascending = known.last().is_none_or(|older| older.epoch < epoch);
-            let sane = origin != NodeId::NOBODY && epoch < Incarnation::EPOCH_END;
-            if !sane || count > RANGES_MAX + 1 || known.len() == 2 || !ascending {
+            let is_valid = origin != NodeId::NOBODY && epoch < Incarnation::EPOCH_END;
+            if !is_valid || count > RANGES_MAX + 1 || known.len() == 2 || !ascending {
                 return None;
             }
+
             let seen = Seen::restore(top, Ranges::of(missing));
-            let (released, published) = (seen.contiguous(), origin == self.me);
+            let released = seen.contiguous();
+            let published = origin == self.me;
             known.push(Epoch { released, published, ..Epoch::new(epoch, seen, 0) });
             if origin != self.me && !self.absent.contains(&origin) {
                 self.absent.push_back(origin);
@@ -153,14 +164,14 @@ mod tests {
     use crate::{Action, Broadcast as Message, Command, Config, Event, Node};
     use core::time::Duration;
 
-    const NOBODY: Command = Command::Join { seeds: Vec::new() };
+    const JOIN_ALONE: Command = Command::Join { seeds: Vec::new() };
 
     fn node(persist_seen: PersistSeen, restored: Vec<(Slot, Vec<u8>)>) -> Node {
         let addr = "127.0.0.1:7000".parse().expect("an address");
         let boot = Boot { restored, ..Boot::new(NodeId(1), "one", addr, 7, [7; 32]) };
         let mut config = Config::local("test");
         config.broadcast.persist_seen = persist_seen;
-        Node::new(boot, config, crate::Time::ZERO).expect("valid")
+        Node::new(boot, config, crate::Time::ZERO).expect("the configuration is valid")
     }
 
     fn stored(node: &mut Node, command: Command) -> Option<Vec<u8>> {
@@ -178,20 +189,24 @@ mod tests {
     }
 
     #[test]
-    fn a_leave_does_not_wait_for_the_interval() {
+    fn leave_persists_seen_set_immediately() {
         let mut node = node(PersistSeen::Every(Duration::from_secs(3_600)), Vec::new());
         let epoch = node.incarnation().epoch;
-        assert_eq!(stored(&mut node, NOBODY), None);
+        assert_eq!(stored(&mut node, JOIN_ALONE), None);
         assert_eq!(stored(&mut node, Command::Broadcast(Message::new("t", b"x"))), None);
-        let bytes = stored(&mut node, Command::Leave { within: Duration::ZERO }).expect("it is written");
-        let again = self::node(PersistSeen::Never, vec![(Slot::SeenSet, bytes)]);
-        assert_eq!(again.marks().map(|mark| (mark.epoch, mark.contiguous)).collect::<Vec<_>>(), [(epoch, 1)]);
+        let bytes =
+            stored(&mut node, Command::Leave { within: Duration::ZERO }).expect("the seen set is written");
+        let restarted = self::node(PersistSeen::Never, vec![(Slot::SeenSet, bytes)]);
+        assert_eq!(
+            restarted.marks().map(|mark| (mark.epoch, mark.contiguous)).collect::<Vec<_>>(),
+            [(epoch, 1)]
+        );
     }
 
     #[test]
-    fn a_leave_does_not_write_a_set_that_is_never_written() {
+    fn leave_writes_nothing_if_persistence_is_disabled() {
         let mut node = node(PersistSeen::Never, Vec::new());
-        assert_eq!(stored(&mut node, NOBODY), None);
+        assert_eq!(stored(&mut node, JOIN_ALONE), None);
         assert_eq!(stored(&mut node, Command::Broadcast(Message::new("t", b"x"))), None);
         assert_eq!(stored(&mut node, Command::Leave { within: Duration::ZERO }), None);
     }

@@ -1,4 +1,4 @@
-//! What is known of one epoch of one origin: its numbers, and which of their payloads are kept.
+//! The sequence numbers and cached payloads of one epoch of one origin.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -18,26 +18,27 @@ use crate::wire::{STATE_GAPS_MAX, State};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::broadcast) struct Epoch {
     pub(in crate::broadcast) epoch: u64,
-    /// Whether the origin's record names this epoch or a later one, so that others take the mark of it. What was restored from the disk may be
-    /// of a process that nobody else has met.
+    /// Whether the origin's record has this epoch or a later one, so that peers accept its high-water mark. A
+    /// restored epoch may belong to a process that no peer knows.
     pub(super) published: bool,
     pub(in crate::broadcast) seen: Seen,
     pub(in crate::broadcast) ages: Ages,
-    /// The payloads that are kept, by their numbers.
-    pub(super) held: VecDeque<(u64, Handle)>,
-    /// The numbers that are neither missing nor held: those that were given up, or dropped before later ones.
-    pub(super) unheld: Ranges,
-    /// The highest number that was received, and not only heard of.
+    /// The cached payloads, ordered by sequence number.
+    pub(super) cached: VecDeque<(u64, Handle)>,
+    /// Sequence numbers that are neither missing nor cached, because they were declared lost or evicted out
+    /// of order.
+    pub(super) uncached: Ranges,
+    /// The highest sequence number whose message was received.
     pub(in crate::broadcast) received: u64,
-    /// The numbers up to this one were sent before this node joined (rule C4).
+    /// The messages up to this sequence number predate this node's join (rule C4).
     pub(in crate::broadcast) before: u64,
-    /// The numbers up to this one were known when this node joined, or [a moment](super::SAME_MOMENT) later. They are wanted, and nobody is told if they
-    /// are lost.
-    pub(super) early: u64,
+    /// The messages up to this sequence number existed at the join, within a
+    /// [tolerance](super::JOIN_TOLERANCE). They are requested, but their loss is not reported.
+    pub(super) top_at_join: u64,
     /// With `Order::Origin`, everything up to this number has become ready to be delivered.
     pub(super) released: u64,
-    /// With `Order::Origin`, the messages of this epoch wait until this time for the last ones of the former epoch.
-    pub(in crate::broadcast) waits: Option<Time>,
+    /// With `Order::Origin`, delivery waits until this time for the last messages of the previous epoch.
+    pub(in crate::broadcast) blocked_until: Option<Time>,
 }
 
 impl Epoch {
@@ -48,42 +49,42 @@ impl Epoch {
             released: before,
             seen,
             ages: Ages::new(),
-            held: VecDeque::new(),
-            unheld: Ranges::of(Vec::new()),
+            cached: VecDeque::new(),
+            uncached: Ranges::of(Vec::new()),
             received: 0,
             before,
-            early: 0,
-            waits: None,
+            top_at_join: 0,
+            blocked_until: None,
         }
     }
 
     #[inline]
-    pub(super) fn place(&self, seq: u64) -> Result<usize, usize> {
-        // Most questions are about the latest messages.
-        match self.held.back() {
-            Some((last, _)) if *last < seq => Err(self.held.len()),
-            Some((last, _)) if *last == seq => Ok(self.held.len() - 1),
-            _ => self.held.binary_search_by_key(&seq, |(held, _)| *held),
+    pub(super) fn search(&self, seq: u64) -> Result<usize, usize> {
+        // Most lookups are for the latest messages.
+        match self.cached.back() {
+            Some((last, _)) if *last < seq => Err(self.cached.len()),
+            Some((last, _)) if *last == seq => Ok(self.cached.len() - 1),
+            _ => self.cached.binary_search_by_key(&seq, |(cached_seq, _)| *cached_seq),
         }
     }
 
-    /// The payload of a message, if it is kept.
+    /// Returns the cache handle of a message, if it is cached.
     pub(in crate::broadcast) fn get(&self, seq: u64) -> Option<Handle> {
-        self.place(seq).ok().map(|place| self.held[place].1)
+        self.search(seq).ok().map(|index| self.cached[index].1)
     }
 
     /// The payloads from `first` to `last`, in ascending order.
-    pub(in crate::broadcast) fn held(
+    pub(in crate::broadcast) fn cached(
         &self,
         first: u64,
         last: u64,
     ) -> impl DoubleEndedIterator<Item = (u64, Handle)> {
-        let (Ok(start) | Err(start)) = self.place(first);
-        let end = self.held.partition_point(|(seq, _)| *seq <= last).max(start);
-        self.held.range(start..end).copied()
+        let (Ok(start) | Err(start)) = self.search(first);
+        let end = self.cached.partition_point(|(seq, _)| *seq <= last).max(start);
+        self.cached.range(start..end).copied()
     }
 
-    /// The mark of this epoch as the application sees it.
+    /// Returns the public high-water mark of this epoch.
     pub(in crate::broadcast) fn mark(&self, origin: NodeId) -> Mark {
         Mark {
             origin,
@@ -94,48 +95,54 @@ impl Epoch {
         }
     }
 
-    /// Lists a payload. If it is the first one, the numbers up to the next one are listed as not held.
-    pub(super) fn hold(&mut self, seq: u64, handle: Handle) {
-        let (Ok(place) | Err(place)) = self.place(seq);
-        if place == 0 {
-            let next = self.held.front().map_or(self.seen.top() + 1, |(seq, _)| *seq);
+    /// Adds a cached payload. If it becomes the first, the gap up to the next payload is recorded as
+    /// uncached.
+    pub(super) fn insert(&mut self, seq: u64, handle: Handle) {
+        let (Ok(index) | Err(index)) = self.search(seq);
+        if index == 0 {
+            let next = self.cached.front().map_or(self.seen.top() + 1, |(seq, _)| *seq);
             if seq + 1 < next {
-                self.unheld.add(seq + 1, next - 1);
+                self.uncached.add(seq + 1, next - 1);
                 let missing: SmallVec<[(u64, u64); 4]> = self.seen.missing().within(seq, next).collect();
-                missing.into_iter().for_each(|(first, last)| self.unheld.remove(first, last));
+                for (first, last) in missing {
+                    self.uncached.remove(first, last);
+                }
             }
         }
-        if place == self.held.len() {
-            self.held.push_back((seq, handle));
+
+        if index == self.cached.len() {
+            self.cached.push_back((seq, handle));
         } else {
-            self.held.insert(place, (seq, handle));
+            self.cached.insert(index, (seq, handle));
         }
     }
 
-    /// Forgets which numbers below the first payload are not held: a state does not list them.
-    pub(super) fn forget_unheld(&mut self) {
-        let low = self.held.front().map_or(u64::MAX, |(seq, _)| *seq);
-        self.unheld.remove(0, low - 1);
+    /// Drops the uncached ranges below the first payload, because a [`State`] does not list them.
+    pub(super) fn trim_uncached(&mut self) {
+        let low = self.cached.front().map_or(u64::MAX, |(seq, _)| *seq);
+        self.uncached.remove(0, low - 1);
     }
 
-    /// What this node has of the epoch, from a number on.
+    /// Describes the cached messages, starting at sequence number `from`.
     pub(in crate::broadcast) fn state(&self, origin: NodeId, from: u64, now: Time) -> State {
-        let low = self.held.front().map_or(1, |(seq, _)| *seq).max(from);
+        let low = self.cached.front().map_or(1, |(seq, _)| *seq).max(from);
         let missing = self.seen.missing().within(low, u64::MAX);
-        let all = self.list(origin, missing.chain(self.unheld.within(low, u64::MAX)).collect(), now);
+        let all =
+            self.state_with_gaps(origin, missing.chain(self.uncached.within(low, u64::MAX)).collect(), now);
         State { from: from.min(all.top), ..all }
     }
 
-    /// What this node has received of the epoch, without regard to what it holds.
+    /// Describes the received messages, whether or not they are still cached.
     pub(in crate::broadcast) fn received(&self, origin: NodeId, now: Time) -> State {
-        self.list(origin, self.seen.missing().as_slice().iter().copied().collect(), now)
+        self.state_with_gaps(origin, self.seen.missing().as_slice().iter().copied().collect(), now)
     }
 
-    fn list(&self, origin: NodeId, mut gaps: SmallVec<[(u64, u64); 4]>, now: Time) -> State {
+    fn state_with_gaps(&self, origin: NodeId, mut gaps: SmallVec<[(u64, u64); 4]>, now: Time) -> State {
         gaps.sort_unstable();
         let more = gaps.len() > STATE_GAPS_MAX;
         gaps.truncate(STATE_GAPS_MAX);
-        let (low, top) = (self.held.front().map_or(0, |(seq, _)| *seq), self.seen.top());
+        let low = self.cached.front().map_or(0, |(seq, _)| *seq);
+        let top = self.seen.top();
         let idle = u32::try_from(self.ages.age_of(top, now).as_millis()).unwrap_or(u32::MAX);
         State { origin, epoch: self.epoch, before: 0, low, top, idle, from: 0, more, gaps }
     }

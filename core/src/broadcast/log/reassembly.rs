@@ -1,4 +1,4 @@
-//! Reassembly of items that were cut into fragments (rule C8).
+//! Reassembly of fragmented items (rule C8).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -13,32 +13,32 @@ use crate::wire::{Fragment, Payload};
 
 /// The unfinished items of one receiver.
 ///
-/// It keeps at most [`REASSEMBLIES_MAX`]. The fragment of a further item is dropped, unless nothing has come of another one for a
-/// second, which then gives way: of many items that come at once, some are finished first.
+/// At most [`REASSEMBLIES_MAX`] are kept. Fragments of further items are dropped unless a stale item can be
+/// evicted, so that some items complete even if many arrive concurrently.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::broadcast) struct Reassembly {
-    oldest_first: VecDeque<Unfinished>,
+    oldest_first: VecDeque<PartialItem>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Unfinished {
+struct PartialItem {
     id: Payload,
     /// The number of fragments that the item has.
     count: u8,
     /// One bit for each fragment that was received.
-    have: u128,
+    received_mask: u128,
     bytes: Vec<u8>,
     /// The length of the last fragment, once it was received.
     last_len: usize,
-    /// The time at which a fragment came last.
-    came: Time,
+    /// The time at which the latest fragment arrived.
+    last_fragment_at: Time,
 }
 
-/// An item of which nothing has come for this time gives way to another one.
-const STALE: Duration = Duration::from_secs(1);
+/// An item may be evicted after this long without a fragment.
+const STALE_AFTER: Duration = Duration::from_secs(1);
 
 impl Reassembly {
-    /// Makes a reassembly without unfinished items.
+    /// Creates an empty reassembly buffer.
     #[must_use]
     pub(in crate::broadcast) fn new() -> Self {
         Self::default()
@@ -54,44 +54,48 @@ impl Reassembly {
         fragment: &Fragment<'_>,
         now: Time,
     ) -> Option<Vec<u8>> {
-        let known = |unfinished: &Unfinished| unfinished.id == id && unfinished.count == fragment.count;
-        let place = match self.oldest_first.iter().position(known) {
-            Some(place) => place,
+        let known = |partial: &PartialItem| partial.id == id && partial.count == fragment.count;
+        let index = match self.oldest_first.iter().position(known) {
+            Some(index) => index,
             None => self.begin(id, fragment, now)?,
         };
-        let unfinished = &mut self.oldest_first[place];
-        unfinished.came = now;
+
+        let partial = &mut self.oldest_first[index];
+        partial.last_fragment_at = now;
         let start = usize::from(fragment.index) * FRAGMENT_BYTES;
-        unfinished.bytes[start..start + fragment.bytes.len()].copy_from_slice(fragment.bytes);
-        unfinished.have |= 1 << fragment.index;
+        partial.bytes[start..start + fragment.bytes.len()].copy_from_slice(fragment.bytes);
+        partial.received_mask |= 1 << fragment.index;
         if fragment.index + 1 == fragment.count {
-            unfinished.last_len = fragment.bytes.len();
+            partial.last_len = fragment.bytes.len();
         }
-        if unfinished.missing() != 0 {
+
+        if partial.missing() != 0 {
             return None;
         }
-        let mut whole = self.oldest_first.remove(place)?;
+
+        let mut whole = self.oldest_first.remove(index)?;
         whole.bytes.truncate((usize::from(whole.count) - 1) * FRAGMENT_BYTES + whole.last_len);
         Some(whole.bytes)
     }
 
-    /// One bit for each missing fragment of an unfinished item; `None` if no fragment of the item was received.
+    /// One bit for each missing fragment of an unfinished item; `None` if no fragment of the item was
+    /// received.
     #[must_use]
     pub(in crate::broadcast) fn missing(&self, id: Payload) -> Option<u128> {
-        let unfinished = self.oldest_first.iter().find(|unfinished| unfinished.id == id)?;
-        Some(unfinished.missing())
+        let partial = self.oldest_first.iter().find(|partial| partial.id == id)?;
+        Some(partial.missing())
     }
 
-    /// The numbers of the unfinished messages of an epoch, each with whether a fragment of it has come lately.
-    pub(in crate::broadcast) fn begun(
+    /// Returns the sequence numbers of an epoch's partial messages, and whether each got a fragment recently.
+    pub(in crate::broadcast) fn partial_messages(
         &self,
         origin: NodeId,
         epoch: u64,
         now: Time,
     ) -> impl Iterator<Item = (u64, bool)> {
-        self.oldest_first.iter().filter_map(move |unfinished| match unfinished.id {
+        self.oldest_first.iter().filter_map(move |partial| match partial.id {
             Payload::Broadcast(id) if (id.origin, id.epoch) == (origin, epoch) => {
-                Some((id.seq, now.since(unfinished.came) < STALE))
+                Some((id.seq, now.since(partial.last_fragment_at) < STALE_AFTER))
             }
             Payload::Broadcast(_) | Payload::StoreWrite(_) => None,
         })
@@ -101,7 +105,7 @@ impl Reassembly {
     #[inline]
     pub(in crate::broadcast) fn remove(&mut self, id: Payload) {
         if !self.oldest_first.is_empty() {
-            self.oldest_first.retain(|unfinished| unfinished.id != id);
+            self.oldest_first.retain(|partial| partial.id != id);
         }
     }
 
@@ -114,20 +118,30 @@ impl Reassembly {
     fn begin(&mut self, id: Payload, fragment: &Fragment<'_>, now: Time) -> Option<usize> {
         self.remove(id);
         if self.oldest_first.len() == REASSEMBLIES_MAX {
-            let stale =
-                self.oldest_first.iter().position(|unfinished| now.since(unfinished.came) >= STALE)?;
+            let stale = self
+                .oldest_first
+                .iter()
+                .position(|partial| now.since(partial.last_fragment_at) >= STALE_AFTER)?;
             self.oldest_first.remove(stale);
         }
+
         let bytes = alloc::vec![0; usize::from(fragment.count) * FRAGMENT_BYTES];
-        let unfinished = Unfinished { id, count: fragment.count, have: 0, bytes, last_len: 0, came: now };
-        self.oldest_first.push_back(unfinished);
+        let partial = PartialItem {
+            id,
+            count: fragment.count,
+            received_mask: 0,
+            bytes,
+            last_len: 0,
+            last_fragment_at: now,
+        };
+        self.oldest_first.push_back(partial);
         Some(self.oldest_first.len() - 1)
     }
 }
 
-impl Unfinished {
+impl PartialItem {
     const fn missing(&self) -> u128 {
-        !self.have & (u128::MAX >> (u128::BITS - self.count as u32))
+        !self.received_mask & (u128::MAX >> (u128::BITS - self.count as u32))
     }
 }
 
@@ -146,19 +160,22 @@ mod tests {
     }
 
     #[test]
-    fn an_item_is_cut_and_put_together_in_any_order() {
+    fn fragments_are_reassembled_in_any_order() {
         let bytes: Vec<u8> = (0..5_000_u32).map(|i| i.to_le_bytes()[0]).collect();
-        let mut pieces: Vec<_> = fragments(&bytes).expect("short enough").collect();
-        assert_eq!(pieces.len(), 5);
-        pieces.reverse();
+        let mut shuffled: Vec<_> = fragments(&bytes).expect("short enough").collect();
+        assert_eq!(shuffled.len(), 5);
+
+        shuffled.reverse();
         let mut reassembly = Reassembly::new();
-        for piece in &pieces[..4] {
-            assert_eq!(reassembly.add(id(3), piece, NOW), None);
-            assert_eq!(reassembly.add(id(3), piece, NOW), None, "a repeated piece changes nothing");
+        for fragment in &shuffled[..4] {
+            assert_eq!(reassembly.add(id(3), fragment, NOW), None);
+            assert_eq!(reassembly.add(id(3), fragment, NOW), None, "duplicates are ignored");
         }
         assert_eq!(reassembly.missing(id(3)), Some(1));
-        assert_eq!(reassembly.add(id(3), &pieces[4], NOW), Some(bytes));
+
+        assert_eq!(reassembly.add(id(3), &shuffled[4], NOW), Some(bytes));
         assert_eq!(reassembly, Reassembly::new());
+
         assert!(fragments(&[]).is_none());
         assert!(fragments(&[0; 73 * 1_024]).is_none());
     }
@@ -168,21 +185,24 @@ mod tests {
     }
 
     #[test]
-    fn an_item_of_which_nothing_comes_any_more_gives_way() {
+    fn stale_item_is_evicted_when_buffer_is_full() {
         let mut reassembly = Reassembly::new();
-        (0..=16).for_each(|seq| assert_eq!(reassembly.add(id(seq), &first_of(2), NOW), None));
+        for seq in 0..=16 {
+            assert_eq!(reassembly.add(id(seq), &first_of(2), NOW), None);
+        }
         assert_eq!(
             (reassembly.missing(id(0)), reassembly.missing(id(16))),
             (Some(2), None),
-            "it is not begun"
+            "the item above the limit is dropped"
         );
-        reassembly.add(id(16), &first_of(2), NOW + STALE);
+
+        reassembly.add(id(16), &first_of(2), NOW + STALE_AFTER);
         assert_eq!((reassembly.missing(id(0)), reassembly.missing(id(16))), (None, Some(2)));
     }
 
     // Rule C8.
     #[test]
-    fn a_wrong_fragment_does_not_block_an_item() {
+    fn invalid_fragment_does_not_block_item() {
         let mut reassembly = Reassembly::new();
         reassembly.add(id(1), &first_of(9), NOW);
         reassembly.add(id(1), &first_of(2), NOW);

@@ -1,5 +1,5 @@
-//! The numbers of one epoch of one origin that are missing here (rule C1): a highest number, and the ranges below it that have
-//! not been received. All other numbers up to the highest one have been received, or are not wanted any more.
+//! The seen set of one epoch of one origin: the highest sequence number, and the missing ranges below it
+//! (rule C1). All other messages up to that number were received or are no longer needed.
 
 use alloc::vec::Vec;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::limits::RANGES_MAX;
 
-/// A list of ranges of numbers, ascending and apart from each other.
+/// Sorted inclusive ranges that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ranges {
     all: Vec<(u64, u64)>,
@@ -31,8 +31,8 @@ impl Ranges {
     }
 
     pub(crate) fn contains(&self, number: u64) -> bool {
-        let place = self.all.partition_point(|(_, last)| *last < number);
-        self.all.get(place).is_some_and(|(first, _)| *first <= number)
+        let index = self.all.partition_point(|(_, last)| *last < number);
+        self.all.get(index).is_some_and(|(first, _)| *first <= number)
     }
 
     /// The parts of the ranges within `first` and `last`.
@@ -49,19 +49,20 @@ impl Ranges {
 
     /// Adds a range that does not overlap any other. Ranges that touch become one.
     pub(crate) fn add(&mut self, first: u64, last: u64) {
-        let place = self.all.partition_point(|(_, end)| *end < first);
-        let touches_next = self.all.get(place).is_some_and(|(begin, _)| last + 1 == *begin);
-        let touches_former = place > 0 && self.all[place - 1].1 + 1 == first;
-        match (touches_former, touches_next) {
+        let index = self.all.partition_point(|(_, end)| *end < first);
+        let touches_next = self.all.get(index).is_some_and(|(begin, _)| last + 1 == *begin);
+        let touches_previous = index > 0 && self.all[index - 1].1 + 1 == first;
+
+        match (touches_previous, touches_next) {
             (true, true) => {
-                self.all[place - 1].1 = self.all[place].1;
-                self.all.remove(place);
+                self.all[index - 1].1 = self.all[index].1;
+                self.all.remove(index);
             }
-            (true, false) => self.all[place - 1].1 = last,
-            (false, true) => self.all[place].0 = first,
+            (true, false) => self.all[index - 1].1 = last,
+            (false, true) => self.all[index].0 = first,
             // Most lists never have a second range, and `insert` would allocate room for four.
             (false, false) if self.all.capacity() == 0 => self.all = alloc::vec![(first, last)],
-            (false, false) => self.all.insert(place, (first, last)),
+            (false, false) => self.all.insert(index, (first, last)),
         }
     }
 
@@ -72,22 +73,23 @@ impl Ranges {
         if start >= end {
             return;
         }
+
         let before = (self.all[start].0 < first).then(|| (self.all[start].0, first - 1));
         let after = (self.all[end - 1].1 > last).then(|| (last + 1, self.all[end - 1].1));
         self.all.splice(start..end, before.into_iter().chain(after));
     }
 }
 
-/// The numbers that are missing of one epoch of one origin.
+/// The seen set of one epoch of one origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Seen {
     top: u64,
     missing: Ranges,
 }
 
-/// The result of taking a number.
+/// The result of inserting a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Take {
+pub(crate) enum SeenResult {
     /// The number was missing, or is above all that were known.
     New,
     /// The number was received before, or is not wanted.
@@ -97,12 +99,12 @@ pub(crate) enum Take {
 }
 
 impl Seen {
-    /// Begins an epoch of which all numbers up to `top` are not wanted.
+    /// Creates a set in which all sequence numbers up to `top` count as seen.
     pub(crate) const fn new(top: u64) -> Self {
         Self { top, missing: Ranges::of(Vec::new()) }
     }
 
-    /// Restores what was written to disk.
+    /// Restores a persisted set.
     pub(crate) const fn restore(top: u64, missing: Ranges) -> Self {
         Self { top, missing }
     }
@@ -125,7 +127,8 @@ impl Seen {
         seq <= self.top && !self.missing.contains(seq)
     }
 
-    /// Learns that the numbers up to `top` exist. Returns false if that is no news, or if there is no room for one more range.
+    /// Records that the sequence numbers up to `top` exist. Returns false if they were already known, or if
+    /// the limit on ranges is reached.
     pub(crate) fn learn(&mut self, top: u64) -> bool {
         let extends = self.missing.as_slice().last().is_some_and(|(_, last)| *last == self.top);
         if top <= self.top || !extends && self.missing.as_slice().len() >= RANGES_MAX {
@@ -136,27 +139,29 @@ impl Seen {
         true
     }
 
-    /// Takes a number. The unknown numbers before it become missing.
-    pub(crate) fn take(&mut self, seq: u64) -> Take {
+    /// Marks a sequence number as received. Unknown numbers below it become missing.
+    pub(crate) fn insert(&mut self, seq: u64) -> SeenResult {
         if seq > self.top {
             if seq > self.top + 1 && !self.learn(seq - 1) {
-                return Take::Full;
+                return SeenResult::Full;
             }
             self.top = seq;
-            return Take::New;
+            return SeenResult::New;
         }
+
         if !self.missing.contains(seq) {
-            return Take::Known;
+            return SeenResult::Known;
         }
-        // To take a number out of the middle of a range makes two of it.
+
+        // Removing a number from the middle of a range splits the range.
         if self.missing.as_slice().len() >= RANGES_MAX && self.missing.contains(seq - 1) {
-            return Take::Full;
+            return SeenResult::Full;
         }
         self.missing.remove(seq, seq);
-        Take::New
+        SeenResult::New
     }
 
-    /// Ends the wait for the missing numbers from `first` to `last`, and returns them.
+    /// Removes and returns the missing ranges between `first` and `last`.
     pub(crate) fn give_up(&mut self, first: u64, last: u64) -> Vec<(u64, u64)> {
         let given_up = self.missing.within(first, last).collect();
         self.missing.remove(first, last);
@@ -169,7 +174,7 @@ impl Seen {
             assert!(*first > after && first <= last, "ranges are in order, apart, and not empty");
             after = last + 1;
         }
-        assert!(after <= self.top + 1, "what is missing lies up to the highest number");
+        assert!(after <= self.top + 1, "no gap exceeds the highest sequence number");
         assert!(self.missing.as_slice().len() <= RANGES_MAX + 1, "ranges are bounded");
     }
 }
@@ -179,22 +184,23 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn seen(taken: &[u64]) -> Seen {
+    fn seen(received: &[u64]) -> Seen {
         let mut seen = Seen::new(0);
-        for seq in taken {
-            assert_eq!([seen.take(*seq), seen.take(*seq)], [Take::New, Take::Known], "{seq}");
+        for seq in received {
+            assert_eq!([seen.insert(*seq), seen.insert(*seq)], [SeenResult::New, SeenResult::Known], "{seq}");
             seen.check();
         }
         seen
     }
 
     #[test]
-    fn numbers_in_any_order_leave_what_is_missing() {
+    fn out_of_order_inserts_leave_correct_gaps() {
         #[track_caller]
-        fn check(taken: &[u64], contiguous: u64, missing: &[(u64, u64)]) {
-            let seen = seen(taken);
+        fn check(received: &[u64], contiguous: u64, missing: &[(u64, u64)]) {
+            let seen = seen(received);
             assert_eq!((seen.contiguous(), seen.missing().as_slice()), (contiguous, missing));
         }
+
         check(&[1, 2, 3], 3, &[]);
         check(&[3], 0, &[(1, 2)]);
         check(&[3, 1, 2], 3, &[]);
@@ -203,28 +209,37 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_is_not_wanted_any_more() {
+    fn numbers_declared_lost_count_as_seen() {
         let mut seen = seen(&[10]);
         assert_eq!(seen.give_up(3, 12), [(3, 9)]);
-        assert_eq!((seen.take(4), seen.take(2), seen.contiguous()), (Take::Known, Take::New, 0));
+        assert_eq!(
+            (seen.insert(4), seen.insert(2), seen.contiguous()),
+            (SeenResult::Known, SeenResult::New, 0)
+        );
     }
 
     // Rule C1.
     #[test]
-    fn a_number_that_needs_one_range_too_many_is_not_taken_and_nothing_is_given_up() {
+    fn insert_above_range_limit_is_rejected_without_losing_gaps() {
         let mut seen = Seen::new(0);
         let mut seqs = (2..).step_by(2);
-        assert!(seqs.by_ref().take(RANGES_MAX).all(|seq| seen.take(seq) == Take::New));
+        assert!(seqs.by_ref().take(RANGES_MAX).all(|seq| seen.insert(seq) == SeenResult::New));
         let next = seqs.next().expect("there is no last number");
-        assert_eq!(seen.take(next), Take::Full);
+        assert_eq!(seen.insert(next), SeenResult::Full);
         assert_eq!(seen.missing().as_slice().len(), RANGES_MAX);
-        assert_eq!((seen.take(1), seen.take(next)), (Take::New, Take::New), "there is room again");
+        assert_eq!(
+            (seen.insert(1), seen.insert(next)),
+            (SeenResult::New, SeenResult::New),
+            "there is room again"
+        );
     }
 
     proptest! {
         #[test]
-        fn ranges_are_a_set(steps in prop::collection::vec((any::<bool>(), 1..60_u64, 0..9_u64), 0..60)) {
-            let (mut ranges, mut set) = (Ranges::default(), std::collections::BTreeSet::new());
+        fn ranges_match_btree_set(steps in prop::collection::vec((any::<bool>(), 1..60_u64, 0..9_u64), 0..60)) {
+            let mut ranges = Ranges::default();
+            let mut set = std::collections::BTreeSet::new();
+
             for (adds, first, len) in steps {
                 let last = first + len;
                 if !adds {
@@ -234,11 +249,14 @@ mod tests {
                     ranges.add(first, last);
                     set.extend(first..=last);
                 }
+
                 let all: Vec<u64> = ranges.as_slice().iter().flat_map(|(first, last)| *first..=*last).collect();
                 prop_assert_eq!(all, set.iter().copied().collect::<Vec<_>>());
                 prop_assert!(ranges.as_slice().windows(2).all(|pair| pair[0].1 + 1 < pair[1].0));
+
                 let within: Vec<u64> = ranges.within(10, 20).flat_map(|(first, last)| first..=last).collect();
                 prop_assert_eq!(within, set.range(10..=20).copied().collect::<Vec<_>>());
+
                 let other = Ranges::of(vec![(5, 12), (14, 30)]);
                 let common: Vec<u64> = ranges.common(&other).iter().flat_map(|(first, last)| *first..=*last).collect();
                 let expected = set.iter().copied().filter(|number| other.contains(*number));

@@ -6,41 +6,41 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::cache::{Cache, Fresh, Handle};
+use super::cache::{Cache, Handle, NewMessage};
 use crate::base::time::Time;
 use crate::wire::StoreWrite;
 
-/// The time for which a parcel is kept to serve members that lack some of it.
-const KEPT: Duration = Duration::from_secs(30);
+/// How long a store payload is cached for retransmissions.
+const RETENTION: Duration = Duration::from_secs(30);
 
 /// The store payloads whose bytes are in the cache.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::broadcast) struct StorePayloads {
-    places: BTreeMap<StoreWrite, Handle>,
+    handles: BTreeMap<StoreWrite, Handle>,
     oldest_first: VecDeque<(Time, StoreWrite)>,
 }
 
 impl StorePayloads {
     pub(super) fn find(&self, id: StoreWrite) -> Option<Handle> {
-        self.places.get(&id).copied()
+        self.handles.get(&id).copied()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.places.len()
+        self.handles.len()
     }
 
     /// Adds a store payload to the cache.
-    pub(in crate::broadcast) fn keep(
+    pub(in crate::broadcast) fn insert(
         &mut self,
         id: StoreWrite,
-        parcel: &Fresh<'_>,
+        payload: &NewMessage<'_>,
         cache: &mut Cache,
         now: Time,
     ) -> Handle {
-        // It counts as a message that was delivered, and that the application does not see.
-        let handle = cache.insert(&Fresh { hidden: true, ..*parcel }, now);
+        // The cache treats a store payload as a delivered message that is hidden from the application.
+        let handle = cache.insert(&NewMessage { hidden: true, ..*payload }, now);
         cache.deliver(handle);
-        self.places.insert(id, handle);
+        self.handles.insert(id, handle);
         self.oldest_first.push_back((now, id));
         handle
     }
@@ -50,14 +50,15 @@ impl StorePayloads {
     pub(in crate::broadcast) fn evict(&mut self, bytes_max: usize, cache: &mut Cache, now: Time) {
         let mut index = 0;
         while let Some(&(since, id)) = self.oldest_first.get(index)
-            && (now.since(since) >= KEPT || cache.parcel_bytes() > bytes_max)
+            && (now.since(since) >= RETENTION || cache.store_bytes() > bytes_max)
         {
-            if self.find(id).is_some_and(|handle| !cache.is_spare(handle)) {
+            if self.find(id).is_some_and(|handle| !cache.is_evictable(handle)) {
                 index += 1;
                 continue;
             }
+
             self.oldest_first.remove(index);
-            if let Some(handle) = self.places.remove(&id) {
+            if let Some(handle) = self.handles.remove(&id) {
                 cache.remove(handle);
             }
         }

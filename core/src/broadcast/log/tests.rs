@@ -21,7 +21,7 @@ struct Harness {
 }
 
 impl Harness {
-    /// A node that joined at time zero. It is called at 1 000 s.
+    /// Creates the log of a node that joined at time zero, with the clock at 1 000 s.
     fn new(order: Order) -> Self {
         let mut config = Config::lan("test");
         config.broadcast.order = order;
@@ -29,7 +29,9 @@ impl Harness {
     }
 
     fn with<R>(&mut self, call: impl FnOnce(&mut Log, &Ctx<'_>) -> R) -> R {
-        let (mut out, mut stats, mut signals) = (Outbox::new(), Stats::default(), Signals::default());
+        let mut out = Outbox::new();
+        let mut stats = Stats::default();
+        let mut signals = Signals::default();
         let mut link = Link::new(0, ME, Incarnation { epoch: 7, counter: 0 }, 0, 1_400);
         let cx = Ctx {
             extended: &crate::ExtendedConfig::default(),
@@ -44,21 +46,23 @@ impl Harness {
             forwarded: None,
             backoff: 1,
         };
+
         call(&mut self.log, &cx)
     }
 
-    /// Takes a message that was sent `age` seconds ago.
-    fn take_old(&mut self, epoch: u64, seq: u64, age: u64) -> InsertResult {
-        let (id, item) = (id(epoch, seq).into(), encode_item("t", b"x"));
-        let fresh = Fresh { id, item: &item, age: Duration::from_secs(age), hops: 1, hidden: false };
-        self.with(|log, cx| log.take(&fresh, cx))
+    /// Inserts a message that was sent `age` seconds ago.
+    fn insert_aged(&mut self, epoch: u64, seq: u64, age: u64) -> InsertResult {
+        let id = id(epoch, seq).into();
+        let item = encode_item("t", b"x");
+        let message = NewMessage { id, item: &item, age: Duration::from_secs(age), hops: 1, hidden: false };
+        self.with(|log, cx| log.insert(&message, cx))
     }
 
-    fn take(&mut self, epoch: u64, seq: u64) -> bool {
-        matches!(self.take_old(epoch, seq, 0), InsertResult::New(_))
+    fn insert(&mut self, epoch: u64, seq: u64) -> bool {
+        matches!(self.insert_aged(epoch, seq, 0), InsertResult::New(_))
     }
 
-    /// Hears that the messages up to `top` exist, and have for `age` seconds.
+    /// Reports that the messages up to `top` have existed for `age` seconds.
     fn learn(&mut self, epoch: u64, top: u64, age: u64) -> bool {
         self.with(|log, cx| log.learn(id(epoch, top), Duration::from_secs(age), cx))
     }
@@ -67,18 +71,19 @@ impl Harness {
         self.with(|log, cx| log.give_up(OTHER, epoch, range, cx));
     }
 
-    /// The events since the last call, as texts: `1:5` is ready, `lost 1:2-4`, `used`, `below`, `waits`, `store 1`. News are left out.
+    /// Drains the events as strings: `1:5` (ready), `lost 1:2-4`, `used`, `below`, `waits` and `store 1`.
+    /// Skips `Event::OriginUpdated`.
     fn events(&mut self) -> Vec<String> {
         let mut texts = Vec::new();
         while let Some(event) = self.log.pop_event() {
             texts.push(match event {
-                Event::News(_) => continue,
-                Event::Waits(_) => "waits".into(),
+                Event::OriginUpdated(_) => continue,
+                Event::AwaitsPreviousEpoch(_) => "waits".into(),
                 Event::EpochUsed => "used".into(),
-                Event::IsBelow(_) => "below".into(),
+                Event::EpochRegressed(_) => "below".into(),
                 Event::Lost(run) => format!("lost {}:{}-{}", run.epoch, run.first, run.last),
                 Event::Ready(handle) => {
-                    let cached = self.log.cache.get(handle).expect("what is ready is kept");
+                    let cached = self.log.cache.get(handle).expect("a ready message is cached");
                     let MessageId { epoch, seq, .. } = cached.id.into();
                     let text = format!("{epoch}:{seq}");
                     self.log.cache.deliver(handle);
@@ -87,6 +92,7 @@ impl Harness {
                 Event::Store { serial, .. } => format!("store {serial}"),
             });
         }
+
         self.log.check();
         texts
     }
@@ -95,9 +101,9 @@ impl Harness {
         self.log.get(OTHER, epoch).map_or(Vec::new(), |known| known.seen.missing().as_slice().to_vec())
     }
 
-    /// What the log states of an epoch: the lowest number that is held, the highest one that is known, and the gaps.
+    /// Returns the lowest cached sequence number of an epoch, the highest known one, and the gaps.
     fn state(&self, epoch: u64) -> (u64, u64, Vec<(u64, u64)>) {
-        let state = self.log.get(OTHER, epoch).expect("it is open").state(OTHER, 0, self.now);
+        let state = self.log.get(OTHER, epoch).expect("the epoch is open").state(OTHER, 0, self.now);
         (state.low, state.top, state.gaps.to_vec())
     }
 }
@@ -107,92 +113,96 @@ fn id(epoch: u64, seq: u64) -> MessageId {
 }
 
 #[test]
-fn by_arrival_every_message_is_ready_once_and_when_it_comes() {
+fn arrival_order_delivers_immediately_and_once() {
     let mut harness = Harness::new(Order::Arrival);
-    assert_eq!([3, 1, 3, 1].map(|seq| harness.take(1, seq)), [true, true, false, false]);
+    assert_eq!([3, 1, 3, 1].map(|seq| harness.insert(1, seq)), [true, true, false, false]);
     assert_eq!(harness.events(), ["1:3", "1:1"]);
     assert_eq!(harness.missing(1), [(2, 2)]);
     assert!(harness.log.has(id(1, 3).into()) && !harness.log.has(id(1, 2).into()));
 }
 
 #[test]
-fn in_order_a_message_is_ready_when_nothing_is_missing_before_it() {
+fn origin_order_holds_messages_until_gaps_are_filled() {
     let mut harness = Harness::new(Order::Origin);
     for seq in [3, 2, 1] {
-        harness.take(1, seq);
+        harness.insert(1, seq);
     }
     assert_eq!(harness.events(), ["1:1", "1:2", "1:3"]);
 }
 
 #[test]
-fn what_is_given_up_is_reported_before_the_messages_that_waited_for_it() {
+fn loss_is_reported_before_later_messages_are_delivered() {
     let mut harness = Harness::new(Order::Origin);
-    harness.take(1, 1);
-    harness.take(1, 4);
+    harness.insert(1, 1);
+    harness.insert(1, 4);
     harness.events();
     harness.give_up(1, (1, u64::MAX));
     assert_eq!(harness.events(), ["lost 1:2-3", "1:4"]);
-    assert!(!harness.take(1, 2), "what was lost is never delivered");
+    assert!(!harness.insert(1, 2), "a lost message is never delivered");
 }
 
 #[test]
-fn numbers_that_are_heard_of_are_missing_until_they_come() {
+fn announced_messages_are_missing_until_received() {
     let mut harness = Harness::new(Order::Arrival);
-    harness.take(1, 1);
+    harness.insert(1, 1);
     assert!(harness.learn(1, 3, 0));
     assert_eq!(harness.missing(1), [(2, 3)]);
-    harness.take(1, 3);
+    harness.insert(1, 3);
     assert_eq!(harness.missing(1), [(2, 2)]);
 }
 
 #[test]
-fn nobody_is_told_of_the_loss_of_what_was_sent_before_this_node_joined() {
+fn loss_of_messages_before_join_is_not_reported() {
     for (history, wanted) in [(History::Cached, true), (History::SinceJoin, false)] {
         let mut harness = Harness::new(Order::Origin);
         harness.config.broadcast.history = history;
         harness.learn(1, 4, 2_000);
-        harness.take(1, 6);
+        harness.insert(1, 6);
         assert_eq!(harness.missing(1), if wanted { vec![(1, 5)] } else { vec![(5, 5)] }, "{history:?}");
         assert!(harness.events().is_empty(), "6 waits for 5");
+
         harness.give_up(1, (1, u64::MAX));
         assert_eq!(harness.events(), ["lost 1:5-5", "1:6"]);
-        assert_eq!(matches!(harness.take_old(2, 3, 2_000), InsertResult::New(_)), wanted);
+        assert_eq!(matches!(harness.insert_aged(2, 3, 2_000), InsertResult::New(_)), wanted);
     }
 }
 
 #[test]
-fn by_arrival_two_epochs_are_open_and_a_third_ends_the_oldest() {
+fn third_epoch_closes_the_oldest() {
     let mut harness = Harness::new(Order::Arrival);
     for (epoch, seq) in [(1, 1), (1, 3), (2, 1), (1, 2), (2, 3)] {
-        assert!(harness.take(epoch, seq));
+        assert!(harness.insert(epoch, seq));
     }
     assert_eq!(harness.events(), ["1:1", "1:3", "2:1", "1:2", "2:3"]);
+
     harness.learn(1, 5, 0);
-    harness.take(3, 1);
+    harness.insert(3, 1);
     assert_eq!(harness.events(), ["lost 1:4-5", "3:1"]);
-    assert!(!harness.take(1, 6) && harness.take(2, 2));
+    assert!(!harness.insert(1, 6) && harness.insert(2, 2));
 }
 
 #[test]
-fn in_order_the_messages_of_an_epoch_wait_for_the_last_ones_of_the_former() {
+fn origin_order_holds_new_epoch_until_previous_is_complete() {
     let mut harness = Harness::new(Order::Origin);
-    harness.take(1, 1);
-    harness.take(1, 3);
-    harness.take(2, 1);
-    assert_eq!(harness.events(), ["1:1", "waits"], "others may know later ones of epoch 1");
-    harness.take(1, 2);
+    harness.insert(1, 1);
+    harness.insert(1, 3);
+    harness.insert(2, 1);
+    assert_eq!(harness.events(), ["1:1", "waits"], "epoch 1 may have more messages");
+
+    harness.insert(1, 2);
     assert_eq!(harness.events(), ["1:2", "1:3"]);
     harness.with(|log, cx| log.end_waiting(OTHER, cx));
     assert_eq!(harness.events(), ["2:1"]);
-    assert!(!harness.take(1, 4), "no message of the former epoch follows");
+
+    assert!(!harness.insert(1, 4), "no message of the former epoch follows");
     assert_eq!(harness.events(), ["lost 1:4-4"]);
 }
 
 #[test]
-fn own_messages_that_this_process_has_not_sent_show_a_used_epoch() {
+fn unknown_local_message_reveals_epoch_reuse() {
     let mut harness = Harness::new(Order::Arrival);
     let own = harness.log.next_id();
-    assert!(own.seq == 1 && harness.log.is_own(ME, 7) && !harness.log.is_own(ME, 6));
+    assert!(own.seq == 1 && harness.log.is_local(ME, 7) && !harness.log.is_local(ME, 6));
     harness.with(|log, cx| log.learn(own, Duration::ZERO, cx));
     assert!(harness.events().is_empty());
     harness.with(|log, cx| log.learn(MessageId { seq: 2, ..own }, Duration::ZERO, cx));
@@ -202,14 +212,14 @@ fn own_messages_that_this_process_has_not_sent_show_a_used_epoch() {
 }
 
 #[test]
-fn an_epoch_at_the_end_of_its_range_is_never_opened() {
-    // Rule A3: the latest epoch ends the ones before, so one forged state would silence its origin for ever.
+fn out_of_range_epoch_is_never_opened() {
+    // A new epoch closes older ones, so one forged state could silence its origin permanently (rule A3).
     for order in [Order::Arrival, Order::Origin] {
         for epoch in [1 << 63, u64::MAX] {
             let mut harness = Harness::new(order);
-            harness.take(1, 1);
-            assert!(!harness.learn(epoch, 5, 0), "nobody is asked for it");
-            assert!(harness.take(1, 2));
+            harness.insert(1, 1);
+            assert!(!harness.learn(epoch, 5, 0), "nothing is requested");
+            assert!(harness.insert(1, 2));
             assert_eq!(harness.events(), ["1:1", "1:2"]);
         }
     }
@@ -217,40 +227,41 @@ fn an_epoch_at_the_end_of_its_range_is_never_opened() {
 
 // Rule A3.
 #[test]
-fn a_stored_set_with_an_epoch_at_the_end_of_its_range_is_damaged() {
-    for (epoch, whole) in [((1_u64 << 63) - 1, Some(())), (1 << 63, None)] {
+fn seen_set_with_out_of_range_epoch_is_rejected() {
+    for (epoch, expected) in [((1_u64 << 63) - 1, Some(())), (1 << 63, None)] {
         let mut bytes = vec![2];
         for word in [OTHER.0, epoch, 1] {
             bytes.extend(word.to_le_bytes());
         }
         bytes.extend([0; 2]);
-        assert_eq!(Log::new(ME, 8).decode_seen(&bytes), whole);
+        assert_eq!(Log::new(ME, 8).decode_seen(&bytes), expected);
     }
 }
 
 // Rule C1.
 #[test]
-fn a_message_that_was_missing_before_a_restart_is_asked_for_after_it() {
-    // The disk tells no ages, and only what has been missing for a while is asked for.
+fn missing_message_is_requested_after_restart() {
+    // Ages are not persisted, and a message is requested only after it has been missing for a while.
     let mut harness = Harness::new(Order::Arrival);
-    harness.take(1, 2);
+    harness.insert(1, 2);
     let bytes = harness.log.encode_seen(Order::Arrival);
-    let mut again = Log::new(ME, 8);
-    assert_eq!(again.decode_seen(&bytes), Some(()));
-    again.join(Time::from_secs(5), &BroadcastConfig::relay());
+
+    let mut restarted = Log::new(ME, 8);
+    assert_eq!(restarted.decode_seen(&bytes), Some(()));
+    restarted.join(Time::from_secs(5), &BroadcastConfig::relay());
     let missing = |after: u64| -> Vec<(u64, u64)> {
-        again.missing_for(OTHER, 1, Duration::from_secs(1), Time::from_secs(5 + after)).collect()
+        restarted.missing_for(OTHER, 1, Duration::from_secs(1), Time::from_secs(5 + after)).collect()
     };
     assert_eq!((missing(0), missing(2)), (vec![], vec![(1, 1)]));
 }
 
 #[test]
-fn a_message_is_ready_when_the_set_that_holds_it_is_durable() {
+fn delivery_waits_for_durable_seen_set() {
     let mut harness = Harness::new(Order::Arrival);
     harness.config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
-    harness.take(1, 1);
-    harness.take(1, 2);
-    assert_eq!(harness.events(), ["store 1"], "one writing is under way at a time");
+    harness.insert(1, 1);
+    harness.insert(1, 2);
+    assert_eq!(harness.events(), ["store 1"], "only one write is in flight");
     harness.with(|log, cx| log.on_stored(1, cx));
     assert_eq!(harness.events(), ["1:1", "store 2"]);
     harness.with(|log, cx| log.on_stored(2, cx));
@@ -258,16 +269,17 @@ fn a_message_is_ready_when_the_set_that_holds_it_is_durable() {
 }
 
 #[test]
-fn a_set_that_is_written_while_a_third_epoch_begins_can_be_restored() {
+fn seen_set_written_while_third_epoch_opens_is_restorable() {
     let mut harness = Harness::new(Order::Arrival);
     harness.config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
     for (epoch, seq) in [(1, 2), (2, 1)] {
-        harness.take(epoch, seq);
+        harness.insert(epoch, seq);
     }
     harness.with(|log, cx| log.on_stored(1, cx));
     harness.with(|log, cx| log.on_stored(2, cx));
     harness.events();
-    harness.take(3, 1);
+
+    harness.insert(3, 1);
     let stored = core::iter::from_fn(|| harness.log.pop_event());
     let bytes =
         stored.filter_map(|event| if let Event::Store { bytes, .. } = event { Some(bytes) } else { None });
@@ -277,55 +289,64 @@ fn a_set_that_is_written_while_a_third_epoch_begins_can_be_restored() {
 }
 
 #[test]
-fn a_state_lists_what_is_missing_and_what_was_dropped() {
+fn state_lists_missing_and_evicted_messages() {
     let mut harness = Harness::new(Order::Arrival);
     for seq in [2, 3, 6, 7] {
-        harness.take(1, seq);
+        harness.insert(1, seq);
     }
     harness.events();
     assert_eq!(harness.state(1), (2, 7, vec![(4, 5)]));
+
     harness.give_up(1, (4, 4));
     assert_eq!(harness.state(1), (2, 7, vec![(4, 4), (5, 5)]));
-    let two = harness.log.cache.bytes() / 2;
-    harness.log.shrink(two);
+
+    let half = harness.log.cache.bytes() / 2;
+    harness.log.shrink(half);
     harness.events();
-    assert_eq!(harness.state(1), (6, 7, vec![]), "the oldest go first");
-    harness.take(1, 1);
+    assert_eq!(harness.state(1), (6, 7, vec![]), "the oldest are evicted first");
+
+    harness.insert(1, 1);
     harness.events();
-    assert_eq!(harness.state(1), (1, 7, vec![(2, 4), (5, 5)]), "what an older one uncovers is listed again");
+    assert_eq!(harness.state(1), (1, 7, vec![(2, 4), (5, 5)]), "gaps above message 1 reappear");
 }
 
 #[test]
-fn a_fingerprint_changes_with_the_highest_number_and_ends_with_the_membership() {
+fn fingerprint_tracks_highest_sequence_number_and_membership() {
     let mut harness = Harness::new(Order::Arrival);
     assert_eq!(harness.log.fingerprint(OTHER), None);
-    harness.take(1, 2);
+
+    harness.insert(1, 2);
     let before = harness.log.fingerprint(OTHER);
-    harness.take(1, 1);
+    harness.insert(1, 1);
     assert_eq!(harness.log.fingerprint(OTHER), before, "a message below the top changes nothing");
     harness.learn(1, 3, 0);
     assert_ne!(harness.log.fingerprint(OTHER), before);
+
     harness.events();
     harness.with(|log, cx| log.on_absent(OTHER, cx));
     assert!(harness.log.fingerprint(OTHER).is_none() && harness.log.cache.len() == 0);
+
     assert!(!harness.log.on_present(OTHER, |epoch| epoch == 0) && harness.log.fingerprint(OTHER).is_none());
     assert!(harness.log.on_present(OTHER, |_| true) && harness.log.fingerprint(OTHER).is_some());
-    assert!(!harness.take(1, 2), "what was seen is remembered");
+    assert!(!harness.insert(1, 2), "the seen set is kept");
 }
 
 #[test]
-fn an_absent_origin_above_the_limit_evicts_the_first() {
+fn oldest_absent_origin_is_evicted_at_limit() {
     let mut harness = Harness::new(Order::Arrival);
-    let message = |origin| MessageId { origin: NodeId(origin), epoch: 1, seq: 1 }.into();
+    let id_of = |origin| MessageId { origin: NodeId(origin), epoch: 1, seq: 1 }.into();
     let item = encode_item("t", b"x");
+
     for origin in 10..=10 + ABSENT_MAX as u64 {
-        assert_eq!(harness.log.has(message(10)), origin > 10);
-        let fresh = Fresh { id: message(origin), item: &item, age: Duration::ZERO, hops: 1, hidden: false };
+        assert_eq!(harness.log.has(id_of(10)), origin > 10);
+        let message =
+            NewMessage { id: id_of(origin), item: &item, age: Duration::ZERO, hops: 1, hidden: false };
         harness.with(|log, cx| {
-            log.take(&fresh, cx);
+            log.insert(&message, cx);
             log.on_absent(NodeId(origin), cx);
         });
     }
-    assert!(!harness.log.has(message(10)), "the message may be delivered again");
-    assert!(harness.log.has(message(11)));
+
+    assert!(!harness.log.has(id_of(10)), "the message may be delivered again");
+    assert!(harness.log.has(id_of(11)));
 }

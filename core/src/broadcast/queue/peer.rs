@@ -20,22 +20,22 @@ use crate::wire::{
 pub(in crate::broadcast) struct Transmission {
     /// The payload, which may have been dropped since.
     pub(in crate::broadcast) handle: Handle,
-    pub(in crate::broadcast) errand: ForwardTask,
-    /// The fragments that are still to be sent, one bit for each. Without any the message is offered.
-    pub(in crate::broadcast) pieces: u128,
+    pub(in crate::broadcast) task: ForwardTask,
+    /// A bit mask of the unsent fragments. If it is zero, only an offer is sent.
+    pub(in crate::broadcast) fragment_mask: u128,
 }
 
-/// What has become of a transmission that is not acknowledged.
+/// The status of an unacknowledged transmission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::broadcast) enum Fate {
-    /// It is queued here or in the network, so a retransmission would only queue behind it.
+pub(in crate::broadcast) enum TransmissionStatus {
+    /// The transmission is queued here or in the network, so a retransmission would only queue behind it.
     Delayed {
         /// For how long the member has echoed nothing.
         silence: Duration,
     },
-    /// It or its acknowledgement is probably lost.
+    /// The transmission or its acknowledgement is probably lost.
     Lost,
-    /// It was dropped, because the member has stopped responding.
+    /// The transmission was dropped, because the member has stopped responding.
     Abandoned,
 }
 
@@ -46,25 +46,25 @@ pub(super) struct MarkerTags(pub(super) u64);
 impl MarkerTags {
     fn next(&mut self) -> u32 {
         self.0 = self.0.wrapping_add(1);
-        u32::try_from(hash64(&self.0.to_le_bytes()) >> 32).expect("half of the bits")
+        u32::try_from(hash64(&self.0.to_le_bytes()) >> 32).expect("32 bits fit in a u32")
     }
 }
 
-/// What waits for one member. Transmissions are numbered from 1, in the order in which they are queued.
+/// The send queue of one member. Transmissions are numbered from 1, in the order in which they are queued.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PeerQueue {
-    /// The time at which it is sent; `None` if nothing waits.
+    /// The next send time, or `None` if the queue is idle.
     pub(super) due: Option<Time>,
-    /// The times at which answers and messages were sent last.
-    pub(super) answered: Time,
-    pub(super) published: Time,
-    /// Until this time its datagrams are not batched.
+    /// The times at which the last acknowledgement and the last payload were sent.
+    pub(super) ack_sent_at: Time,
+    pub(super) payload_sent_at: Time,
+    /// Datagrams to this member are not batched until this time.
     pub(super) unbatched_until: Time,
-    pub(super) answers: Vec<(u32, Progress)>,
+    pub(super) acks: Vec<(u32, Progress)>,
     /// A cancelled transmission leaves a gap, so that the others keep their numbers.
     pub(super) transmissions: VecDeque<Option<Transmission>>,
     pub(super) path: Path,
-    /// The last transmission whose fate the relay waits for.
+    /// The last transmission whose outcome the relay waits for.
     pub(super) awaited: u64,
     /// The last transmission that responds to a request.
     pub(super) last_repair: u64,
@@ -74,7 +74,7 @@ pub(super) struct PeerQueue {
     pub(super) blocked: Option<(Time, Time)>,
 }
 
-/// A period of waiting ends after this long without any.
+/// A blocked period ends once no data has waited for the window for this long.
 pub(super) const BLOCKED_GAP: Duration = Duration::from_secs(2);
 
 impl PeerQueue {
@@ -88,7 +88,7 @@ impl PeerQueue {
         let has_data = !self.transmissions.is_empty();
         let needs_echo = self.path.is_full() || !self.path.has_passed(self.awaited);
 
-        // At the end of time, each poll would be due immediately (rule G3).
+        // At `Time::MAX`, each poll would be due immediately (rule G3).
         (has_data || needs_echo).then(|| self.path.next_wake(has_data)).filter(|at| *at < Time::MAX)
     }
 
@@ -115,9 +115,9 @@ impl PeerQueue {
         }
 
         let tag = tags.next();
-        let errand = ForwardTask::Relay { tag, arc: RingArc::RING };
+        let task = ForwardTask::Relay { tag, arc: RingArc::RING };
         let marker =
-            Publish { id: StoreWrite::new(to, 1, 0).into(), hops: 1, errand, content: Content::Offer };
+            Publish { id: StoreWrite::new(to, 1, 0).into(), hops: 1, errand: task, content: Content::Offer };
         if push(&marker.into()) {
             self.path.on_marker(tag, now);
         }
@@ -139,7 +139,7 @@ impl PeerQueue {
             let mut push_counted = |publish: Publish<'_>| {
                 let fits = push(&publish.into());
 
-                // Nobody echoes for a multicast group.
+                // A multicast group sends no echoes, so it has no congestion window.
                 if fits && to != NodeId::NOBODY {
                     self.path.on_sent(publish_bytes(&publish), now);
                 }
@@ -154,7 +154,7 @@ impl PeerQueue {
             }
             self.transmissions.pop_front();
             self.path.on_transmitted();
-            self.published = now;
+            self.payload_sent_at = now;
         }
 
         if !self.transmissions.is_empty() && !self.path.is_open(now) {
@@ -179,21 +179,21 @@ fn publish_bytes(publish: &Publish<'_>) -> usize {
     let content = match publish.content {
         Content::Offer => 0,
         Content::Whole(item) => item.bytes().len(),
-        Content::Piece(piece) => piece.bytes.len(),
+        Content::Piece(fragment) => fragment.bytes.len(),
     };
     PUBLISH_BYTES + content
 }
 
 impl Transmission {
-    /// Returns a response to a repair request. Its age only marks it, and is replaced when it is sent.
-    pub(in crate::broadcast) const fn repair(handle: Handle, pieces: u128) -> Self {
-        Self { handle, errand: ForwardTask::Keep { age: u32::MAX }, pieces }
+    /// Returns a response to a repair request. The age is a sentinel, which is replaced on sending.
+    pub(in crate::broadcast) const fn repair(handle: Handle, fragment_mask: u128) -> Self {
+        Self { handle, task: ForwardTask::Keep { age: u32::MAX }, fragment_mask }
     }
 
     /// Whether a local message stays pending while this is queued. The relay decides that itself, and repairs
     /// for unresponsive members could keep it pending indefinitely.
     const fn keeps_pending(&self) -> bool {
-        !matches!(self.errand, ForwardTask::Relay { .. } | ForwardTask::Keep { age: u32::MAX })
+        !matches!(self.task, ForwardTask::Relay { .. } | ForwardTask::Keep { age: u32::MAX })
     }
 
     pub(super) fn pin(&self, cache: &mut Cache) {
@@ -208,30 +208,32 @@ impl Transmission {
         }
     }
 
-    /// Puts a message, or its next fragments, into a datagram. Returns whether all of the transmission has been sent.
+    /// Adds the message, or its next fragments, to a datagram. Returns whether the transmission is complete.
     fn pack(&mut self, cached: &Cached, now: Time, push: &mut impl FnMut(Publish<'_>) -> bool) -> bool {
         let id = cached.id.into();
-        let errand = match self.errand {
+        let task = match self.task {
             ForwardTask::Keep { .. } => {
                 ForwardTask::Keep { age: u32::try_from(cached.age(now).as_millis()).unwrap_or(u32::MAX) }
             }
-            errand @ (ForwardTask::Relay { .. } | ForwardTask::Push { .. } | ForwardTask::Collect) => errand,
+            task @ (ForwardTask::Relay { .. } | ForwardTask::Push { .. } | ForwardTask::Collect) => task,
         };
-        let publish = |content| Publish { id, hops: cached.hops.saturating_add(1), errand, content };
+        let publish = |content| Publish { id, hops: cached.hops.saturating_add(1), errand: task, content };
+
         let item = cached.item();
-        if self.pieces == 0 {
+        if self.fragment_mask == 0 {
             return push(publish(Content::Offer));
         }
         if item.bytes().len() <= FRAGMENT_BYTES {
             return push(publish(Content::Whole(item)));
         }
-        for piece in fragments(item.bytes()).into_iter().flatten() {
-            let bit = 1 << piece.index;
-            if self.pieces & bit != 0 {
-                if !push(publish(Content::Piece(piece))) {
+
+        for fragment in fragments(item.bytes()).into_iter().flatten() {
+            let bit = 1 << fragment.index;
+            if self.fragment_mask & bit != 0 {
+                if !push(publish(Content::Piece(fragment))) {
                     return false;
                 }
-                self.pieces &= !bit;
+                self.fragment_mask &= !bit;
             }
         }
         true

@@ -1,5 +1,4 @@
-//! The parts of forward tasks that were given to delegates: by the tag that their answers carry, and by the time at which each
-//! is asked again.
+//! The delegated parts of forward tasks, indexed by tag and by retry deadline.
 
 use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
@@ -12,35 +11,35 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::RingArc;
 
-/// The key of the hashes: tags are random, so that nobody can choose them.
-const KEY: u64 = 0x9e37_79b9_7f4a_7c15;
+/// The hash key. A constant is safe, because tags are random and peers cannot choose them.
+const HASH_KEY: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// A part of a forward task that was given to a delegate.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Child {
-    /// The place of the forward task.
+    /// The slab index of the forward task.
     pub(super) task: u32,
     pub(super) to: NodeId,
     pub(super) arc: RingArc,
-    /// Whether the delegate has the message and brings it to the others of the arc.
-    pub(super) held: bool,
-    /// Whether others have its part, so that it answers for itself alone.
-    pub(super) alone: bool,
+    /// Whether the delegate has the message and is forwarding it to the rest of the arc.
+    pub(super) has_message: bool,
+    /// Whether the child covers only the delegate itself, and no other member of the arc.
+    pub(super) is_single: bool,
     /// Whether the message is offered and not sent, because the member may have it already.
-    pub(super) offers: bool,
-    /// Whether the message may go through a third member if the delegate is reached only so.
-    pub(super) may_go_round: bool,
-    /// Whether an answer was late.
+    pub(super) is_offer: bool,
+    /// Whether the message may be sent through a bridge if the delegate is not directly reachable.
+    pub(super) may_use_bridge: bool,
+    /// Whether an acknowledgement was overdue.
     pub(super) late: bool,
-    /// How often the delegate has said that it goes on.
-    pub(super) answers: u8,
-    /// The number of sends without an answer, and the time of the last one.
+    /// How often the delegate has reported that its task is still in progress.
+    pub(super) progress_reports: u8,
+    /// The number of unacknowledged sends, and the time of the last one.
     pub(super) sends: u8,
     pub(super) sent: Time,
     pub(super) due: Time,
-    /// The number of its latest transmission in the member's send queue.
+    /// The number of the latest transmission in the delegate's send queue.
     pub(super) transmission: u64,
-    /// Whether it has waited in a queue, so that its acknowledgement does not measure the round trip.
+    /// Whether the message was delayed in a queue, so that its acknowledgement is no round-trip sample.
     pub(super) was_delayed: bool,
 }
 
@@ -48,24 +47,23 @@ pub(super) struct Child {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Children {
     open: Lookup<u32, Child>,
-    /// When children are due. One that has ended, or is due later now, keeps its entry until then.
+    /// The deadlines. Entries of removed or rescheduled children are dropped lazily.
     due: BinaryHeap<Reverse<(Time, u32)>>,
 }
 
 impl Child {
-    /// A part of the forward task in this place, which is about to be sent.
+    /// Creates an unsent child of the forward task at index `task`.
     pub(super) const fn new(task: u32, to: NodeId, arc: RingArc, now: Time) -> Self {
-        let [held, alone, offers, may_go_round, late] = [false; 5];
         Self {
             task,
             to,
             arc,
-            held,
-            alone,
-            offers,
-            may_go_round,
-            late,
-            answers: 0,
+            has_message: false,
+            is_single: false,
+            is_offer: false,
+            may_use_bridge: false,
+            late: false,
+            progress_reports: 0,
             sends: 0,
             sent: now,
             due: now,
@@ -77,7 +75,7 @@ impl Child {
 
 impl Default for Children {
     fn default() -> Self {
-        Self { open: Lookup::new(KEY), due: BinaryHeap::new() }
+        Self { open: Lookup::new(HASH_KEY), due: BinaryHeap::new() }
     }
 }
 
@@ -90,7 +88,7 @@ impl Children {
         self.open.get(&tag)
     }
 
-    /// Adds the child that `make` returns, unless another one has this number. Returns whether it was added.
+    /// Adds the child that `make` returns, unless the tag is in use. Returns whether it was added.
     pub(super) fn add(&mut self, tag: u32, make: impl FnOnce() -> Child) -> bool {
         self.open.insert_with(tag, || {
             let child = make();
@@ -113,8 +111,8 @@ impl Children {
         self.remove_if(tag, |_| true)
     }
 
-    pub(super) fn remove_if(&mut self, tag: u32, is_it: impl Fn(&Child) -> bool) -> Option<Child> {
-        let child = self.open.remove_if(tag, is_it);
+    pub(super) fn remove_if(&mut self, tag: u32, predicate: impl Fn(&Child) -> bool) -> Option<Child> {
+        let child = self.open.remove_if(tag, predicate);
         if self.open.len() == 0 {
             self.due.clear();
         }
@@ -128,7 +126,7 @@ impl Children {
                 return Some(due);
             }
             if self.due.len() > 2 * self.open.len() {
-                self.forget_ended();
+                self.drop_stale_deadlines();
             } else {
                 self.due.pop();
             }
@@ -136,20 +134,20 @@ impl Children {
         None
     }
 
-    /// Drops the entries of children that have ended or are due later: one pass costs less than to pop each.
-    fn forget_ended(&mut self) {
+    /// Drops all stale deadlines. One pass is cheaper than popping each of them.
+    fn drop_stale_deadlines(&mut self) {
         let Self { open, due } = self;
         due.retain(|Reverse((due, tag))| open.get(tag).is_some_and(|child| child.due == *due));
     }
 
-    /// The next child that is due. It must end, or be made due later.
+    /// Returns the tag of the next child that is due. The caller must remove or reschedule that child.
     pub(super) fn pop_due(&mut self, now: Time) -> Option<u32> {
         self.next().filter(|due| *due <= now)?;
         self.due.pop().map(|Reverse((_, tag))| tag)
     }
 
-    /// The children of one delegate, in the order of their tags.
-    pub(super) fn of(&self, id: NodeId) -> Vec<u32> {
+    /// Returns the sorted tags of one delegate's children.
+    pub(super) fn tags_of(&self, id: NodeId) -> Vec<u32> {
         let all = self.open.sorted();
         all.into_iter().filter(|(_, child)| child.to == id).map(|(tag, _)| *tag).collect()
     }

@@ -6,13 +6,13 @@ use super::children::Child;
 use super::delegates::{add_child, bridge_to};
 use super::ring::position;
 use super::task::Task;
-use super::window::{AWAITED_FOR, AWAITED_MAX};
-use super::{KEPT, OPEN_MAX, PAUSE_MAX, Relay, TRIES};
+use super::window::{LATE_GRACE, LATE_GRACE_MAX};
+use super::{ATTEMPTS_MAX, OPEN_MAX, POLL_INTERVAL_MAX, Relay, TASK_RETENTION};
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
 use crate::broadcast::BroadcastCtx;
 use crate::broadcast::log::cache::Cached;
-use crate::broadcast::queue::{Fate, Load};
+use crate::broadcast::queue::{Load, TransmissionStatus};
 use crate::context::Signal;
 use crate::wire::{AckCount, RingArc};
 
@@ -25,175 +25,184 @@ const SPLIT_HELD_AFTER: u8 = 6;
 const LIGHT_LOAD_MAX: usize = 24 << 10;
 
 impl Relay {
-    pub(super) fn on_late(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) {
+    pub(super) fn on_late(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(child) = self.children.get(tag).copied() else { return };
-        if tools.peers.receiver(child.to).is_none() {
-            return self.give_up(tag, &child, tools);
+        if bcx.peers.receiver(child.to).is_none() {
+            return self.give_up(tag, &child, bcx);
         }
 
-        let overdue_at = child.sent + tools.timeout(child.to);
-        if child.sends == 1 && !child.held && !child.was_delayed && tools.cx.now < overdue_at {
-            return self.check_early(tag, &child, overdue_at, tools);
+        let overdue_at = child.sent + bcx.timeout(child.to);
+        if child.sends == 1 && !child.has_message && !child.was_delayed && bcx.cx.now < overdue_at {
+            return self.check_early(tag, &child, overdue_at, bcx);
         }
 
-        let load = self.load(&child, tools);
-        match tools.queue.inquire(child.to, child.transmission, load, tools.cx.now) {
-            Fate::Delayed { silence } => self.wait_for(tag, &child, silence, tools),
-            Fate::Lost => self.retry(tag, &child, tools),
-            Fate::Abandoned => self.give_up(tag, &child, tools),
+        let load = self.load(&child, bcx);
+        match bcx.queue.check_overdue(child.to, child.transmission, load, bcx.cx.now) {
+            TransmissionStatus::Delayed { silence } => self.wait_for(tag, &child, silence, bcx),
+            TransmissionStatus::Lost => self.retry(tag, &child, bcx),
+            TransmissionStatus::Abandoned => self.give_up(tag, &child, bcx),
         }
     }
 
-    /// Estimates the node's load, as if all open children had a message as long as this one's.
-    fn load(&self, child: &Child, tools: &BroadcastCtx<'_, '_>) -> Load {
-        let cached = self.tasks.get(child.task).and_then(|task| tools.log.cache.get(task.handle));
+    /// Estimates the node's load, assuming that all open children have messages of this child's size.
+    fn load(&self, child: &Child, bcx: &BroadcastCtx<'_, '_>) -> Load {
+        let cached = self.tasks.get(child.task).and_then(|task| bcx.log.cache.get(task.handle));
         let bytes = cached.map_or(0, Cached::len).min(FRAGMENT_BYTES) * self.children.len();
         if bytes > LIGHT_LOAD_MAX { Load::Heavy } else { Load::Light }
     }
 
-    /// Bypasses a delegate that is far behind before its timeout ends, which an earlier pause may have inflated.
-    fn check_early(&mut self, tag: u32, child: &Child, overdue_at: Time, tools: &mut BroadcastCtx<'_, '_>) {
-        let now = tools.cx.now;
+    /// Bypasses a lagging delegate without waiting for its timeout, which an earlier pause may have inflated.
+    fn check_early(&mut self, tag: u32, child: &Child, overdue_at: Time, bcx: &mut BroadcastCtx<'_, '_>) {
+        let now = bcx.cx.now;
         let waited = now.since(child.sent);
-        self.set_due(tag, overdue_at.min(now + AWAITED_FOR), tools);
+        self.set_due(tag, overdue_at.min(now + LATE_GRACE), bcx);
 
-        if waited >= AWAITED_FOR
-            && !is_heard(child, tools)
+        if waited >= LATE_GRACE
+            && !was_recently_heard(child, bcx)
             && self.tasks.get(child.task).is_some_and(|task| task.is_outlier(waited))
         {
-            self.mark_late(tag, tools);
-            self.split_around(tag, tools);
+            self.mark_late(tag, bcx);
+            self.split_around(tag, bcx);
         }
     }
 
     /// Waits for a message that is delayed and not lost. It stays pending, which pushes back on the
     /// application, unless only a few slow members are missing it.
-    fn wait_for(&mut self, tag: u32, child: &Child, silence: Duration, tools: &mut BroadcastCtx<'_, '_>) {
+    fn wait_for(&mut self, tag: u32, child: &Child, silence: Duration, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(task) = self.tasks.get(child.task) else { return };
-        let now = tools.cx.now;
-        let timeout = tools.timeout(child.to);
+        let now = bcx.cx.now;
+        let timeout = bcx.timeout(child.to);
         let waited = now.since(child.sent);
         let is_silent = silence >= timeout * SPLIT_AFTER.into();
         let has_reached_others = task.open < task.parts;
 
-        // A paused member must get no more arcs, and must not keep the tasks above it open. Its copy stays queued.
-        let is_paused = silence >= AWAITED_FOR.max(timeout * TRIES.into()) || tools.links.is_silent(child.to);
-        if is_paused && (has_reached_others || task.giver.is_some()) && !is_heard(child, tools) {
-            return self.give_up(tag, child, tools);
+        // A paused member must get no more arcs, and must not keep the tasks above it open. Its copy stays
+        // queued.
+        let is_paused =
+            silence >= LATE_GRACE.max(timeout * ATTEMPTS_MAX.into()) || bcx.links.is_silent(child.to);
+        if is_paused && (has_reached_others || task.parent.is_some()) && !was_recently_heard(child, bcx) {
+            return self.give_up(tag, child, bcx);
         }
 
         let is_straggler = child.late || task.is_outlier(waited) || is_silent && has_reached_others;
 
         // The backlog of a slow member is bounded. Repair delivers the rest at that member's pace.
         let limit = if self.len() >= OPEN_MAX * 3 / 4 {
-            AWAITED_FOR
-        } else if task.giver.is_none() {
-            AWAITED_MAX
+            LATE_GRACE
+        } else if task.parent.is_none() {
+            LATE_GRACE_MAX
         } else {
-            KEPT
+            TASK_RETENTION
         };
-        let is_far_behind = !task.is_addressed && waited >= limit && (is_straggler || task.giver.is_some());
+        let is_far_behind = !task.is_addressed && waited >= limit && (is_straggler || task.parent.is_some());
 
-        // If the local link is full, all delegates are silent, and offers to further members only add to that.
-        let may_bypass = child.held
+        // If the local link is full, all delegates are silent, and offers to further members only add to
+        // that.
+        let may_bypass = child.has_message
             || task.is_outlier(waited)
-            || waited >= PAUSE_MAX
-            || self.load(child, tools) == Load::Light;
+            || waited >= POLL_INTERVAL_MAX
+            || self.load(child, bcx) == Load::Light;
 
         let offset = task.offset;
         self.children.update(tag, |child| child.was_delayed = true);
-        self.set_due(tag, now + timeout.max(waited / 4), tools);
+        self.set_due(tag, now + timeout.max(waited / 4), bcx);
         if is_straggler {
-            self.mark_late(tag, tools);
+            self.mark_late(tag, bcx);
         }
-        if silence >= AWAITED_FOR.max(timeout * SPLIT_AFTER.into()) {
+        if silence >= LATE_GRACE.max(timeout * SPLIT_AFTER.into()) {
             // A shorter silence is usually the scheduler of a busy host, which needs batches most.
-            tools.queue.suspend_batching(child.to, now);
+            bcx.queue.suspend_batching(child.to, now);
         } else if !is_silent {
             // A flood must not evict the message from the cache while the member is catching up.
             self.window.prolong(offset, now);
         }
 
         // The other members of its part must not wait for a slow delegate.
-        if is_far_behind && tools.queue.cancel(child.to, child.transmission, tag) {
-            self.split_around(tag, tools);
-            self.close(tag, AckCount::missing(child.to), tools);
-        } else if is_silent && may_bypass || is_straggler && !child.held && waited >= PAUSE_MAX {
-            self.split_around(tag, tools);
+        if is_far_behind && bcx.queue.cancel(child.to, child.transmission, tag) {
+            self.split_around(tag, bcx);
+            self.close(tag, AckCount::missing(child.to), bcx);
+        } else if is_silent && may_bypass || is_straggler && !child.has_message && waited >= POLL_INTERVAL_MAX
+        {
+            self.split_around(tag, bcx);
         }
     }
 
     /// Retransmits a lost message, or asks a delegate that has it for its progress.
-    fn retry(&mut self, tag: u32, child: &Child, tools: &mut BroadcastCtx<'_, '_>) {
-        let Child { to, held, sends, .. } = *child;
+    fn retry(&mut self, tag: u32, child: &Child, bcx: &mut BroadcastCtx<'_, '_>) {
+        let Child { to, has_message, sends, .. } = *child;
         let Some(&Task { offset, .. }) = self.tasks.get(child.task) else { return };
-        let now = tools.cx.now;
+        let now = bcx.cx.now;
 
-        self.mark_late(tag, tools);
-        if sends >= if held { SPLIT_HELD_AFTER } else { SPLIT_AFTER } {
-            self.split_around(tag, tools);
+        self.mark_late(tag, bcx);
+        if sends >= if has_message { SPLIT_HELD_AFTER } else { SPLIT_AFTER } {
+            self.split_around(tag, bcx);
         }
 
-        let is_catching_up = is_heard(child, tools);
+        let is_catching_up = was_recently_heard(child, bcx);
         if is_catching_up && self.window.prolong(offset, now) {
-            // It keeps attempts for a retransmission, and for the fragments that it requests then.
-            self.children.update(tag, |child| child.sends = sends.min(TRIES - 2));
-        } else if sends >= TRIES || tools.links.is_silent(to) {
-            return self.give_up(tag, child, tools);
+            // Reserve two attempts: a retransmission, and the fragments that the delegate then requests.
+            self.children.update(tag, |child| child.sends = sends.min(ATTEMPTS_MAX - 2));
+        } else if sends >= ATTEMPTS_MAX || bcx.links.is_silent(to) {
+            return self.give_up(tag, child, bcx);
         }
 
-        if !held {
-            tools.links.on_repeat(to);
-            tools.queue.on_lost(to, child.transmission);
+        if !has_message {
+            bcx.links.on_retransmit(to);
+            bcx.queue.on_lost(to, child.transmission);
             if sends > 1 {
-                tools.queue.suspend_batching(to, now);
+                bcx.queue.suspend_batching(to, now);
             }
         }
-        self.send_again(tag, None, tools);
+        self.retransmit(tag, None, bcx);
     }
 
     /// Stops sending to a delegate, and reports it to the failure detector (rule C11).
-    fn give_up(&mut self, tag: u32, child: &Child, tools: &mut BroadcastCtx<'_, '_>) {
+    fn give_up(&mut self, tag: u32, child: &Child, bcx: &mut BroadcastCtx<'_, '_>) {
         let to = child.to;
-        self.mark_late(tag, tools);
-        if tools.peers.receiver(to).is_some() && !tools.links.is_silent(to) {
-            tools.links.silence(to);
-            tools.cx.signals.push(Signal::MemberSilent(to));
+        self.mark_late(tag, bcx);
+        if bcx.peers.receiver(to).is_some() && !bcx.links.is_silent(to) {
+            bcx.links.mark_silent(to);
+            bcx.cx.signals.push(Signal::MemberSilent(to));
         }
 
-        self.split_around(tag, tools);
-        let tally = if self.go_round(tag, tools) { AckCount::default() } else { AckCount::missing(to) };
-        self.close(tag, tally, tools);
+        self.split_around(tag, bcx);
+        let ack_count =
+            if self.send_via_bridge(tag, bcx) { AckCount::default() } else { AckCount::missing(to) };
+        self.close(tag, ack_count, bcx);
     }
 
     /// Lets the message leave the window without waiting for this child.
-    fn mark_late(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) {
+    fn mark_late(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(Child { task, late: false, .. }) = self.children.get(tag).copied() else { return };
         self.children.update(tag, |child| child.late = true);
         if let Some(task) = self.tasks.get_mut(task) {
-            task.prompt -= 1;
+            task.on_time -= 1;
         }
-        self.end_phase_if_late(task, tools);
+        self.end_phase_if_late(task, bcx);
     }
 
-    /// Gives a short message for a delegate that has stayed silent to another member, which may reach it (rule B17). Returns whether one has it.
-    fn go_round(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) -> bool {
-        let Some(Child { task: place, to, may_go_round: true, held: false, .. }) =
+    /// Sends a short message for a silent delegate through a bridge (rule B17). Returns whether it was sent.
+    fn send_via_bridge(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) -> bool {
+        let Some(Child { task: index, to, may_use_bridge: true, has_message: false, .. }) =
             self.children.get(tag).copied()
         else {
             return false;
         };
-        // Long ones would only fill a link that is too narrow.
-        let is_short = |task: &&mut Task| tools.log.cache.get(task.handle).is_some_and(|it| it.pieces() == 1);
-        let Some(task) = self.tasks.get_mut(place).filter(is_short) else { return false };
-        let Some(bridge) = bridge_to(to, tools) else { return false };
-        let arc = RingArc::at(position(to, tools.peers.zone(to)));
-        let behind = Child { offers: true, ..Child::new(place, bridge, arc, tools.cx.now) };
-        add_child(behind, task, &mut self.children, tools);
+
+        // Fragmented messages would only add load to a link that is too slow.
+        let is_short = |task: &&mut Task| {
+            bcx.log.cache.get(task.handle).is_some_and(|cached| cached.fragment_mask() == 1)
+        };
+        let Some(task) = self.tasks.get_mut(index).filter(is_short) else { return false };
+        let Some(bridge) = bridge_to(to, bcx) else { return false };
+
+        let arc = RingArc::at(position(to, bcx.peers.zone(to)));
+        let bridged = Child { is_offer: true, ..Child::new(index, bridge, arc, bcx.cx.now) };
+        add_child(bridged, task, &mut self.children, bcx);
         true
     }
 }
 
-fn is_heard(child: &Child, tools: &BroadcastCtx<'_, '_>) -> bool {
-    tools.peers.is_heard_since(child.to, tools.cx.now - AWAITED_FOR)
+fn was_recently_heard(child: &Child, bcx: &BroadcastCtx<'_, '_>) -> bool {
+    bcx.peers.is_heard_since(child.to, bcx.cx.now - LATE_GRACE)
 }

@@ -1,9 +1,9 @@
-//! The ring on which the members lie, and the way in which an arc of it is split among delegates (range-splitting broadcast:
-//! El-Ansary, Alima, Brand, Haridi, IPTPS 2003).
+//! The ring of members, and the splitting of an arc among delegates (range-splitting broadcast: El-Ansary,
+//! Alima, Brand, Haridi, IPTPS 2003).
 //!
-//! A position is a frozen hash of the zone, and behind it one of the id, so the members of a zone lie on one arc. Every node
-//! computes the ring from its own view. The parts of a split cover the whole arc and not a list of members, so a member that the
-//! splitting node does not know is reached if a delegate knows it.
+//! A position is a stable hash of the zone followed by a hash of the id, so each zone forms one arc. Every
+//! node computes the ring from its own view. Parts are ranges of positions rather than lists of members, so a
+//! member unknown to the splitting node is reached if a delegate knows it.
 
 use alloc::vec::Vec;
 
@@ -13,7 +13,7 @@ use crate::base::id::{HASH_OF_NOTHING, NodeId, hash64};
 use crate::membership::Peers;
 use crate::wire::RingArc;
 
-/// The number of bits of a position that the id takes; the zone takes the others.
+/// The number of low bits of a position that come from the id. The rest come from the zone.
 const ID_BITS: u32 = 48;
 
 /// The position of a member.
@@ -28,16 +28,16 @@ pub(in crate::broadcast) struct Ring {
     /// The version of the view that the ring was made from.
     version: Option<u64>,
     /// The position of this node, which is not among the members.
-    own: u64,
+    local_position: u64,
     members: Vec<(u64, NodeId)>,
-    /// The arc on which nobody was found last, and the version of the view then. The next message mostly comes with the same arc.
+    /// Caches the last arc found empty, with the view version. The next message usually has the same arc.
     empty: Option<(RingArc, u64)>,
     /// The arc that was split last, and its parts.
     split: Option<(RingArc, Split)>,
     parts: Vec<Part>,
 }
 
-/// A part of an arc, and the members on it, as places in the ring.
+/// A part of an arc, with the index range of its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::broadcast) struct Part {
     pub(in crate::broadcast) arc: RingArc,
@@ -48,23 +48,24 @@ pub(in crate::broadcast) struct Part {
 /// How an arc is split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::broadcast) struct Split {
-    /// A position that belongs to no part, beside that of the node that splits.
+    /// A position to exclude from all parts, in addition to this node's position.
     pub(in crate::broadcast) around: Option<u64>,
-    /// About how many parts there may be at most.
+    /// The approximate maximum number of parts.
     pub(in crate::broadcast) parts: usize,
     /// Whether a part should lie in one zone.
     pub(in crate::broadcast) by_zone: bool,
 }
 
-/// The least number of parts with which `count` members are reached in as few steps as with `most` parts.
-fn fan(count: usize, most: usize) -> usize {
-    let most = most.max(2);
-    let (mut depth, mut reach) = (1, most);
+/// Returns the smallest fan-out that reaches `count` members in as few steps as a fan-out of `parts_max`.
+fn min_fanout(count: usize, parts_max: usize) -> usize {
+    let parts_max = parts_max.max(2);
+    let mut depth = 1;
+    let mut reach = parts_max;
     while reach < count {
-        reach = reach.saturating_mul(most);
+        reach = reach.saturating_mul(parts_max);
         depth += 1;
     }
-    (1..most).find(|parts| parts.saturating_pow(depth) >= count).unwrap_or(most)
+    (1..parts_max).find(|parts| parts.saturating_pow(depth) >= count).unwrap_or(parts_max)
 }
 
 impl Ring {
@@ -76,14 +77,14 @@ impl Ring {
 
     /// Rebuilds the ring if the view has changed.
     #[inline]
-    pub(in crate::broadcast) fn follow(&mut self, peers: Peers<'_>, me: NodeId) {
+    pub(in crate::broadcast) fn refresh(&mut self, peers: Peers<'_>, me: NodeId) {
         if self.version != Some(peers.version()) {
-            self.renew(peers, me);
+            self.rebuild(peers, me);
         }
     }
 
-    fn renew(&mut self, peers: Peers<'_>, me: NodeId) {
-        self.own = position(me, peers.zone(me));
+    fn rebuild(&mut self, peers: Peers<'_>, me: NodeId) {
+        self.local_position = position(me, peers.zone(me));
         self.version = Some(peers.version());
         self.members.clear();
         self.members.reserve_exact(peers.others());
@@ -98,17 +99,18 @@ impl Ring {
         self.empty == Some((arc, peers.version())) || self.find_empty(arc, peers, me)
     }
 
-    /// Most members pass a message on to nobody. So the first question about a view is answered by a walk, and only the second one is
-    /// worth the ring.
+    /// Checks whether an arc is empty. Most members are leaves of the relay tree, so the first check of a
+    /// view scans the members, and only the second builds the ring.
     fn find_empty(&mut self, arc: RingArc, peers: Peers<'_>, me: NodeId) -> bool {
         let version = peers.version();
         let is_first = self.version != Some(version) && self.empty.is_none_or(|(_, then)| then != version);
         let is_empty = if is_first {
             !peers.receivers_with_zones().any(|(id, zone)| arc.contains(position(id, zone)))
         } else {
-            self.follow(peers, me);
+            self.refresh(peers, me);
             self.part(arc.first, arc.last).len() == 0
         };
+
         if is_empty {
             self.empty = Some((arc, version));
         }
@@ -117,7 +119,7 @@ impl Ring {
 
     /// Whether this node lies on an arc.
     pub(in crate::broadcast) const fn is_on(&self, arc: RingArc) -> bool {
-        arc.contains(self.own)
+        arc.contains(self.local_position)
     }
 
     /// The number of other members on an arc.
@@ -135,11 +137,12 @@ impl Ring {
         Part { arc: RingArc { first, last }, start, end: end.max(start) }
     }
 
-    /// Splits an arc into [`parts`](Self::parts) of about equally many members. Parts without a known member are left out (rule C9).
-    pub(in crate::broadcast) fn split(&mut self, arc: RingArc, cut: Split) {
-        if self.split != Some((arc, cut)) {
-            self.parts = self.compute(arc, cut);
-            self.split = Some((arc, cut));
+    /// Splits an arc into [`parts`](Self::parts) of similar size, omitting those without a known member (rule
+    /// C9).
+    pub(in crate::broadcast) fn split(&mut self, arc: RingArc, split: Split) {
+        if self.split != Some((arc, split)) {
+            self.parts = self.compute_parts(arc, split);
+            self.split = Some((arc, split));
         }
     }
 
@@ -148,11 +151,13 @@ impl Ring {
         &self.parts
     }
 
-    fn compute(&self, arc: RingArc, cut: Split) -> Vec<Part> {
-        let around = [Some(self.own), cut.around].into_iter().flatten();
+    fn compute_parts(&self, arc: RingArc, split: Split) -> Vec<Part> {
+        let around = [Some(self.local_position), split.around].into_iter().flatten();
         let mut around: SmallVec<[u64; 2]> = around.filter(|position| arc.contains(*position)).collect();
         around.sort_unstable();
-        let (mut sides, mut first) = (SmallVec::<[Part; 3]>::new(), Some(arc.first));
+
+        let mut sides = SmallVec::<[Part; 3]>::new();
+        let mut first = Some(arc.first);
         for position in around {
             if let Some(begin) = first.filter(|begin| *begin < position) {
                 sides.push(self.part(begin, position - 1));
@@ -160,13 +165,15 @@ impl Ring {
             first = position.checked_add(1).filter(|next| *next <= arc.last);
         }
         sides.extend(first.map(|first| self.part(first, arc.last)));
-        if cut.by_zone { self.split_zones(&sides, cut.parts) } else { self.balance(&sides, cut.parts) }
+
+        if split.by_zone { self.split_zones(&sides, split.parts) } else { self.balance(&sides, split.parts) }
     }
 
     /// Splits each side into parts, in proportion to its members.
-    fn balance(&self, sides: &[Part], most: usize) -> Vec<Part> {
+    fn balance(&self, sides: &[Part], parts_max: usize) -> Vec<Part> {
         let count: usize = sides.iter().map(Part::len).sum();
-        let parts = fan(count, most);
+        let parts = min_fanout(count, parts_max);
+
         let mut all = Vec::new();
         for side in sides.iter().filter(|side| side.len() > 0) {
             let share = ((parts * side.len() + count / 2) / count).clamp(1, side.len());
@@ -184,9 +191,11 @@ impl Ring {
 
     /// Splits the local zone evenly, and makes one part of each other zone. If there are many zones,
     /// neighbours share a part.
-    fn split_zones(&self, sides: &[Part], most: usize) -> Vec<Part> {
-        let own = self.own >> ID_BITS;
-        let (mut near, mut far) = (Vec::new(), Vec::new());
+    fn split_zones(&self, sides: &[Part], parts_max: usize) -> Vec<Part> {
+        let local_position = self.local_position >> ID_BITS;
+        let mut local_zone = Vec::new();
+        let mut remote_zones = Vec::new();
+
         for side in sides {
             let mut start = side.start;
             while start < side.end {
@@ -194,26 +203,29 @@ impl Ring {
                 let end =
                     self.members.partition_point(|(position, _)| position >> ID_BITS <= zone).min(side.end);
                 let first = if start == side.start { side.arc.first } else { zone << ID_BITS };
-                // What lies between two zones belongs to the former one.
-                let last = self.members.get(end).filter(|_| end < side.end);
+                // The gap between two zones belongs to the preceding zone.
+                let last = if end < side.end { self.members.get(end) } else { None };
                 let last = last.map_or(side.arc.last, |(next, _)| (next >> ID_BITS << ID_BITS) - 1);
+
                 let part = Part { arc: RingArc { first, last }, start, end };
-                if zone == own {
-                    near.push(part)
+                if zone == local_position {
+                    local_zone.push(part)
                 } else {
-                    far.push(part)
+                    remote_zones.push(part)
                 }
                 start = end;
             }
         }
-        let together = far.len().div_ceil(most.max(1)).max(1);
-        let mut all = self.balance(&near, most);
-        for zones in far.chunks(together) {
-            // Zones with a position between them that belongs to no part stay apart.
+
+        let zones_per_part = remote_zones.len().div_ceil(parts_max.max(1)).max(1);
+        let mut all = self.balance(&local_zone, parts_max);
+        for zones in remote_zones.chunks(zones_per_part) {
+            // Zones that are separated by an excluded position are not merged.
             let mut joined = zones[0];
             for zone in &zones[1..] {
                 if joined.arc.last.checked_add(1) == Some(zone.arc.first) {
-                    (joined.arc.last, joined.end) = (zone.arc.last, zone.end);
+                    joined.arc.last = zone.arc.last;
+                    joined.end = zone.end;
                 } else {
                     all.push(core::mem::replace(&mut joined, *zone));
                 }
@@ -223,21 +235,21 @@ impl Ring {
         all
     }
 
-    /// The delegate of a part: of its members one that `is_fit`, the first from a place that `draw` gives.
+    /// Chooses the delegate of a part: the first eligible member, starting at an index derived from `random`.
     pub(in crate::broadcast) fn delegate(
         &self,
         part: &Part,
-        draw: u64,
-        is_fit: impl Fn(NodeId) -> bool,
+        random: u64,
+        is_eligible: impl Fn(NodeId) -> bool,
     ) -> NodeId {
         /// The number of members that are tried.
-        const TRIES: usize = 8;
+        const CANDIDATES_MAX: usize = 8;
         let members = &self.members[part.start..part.end];
-        let start =
-            usize::try_from((u128::from(draw) * members.len() as u128) >> 64).expect("below the length");
-        let from_there = |step: usize| members[(start + step) % members.len()].1;
-        let mut tried = (0..members.len().min(TRIES)).map(from_there);
-        tried.find(|id| is_fit(*id)).unwrap_or_else(|| from_there(0))
+        let start = usize::try_from((u128::from(random) * members.len() as u128) >> 64)
+            .expect("the index is below the length");
+        let candidate = |step: usize| members[(start + step) % members.len()].1;
+        let mut tried = (0..members.len().min(CANDIDATES_MAX)).map(candidate);
+        tried.find(|id| is_eligible(*id)).unwrap_or_else(|| candidate(0))
     }
 }
 
@@ -258,9 +270,9 @@ mod tests {
     }
 
     #[test]
-    fn a_split_takes_as_few_steps_as_the_widest_one_with_as_few_parts_as_possible() {
+    fn fanout_is_smallest_that_keeps_minimum_depth() {
         assert_eq!(
-            [1, 2, 12, 13, 144, 145, 1_000, 10_000].map(|count| fan(count, 12)),
+            [1, 2, 12, 13, 144, 145, 1_000, 10_000].map(|count| min_fanout(count, 12)),
             [1, 2, 12, 4, 12, 6, 10, 10]
         );
     }
@@ -268,43 +280,48 @@ mod tests {
     proptest! {
         // Rule C9.
         #[test]
-        fn the_parts_cover_an_arc_once_except_for_the_positions_around_which_it_is_cut(
+        fn parts_cover_arc_exactly_once_except_excluded_positions(
             members in 1..200_u64, zones in 1..9_u64, parts in 2..13_usize, ends in any::<(u64, u64)>(),
-            cuts in (1..200_u64, prop::option::of(1..200_u64)), by_zone in any::<bool>()
+            excluded in (1..200_u64, prop::option::of(1..200_u64)), by_zone in any::<bool>()
         ) {
             let mut ring = ring(zones, members);
             let arc = RingArc { first: ends.0.min(ends.1), last: ends.0.max(ends.1) };
             let position_of = |id: u64| position(NodeId(id), &format!("zone {}", id % zones));
-            let (own, around) = (position_of(cuts.0), cuts.1.map(position_of));
+            let local_position = position_of(excluded.0);
+            let around = excluded.1.map(position_of);
+
             // A node is not on its own ring.
-            ring.own = own;
-            ring.members.retain(|(position, _)| *position != own);
+            ring.local_position = local_position;
+            ring.members.retain(|(position, _)| *position != local_position);
             ring.split(arc, Split { around, parts, by_zone });
             let split = ring.parts();
+
             for (position, id) in &ring.members {
                 let holders = split.iter().filter(|part| part.arc.contains(*position)).count();
                 let expected = arc.contains(*position) && around != Some(*position);
                 prop_assert_eq!(holders, usize::from(expected), "{}", id);
             }
-            for position in [Some(own), around].into_iter().flatten() {
+            for position in [Some(local_position), around].into_iter().flatten() {
                 prop_assert!(split.iter().all(|part| !part.arc.contains(position)), "no part contains the node that splits");
             }
             prop_assert!(by_zone || split.len() <= parts + 3);
+
             for part in split {
                 let delegate = ring.delegate(part, u64::MAX / 3, |_| false);
-                let place = ring.members.iter().find(|(_, id)| *id == delegate).expect("a member");
-                prop_assert!(part.arc.contains(place.0));
+                let index = ring.members.iter().find(|(_, id)| *id == delegate).expect("a member");
+                prop_assert!(part.arc.contains(index.0));
             }
         }
     }
 
     #[test]
-    fn a_part_lies_in_one_zone_if_zones_are_preferred() {
+    fn parts_stay_within_one_zone_if_zones_are_preferred() {
         let mut ring = ring(5, 100);
-        let own = ring.members.remove(0).0;
-        ring.own = own;
+        let local_position = ring.members.remove(0).0;
+        ring.local_position = local_position;
         ring.split(RingArc::RING, Split { around: None, parts: 12, by_zone: true });
         let split = ring.parts();
+
         let zones_of = |part: &Part| {
             let mut zones: Vec<u64> =
                 ring.members[part.start..part.end].iter().map(|(at, _)| at >> ID_BITS).collect();
@@ -313,7 +330,7 @@ mod tests {
         };
         assert!(split.iter().all(|part| zones_of(part).len() == 1));
         assert_eq!(
-            split.iter().filter(|part| zones_of(part) != [own >> ID_BITS]).count(),
+            split.iter().filter(|part| zones_of(part) != [local_position >> ID_BITS]).count(),
             4,
             "one for each other zone"
         );
@@ -321,7 +338,7 @@ mod tests {
 
     // Rule C11.
     #[test]
-    fn a_delegate_is_fit_if_one_of_the_next_members_is() {
+    fn delegate_selection_skips_ineligible_members() {
         let ring = ring(1, 20);
         let part = ring.part(0, u64::MAX);
         let chosen = ring.delegate(&part, 0, |id| id == ring.members[3].1);

@@ -13,61 +13,62 @@ use crate::wire::{AckCount, Payload, Progress};
 /// A member is slow if it takes this many times as long as the others.
 const STRAGGLER_FACTOR: u32 = 8;
 
-/// The obligation to bring one message to an arc.
+/// The task of forwarding one message to all members of an arc.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Task {
-    /// The member that delegated it, or `None` for a message of this node.
-    pub(super) giver: Option<Key>,
+    /// The member that delegated the task and its tag, or `None` for a local task.
+    pub(super) parent: Option<Key>,
     pub(super) id: Payload,
     pub(super) handle: Handle,
-    /// The number of children that have not ended, and of those among them that have not been late.
+    /// The number of open children, and how many of them are not late.
     pub(super) open: u32,
-    pub(super) prompt: u32,
-    /// The number of children that it has had.
+    pub(super) on_time: u32,
+    /// The total number of children, including closed ones.
     pub(super) parts: u32,
     /// The longest time that a child has taken for its first acknowledgement.
-    pub(super) others_took: Duration,
+    pub(super) slowest_ack: Duration,
     /// Whether the message must be durable here before the task can end.
     pub(super) awaits_disk: bool,
-    pub(super) ended: bool,
-    /// Whether the giver has asked for its end, on which a report may wait. Store payloads have none.
-    pub(super) asked: bool,
-    /// Whether it goes to chosen members, and not to all.
+    pub(super) completed: bool,
+    /// Whether the parent has polled for completion, on which a delivery report may depend. Always false for
+    /// store payloads, which have no reports.
+    pub(super) was_polled: bool,
+    /// Whether the message goes to selected members instead of all.
     pub(super) is_addressed: bool,
-    /// Whether it is the first phase of an own message, which ends here when all that remains is late.
-    pub(super) holds: bool,
-    /// The bytes that the message takes of the window until then, and when it entered the window.
-    pub(super) counted: Option<(usize, Time)>,
-    /// Where it stands among all bytes that have gone through the window; 0 if it has not.
+    /// Whether the task keeps a local message pending. It stops doing so once only late children remain.
+    pub(super) keeps_pending: bool,
+    /// The bytes that the message occupies in the window, and when it entered the window.
+    pub(super) window_entry: Option<(usize, Time)>,
+    /// The cumulative window offset of the message, or 0 if it bypassed the window.
     pub(super) offset: u64,
-    pub(super) tally: AckCount,
+    pub(super) ack_count: AckCount,
 }
 
 impl Task {
-    pub(super) fn new(giver: Option<Key>, id: Payload, handle: Handle) -> Self {
-        let tally = AckCount::default();
+    pub(super) fn new(parent: Option<Key>, id: Payload, handle: Handle) -> Self {
+        let ack_count = AckCount::default();
         Self {
-            giver,
+            parent,
             id,
             handle,
             open: 0,
-            prompt: 0,
+            on_time: 0,
             parts: 0,
-            others_took: Duration::ZERO,
+            slowest_ack: Duration::ZERO,
             awaits_disk: false,
-            ended: false,
-            asked: false,
+            completed: false,
+            was_polled: false,
             is_addressed: false,
-            holds: false,
-            counted: None,
+            keeps_pending: false,
+            window_entry: None,
             offset: 0,
-            tally,
+            ack_count,
         }
     }
 
-    /// What the end of a task of this node says about the replication of the store.
+    /// Returns the result of a completed local task for stall detection, if it is relevant there.
     pub(super) const fn outcome(&self) -> Option<Outcome> {
-        match (self.id.is_broadcast(), !self.is_addressed, self.tally.count) {
+        match (self.id.is_broadcast(), !self.is_addressed, self.ack_count.count) {
             (false, true, 0) => Some(Outcome::WriteFailed),
             (false, false, 0) => Some(Outcome::RepairFailed),
             (false, false, _) => Some(Outcome::Repaired),
@@ -78,13 +79,13 @@ impl Task {
     /// Whether a child that has `waited` is so far behind the others that later messages need not wait for it
     /// (rule C13). If the local link is the bottleneck, every path waits and one of them is always last.
     pub(super) fn is_outlier(&self, waited: Duration) -> bool {
-        let is_among_last = self.prompt < self.parts && self.prompt <= (self.parts / 3).max(1);
-        is_among_last && waited >= self.others_took * STRAGGLER_FACTOR
+        let is_among_last = self.on_time < self.parts && self.on_time <= (self.parts / 3).max(1);
+        is_among_last && waited >= self.slowest_ack * STRAGGLER_FACTOR
     }
 
     pub(super) fn progress(&self) -> Progress {
         match *self {
-            Self { ended: true, ref tally, .. } => Progress::Done(tally.clone()),
+            Self { completed: true, ref ack_count, .. } => Progress::Done(ack_count.clone()),
             Self { awaits_disk: true, .. } => Progress::Waits,
             _ => Progress::Held,
         }

@@ -11,16 +11,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::time::Time;
 
-const SIZE_FIRST: usize = 64 << 10;
-/// With less, the send queues run empty while they wait for the slowest path.
+const SIZE_INITIAL: usize = 64 << 10;
+/// With a smaller window, the send queues run empty while they wait for the slowest path.
 const SIZE_MIN: usize = 20 << 10;
 /// The window shrinks while messages take this much longer than the round trips explain.
 const BACKLOG_MAX: Duration = Duration::from_millis(400);
-/// What a message costs beside its bytes: about what a small datagram costs in a receiver's buffer.
+/// The overhead of a message, which approximates that of a small datagram in a receive buffer.
 const MESSAGE_COST: usize = 256;
-/// For how long a message that somebody lacks keeps later ones from pushing it out of the cache, and for how long if that member is heard.
-pub(super) const AWAITED_FOR: Duration = Duration::from_millis(250);
-pub(super) const AWAITED_MAX: Duration = Duration::from_secs(2);
+/// How long a message that a late member is missing is protected from eviction by later messages.
+pub(super) const LATE_GRACE: Duration = Duration::from_millis(250);
+/// The extended protection, which applies while that member is responsive.
+pub(super) const LATE_GRACE_MAX: Duration = Duration::from_secs(2);
 
 /// The window of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -29,23 +30,23 @@ pub(in crate::broadcast) struct Window {
     used: usize,
     /// The bytes of all messages so far.
     offset: u64,
-    /// The messages that have left the window and that late members lack, by their offsets, and when they are awaited.
+    /// The protection periods of messages that left the window before all members had them, by offset.
     late: BTreeMap<u64, Range<Time>>,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { size: SIZE_FIRST, used: 0, offset: 0, late: BTreeMap::new() }
+        Self { size: SIZE_INITIAL, used: 0, offset: 0, late: BTreeMap::new() }
     }
 }
 
-/// What a message of `len` bytes takes of the window.
+/// Returns the window space that a message of `len` bytes occupies.
 const fn cost(len: usize) -> usize {
     len + MESSAGE_COST
 }
 
 impl Window {
-    /// Whether a message of `len` bytes may start now. One always may.
+    /// Whether a message of `len` bytes may start now. An empty window admits any message.
     pub(in crate::broadcast) const fn has_room(&self, len: usize) -> bool {
         self.used == 0 || self.used + cost(len) <= self.size
     }
@@ -60,7 +61,7 @@ impl Window {
         self.offset
     }
 
-    /// Until when a message is awaited that more than `bytes` have followed.
+    /// Returns until when new messages must wait, if a protected message is more than `bytes` behind.
     pub(in crate::broadcast) fn waits_until(&mut self, bytes: u64, now: Time) -> Option<Time> {
         while self.late.first_key_value().is_some_and(|(_, awaited)| awaited.end <= now) {
             self.late.pop_first();
@@ -70,31 +71,37 @@ impl Window {
     }
 
     pub(in crate::broadcast) fn on_late(&mut self, offset: u64, now: Time) {
-        self.late.insert(offset, now..now + AWAITED_FOR);
+        self.late.insert(offset, now..now + LATE_GRACE);
     }
 
-    /// Awaits a message of a flood for longer, because a member that lacks it is heard. Returns whether it does.
+    /// Extends the protection of a message during a flood, because a member that is missing it is responsive.
+    /// Returns whether the extended protection applies.
     pub(in crate::broadcast) fn prolong(&mut self, offset: u64, now: Time) -> bool {
-        // Count from the oldest late message: nothing follows the latest ones while the flood waits for that one.
+        // Measure from the oldest late message, because the offset stops growing while the flood waits for
+        // it.
         let oldest = self.late.first_key_value().map_or(offset, |(oldest, _)| *oldest);
-        let is_flood = self.offset - oldest > SIZE_FIRST as u64;
-        let Some(awaited) = self.late.get_mut(&offset).filter(|_| is_flood) else { return false };
-        awaited.end = awaited.start + AWAITED_MAX;
+        let is_flood = self.offset - oldest > SIZE_INITIAL as u64;
+        if !is_flood {
+            return false;
+        }
+
+        let Some(awaited) = self.late.get_mut(&offset) else { return false };
+        awaited.end = awaited.start + LATE_GRACE_MAX;
         now < awaited.end
     }
 
-    /// Notes that nobody is asked for a message any more.
+    /// Removes the protection of a message whose task has completed.
     pub(in crate::broadcast) fn on_ended(&mut self, offset: u64) {
         self.late.remove(&offset);
     }
 
-    /// Notes that a message has arrived or was given up, after it has `waited` in queues. `most` is the maximum
-    /// size of the window.
-    pub(in crate::broadcast) fn close(&mut self, len: usize, waited: Duration, most: usize) {
+    /// Records that a message has arrived or was given up, after it has `waited` in queues. `size_max` is the
+    /// maximum size of the window.
+    pub(in crate::broadcast) fn close(&mut self, len: usize, waited: Duration, size_max: usize) {
         if waited > BACKLOG_MAX {
             self.size = self.size.saturating_sub(cost(len) / 2).max(SIZE_MIN);
-        } else if self.used >= self.size / 2 || self.size < SIZE_FIRST {
-            self.size = (self.size + cost(len)).min(most.max(SIZE_FIRST));
+        } else if self.used >= self.size / 2 || self.size < SIZE_INITIAL {
+            self.size = (self.size + cost(len)).min(size_max.max(SIZE_INITIAL));
         }
         self.used -= cost(len);
     }
@@ -106,7 +113,7 @@ mod tests {
 
     // Rule C13.
     #[test]
-    fn the_window_grows_until_messages_wait_in_the_queues() {
+    fn window_grows_until_messages_are_delayed() {
         let mut window = Window::default();
         for (waited, size) in [(BACKLOG_MAX, 1 << 20), (BACKLOG_MAX * 2, SIZE_MIN)] {
             for _ in 0..2_000 {
@@ -121,21 +128,21 @@ mod tests {
 
     // Rule C13.
     #[test]
-    fn the_latest_message_of_a_stalled_flood_is_awaited_as_long_as_the_oldest() {
+    fn stalled_flood_protects_latest_message_as_long_as_oldest() {
         let mut window = Window::default();
-        let [oldest, latest] = [100, SIZE_FIRST + 1].map(|len| {
+        let [oldest, latest] = [100, SIZE_INITIAL + 1].map(|len| {
             window.open(len);
             window.on_late(window.offset(), Time::ZERO);
             window.offset()
         });
         assert!(window.prolong(latest, Time::ZERO));
         window.on_ended(oldest);
-        window.open(SIZE_FIRST);
-        assert_eq!(window.waits_until(0, Time::ZERO + AWAITED_FOR), Some(Time::ZERO + AWAITED_MAX));
+        window.open(SIZE_INITIAL);
+        assert_eq!(window.waits_until(0, Time::ZERO + LATE_GRACE), Some(Time::ZERO + LATE_GRACE_MAX));
     }
 
     #[test]
-    fn one_message_of_any_length_may_always_be_under_way() {
+    fn empty_window_admits_message_of_any_size() {
         let mut window = Window::default();
         assert!(window.has_room(1 << 20));
         window.open(1 << 20);

@@ -1,7 +1,7 @@
-//! The marks, origin → highest numbers, as a table of the reconciliation (rule C3). Every ping carries the root of this
-//! table, so that even the last message of an origin that has fallen silent is found to be missing.
+//! Anti-entropy for the high-water marks of all origins (rule C3). Every ping carries the root fingerprint of
+//! this table, so that even the loss of an idle origin's last message is detected.
 //!
-//! An origin takes part with its present mark once it has been silent for `quiet_after`.
+//! An origin's current mark is compared once the origin has been idle for `quiet_after`.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -16,60 +16,61 @@ use crate::reconcile::{ItemFate, Table};
 use crate::wire::{Purpose, State, States};
 
 impl Repairs {
-    /// Notes that something new is known of an origin.
-    pub(super) fn touch(&mut self, origin: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
-        if self.marks.touch(origin, tools.cx.now) {
-            self.arm_quiet(tools);
+    /// Records a change to an origin's high-water mark.
+    pub(super) fn touch(&mut self, origin: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
+        if self.marks.touch(origin, bcx.cx.now) {
+            self.arm_quiet(bcx);
         }
     }
 
-    pub(super) fn arm_quiet(&self, tools: &mut BroadcastCtx<'_, '_>) {
-        if !tools.stopped {
-            self.marks.arm_quiet(Timer::Quiet, tools.deadlines, tools.cx);
+    pub(super) fn arm_quiet(&self, bcx: &mut BroadcastCtx<'_, '_>) {
+        if !bcx.stopped {
+            self.marks.arm_quiet(Timer::Quiet, bcx.deadlines, bcx.cx);
         }
     }
 
-    /// Puts the present marks of the origins that have been silent for long enough into the comparison.
-    pub(in crate::broadcast) fn on_quiet_due(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
-        while let Some(origin) = self.marks.pop_quiet(tools.cx) {
-            self.compare(origin, tools.log);
+    /// Updates the fingerprints of the origins that have been idle for long enough.
+    pub(in crate::broadcast) fn on_quiet_due(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
+        while let Some(origin) = self.marks.pop_quiet(bcx.cx) {
+            self.update_fingerprint(origin, bcx.log);
         }
-        self.arm_quiet(tools);
+        self.arm_quiet(bcx);
     }
 
-    /// Compares the mark of an origin from now on, because it is a member here again.
-    pub(in crate::broadcast) fn claim(&mut self, origin: NodeId, log: &Log) {
-        if !self.marks.busy().has(origin) {
-            self.compare(origin, log);
+    /// Includes an origin in anti-entropy, because it is a member again.
+    pub(in crate::broadcast) fn include_origin(&mut self, origin: NodeId, log: &Log) {
+        if !self.marks.recent_changes().has(origin) {
+            self.update_fingerprint(origin, log);
         }
     }
 
-    /// Puts the present mark of an origin into the comparison.
-    pub(super) fn compare(&mut self, origin: NodeId, log: &Log) {
+    /// Updates the fingerprint of an origin's high-water mark.
+    pub(super) fn update_fingerprint(&mut self, origin: NodeId, log: &Log) {
         self.marks.set(origin, log.fingerprint(origin));
     }
 
-    /// What is known of the origins of which something new was heard within this time.
+    /// Returns the states of the origins that have changed within this time.
     pub(super) fn recent(
         &self,
         within: Duration,
         purpose: Purpose,
-        tools: &BroadcastCtx<'_, '_>,
+        bcx: &BroadcastCtx<'_, '_>,
     ) -> Vec<State> {
-        let now = tools.cx.now;
-        let recent = self.marks.busy().iter().filter(|(_, heard)| now.since(*heard) <= within);
+        let now = bcx.cx.now;
+        let recent =
+            self.marks.recent_changes().iter().filter(|(_, changed_at)| now.since(*changed_at) <= within);
         let known =
-            recent.flat_map(|(origin, _)| tools.log.published(origin).map(move |epoch| (origin, epoch)));
+            recent.flat_map(|(origin, _)| bcx.log.published(origin).map(move |epoch| (origin, epoch)));
         known.map(|(origin, epoch)| state_of(origin, epoch, purpose, now)).collect()
     }
 
     /// Checks the invariants between the log and the marks.
     pub(in crate::broadcast) fn check(&self, log: &Log) {
         for (id, _) in log.all() {
-            let silent = !self.marks.busy().has(id);
-            assert!(!silent || self.marks.leaf(id) == log.fingerprint(id), "the mark of {id} is current");
+            let is_idle = !self.marks.recent_changes().has(id);
+            assert!(!is_idle || self.marks.leaf(id) == log.fingerprint(id), "the mark of {id} is current");
         }
-        self.marks.busy().check();
+        self.marks.recent_changes().check();
     }
 }
 
@@ -79,6 +80,7 @@ impl Table for Log {
         for epoch in self.published(id) {
             epoch.state(id, 0, now).put(&mut bytes);
         }
+
         if bytes.is_empty() {
             ItemFate::Empty
         } else if datagram.push(&States::of(Purpose::Tell, &bytes).into()) {

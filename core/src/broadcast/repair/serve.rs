@@ -11,27 +11,23 @@ use crate::config::Order;
 use crate::wire::{Purpose, Request, State};
 
 /// The maximum number of messages in one response.
-const SERVED_AT_ONCE: usize = 1_024;
+const RESPONSE_MESSAGES_MAX: usize = 1_024;
 /// The maximum number of fragmented messages in one response. The receiver reassembles only a few at a time.
-const LONG_AT_ONCE: u32 = 12;
+const RESPONSE_FRAGMENTED_MAX: u32 = 12;
 
 /// Sends the requested messages within the requester's rate limit, and reports those that are not cached.
-pub(in crate::broadcast) fn on_request(
-    from: NodeId,
-    request: &Request<'_>,
-    tools: &mut BroadcastCtx<'_, '_>,
-) {
-    let now = tools.cx.now;
-    tools.queue.suspend_batching(from, now);
+pub(in crate::broadcast) fn on_request(from: NodeId, request: &Request<'_>, bcx: &mut BroadcastCtx<'_, '_>) {
+    let now = bcx.cx.now;
+    bcx.queue.suspend_batching(from, now);
 
     let mut unknown = Vec::new();
-    let is_complete = queue_messages(from, request, &mut unknown, tools);
+    let is_complete = queue_messages(from, request, &mut unknown, bcx);
 
     // The states bypass the window, and show the requester that a delayed response will follow.
-    if !is_complete || !unknown.is_empty() || tools.queue.is_repairing(from, now) {
-        let mut states = known_states(request, tools);
+    if !is_complete || !unknown.is_empty() || bcx.queue.is_repairing(from, now) {
+        let mut states = known_states(request, bcx);
         states.append(&mut unknown);
-        send_states(from, Purpose::Answer(request.age), &states, tools);
+        send_states(from, Purpose::Answer(request.age), &states, bcx);
     }
 }
 
@@ -41,20 +37,20 @@ fn queue_messages(
     from: NodeId,
     request: &Request<'_>,
     unknown: &mut Vec<State>,
-    tools: &mut BroadcastCtx<'_, '_>,
+    bcx: &mut BroadcastCtx<'_, '_>,
 ) -> bool {
-    let now = tools.cx.now;
-    let rate = tools.settings().served_rate();
+    let now = bcx.cx.now;
+    let rate = bcx.settings().served_rate();
     let age = Duration::from_millis(request.age.into());
 
     // The request probably names the messages of the response that is still queued (rule C17).
-    let is_repairing = tools.queue.is_repairing(from, now);
+    let is_repairing = bcx.queue.is_repairing(from, now);
 
     let mut is_complete = true;
-    let mut left = SERVED_AT_ONCE;
-    let mut long = 0;
+    let mut remaining = RESPONSE_MESSAGES_MAX;
+    let mut fragmented = 0;
     for run in request.runs.iter() {
-        let Some(known) = tools.log.get(run.origin, run.epoch) else {
+        let Some(known) = bcx.log.get(run.origin, run.epoch) else {
             if !unknown.iter().any(|state| (state.origin, state.epoch) == (run.origin, run.epoch)) {
                 unknown.push(State::unknown(run.origin, run.epoch));
             }
@@ -62,29 +58,32 @@ fn queue_messages(
         };
 
         let before =
-            if request.history { 0 } else { tools.log.answer(run.origin, known, age, 0, now).before };
-        let held = known.held(run.first.max(before + 1), run.last);
-        let held: Vec<_> = match tools.settings().order {
-            Order::Arrival => held.rev().take(left).collect(),
-            Order::Origin => held.take(left).collect(),
+            if request.history { 0 } else { bcx.log.response_state(run.origin, known, age, 0, now).before };
+        let held = known.cached(run.first.max(before + 1), run.last);
+        let held: Vec<_> = match bcx.settings().order {
+            Order::Arrival => held.rev().take(remaining).collect(),
+            Order::Origin => held.take(remaining).collect(),
         };
 
         let mut served = 0;
         for (_, handle) in held {
-            let Some(cached) = tools.log.cache.get(handle) else { continue };
-            long += u32::from(cached.pieces() > 1);
-            if is_repairing || long > LONG_AT_ONCE || !tools.links.may_serve(from, cached.len(), rate, now) {
+            let Some(cached) = bcx.log.cache.get(handle) else { continue };
+            fragmented += u32::from(cached.fragment_mask() > 1);
+            if is_repairing
+                || fragmented > RESPONSE_FRAGMENTED_MAX
+                || !bcx.links.may_serve(from, cached.len(), rate, now)
+            {
                 // The rest is left to a later request.
-                tools.cx.stats.requests_ignored += 1;
+                bcx.cx.stats.requests_ignored += 1;
                 return false;
             }
 
-            let transmission = Transmission::repair(handle, cached.pieces() & request.pieces);
-            tools.queue.send(from, transmission, now, &mut tools.log.cache);
-            tools.queue.on_repair(from);
-            tools.cx.stats.broadcasts_served += 1;
+            let transmission = Transmission::repair(handle, cached.fragment_mask() & request.pieces);
+            bcx.queue.send(from, transmission, now, &mut bcx.log.cache);
+            bcx.queue.on_repair(from);
+            bcx.cx.stats.broadcasts_served += 1;
             served += 1;
-            left -= 1;
+            remaining -= 1;
         }
         is_complete &= served > run.last - run.first;
     }
@@ -92,7 +91,7 @@ fn queue_messages(
 }
 
 /// Returns the states of all epochs of the requested origins, because the requester may know only one epoch.
-fn known_states(request: &Request<'_>, tools: &BroadcastCtx<'_, '_>) -> Vec<State> {
+fn known_states(request: &Request<'_>, bcx: &BroadcastCtx<'_, '_>) -> Vec<State> {
     let age = Duration::from_millis(request.age.into());
     let mut origins: Vec<NodeId> = request.runs.iter().map(|run| run.origin).collect();
     origins.sort_unstable();
@@ -100,10 +99,10 @@ fn known_states(request: &Request<'_>, tools: &BroadcastCtx<'_, '_>) -> Vec<Stat
 
     let mut states = Vec::new();
     for origin in origins {
-        for epoch in tools.log.epochs(origin).iter().filter(|epoch| epoch.seen.top() > 0) {
+        for epoch in bcx.log.epochs(origin).iter().filter(|epoch| epoch.seen.top() > 0) {
             let runs = request.runs.iter().filter(|run| (run.origin, run.epoch) == (origin, epoch.epoch));
             let lowest = runs.map(|run| run.first).min().unwrap_or(0);
-            states.push(tools.log.answer(origin, epoch, age, lowest, tools.cx.now));
+            states.push(bcx.log.response_state(origin, epoch, age, lowest, bcx.cx.now));
         }
     }
     states

@@ -29,30 +29,31 @@ fn run_without(lan: &mut Lan, text: &str, millis: u64) {
 
 // Rule C1.
 #[test]
-fn a_member_that_lacked_a_message_early_in_a_long_poll_is_polled_again() {
+fn long_poll_rechecks_members_that_responded_early() {
     let mut lan = polling(3);
-    lan.say(1, "payload");
+    lan.send_text(1, "payload");
     run_without(&mut lan, "payload", LOST_AFTER_MILLIS - 1_000);
-    // The silent origin prolongs the poll of node 3. Node 2 refuses, and then receives the message.
+    // The silent origin prolongs node 3's poll. Node 2 responds negatively, and then receives the message.
     lan.broken.extend([(1, 3), (3, 1)]);
     run_without(&mut lan, "payload", 5_000);
     lan.run(30_000);
-    assert_eq!([lan.heard(2), lan.heard(3)], [["payload"]; 2]);
+    assert_eq!([lan.delivered(2), lan.delivered(3)], [["payload"]; 2]);
 }
 
 // Rule C1.
 #[test]
-fn requests_are_paced_again_once_the_polled_message_has_arrived() {
+fn requests_are_paced_again_after_polled_message_arrives() {
     let mut lan = polling(8);
-    lan.say(1, "payload 1");
+    lan.send_text(1, "payload 1");
     run_without(&mut lan, "payload", LOST_AFTER_MILLIS + 2_000);
-    lan.say(1, "payload 2");
+    lan.send_text(1, "payload 2");
     run_without(&mut lan, "payload 2", 2_500);
-    assert!((2..=8).all(|id| lan.heard(id) == ["payload 1"]));
+    assert!((2..=8).all(|id| lan.delivered(id) == ["payload 1"]));
 
-    let (before, millis) = (lan.sent_of(Kind::Request), 2_000);
+    let before = lan.sent_count(Kind::Request);
+    let millis = 2_000;
     run_without(&mut lan, "payload 2", millis);
-    let requests = u128::from(lan.sent_of(Kind::Request) - before);
+    let requests = u128::from(lan.sent_count(Kind::Request) - before);
     let per_member = u128::from(millis).div_ceil(BroadcastConfig::bimodal().request_timeout.as_millis());
     assert!((1..=7 * per_member).contains(&requests), "{requests} requests");
 }

@@ -11,7 +11,7 @@ fn each_member_sends_one_digest_per_configured_round_despite_jitter() {
         lan.run(3_000);
         lan.kinds.clear();
 
-        lan.say(1, "news");
+        lan.send_text(1, "news");
         lan.run(1_500);
         assert_eq!(lan.kinds[&Kind::States], 2 * 10);
     }
