@@ -62,89 +62,91 @@ use crate::membership::Peers;
 use crate::reconcile::{Comparison, KV, Partner};
 use crate::wire::{KvEntries, KvPurpose, KvSummary, StoreWrite};
 use disk::Disk;
-use entry::STAMP_END;
+use entry::TIMESTAMP_END;
 use hand_over::HandOver;
 use initial_sync::{Completeness, SyncRequest};
 use send::UnsentWrites;
-use table::{Due, MergeResult, Table, id_of};
+use table::{ExpiryResult, MergeResult, Table, id_of};
 use write::TimestampSource;
 
 pub use crate::base::changes::{Cursor, Resync};
 pub use read::{Change, Entry, Keys, Usage};
 
-/// The time after the last parcel of a series in which the receiver compares again.
-const SERIES_PAUSE: Duration = Duration::from_millis(5);
+/// The delay between the last payload of a truncated response and the next exchange.
+const CONTINUATION_DELAY: Duration = Duration::from_millis(5);
 
-/// A member that has no room for what others have compares its table so rarely.
-const FULL_PAUSE: Duration = Duration::from_secs(30);
+/// How long anti-entropy is suspended after an entry was rejected because the table is full.
+const FULL_TABLE_BACKOFF: Duration = Duration::from_secs(30);
 
-/// The least time between two notices that deletes are forgotten early.
-const FORGETFUL_PAUSE: Duration = Duration::from_secs(24 * 3_600);
+/// The minimum interval between notices that tombstones are evicted early.
+const RETENTION_NOTICE_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 
 /// The timers of the KV store. Timers that are due together fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
-    /// Fresh writes must be sent.
-    Spread,
-    /// A member has more than it has sent.
-    Series,
-    /// A key has been quiet for long enough that it is compared.
+    /// New local writes must be sent.
+    Flush,
+    /// The rest of a truncated response must be requested.
+    Continuation,
+    /// A key has been unchanged for long enough that anti-entropy includes it.
     Quiet,
-    /// A value ends, or something is forgotten.
-    Entry,
-    /// Another member must be asked whether it has more.
-    Ask,
-    /// The table is complete, if no member has shown that it lacks something.
+    /// A value or a tombstone expires.
+    Expiry,
+    /// The next request of the initial sync or of the handover is due.
+    SyncRequest,
+    /// The initial sync times out.
     Complete,
     /// The table must be written to disk.
     Persist,
     /// The table has been quiet for long enough to be written whole.
     Compact,
-    /// More is remembered than members of earlier versions can.
-    Elders,
-    /// The application must know that deletes are forgotten early.
-    Forgetful,
+    /// This node has more tombstones than older releases retain, so it must check for such peers.
+    LegacyPeers,
+    /// The application must be notified that tombstones are evicted early.
+    RetentionNotice,
 }
 
 /// One node's replica of the KV store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Kv {
     me: NodeId,
-    /// The epoch under which this node sends parcels.
+    /// The epoch in the ids of this node's store payloads.
     epoch: u64,
-    /// Whether this node keeps such keys. Members of earlier versions do not.
-    is_kept: bool,
-    /// Whether this node asks and answers members that have just started (rule D12). Members of earlier versions do not.
-    compares_recent: bool,
+    /// Whether the KV store is enabled. False only when emulating an older release.
+    is_enabled: bool,
+    /// Whether this node supports the initial sync (rule D12). False only when emulating an older release.
+    supports_sync: bool,
     table: Table,
-    stamps: TimestampSource,
+    timestamps: TimestampSource,
     comparison: Comparison,
     completeness: Completeness,
     /// Until this time the table does not become complete while this node has no live peer (rule D16).
     lone_until: Time,
-    /// Whether the application has declared that the cluster is new, until this node has started or met a member.
+    /// Whether the application has declared that the cluster is new, until this node has started or met a
+    /// member.
     pub(crate) is_new_cluster: bool,
-    question: SyncRequest,
+    sync_request: SyncRequest,
     hand_over: Option<HandOver>,
     /// Whether this process has written a key.
     has_written: bool,
-    fresh: UnsentWrites,
+    unsent: UnsentWrites,
     disk: Disk,
     changes: Changes<Key>,
-    /// Whether the table has become complete, and the application was not told.
-    is_news: bool,
-    /// A member that has more than it has sent.
-    series: Option<Partner>,
-    /// Until this time the table is not compared, because it had no room for what has come.
+    /// Whether the application must still be notified that the initial sync has completed.
+    must_notify: bool,
+    /// The member whose last response was truncated.
+    continuation: Option<Partner>,
+    /// Anti-entropy is suspended until this time, because the table was full.
     full_until: Time,
     postponement: postpone::Postponement,
-    /// Whether there are members of earlier versions, as far as it matters: they remember less (rule D10).
-    has_elders: bool,
-    /// The time at which the application was told that deletes are forgotten early.
-    forgetful: Option<Time>,
-    /// The returned values of which the application was told, and since when they are counted.
-    returns: (Time, usize),
-    parcels: VecDeque<StorePayload>,
+    /// Whether peers run an older release, which retains fewer tombstones (rule D10). Updated only while this
+    /// node has more tombstones than such a release retains.
+    has_legacy_peers: bool,
+    /// The time of the last notice that tombstones are evicted early.
+    retention_notice_at: Option<Time>,
+    /// Limits the notices about resurrected values: the start of the current interval, and its count.
+    resurrections: (Time, usize),
+    outgoing: VecDeque<StorePayload>,
     deadlines: Deadlines<Timer>,
     rng: Rng,
 }
@@ -155,68 +157,70 @@ impl Kv {
         let mut kv = Self {
             me: boot.id,
             epoch,
-            is_kept: true,
-            compares_recent: true,
+            is_enabled: true,
+            supports_sync: true,
             table: Table::default(),
-            stamps: TimestampSource::new(epoch, now),
+            timestamps: TimestampSource::new(epoch, now),
             comparison: Comparison::new(KV),
             completeness: Completeness::Stopped,
             lone_until: Time::ZERO,
             is_new_cluster: false,
-            question: SyncRequest::new(),
+            sync_request: SyncRequest::new(),
             hand_over: None,
             has_written: false,
-            fresh: UnsentWrites::default(),
+            unsent: UnsentWrites::default(),
             disk: Disk::default(),
             changes: Changes::new(rng.next_u64()),
-            is_news: false,
-            series: None,
+            must_notify: false,
+            continuation: None,
             full_until: Time::ZERO,
             postponement: postpone::Postponement::default(),
-            has_elders: false,
-            forgetful: None,
-            returns: (Time::ZERO, 0),
-            parcels: VecDeque::new(),
+            has_legacy_peers: false,
+            retention_notice_at: None,
+            resurrections: (Time::ZERO, 0),
+            outgoing: VecDeque::new(),
             deadlines: Deadlines::new(),
             rng,
         };
+
         kv.restore(boot, config, now)?;
         Ok(kv)
     }
 
-    /// Keeps no keys from here on, as members of earlier versions.
+    /// Emulates a release without a KV store.
     pub(crate) const fn keep_none(&mut self) {
-        self.is_kept = false;
-        self.compares_recent = false;
+        self.is_enabled = false;
+        self.supports_sync = false;
     }
 
-    /// Compares no keys that have changed a moment ago from here on, as members of earlier versions.
+    /// Emulates a release without the initial sync and without extended tombstone retention.
     pub(crate) const fn compare_none_recent(&mut self) {
-        self.compares_recent = false;
-        self.table.remembered.keep_only_latest();
+        self.supports_sync = false;
+        self.table.tombstones.keep_only_latest();
     }
 
-    /// Remembers only so many deleted keys from here on.
+    /// Sets the maximum number of tombstones of each kind.
     pub(crate) fn remember(&mut self, deleted: usize) {
-        self.table.remember(deleted);
-        self.forget_excess(Time::ZERO);
-        // Nothing is due before the start.
+        self.table.set_tombstone_limit(deleted);
+        self.evict_tombstones(Time::ZERO);
+
+        // No timer may be armed before the node starts.
         self.deadlines.clear();
     }
 
-    /// Draws from a new seed from here on.
+    /// Reseeds the random number generator.
     pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
         self.rng = Rng::new(seed, Stream::Kv);
     }
 
-    /// Sends parcels under another epoch from here on.
+    /// Uses a new epoch for later store payloads.
     pub(crate) const fn on_new_epoch(&mut self, epoch: u64) {
         self.epoch = epoch;
     }
 
-    /// What pings and acks tell of the table.
+    /// Returns the summary of the table that pings and acks carry.
     pub(crate) const fn root(&self) -> KvSummary {
-        if self.is_kept {
+        if self.is_enabled {
             KvSummary::new(self.comparison.root(), self.completeness.is_complete())
         } else {
             KvSummary::Silent
@@ -227,11 +231,11 @@ impl Kv {
         soonest(self.deadlines.next(), self.comparison.sync.next_wake())
     }
 
-    /// Whether this machine has nothing to do before [`next_wake`](Self::next_wake), if the tables of others are equal to its own.
+    /// Whether the store is idle until [`next_wake`](Self::next_wake), provided that all replicas match.
     pub(crate) fn rests(&self) -> bool {
-        // Without keys nothing is compared.
+        // An empty table needs no anti-entropy.
         let is_equal = self.comparison.root() == 0 || self.comparison.sync.rests();
-        let is_complete = !self.is_kept || self.completeness.is_complete() && is_equal;
+        let is_complete = !self.is_enabled || self.completeness.is_complete() && is_equal;
         is_complete
             && !self.has_met_nobody()
             && !self.hands_over()
@@ -239,14 +243,14 @@ impl Kv {
             && !self.has_changes()
     }
 
-    /// Whether something has changed of which the application was not told.
+    /// Whether the application has changes to be notified of.
     pub(crate) fn has_changes(&self) -> bool {
-        self.is_news || self.changes.has_untold()
+        self.must_notify || self.changes.has_untold()
     }
 
-    /// Tells the application that something has changed, once in a call.
+    /// Notifies the application of changes. Called at most once per event.
     pub(crate) fn tell_changes(&mut self, cx: &mut Ctx<'_>) {
-        self.is_news = false;
+        self.must_notify = false;
         self.changes.tell();
         cx.out.notify(Notice::KvChanged);
     }
@@ -255,63 +259,69 @@ impl Kv {
         self.completeness = Completeness::NoContact;
         self.lone_until = cx.now + initial_sync::lone_wait(cx.config);
         self.follow(peers, cx);
+
         self.arm_entries(cx);
         self.arm_persist(cx);
-        if self.table.remembered.earlier().next().is_some() {
-            self.deadlines.arm(Timer::Elders, cx.now, cx.now);
+        if self.table.tombstones.earlier().next().is_some() {
+            self.deadlines.arm(Timer::LegacyPeers, cx.now, cx.now);
         }
-        // What was due when the node stopped last is due again.
+
+        // Stopping the node clears the timers, so a rejoin must arm this one again.
         self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
     }
 
-    /// Begins to count the time until the table is complete, once this node has met another member, or need not.
+    /// Starts the initial sync once this node has contacted another member, or does not expect any.
     pub(crate) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if peers.may_publish().is_err() {
             return;
         }
         if let Some(until) = peers.expects_members(cx.now) {
-            // Alone is not the first.
+            // A node that expects other members must not assume that it is the first.
             return self.deadlines.arm(Timer::Complete, until, cx.now);
         }
+
         if core::mem::take(&mut self.is_new_cluster) && peers.has_no_seeds() {
             self.comparison.sync.start(cx);
             return self.become_complete();
         }
-        let (next, due) = Completeness::met(cx.config, cx.now);
+
+        let (next, due) = Completeness::after_first_contact(cx.config, cx.now);
         self.completeness = next;
         self.deadlines.arm(Timer::Complete, due, cx.now);
         self.comparison.sync.start(cx);
-        if self.compares_recent {
-            self.start_asking(peers, cx);
+        if self.supports_sync {
+            self.start_sync_requests(peers, cx);
         }
     }
 
-    /// A member that was alone, and is told of others now, is no cluster of its own any more: it may lack what they have (rule D16).
+    /// Restarts the initial sync when a lone member is given peers to join, which may have other keys (rule
+    /// D16).
     pub(crate) fn on_contacts(&mut self, peers: Peers<'_>) {
         if self.completeness.is_complete() && peers.is_in_group() && peers.may_publish().is_err() {
             self.completeness = Completeness::NoContact;
         }
     }
 
-    /// Whether this node asks others for what it may lack. It exchanges nothing else with them then: all would come twice.
-    fn is_asking(&self) -> bool {
-        let is_young = matches!(self.completeness, Completeness::Syncing { .. });
-        self.compares_recent && (is_young || self.hand_over.is_some())
+    /// Whether the initial sync or a handover is running. Regular anti-entropy is skipped meanwhile, because
+    /// it would transfer the same entries again.
+    fn is_requesting_sync(&self) -> bool {
+        let is_syncing = matches!(self.completeness, Completeness::Syncing { .. });
+        self.supports_sync && (is_syncing || self.hand_over.is_some())
     }
 
-    /// Whether this node has started and met nobody yet.
+    /// Whether this node has started, and has not contacted another member yet.
     pub(crate) const fn has_met_nobody(&self) -> bool {
         matches!(self.completeness, Completeness::NoContact)
     }
 
-    /// Stops when the node stops. The keys stay readable.
+    /// Persists the table and cancels all work when the node stops. The keys stay readable.
     pub(crate) fn on_stopped(&mut self, cx: &mut Ctx<'_>) {
         self.persist_last(cx);
         self.completeness = Completeness::Stopped;
         self.hand_over = None;
         self.comparison.sync.stop();
-        self.series = None;
-        self.parcels.clear();
+        self.continuation = None;
+        self.outgoing.clear();
         self.deadlines.clear();
     }
 
@@ -339,55 +349,60 @@ impl Kv {
 
     pub(crate) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let is_postponed = self.is_postponed(cx.now);
-        let is_asking = self.is_asking();
+        let is_requesting_sync = self.is_requesting_sync();
         let is_compared =
-            |id| !is_postponed && peers.keeps_kv(id) && !(is_asking && peers.compares_recent(id));
+            |id| !is_postponed && peers.keeps_kv(id) && !(is_requesting_sync && peers.compares_recent(id));
         self.comparison.on_tick(|| peers.partner(&mut self.rng, is_compared), cx);
+
         while let Some(timer) = self.deadlines.pop_due(cx.now) {
             match timer {
-                // `flush` sends them at the end of each event.
-                Timer::Spread => {}
-                Timer::Series if is_postponed => {
+                // `flush` sends the writes at the end of each event.
+                Timer::Flush => {}
+                Timer::Continuation if is_postponed => {
                     self.deadlines.arm(timer, cx.now + cx.config.membership.reconcile_interval, cx.now);
                 }
-                Timer::Series => {
-                    if let Some(with) = self.series.take().filter(|with| peers.keeps_kv(with.id)) {
+                Timer::Continuation => {
+                    if let Some(with) = self.continuation.take().filter(|with| peers.keeps_kv(with.id)) {
                         self.comparison.compare_now(with, cx);
                     }
                 }
                 Timer::Quiet => self.on_quiet_due(cx),
-                Timer::Entry => self.on_entries_due(cx),
-                Timer::Ask => self.ask(peers, cx),
+                Timer::Expiry => self.on_entries_due(cx),
+                Timer::SyncRequest => self.send_sync_request(peers, cx),
                 Timer::Complete => self.on_complete_due(peers, cx),
                 Timer::Persist => self.persist(cx),
                 Timer::Compact => self.compact(cx),
-                Timer::Elders => self.on_elders_due(peers, cx),
-                Timer::Forgetful => self.tell_forgetful(cx),
+                Timer::LegacyPeers => self.check_legacy_peers(peers, cx),
+                Timer::RetentionNotice => self.notify_short_retention(cx),
             }
         }
     }
 
     /// Compares the root that a member has sent with a ping or an ack.
-    pub(crate) fn on_root(&mut self, from: Partner, told: KvSummary, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let (root, is_complete) = match told {
+    pub(crate) fn on_root(&mut self, from: Partner, summary: KvSummary, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let (root, is_complete) = match summary {
             KvSummary::Silent => return,
             KvSummary::Unused if self.comparison.root() == 0 && self.completeness.is_complete() => return,
             KvSummary::Unused => (0, true),
             KvSummary::Root { root, is_complete } => (root, is_complete),
         };
-        if !self.is_kept || cx.now < self.full_until || !peers.keeps_kv(from.id) {
+
+        if !self.is_enabled || cx.now < self.full_until || !peers.keeps_kv(from.id) {
             return;
         }
-        if self.is_asking() && peers.compares_recent(from.id) {
+
+        if self.is_requesting_sync() && peers.compares_recent(from.id) {
             if is_complete {
                 self.on_complete_member(from, peers, cx);
             }
             return;
         }
-        if root == self.comparison.root() && is_complete && self.completeness.may_end(cx.now) {
+
+        if root == self.comparison.root() && is_complete && self.completeness.may_complete(cx.now) {
             self.become_complete();
         }
-        // Who may lack keys asks for them itself.
+
+        // A peer that is still syncing requests its missing keys itself.
         if is_complete || root == self.comparison.root() || !self.completeness.is_complete() {
             let config = cx.config;
             let partner = (!self.is_postponed(cx.now)).then_some(from);
@@ -395,7 +410,7 @@ impl Kv {
         }
     }
 
-    /// Takes the entries of a parcel.
+    /// Merges the entries of a received store payload.
     pub(crate) fn on_parcel(
         &mut self,
         from: NodeId,
@@ -405,87 +420,96 @@ impl Kv {
         cx: &mut Ctx<'_>,
     ) {
         let entries = match KvEntries::read(bytes) {
-            Ok(entries) if self.is_kept => entries,
+            Ok(entries) if self.is_enabled => entries,
             Ok(_) => return cx.stats.dropped_invalid += 1,
             Err(error) => return cx.stats.count_undecodable(error),
         };
         if id.owner == self.me {
             return;
         }
-        if entries.iter().any(|item| item.stamp >= STAMP_END) {
+        if entries.iter().any(|item| item.stamp >= TIMESTAMP_END) {
             return cx.stats.count_misbehavior(Misbehavior::Stamp);
         }
-        let (mut is_new, mut old) = (false, Vec::new());
+
+        let mut is_new = false;
+        let mut stale_keys = Vec::new();
         for item in entries.iter() {
-            self.stamps.see(item.stamp);
+            self.timestamps.observe(item.stamp);
             let key = Key::from(item.key);
             let entry = entry::Entry::read(&item, cx.now);
-            let is_old = self.is_long_ago(entry.stamp, cx);
-            let returns = is_old && entry.is_value() && self.table.get(item.key).is_none();
-            if self.take(&key, entry, entries.purpose, cx) {
+            let is_old = self.is_past_grace(entry.stamp, cx);
+            let may_be_resurrected = is_old && entry.is_value() && self.table.get(item.key).is_none();
+            if self.merge(&key, entry, entries.purpose, cx) {
                 is_new = true;
-                if returns && self.completeness.is_complete() {
-                    self.tell_return(&key, cx);
+                if may_be_resurrected && self.completeness.is_complete() {
+                    self.notify_resurrection(&key, cx);
                 }
-            } else if self.has_elders && entries.purpose != KvPurpose::Fresh {
-                old.push(key);
+            } else if self.has_legacy_peers && entries.purpose != KvPurpose::Fresh {
+                stale_keys.push(key);
             }
         }
-        if !old.is_empty() {
-            self.answer_old(id.owner, old, cx);
+
+        if !stale_keys.is_empty() {
+            self.send_excluded_tombstones(id.owner, stale_keys, cx);
         }
-        let is_answer = self.is_asking() && peers.compares_recent(from);
-        if is_answer && is_new && id.owner == from {
-            self.ask_again(from, entries.purpose, peers, cx);
+
+        let is_sync_response = self.is_requesting_sync() && peers.compares_recent(from);
+        if is_sync_response && is_new && id.owner == from {
+            self.schedule_sync_request(from, entries.purpose, peers, cx);
         }
+
         if let KvPurpose::Repair { has_more } = entries.purpose {
             if is_new {
                 self.on_missing();
-                // What one member has missed, others may have missed as well.
+                // Other members may have missed the same entries.
                 self.comparison.sync.find(cx);
             }
-            // Who has no room would be sent the same again and again.
-            if has_more && is_new && cx.now >= self.full_until && !is_answer {
-                self.series = peers.receiver(from).map(|addr| Partner { id: from, addr });
+
+            // A node with a full table would be sent the same entries repeatedly.
+            if has_more && is_new && cx.now >= self.full_until && !is_sync_response {
+                self.continuation = peers.receiver(from).map(|addr| Partner { id: from, addr });
             }
-            if self.series.is_some_and(|with| with.id == from) {
-                self.deadlines.arm(Timer::Series, cx.now + SERIES_PAUSE, cx.now);
+            if self.continuation.is_some_and(|with| with.id == from) {
+                self.deadlines.arm(Timer::Continuation, cx.now + CONTINUATION_DELAY, cx.now);
             }
         }
     }
 
     /// Merges another member's entry if it is newer than the local one, and returns whether it was.
-    fn take(&mut self, key: &Key, entry: entry::Entry, purpose: KvPurpose, cx: &mut Ctx<'_>) -> bool {
+    fn merge(&mut self, key: &Key, entry: entry::Entry, purpose: KvPurpose, cx: &mut Ctx<'_>) -> bool {
         if !self.table.has_room(key, &entry, cx.config.store.quota_bytes as usize) {
             cx.stats.kv_refused += 1;
-            self.full_until = cx.now + FULL_PAUSE;
+            self.full_until = cx.now + FULL_TABLE_BACKOFF;
             return false;
         }
-        // A value that has ended, and of whose end nobody was told yet, counts as well.
-        let was_shown = self.table.get(key.as_str()).is_some_and(entry::Entry::is_value);
+
+        // An expired value still counts as visible until its expiry has been reported.
+        let had_value = self.table.get(key.as_str()).is_some_and(entry::Entry::is_value);
         let is_visible = entry.value(cx.now).is_some();
-        let taken = self.table.take(key, entry);
-        let is_shown = || self.table.get(key.as_str()).is_some_and(entry::Entry::is_value);
-        let is_news = match taken {
+        let result = self.table.merge(key, entry);
+
+        let has_value = || self.table.get(key.as_str()).is_some_and(entry::Entry::is_value);
+        let must_notify = match result {
             MergeResult::Older => return false,
-            MergeResult::Same => was_shown && !is_shown(),
-            MergeResult::Newer => was_shown || is_visible,
+            MergeResult::Same => had_value && !has_value(),
+            MergeResult::Newer => had_value || is_visible,
         };
-        if is_news {
+        if must_notify {
             self.changes.push(key.clone());
         }
-        if taken == MergeResult::Newer {
+
+        if result == MergeResult::Newer {
             self.on_changed(key, purpose, cx);
-        } else if self.disk.waits {
-            // It is not only on this disk.
-            self.compare(id_of(key));
+        } else if self.disk.is_withheld {
+            // A peer has confirmed the restored entry, so anti-entropy may include it.
+            self.update_fingerprint(id_of(key));
         }
         self.arm_entries(cx);
-        taken == MergeResult::Newer
+        result == MergeResult::Newer
     }
 
-    /// Notes that a key has another entry. One that was written a moment ago leaves the comparison until it is quiet: a key that
-    /// changes all the time would differ all the time.
+    /// Updates anti-entropy and persistence after a key has changed. A new write is excluded from
+    /// anti-entropy until the key is stable, because a frequently written key would always differ.
     fn on_changed(&mut self, key: &Key, purpose: KvPurpose, cx: &Ctx<'_>) {
         match purpose {
             KvPurpose::Fresh => {
@@ -494,79 +518,85 @@ impl Kv {
                     self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
                 }
             }
-            KvPurpose::Repair { .. } => self.compare(id_of(key)),
+            KvPurpose::Repair { .. } => self.update_fingerprint(id_of(key)),
         }
+
         self.disk.on_changed(key);
-        self.forget_excess(cx.now);
+        self.evict_tombstones(cx.now);
         self.arm_persist(cx);
     }
 
-    /// Forgets what was deleted or has ended first, if too much is remembered.
-    fn forget_excess(&mut self, now: Time) {
-        while let Some((key, forgotten)) = self.table.balance() {
-            if forgotten.is_some() || self.has_elders {
-                self.compare(id_of(&key));
+    /// Evicts the oldest tombstones that exceed the limits.
+    fn evict_tombstones(&mut self, now: Time) {
+        while let Some((key, evicted)) = self.table.balance() {
+            if evicted.is_some() || self.has_legacy_peers {
+                self.update_fingerprint(id_of(&key));
             }
-            match forgotten {
-                None => self.deadlines.arm_by(Timer::Elders, now, now),
+
+            match evicted {
+                None => self.deadlines.arm_by(Timer::LegacyPeers, now, now),
                 Some(entry) => {
-                    if entry.lasts() && entry.until > now {
-                        let due = self.forgetful.map_or(now, |told| told + FORGETFUL_PAUSE);
-                        self.deadlines.arm_by(Timer::Forgetful, due, now);
+                    if entry.is_lasting() && entry.until > now {
+                        let due =
+                            self.retention_notice_at.map_or(now, |last| last + RETENTION_NOTICE_INTERVAL);
+                        self.deadlines.arm_by(Timer::RetentionNotice, due, now);
                     }
-                    self.disk.on_forgotten(&key, entry);
+                    self.disk.on_evicted(&key, entry);
                 }
             }
         }
     }
 
-    /// Tells the application for how long deletes hold.
-    fn tell_forgetful(&mut self, cx: &mut Ctx<'_>) {
+    /// Notifies the application of the effective tombstone retention.
+    fn notify_short_retention(&mut self, cx: &mut Ctx<'_>) {
         if let Some(after) = self.forgets_after(cx.now) {
-            self.forgetful = Some(cx.now);
+            self.retention_notice_at = Some(cx.now);
             cx.out.notify(Notice::KvForgetful { after });
         }
     }
 
-    /// The age of the earliest delete that is remembered, if there is no room for another one.
+    /// Returns the age of the oldest tombstone, if the limit on delete tombstones is reached.
     fn forgets_after(&self, now: Time) -> Option<Duration> {
-        let first = self.table.remembered.first_of_full()?;
-        Some(Duration::from_nanos(self.stamps.clock(now).saturating_sub(first)))
+        let first = self.table.tombstones.oldest_if_full()?;
+        Some(Duration::from_nanos(self.timestamps.clock(now).saturating_sub(first)))
     }
 
-    /// Ends the values whose time has come, and forgets what was deleted or has ended long ago (rules D10 and D11).
+    /// Expires the values and tombstones that are due (rules D10 and D11).
     fn on_entries_due(&mut self, cx: &Ctx<'_>) {
         while let Some(key) = self.table.pop_due(cx.now) {
-            match self.table.end(&key, cx.config.store.kv_grace) {
-                Some(Due::Ended) => self.changes.push(key),
-                Some(Due::Forgotten(entry)) => {
-                    self.compare(id_of(&key));
-                    self.disk.on_forgotten(&key, entry);
+            match self.table.expire(&key, cx.config.store.kv_grace) {
+                Some(ExpiryResult::Expired) => self.changes.push(key),
+                Some(ExpiryResult::Removed(entry)) => {
+                    self.update_fingerprint(id_of(&key));
+                    self.disk.on_evicted(&key, entry);
                 }
                 None => {}
             }
         }
-        self.forget_excess(cx.now);
+
+        self.evict_tombstones(cx.now);
         self.arm_entries(cx);
     }
 
     fn arm_entries(&mut self, cx: &Ctx<'_>) {
         if let Some(at) = self.table.next_due() {
-            self.deadlines.arm_by(Timer::Entry, at, cx.now);
+            self.deadlines.arm_by(Timer::Expiry, at, cx.now);
         }
     }
 
-    /// Whether a write is so old that a delete after it may be forgotten.
-    fn is_long_ago(&self, stamp: u64, cx: &Ctx<'_>) -> bool {
-        stamp.saturating_add(nanos(cx.config.store.kv_grace)) < self.stamps.clock(cx.now)
+    /// Whether a write is so old that the tombstone of a later delete may have expired.
+    fn is_past_grace(&self, stamp: u64, cx: &Ctx<'_>) -> bool {
+        stamp.saturating_add(nanos(cx.config.store.kv_grace)) < self.timestamps.clock(cx.now)
     }
 
-    /// Tells the application of a value that may have been deleted long ago.
-    fn tell_return(&mut self, key: &Key, cx: &mut Ctx<'_>) {
-        let (since, count) = &mut self.returns;
+    /// Notifies the application, at a limited rate, that a deleted value may have been resurrected.
+    fn notify_resurrection(&mut self, key: &Key, cx: &mut Ctx<'_>) {
+        let (since, count) = &mut self.resurrections;
         if cx.now.since(*since) >= Duration::from_secs(60) {
-            (*since, *count) = (cx.now, 0);
+            *since = cx.now;
+            *count = 0;
         }
+
         if *count < KV_RETURNS_TOLD_MAX {
             *count += 1;
             cx.out.notify(Notice::KvReturned { key: key.as_str().to_string().into() });
@@ -575,9 +605,9 @@ impl Kv {
 
     pub(crate) fn check(&self) {
         self.table.check();
-        self.comparison.busy().check();
+        self.comparison.recent_changes().check();
         self.disk.check();
         assert!(self.comparison.len() <= self.table.len(), "only keys that are known are compared");
-        assert!(self.parcels.is_empty(), "what is to be sent was handed over");
+        assert!(self.outgoing.is_empty(), "all payloads were passed to the relay");
     }
 }

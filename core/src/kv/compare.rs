@@ -16,34 +16,35 @@ use crate::reconcile::Partner;
 use crate::wire::{KvPurpose, Reconcile};
 
 impl Kv {
-    /// Handles a message of an exchange about these keys.
+    /// Handles an anti-entropy message about the KV store.
     pub(crate) fn on_reconcile(&mut self, from: Partner, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
-        if !self.is_kept {
+        if !self.is_enabled {
             cx.stats.ignored_unknown += 1;
             return;
         }
         if cx.now < self.full_until || self.is_postponed(cx.now) {
             return;
         }
-        let handed = RequestedKeys::new(&self.table, |_| false);
-        self.comparison.on_message(&handed, from, message, cx);
-        let writers = self.pack_compared(&handed.into_entries(), cx.now);
-        self.post_to(from.id, writers, cx);
+
+        let requested = RequestedKeys::new(&self.table, |_| false);
+        self.comparison.on_message(&requested, from, message, cx);
+        let writers = self.pack_compared(&requested.into_entries(), cx.now);
+        self.enqueue_repairs(from.id, writers, cx);
     }
 
-    /// Puts the keys that have been quiet for long enough into the comparison.
+    /// Updates the fingerprints of the keys that have been unchanged for long enough.
     pub(super) fn on_quiet_due(&mut self, cx: &Ctx<'_>) {
         while let Some(id) = self.comparison.pop_quiet(cx) {
-            self.compare(id);
+            self.update_fingerprint(id);
         }
         self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
     }
 
-    /// Compares the present entry of a key from now on, or none if there is none. What comes from a disk that may be of
-    /// another cluster takes no part, and neither does what members of earlier versions have forgotten, as long as there are some.
-    pub(super) fn compare(&mut self, id: NodeId) {
-        let is_forgotten = |(key, entry): (&Key, &Entry)| self.table.is_earlier(key, entry);
-        let sum = if self.has_elders && self.table.of_id(id).any(is_forgotten) {
+    /// Updates the anti-entropy fingerprint of a key. Restored entries are excluded while they may belong to
+    /// another cluster. So are the tombstones that older releases have evicted, while such peers exist.
+    pub(super) fn update_fingerprint(&mut self, id: NodeId) {
+        let is_excluded = |(key, entry): (&Key, &Entry)| self.table.is_earlier(key, entry);
+        let sum = if self.has_legacy_peers && self.table.of_id(id).any(is_excluded) {
             None
         } else {
             fingerprint_of(&self.table, &self.disk, id)
@@ -51,32 +52,37 @@ impl Kv {
         self.comparison.set(id, sum);
     }
 
-    /// Looks whether there are members of earlier versions, as long as this node remembers more than they can (rule D10).
-    pub(super) fn on_elders_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
-        let earlier: Vec<NodeId> = self.table.remembered.earlier().map(table::id_of).collect();
+    /// Checks periodically for peers of older releases, while this node has more tombstones than they retain
+    /// (rule D10).
+    pub(super) fn check_legacy_peers(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let earlier: Vec<NodeId> = self.table.tombstones.earlier().map(table::id_of).collect();
         if earlier.is_empty() {
             return;
         }
-        self.deadlines.arm(Timer::Elders, cx.now + cx.config.membership.probe_interval, cx.now);
-        let has_elders = peers.receivers().any(|id| peers.keeps_kv(id) && !peers.compares_recent(id));
-        if core::mem::replace(&mut self.has_elders, has_elders) != has_elders {
-            earlier.into_iter().for_each(|id| self.compare(id));
+
+        self.deadlines.arm(Timer::LegacyPeers, cx.now + cx.config.membership.probe_interval, cx.now);
+        let has_legacy_peers = peers.receivers().any(|id| peers.keeps_kv(id) && !peers.compares_recent(id));
+        if core::mem::replace(&mut self.has_legacy_peers, has_legacy_peers) != has_legacy_peers {
+            for id in earlier {
+                self.update_fingerprint(id);
+            }
         }
     }
 
-    /// Sends a member what it has missed: the deletes of the values that it has shown. No comparison would find them (rule D10).
-    pub(super) fn answer_old(&mut self, to: NodeId, old: Vec<Key>, cx: &mut Ctx<'_>) {
-        let is_forgotten =
+    /// Responds to stale values with their tombstones, if anti-entropy excludes those tombstones (rule D10).
+    pub(super) fn send_excluded_tombstones(&mut self, to: NodeId, stale_keys: Vec<Key>, cx: &mut Ctx<'_>) {
+        let is_excluded =
             |key: &Key| self.table.get(key.as_str()).is_some_and(|entry| self.table.is_earlier(key, entry));
-        let deletes: Vec<NodeId> = old.iter().filter(|key| is_forgotten(key)).map(table::id_of).collect();
+        let deletes: Vec<NodeId> =
+            stale_keys.iter().filter(|key| is_excluded(key)).map(table::id_of).collect();
         let entries = deletes.into_iter().flat_map(|id| self.table.of_id(id));
         let writers = pack(entries, KvPurpose::Repair { has_more: false }, cx.now);
-        self.post_to(to, writers, cx);
+        self.enqueue_repairs(to, writers, cx);
     }
 }
 
-/// The fingerprint with which the present entry of a key is compared.
+/// Returns the anti-entropy fingerprint of the current entry of a key.
 pub(super) fn fingerprint_of(table: &table::Table, disk: &Disk, id: NodeId) -> Option<u64> {
-    let entries = table.of_id(id).filter(|(_, entry)| !(disk.waits && entry.is_restored));
+    let entries = table.of_id(id).filter(|(_, entry)| !(disk.is_withheld && entry.is_restored));
     entries.map(|(key, entry)| entry.fingerprint(key)).reduce(u64::wrapping_add)
 }

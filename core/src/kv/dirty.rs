@@ -23,55 +23,58 @@ use crate::base::limits::KV_REMEMBERED_MAX;
 use crate::base::time::Time;
 use crate::wire::{KvChanges, KvPurpose, KvWriter};
 
-/// The most tables that are written at once. There are several only if the node stops, or leaves aside what is of another cluster.
+/// The maximum number of tracked table writes. Several are in flight only when the node stops, or archives
+/// the data of another cluster.
 const TABLES_MAX: usize = 8;
-/// The bytes of an entry beside its key and value: some numbers, and the names of the tables.
-const SPARE_BYTES: usize = 128;
+/// The bytes reserved for an entry's numeric fields and for the table hashes.
+const OVERHEAD_BYTES: usize = 128;
 
 /// The changes that are missing from the larger slots, each with a sequence number.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct DirtyKeys {
     /// The table on the disk, if there is one, and those that are being written.
-    tables: Vec<Written>,
-    /// The serial of the latest table that is known to be on the disk.
+    tables: Vec<TableWrite>,
+    /// The serial of the latest durable table.
     durable: u64,
-    /// The keys that have changed since that table was written, with the numbers of their latest changes.
+    /// The keys changed since that table was written, each with the sequence number of its latest change.
     numbers: BTreeMap<Key, u64>,
-    /// The same keys by these numbers.
+    /// The same keys, indexed by sequence number.
     keys: BTreeMap<u64, Key>,
-    /// The greatest number so far. The writes of the small slots have numbers as well, which are their serials.
+    /// The highest sequence number so far. Writes of the small slots take their serials from the same
+    /// counter.
     last: u64,
-    /// The number of the latest write of [`Slot::KvRecent`] that is known to be on the disk.
+    /// The serial of the latest durable write of [`Slot::KvRecent`].
     recent: u64,
-    /// The last entries of changed keys that the table has forgotten: a larger slot may have an earlier value.
-    forgotten: BTreeMap<Key, Entry>,
+    /// Evicted tombstones of dirty keys. They must still be written, because a larger slot may have an older
+    /// value.
+    evicted: BTreeMap<Key, Entry>,
 }
 
 /// A table that has been submitted to the disk.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Written {
+struct TableWrite {
     serial: u64,
     hash: u64,
-    /// It has all changes up to this number.
+    /// The sequence number of the last change that the table contains.
     number: u64,
 }
 
 /// Selects the changes that a slot contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Since {
-    /// Those since the table was written.
+    /// The changes since the table was written.
     Table,
-    /// Those since [`Slot::KvRecent`] was written.
+    /// The changes since [`Slot::KvRecent`] was written.
     Recent,
 }
 
 impl DirtyKeys {
-    /// Begins with the table of this hash on the disk.
+    /// Starts tracking against a restored table with this hash.
     pub(super) fn restored(hash: u64) -> Self {
-        Self { tables: Vec::from([Written { serial: 0, hash, number: 0 }]), ..Self::default() }
+        Self { tables: Vec::from([TableWrite { serial: 0, hash, number: 0 }]), ..Self::default() }
     }
 
-    /// Notes that all changes so far are in [`Slot::KvRecent`].
+    /// Records that all changes so far are in [`Slot::KvRecent`].
     pub(super) const fn restored_recent(&mut self) {
         self.recent = self.last;
     }
@@ -86,47 +89,47 @@ impl DirtyKeys {
         self.tables.last().is_some_and(|table| table.serial > self.durable)
     }
 
-    /// Whether the table on the disk lacks something.
+    /// Whether the table on disk is missing any change.
     pub(super) fn has_changes(&self) -> bool {
         !self.keys.is_empty()
     }
 
-    /// Notes a change of a key.
-    pub(super) fn note(&mut self, key: &Key) {
+    /// Marks a key as dirty.
+    pub(super) fn mark_dirty(&mut self, key: &Key) {
         self.remove(key);
         self.last += 1;
         self.numbers.insert(key.clone(), self.last);
         self.keys.insert(self.last, key.clone());
     }
 
-    /// Notes that the table has forgotten a key without a value.
+    /// Records that the table has evicted a tombstone.
     pub(super) fn forget(&mut self, key: &Key, entry: Entry) {
         if self.numbers.contains_key(key) {
-            self.note(key);
-            if self.forgotten.len() < KV_REMEMBERED_MAX {
-                self.forgotten.insert(key.clone(), Entry { until: Time::ZERO, ..entry });
+            self.mark_dirty(key);
+            if self.evicted.len() < KV_REMEMBERED_MAX {
+                self.evicted.insert(key.clone(), Entry { until: Time::ZERO, ..entry });
             }
         }
     }
 
-    /// Drops a key that is written to no slot any more.
+    /// Stops tracking a key.
     pub(super) fn remove(&mut self, key: &Key) {
         if let Some(before) = self.numbers.remove(key) {
             self.keys.remove(&before);
-            self.forgotten.remove(key);
+            self.evicted.remove(key);
         }
     }
 
-    /// Notes that a table with all changes so far is being written.
+    /// Records that a table with all changes so far is being written.
     pub(super) fn on_table(&mut self, serial: u64, hash: u64) {
         if self.tables.len() == TABLES_MAX {
             self.tables.remove(1);
         }
-        self.tables.push(Written { serial, hash, number: self.last });
+        self.tables.push(TableWrite { serial, hash, number: self.last });
     }
 
-    /// The serial and the content of a small slot; `None` if that is longer than `max`.
-    pub(super) fn cut(
+    /// Returns the serial and the contents of a small slot, or `None` if they exceed `max` bytes.
+    pub(super) fn encode_changes(
         &mut self,
         since: Since,
         table: &Table,
@@ -136,12 +139,13 @@ impl DirtyKeys {
         let first = if since == Since::Table { 0 } else { self.recent };
         let mut writer = KvWriter::new(KvPurpose::Fresh);
         for (_, key) in self.keys.range(first..) {
-            let Some(entry) = table.get(key.as_str()).or_else(|| self.forgotten.get(key)) else { continue };
-            if writer.len() + key.as_bytes().len() + entry.bytes(key) + SPARE_BYTES > max {
+            let Some(entry) = table.get(key.as_str()).or_else(|| self.evicted.get(key)) else { continue };
+            if writer.len() + key.as_bytes().len() + entry.bytes(key) + OVERHEAD_BYTES > max {
                 return None;
             }
             writer.push(&entry.item(key, now));
         }
+
         self.last += 1;
         let tables = self.tables.iter().map(|table| table.hash);
         Some((self.last, KvChanges::bytes(tables, &writer.finish())))
@@ -152,22 +156,24 @@ impl DirtyKeys {
         if slot == Slot::KvRecent {
             self.recent = self.recent.max(serial);
         }
-        let place = self.tables.iter().position(|table| slot == Slot::Kv && table.serial == serial);
-        let Some(place) = place.filter(|_| serial > self.durable) else { return };
+        if slot != Slot::Kv || serial <= self.durable {
+            return;
+        }
+
+        let Some(index) = self.tables.iter().position(|table| table.serial == serial) else { return };
         self.durable = serial;
-        self.tables.drain(..place);
+        self.tables.drain(..index);
+
+        // Only the keys that changed after the table was encoded stay dirty.
         let later = self.keys.split_off(&(self.tables[0].number + 1));
         for key in core::mem::replace(&mut self.keys, later).into_values() {
             self.numbers.remove(&key);
-            self.forgotten.remove(&key);
+            self.evicted.remove(&key);
         }
     }
 
     pub(super) fn check(&self) {
         assert_eq!(self.keys.len(), self.numbers.len(), "each changed key has one number");
-        assert!(
-            self.forgotten.keys().all(|key| self.numbers.contains_key(key)),
-            "forgotten keys have changed"
-        );
+        assert!(self.evicted.keys().all(|key| self.numbers.contains_key(key)), "evicted keys are dirty");
     }
 }

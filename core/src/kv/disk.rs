@@ -1,5 +1,5 @@
-//! The table on disk, so that a cluster that was stopped has its keys and its deletes again
-//! (rules D10 and D14).
+//! Persistence of the table, so that values and tombstones survive a restart of the whole cluster (rules D10
+//! and D14).
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -7,7 +7,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::dirty::{DirtyKeys, Since};
-use super::entry::{Entry, STAMP_END, State};
+use super::entry::{Entry, State, TIMESTAMP_END};
 use super::table::id_of;
 use super::{Kv, Timer};
 use crate::api::boot::Boot;
@@ -19,17 +19,17 @@ use crate::context::Ctx;
 use crate::error::ConfigError;
 use crate::wire::{KvChanges, KvEntries, KvItem, KvPurpose, KvWriter};
 
-/// The most bytes of [`Slot::KvLatest`]. A table that is not longer is always written whole.
+/// The maximum size of [`Slot::KvLatest`]. A table up to this size is always written whole.
 const LATEST_BYTES: usize = 64 * 1_024;
 /// [`Slot::KvRecent`] is compacted into the table once nothing has changed for this long.
-const QUIET: Duration = Duration::from_secs(5);
-/// The most bytes of a deleted key, with some numbers.
-const DELETED_BYTES: usize = 300;
+const COMPACT_AFTER: Duration = Duration::from_secs(5);
+/// An upper bound on the encoded size of a tombstone.
+const TOMBSTONE_BYTES_MAX: usize = 300;
 
-/// What this node has on its disk.
+/// The persistence state of the KV store.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Disk {
-    /// The number of the latest write of the whole table, and its time.
+    /// The serial and the time of the latest write of the whole table.
     serial: u64,
     written: Time,
     /// The bytes written to [`Slot::KvRecent`] since then.
@@ -38,12 +38,12 @@ pub(super) struct Disk {
     latest_bytes: Option<usize>,
     /// Whether the table has changed since the last write of any slot.
     has_changed: bool,
-    /// Whether the entries of the disk wait until it is known to which life this member belongs: they may be of another cluster (rule
-    /// E17).
-    pub(super) waits: bool,
-    /// What the whole table on the disk lacks. There is none if the driver may not know the small slots, and then the whole table is
-    /// written after each change (rule D14).
-    unsaved: Option<DirtyKeys>,
+    /// Whether restored entries are withheld from peers until this member's generation is verified. They may
+    /// belong to another cluster (rule E17).
+    pub(super) is_withheld: bool,
+    /// The changes that the table on disk is missing. `None` if the driver may not support the small slots,
+    /// in which case every write contains the whole table (rule D14).
+    dirty: Option<DirtyKeys>,
 }
 
 impl Disk {
@@ -51,29 +51,31 @@ impl Disk {
         self.latest_bytes.unwrap_or(LATEST_BYTES)
     }
 
-    /// Notes a change of a key.
+    /// Marks a key as dirty.
     pub(super) fn on_changed(&mut self, key: &Key) {
         self.has_changed = true;
-        if let Some(unsaved) = &mut self.unsaved {
-            unsaved.note(key);
+        if let Some(dirty) = &mut self.dirty {
+            dirty.mark_dirty(key);
         }
     }
 
-    /// Notes that the table has forgotten a key.
-    pub(super) fn on_forgotten(&mut self, key: &Key, entry: Entry) {
-        if let Some(unsaved) = &mut self.unsaved {
-            unsaved.forget(key, entry);
+    /// Records that the table has evicted a tombstone.
+    pub(super) fn on_evicted(&mut self, key: &Key, entry: Entry) {
+        if let Some(dirty) = &mut self.dirty {
+            dirty.forget(key, entry);
         }
     }
 
     pub(super) fn check(&self) {
-        self.unsaved.iter().for_each(DirtyKeys::check);
+        if let Some(dirty) = &self.dirty {
+            dirty.check();
+        }
     }
 }
 
-/// Refuses a slot with a stamp that no write can exceed and that peers would reject (rule A3).
-fn check_stamps(slot: Slot, entries: KvEntries<'_>) -> Result<(), ConfigError> {
-    if entries.iter().all(|item| item.stamp < STAMP_END) {
+/// Rejects a slot with a timestamp that no write can exceed and that peers would reject (rule A3).
+fn check_timestamps(slot: Slot, entries: KvEntries<'_>) -> Result<(), ConfigError> {
+    if entries.iter().all(|item| item.stamp < TIMESTAMP_END) {
         Ok(())
     } else {
         Err(ConfigError::Restored { slot })
@@ -86,86 +88,102 @@ impl Kv {
         self.disk.latest_bytes = Some(600);
     }
 
-    /// Reads what an earlier process has written (rule D11).
+    /// Restores the table that an earlier process has persisted (rule D11).
     pub(super) fn restore(&mut self, boot: &Boot, config: &Config, now: Time) -> Result<(), ConfigError> {
         let content =
             |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
         let small = [Slot::KvRecent, Slot::KvLatest].map(|slot| (slot, content(slot)));
-        let keeps_all = small.iter().all(|(_, content)| content.is_some());
+        let has_small_slots = small.iter().all(|(_, content)| content.is_some());
         self.disk.written = now;
-        self.disk.unsaved =
-            (keeps_all && config.store.persist_after > Duration::ZERO).then(DirtyKeys::default);
+        self.disk.dirty =
+            (has_small_slots && config.store.persist_after > Duration::ZERO).then(DirtyKeys::default);
+
         let Some(table) = content(Slot::Kv) else { return Ok(()) };
-        self.disk.waits = content(Slot::Roster).is_some();
+        self.disk.is_withheld = content(Slot::Roster).is_some();
         let entries = KvEntries::read(table).map_err(|_| ConfigError::Restored { slot: Slot::Kv })?;
-        check_stamps(Slot::Kv, entries)?;
-        entries.iter().for_each(|item| self.restore_entry(&item, config, now));
+        check_timestamps(Slot::Kv, entries)?;
+        for item in entries.iter() {
+            self.restore_entry(&item, config, now);
+        }
+
         let hash = KvChanges::hash_of(table);
-        self.disk.unsaved = self.disk.unsaved.take().map(|_| DirtyKeys::restored(hash));
+        self.disk.dirty = self.disk.dirty.take().map(|_| DirtyKeys::restored(hash));
         for (slot, bytes) in small {
-            // An empty one was never written.
+            // An empty slot was never written.
             let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { continue };
             let changes = KvChanges::read(bytes).map_err(|_| ConfigError::Restored { slot })?;
             if changes.belong_to(hash) {
-                check_stamps(slot, changes.entries)?;
+                check_timestamps(slot, changes.entries)?;
                 for item in changes.entries.iter() {
                     self.restore_entry(&item, config, now);
-                    self.disk.unsaved.iter_mut().for_each(|unsaved| unsaved.note(&item.key.into()));
+                    if let Some(dirty) = &mut self.disk.dirty {
+                        dirty.mark_dirty(&item.key.into());
+                    }
                 }
             }
+
             if slot == Slot::KvRecent {
                 self.disk.recent_bytes = if changes.belong_to(hash) { bytes.len() } else { 0 };
-                self.disk.unsaved.iter_mut().for_each(DirtyKeys::restored_recent);
+                if let Some(dirty) = &mut self.disk.dirty {
+                    dirty.restored_recent();
+                }
             }
         }
-        self.forget_excess(now);
-        // Nothing is due before the start.
+
+        self.evict_tombstones(now);
+        // No timer may be armed before the node starts.
         self.deadlines.clear();
         Ok(())
     }
 
-    /// Takes an entry of the disk, unless another slot has a later one.
+    /// Inserts a restored entry, unless another slot had a newer one.
     fn restore_entry(&mut self, item: &KvItem<'_>, config: &Config, now: Time) {
-        self.stamps.see(item.stamp);
+        self.timestamps.observe(item.stamp);
         let mut entry = Entry { is_restored: true, ..Entry::read(item, now) };
         if entry.is_value() && entry.until < Time::MAX {
-            // Nobody knows how long the process was away.
-            (entry.state, entry.until) = (State::Unsure, now + config.store.kv_grace);
+            // The downtime is unknown, so the value may have expired.
+            entry.state = State::Unconfirmed;
+            entry.until = now + config.store.kv_grace;
         }
+
         if self.table.get(item.key).is_none_or(|other| other.rank() < entry.rank()) {
             let key = Key::from(item.key);
             self.table.set(&key, entry);
-            self.compare(id_of(&key));
+            self.update_fingerprint(id_of(&key));
         }
     }
 
-    /// Sets the time of the next write. If each one has the whole table, a large one is written more rarely. What is remembered is
-    /// written again now and then, because its time has gone on.
+    /// Schedules the next write. Without the small slots, larger tables are written less often. Tombstones
+    /// are rewritten periodically to update their remaining retention.
     pub(super) fn arm_persist(&mut self, cx: &Ctx<'_>) {
         let settings = &cx.config.store;
         if settings.persist_after == Duration::ZERO {
             return;
         }
-        let pause = if self.disk.unsaved.is_some() { Duration::ZERO } else { self.pause() };
-        let soon = settings.persist_after + pause;
+
+        let table_write_interval =
+            if self.disk.dirty.is_some() { Duration::ZERO } else { self.table_write_interval() };
+        let delay = settings.persist_after + table_write_interval;
         if self.disk.recent_bytes > 0 {
             // Changes postpone this timer on purpose: `write_changes` compacts a table that keeps changing.
-            let due = (cx.now + QUIET).max(self.disk.written + self.pause());
+            let due = (cx.now + COMPACT_AFTER).max(self.disk.written + self.table_write_interval());
             self.deadlines.arm(Timer::Compact, due, cx.now);
         }
+
         if self.disk.has_changed {
-            self.deadlines.arm_by(Timer::Persist, cx.now + soon, cx.now);
-        } else if self.table.remembered_len() > 0 {
-            self.deadlines.arm_by(Timer::Persist, cx.now + soon.max(settings.kv_grace / 8), cx.now);
+            self.deadlines.arm_by(Timer::Persist, cx.now + delay, cx.now);
+        } else if self.table.tombstone_count() > 0 {
+            self.deadlines.arm_by(Timer::Persist, cx.now + delay.max(settings.kv_grace / 8), cx.now);
         }
     }
 
-    /// The least time between two writes of the whole table: a second for each MiB, because every member writes it.
-    fn pause(&self) -> Duration {
+    /// Returns the minimum interval between writes of the whole table: one second per MiB, because every
+    /// member writes it.
+    fn table_write_interval(&self) -> Duration {
         Duration::from_secs(1) * u32::try_from(self.table.bytes() >> 20).unwrap_or(u32::MAX)
     }
 
-    /// Writes to the disk what has changed. What is remembered is written again now and then.
+    /// Writes pending changes, or refreshes the persisted tombstones.
     pub(super) fn persist(&mut self, cx: &mut Ctx<'_>) {
         if cx.config.store.persist_after > Duration::ZERO {
             self.write_changes(cx);
@@ -175,20 +193,21 @@ impl Kv {
 
     /// Writes the whole table if [`Slot::KvRecent`] has changes, which older releases cannot read.
     pub(super) fn compact(&mut self, cx: &mut Ctx<'_>) {
-        let is_writing = self.disk.unsaved.as_ref().is_some_and(DirtyKeys::awaits_table);
+        let is_writing = self.disk.dirty.as_ref().is_some_and(DirtyKeys::awaits_table);
         if self.disk.recent_bytes > 0 && !is_writing {
             self.write_table(cx);
         }
         self.arm_persist(cx);
     }
 
-    /// Writes the whole table when the node stops, so that a member of an earlier version finds it, too.
+    /// Writes the whole table when the node stops, so that an older release can read all of it.
     pub(super) fn persist_last(&mut self, cx: &mut Ctx<'_>) {
-        let lacks = self.disk.unsaved.as_ref().is_some_and(DirtyKeys::has_changes);
-        let is_due = self.disk.has_changed || lacks || self.table.remembered_len() > 0;
+        let is_dirty = self.disk.dirty.as_ref().is_some_and(DirtyKeys::has_changes);
+        let is_due = self.disk.has_changed || is_dirty || self.table.tombstone_count() > 0;
         if is_due && cx.config.store.persist_after > Duration::ZERO {
             let before = self.disk.serial;
-            // It is quickly on the disk, also if the process is killed while it writes the table.
+            // The small write finishes quickly, so the changes survive if the process is killed while it
+            // writes the table.
             self.write_changes(cx);
             if self.disk.serial == before {
                 self.write_table(cx);
@@ -196,43 +215,47 @@ impl Kv {
         }
     }
 
-    /// Whether the whole table is as short as the smallest slot.
-    fn is_short(&self) -> bool {
-        self.table.bytes() + DELETED_BYTES * self.table.remembered_len() <= self.disk.latest_bytes()
+    /// Whether the whole table fits in the smallest slot.
+    fn fits_smallest_slot(&self) -> bool {
+        self.table.bytes() + TOMBSTONE_BYTES_MAX * self.table.tombstone_count() <= self.disk.latest_bytes()
     }
 
     /// Writes the smallest slot that can hold the changes. [`Slot::KvRecent`] is rewritten until those writes
     /// would cost more than the table, and then the table is written instead (rule D14).
     fn write_changes(&mut self, cx: &mut Ctx<'_>) {
-        let remembers = self.table.remembered_len() > 0;
-        if !self.disk.has_changed && !remembers {
+        let has_tombstones = self.table.tombstone_count() > 0;
+        if !self.disk.has_changed && !has_tombstones {
             return;
         }
-        let (is_short, latest_max) = (self.is_short(), self.disk.latest_bytes());
+
+        let fits_smallest_slot = self.fits_smallest_slot();
+        let latest_max = self.disk.latest_bytes();
         let age = cx.now.since(self.disk.written);
-        let Some(unsaved) = &mut self.disk.unsaved else { return self.write_table(cx) };
-        let is_old = remembers && age >= cx.config.store.kv_grace / 8;
-        let may_write_table = !unsaved.awaits_table();
-        if may_write_table && (is_short || is_old || !unsaved.has_table()) {
+        let Some(dirty) = &mut self.disk.dirty else { return self.write_table(cx) };
+        let is_old = has_tombstones && age >= cx.config.store.kv_grace / 8;
+        let may_write_table = !dirty.awaits_table();
+        if may_write_table && (fits_smallest_slot || is_old || !dirty.has_table()) {
             return self.write_table(cx);
         }
         if !self.disk.has_changed {
             return;
         }
+
         let recent_max = if may_write_table {
             self.table.bytes().saturating_sub(self.disk.recent_bytes)
         } else {
             usize::MAX
         };
-        let mut cut = |since, max| unsaved.cut(since, &self.table, max, cx.now);
-        let (slot, (serial, bytes)) = if let Some(latest) = cut(Since::Recent, latest_max) {
+        let mut encode_changes = |since, max| dirty.encode_changes(since, &self.table, max, cx.now);
+        let (slot, (serial, bytes)) = if let Some(latest) = encode_changes(Since::Recent, latest_max) {
             (Slot::KvLatest, latest)
-        } else if let Some(recent) = cut(Since::Table, recent_max) {
+        } else if let Some(recent) = encode_changes(Since::Table, recent_max) {
             self.disk.recent_bytes += recent.1.len();
             (Slot::KvRecent, recent)
         } else {
             return self.write_table(cx);
         };
+
         self.disk.has_changed = false;
         cx.out.store(slot, serial, &bytes);
     }
@@ -241,56 +264,67 @@ impl Kv {
     fn write_table(&mut self, cx: &mut Ctx<'_>) {
         let mut writer = KvWriter::new(KvPurpose::Fresh);
         let values = self.table.range("").filter(|(_, entry)| entry.is_value());
-        for (key, entry) in values.chain(self.table.remembered()) {
+        for (key, entry) in values.chain(self.table.tombstones()) {
             writer.push(&entry.item(key, cx.now));
         }
+
         self.disk.recent_bytes = 0;
         let bytes = writer.finish();
-        (self.disk.serial, self.disk.written, self.disk.has_changed) = (self.disk.serial + 1, cx.now, false);
-        if let Some(unsaved) = &mut self.disk.unsaved {
-            unsaved.on_table(self.disk.serial, KvChanges::hash_of(&bytes));
+        self.disk.serial = self.disk.serial + 1;
+        self.disk.written = cx.now;
+        self.disk.has_changed = false;
+        if let Some(dirty) = &mut self.disk.dirty {
+            dirty.on_table(self.disk.serial, KvChanges::hash_of(&bytes));
         }
         cx.out.store(Slot::Kv, self.disk.serial, &bytes);
     }
 
     /// Handles the confirmation of a write.
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, cx: &Ctx<'_>) {
-        let is_short = self.is_short();
-        let Some(unsaved) = &mut self.disk.unsaved else { return };
-        unsaved.on_stored(slot, serial);
-        if is_short && slot == Slot::Kv && unsaved.has_changes() {
-            // What has changed meanwhile may be in a small slot only.
+        let fits_smallest_slot = self.fits_smallest_slot();
+        let Some(dirty) = &mut self.disk.dirty else { return };
+        dirty.on_stored(slot, serial);
+        if fits_smallest_slot && slot == Slot::Kv && dirty.has_changes() {
+            // Changes made during the write may be in a small slot only.
             self.disk.has_changed = true;
             self.arm_persist(cx);
         }
     }
 
-    /// Compares the entries of the disk from now on, if they have waited.
+    /// Includes the withheld restored entries in anti-entropy.
     pub(crate) fn show_restored(&mut self) {
-        if !core::mem::take(&mut self.disk.waits) {
+        if !core::mem::take(&mut self.disk.is_withheld) {
             return;
         }
+
         let restored = self.table.range("").filter(|(_, entry)| entry.is_restored);
         let restored: Vec<NodeId> = restored.map(|(key, _)| id_of(key)).collect();
-        restored.into_iter().for_each(|id| self.compare(id));
+        for id in restored {
+            self.update_fingerprint(id);
+        }
     }
 
-    /// The number of values that come from the disk, and that no other member has shown.
+    /// Returns the number of restored values that no peer has confirmed.
     pub(crate) fn restored(&self) -> usize {
         self.table.range("").filter(|(_, entry)| entry.is_restored && entry.is_value()).count()
     }
 
-    /// Drops what comes from the disk, because that belongs to another life. What the others have of it comes again.
+    /// Drops the restored entries, because they belong to another generation. Anti-entropy fetches again
+    /// those that peers have.
     pub(crate) fn leave_aside(&mut self, cx: &mut Ctx<'_>) {
         let restored = self.table.range("").filter(|(_, entry)| entry.is_restored);
         let restored: Vec<Key> = restored.map(|(key, _)| key.clone()).collect();
-        self.disk.waits = false;
+        self.disk.is_withheld = false;
+
         for key in &restored {
             self.table.remove(key);
-            self.disk.unsaved.iter_mut().for_each(|unsaved| unsaved.remove(key));
-            self.compare(id_of(key));
+            if let Some(dirty) = &mut self.disk.dirty {
+                dirty.remove(key);
+            }
+            self.update_fingerprint(id_of(key));
             self.changes.push(key.clone());
         }
+
         if !restored.is_empty() && cx.config.store.persist_after > Duration::ZERO {
             self.write_table(cx);
         }

@@ -1,4 +1,4 @@
-//! The last write of a key, and which of two writes is the later one (rule D9).
+//! The last write of a key, and the order of conflicting writes (rule D9).
 
 use alloc::boxed::Box;
 use core::time::Duration;
@@ -10,46 +10,47 @@ use crate::base::key::{ENTRY_BYTES, Key};
 use crate::base::time::Time;
 use crate::wire::{KvItem, KvState, life_of};
 
-/// The first stamp that no correct member writes: the year 2116.
-pub(super) const STAMP_END: u64 = 1 << 62;
-/// No key is remembered for longer after its end, whatever another member says.
-const REST_MAX: Duration = Duration::from_secs(400 * 24 * 3_600);
-/// A value with a time to live ends before time itself does, which stands for values that stay.
-pub(super) const LAST_END: Time = Time::from_nanos(u64::MAX - 1);
-/// The bit of the hash that says that the value has a time to live, and one that no hash of a delete has.
-const MORTAL: u64 = 1;
+/// The exclusive upper bound of valid timestamps, in the year 2116.
+pub(super) const TIMESTAMP_END: u64 = 1 << 62;
+/// The maximum remaining retention that is accepted for a received tombstone.
+const RETENTION_MAX: Duration = Duration::from_secs(400 * 24 * 3_600);
+/// The latest expiry of a value with a TTL. `Time::MAX` is reserved for values without one.
+pub(super) const EXPIRY_MAX: Time = Time::from_nanos(u64::MAX - 1);
+/// The bit of the hash that is set if the value has a TTL.
+const HAS_TTL: u64 = 1;
+/// The bit of the hash that is set for every write except a delete.
 const HAS_VALUE: u64 = 2;
 
-/// What a key has.
+/// The value of a key, or the reason why it has none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum State {
     Value(Box<[u8]>),
-    /// It was deleted.
+    /// The key was deleted.
     Deleted,
-    /// Its value has ended.
-    Ended,
-    /// A value with a time to live that was read from the disk. Nobody knows how long the process was away, so it is hidden until
-    /// another member confirms it (rule D11).
-    Unsure,
+    /// The value has expired.
+    Expired,
+    /// A restored value with a TTL. The downtime is unknown, so the value is hidden until another member
+    /// confirms it (rule D11).
+    Unconfirmed,
 }
 
 /// The last write of one key that this node has seen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub(super) stamp: u64,
-    /// Covers the value, and whether it has a time to live.
+    /// A hash of the value, and of whether it has a TTL.
     pub(super) hash: u64,
     pub(super) state: State,
-    /// The time at which the value ends, or at which the key is forgotten; the end of time for a value that stays.
+    /// The expiry of the value or tombstone. `Time::MAX` for a value without a TTL.
     pub(super) until: Time,
-    /// Whether it comes from the disk, and no other member has shown it.
+    /// Whether the entry was restored from disk, and no peer has confirmed it.
     pub(super) is_restored: bool,
 }
 
 impl Entry {
     pub(super) fn put(stamp: u64, value: &[u8], until: Time) -> Self {
-        let mortal = if until < Time::MAX { MORTAL } else { 0 };
-        let hash = hash64(value) & !(MORTAL | HAS_VALUE) | HAS_VALUE | mortal;
+        let ttl_bit = if until < Time::MAX { HAS_TTL } else { 0 };
+        let hash = hash64(value) & !(HAS_TTL | HAS_VALUE) | HAS_VALUE | ttl_bit;
         Self { stamp, hash, state: State::Value(value.into()), until, is_restored: false }
     }
 
@@ -57,40 +58,42 @@ impl Entry {
         Self { stamp, hash: 0, state: State::Deleted, until, is_restored: false }
     }
 
-    /// Reads an entry of another member, or of the disk. Its times count from `now`.
+    /// Converts a received or restored item, whose durations count from `now`.
     pub(super) fn read(item: &KvItem<'_>, now: Time) -> Self {
         let stamp = item.stamp;
         let after = |millis| now + Duration::from_millis(millis);
-        let remembered = |rest| now + Duration::from_millis(rest).min(REST_MAX);
-        let hidden = |hash, state, rest| {
-            let hash = hash | HAS_VALUE | MORTAL;
-            Self { stamp, hash, state, until: remembered(rest), is_restored: false }
+        let retained_until = |rest| now + Duration::from_millis(rest).min(RETENTION_MAX);
+        let tombstone = |hash, state, rest| {
+            let hash = hash | HAS_VALUE | HAS_TTL;
+            Self { stamp, hash, state, until: retained_until(rest), is_restored: false }
         };
+
         match item.state {
-            KvState::Deleted { rest } => Self::deleted(stamp, remembered(rest)),
-            KvState::Ended { hash, rest } => hidden(hash, State::Ended, rest),
-            KvState::Unsure { hash, rest } => hidden(hash, State::Unsure, rest),
+            KvState::Deleted { rest } => Self::deleted(stamp, retained_until(rest)),
+            KvState::Ended { hash, rest } => tombstone(hash, State::Expired, rest),
+            KvState::Unsure { hash, rest } => tombstone(hash, State::Unconfirmed, rest),
             KvState::Value(value) => Self::put(stamp, value, Time::MAX),
-            KvState::Mortal { value, life } => Self::put(stamp, value, after(life).min(LAST_END)),
+            KvState::Mortal { value, life } => Self::put(stamp, value, after(life).min(EXPIRY_MAX)),
         }
     }
 
-    /// This entry for another member, or for the disk.
+    /// Converts this entry to its form on the wire and on disk.
     pub(super) fn item<'a>(&'a self, key: &'a Key, now: Time) -> KvItem<'a> {
-        let (hash, rest) = (self.hash, life_of(self.until.since(now)));
+        let hash = self.hash;
+        let rest = life_of(self.until.since(now));
         let state = match &self.state {
             State::Deleted => KvState::Deleted { rest },
-            State::Ended => KvState::Ended { hash, rest },
-            State::Unsure => KvState::Unsure { hash, rest },
+            State::Expired => KvState::Ended { hash, rest },
+            State::Unconfirmed => KvState::Unsure { hash, rest },
             State::Value(value) if self.until == Time::MAX => KvState::Value(value),
             State::Value(value) => KvState::Mortal { value, life: rest },
         };
         KvItem { stamp: self.stamp, key: key.as_str(), state }
     }
 
-    /// The order of the writes of one key. A copy that is sure of a value with a time to live comes after one that is not.
+    /// Returns the sort key for last write wins. A confirmed copy of a write outranks an unconfirmed copy.
     pub(super) fn rank(&self) -> (u64, u64, bool) {
-        (self.stamp, self.hash, self.state != State::Unsure)
+        (self.stamp, self.hash, self.state != State::Unconfirmed)
     }
 
     pub(super) const fn version(&self) -> Version {
@@ -100,22 +103,25 @@ impl Entry {
     /// Returns whether this entry must block older values although it has no value itself. That holds for a
     /// delete, and for an expired value that replaced a longer-lived one. The writer of a value with a TTL
     /// records this in the lowest bit of its timestamp.
-    pub(super) const fn lasts(&self) -> bool {
-        self.hash & MORTAL == 0 || self.stamp & 1 == 1
+    pub(super) const fn is_lasting(&self) -> bool {
+        self.hash & HAS_TTL == 0 || self.stamp & 1 == 1
     }
 
-    /// The value, unless there is none, or it has ended.
+    /// Returns the value, unless it is deleted or has expired.
     pub(super) fn value(&self, now: Time) -> Option<&[u8]> {
-        if let State::Value(value) = &self.state { Some(&**value).filter(|_| self.until > now) } else { None }
+        match &self.state {
+            State::Value(value) if self.until > now => Some(value),
+            State::Value(_) | State::Deleted | State::Expired | State::Unconfirmed => None,
+        }
     }
 
-    /// Whether there is a value, also one that is about to end.
+    /// Whether the entry contains a value, even if its expiry is due.
     pub(super) const fn is_value(&self) -> bool {
         matches!(self.state, State::Value(_))
     }
 
-    /// Takes the end of another copy of the same write, if that is earlier (rule D10).
-    pub(super) fn end_with(&mut self, other: Self) {
+    /// Merges another copy of the same write, keeping the earlier expiry (rule D10).
+    pub(super) fn merge_expiry(&mut self, other: Self) {
         if self.is_value() && !other.is_value() {
             *self = other;
         } else if self.is_value() == other.is_value() {
@@ -132,9 +138,11 @@ impl Entry {
         }
     }
 
-    /// The fingerprint of the write. Times are not in it. It is even, so that the lowest bit of a root is free (rule D12).
+    /// Returns the fingerprint of the write, which excludes its expiry. It is even, so that the lowest bit of
+    /// a root is free for a flag (rule D12).
     pub(super) fn fingerprint(&self, key: &Key) -> u64 {
-        let words = [hash64(key.as_bytes()), self.stamp, self.hash, u64::from(self.state == State::Unsure)];
+        let words =
+            [hash64(key.as_bytes()), self.stamp, self.hash, u64::from(self.state == State::Unconfirmed)];
         let mut bytes = [0; 32];
         for (chunk, word) in bytes.chunks_exact_mut(8).zip(words) {
             chunk.copy_from_slice(&word.to_le_bytes());

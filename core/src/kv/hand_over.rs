@@ -1,8 +1,8 @@
-//! A member that leaves hands over the keys that nobody else may have (rule D15).
+//! The handover of keys that only a leaving member may have (rule D15).
 //!
-//! Before it announces its leave it asks another member the question of a newcomer (`initial_sync`). That one requests what it lacks, and says
-//! at last that its table is equal. Members that leave at the same time could confirm each other, and all would go: so of two of them only
-//! the one with the greater id answers, and goes later.
+//! Before it announces its leave, the member sends a peer the same request as in `initial_sync`. The peer
+//! fetches its missing entries, and finally confirms that the tables match. Two leaving members must not
+//! confirm each other, so only the member with the greater id confirms, and it leaves later.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ use crate::base::id::NodeId;
 use crate::context::Ctx;
 use crate::membership::Peers;
 
-/// The state of a hand-over.
+/// The state of a handover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HandOver {
     Running,
@@ -20,23 +20,24 @@ pub(super) enum HandOver {
 }
 
 impl Kv {
-    /// Begins to hand over before a leave. Returns whether the leave must wait for it.
+    /// Starts the handover. Returns whether the leave must wait for it.
     pub(crate) fn hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
-        let may_have_others = self.compares_recent && peers.is_in_group() && peers.may_publish().is_ok();
-        if self.table.len() == 0 || !may_have_others || !self.has_unshared() {
+        let may_have_peers = self.supports_sync && peers.is_in_group() && peers.may_publish().is_ok();
+        if self.table.len() == 0 || !may_have_peers || !self.has_unshared() {
             return false;
         }
         if peers.receivers().any(|id| peers.keeps_kv(id) && !peers.compares_recent(id)) {
-            // Members of earlier versions confirm nothing. They have all that the relay has brought them.
+            // Older releases cannot confirm a handover, so they depend on the relay alone.
             return false;
         }
+
         self.hand_over = Some(HandOver::Running);
-        self.start_asking(peers, cx);
+        self.start_sync_requests(peers, cx);
         true
     }
 
-    /// Whether this member may have something that no other one has. Who has just started, and has written nothing, has all from others or
-    /// from its disk.
+    /// Whether this member may have the only copy of an entry. A syncing member that has written nothing has
+    /// all its entries from peers or from its disk.
     fn has_unshared(&self) -> bool {
         self.completeness.is_complete() || self.has_written
     }
@@ -45,20 +46,20 @@ impl Kv {
         self.hand_over.is_some()
     }
 
-    /// Whether this member confirms that it has all keys of another one: not if both leave, and the other one would stay for longer.
+    /// Whether this member may confirm a peer's table. While leaving, it confirms only peers with a lower id.
     pub(super) fn may_confirm(&self, to: NodeId) -> bool {
         self.hand_over.is_none() || to < self.me
     }
 
-    /// Ends the hand-over. If no member has confirmed it, the application is told.
+    /// Finishes the handover, and notifies the application if no member has confirmed it.
     pub(super) fn end_hand_over(&mut self, is_confirmed: bool, cx: &mut Ctx<'_>) {
         if self.hand_over != Some(HandOver::Running) {
             return;
         }
 
         self.hand_over = Some(HandOver::Ended);
-        self.deadlines.cancel(Timer::Ask);
-        let keys = self.table.len() - self.table.remembered_len();
+        self.deadlines.cancel(Timer::SyncRequest);
+        let keys = self.table.len() - self.table.tombstone_count();
         if !is_confirmed && keys > 0 {
             cx.out.notify(Notice::KvNotHandedOver { keys });
         }

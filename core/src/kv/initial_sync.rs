@@ -28,8 +28,8 @@ use crate::membership::Peers;
 use crate::reconcile::{Exchange, KV_RECENT, Partner};
 use crate::wire::{Compare, KvPurpose, Reconcile, WAYS};
 
-/// The number of probe intervals in which a member has compared its table with others.
-const PERIODS: u32 = 10;
+/// The number of probe intervals after which the initial sync times out.
+const TIMEOUT_PERIODS: u32 = 10;
 
 /// The longest time that a member without peers waits to be contacted.
 const LONE_WAIT_MAX: Duration = Duration::from_secs(12);
@@ -42,20 +42,22 @@ pub(super) fn lone_wait(config: &Config) -> Duration {
     LONE_WAIT_MAX.min(config.membership.heal_interval * 6 / 5)
 }
 
-/// The credit of a Compare that answers a question: no item is so short, so nobody answers it again.
-const OF_COMPLETE: u32 = 0;
-/// The same from a member that may lack keys itself.
-const OF_YOUNG: u32 = 1;
+/// The credit that marks a `Compare` as the response of a synced member. It is too small for any item, so the
+/// response triggers no further response.
+const CREDIT_SYNCED: u32 = 0;
+/// The credit that marks the response of a member that is still syncing.
+const CREDIT_SYNCING: u32 = 1;
 
 /// The progress of the initial sync, as far as this node can determine it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Completeness {
-    /// The node does not run.
+    /// The node is not running.
     Stopped,
-    /// The node runs, and has met no member yet.
+    /// The node is running, and has not contacted another member yet.
     NoContact,
-    /// It may lack keys. From this time on it is complete as soon as its table is equal to that of a complete member of an earlier
-    /// version: by then all earlier writes take part in the comparison, and later ones reach this node.
+    /// The node may be missing keys. From `comparable` on, matching the table of a synced member of an older
+    /// release completes the sync: anti-entropy then covers all earlier writes, and the relay delivers later
+    /// ones.
     Syncing {
         comparable: Time,
     },
@@ -63,18 +65,21 @@ pub(super) enum Completeness {
 }
 
 impl Completeness {
-    /// The state after the first contact, and the time at which the table counts as complete although no other one was.
-    pub(super) fn met(config: &Config, now: Time) -> (Self, Time) {
+    /// Returns the state after the first contact, and the time at which the sync times out.
+    pub(super) fn after_first_contact(config: &Config, now: Time) -> (Self, Time) {
         let comparable = now + config.broadcast.quiet_after * 2;
-        (Self::Syncing { comparable }, comparable.max(now + config.membership.probe_interval * PERIODS))
+        (
+            Self::Syncing { comparable },
+            comparable.max(now + config.membership.probe_interval * TIMEOUT_PERIODS),
+        )
     }
 
     pub(super) const fn is_complete(self) -> bool {
         matches!(self, Self::Complete)
     }
 
-    /// Whether the table becomes complete if it is equal to a complete one of an earlier version.
-    pub(super) fn may_end(self, now: Time) -> bool {
+    /// Whether matching a synced member of an older release completes the sync.
+    pub(super) fn may_complete(self, now: Time) -> bool {
         matches!(self, Self::Syncing { comparable } if now >= comparable)
     }
 }
@@ -83,90 +88,114 @@ impl Completeness {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SyncRequest {
     exchange: Exchange,
-    /// Whom to ask next: the member that has sent something new.
+    /// The preferred receiver of the next request, usually the member that last sent new entries.
     next: Option<Partner>,
-    /// The parts of the table at the last question, and its time.
-    asked: Option<([u64; WAYS], Time)>,
-    /// The parts that were equal to those of a complete member since something was missing, a bit for each.
-    equal: u16,
-    /// The time at which a complete member was heard that answers questions.
-    heard: Option<Time>,
-    /// The time from the last question to the next one, if the answer brings nothing.
-    pause: Duration,
+    /// The fingerprints in the last request, and its time.
+    last_request: Option<([u64; WAYS], Time)>,
+    /// A bit for each part that has matched a synced member since an entry was last found missing.
+    matched: u16,
+    /// The time of the last message from a synced member that supports the initial sync.
+    synced_peer_at: Option<Time>,
+    /// The delay before the next request, if the response has no new entries.
+    retry_delay: Duration,
 }
 
 impl SyncRequest {
     pub(super) const fn new() -> Self {
         let exchange = Exchange::new(KV_RECENT);
-        Self { exchange, next: None, asked: None, equal: 0, heard: None, pause: Duration::ZERO }
+        Self {
+            exchange,
+            next: None,
+            last_request: None,
+            matched: 0,
+            synced_peer_at: None,
+            retry_delay: Duration::ZERO,
+        }
     }
 }
 
 impl Kv {
-    /// Begins to ask, after the first contact.
-    pub(super) fn start_asking(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let exchange = self.question.exchange.clone();
-        self.question = SyncRequest { exchange, ..SyncRequest::new() };
-        self.question.pause = cx.config.membership.reconcile_interval;
-        self.ask(peers, cx);
+    /// Resets the progress, and sends the first request.
+    pub(super) fn start_sync_requests(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let exchange = self.sync_request.exchange.clone();
+        self.sync_request = SyncRequest { exchange, ..SyncRequest::new() };
+        self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
+        self.send_sync_request(peers, cx);
     }
 
-    /// Asks the next member, and sets the time at which another one is asked if the answer brings nothing.
-    pub(super) fn ask(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    /// Sends a sync request, and schedules a retry with backoff.
+    pub(super) fn send_sync_request(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if cx.now < self.full_until {
-            // There is no room for an answer.
-            return self.deadlines.arm(Timer::Ask, self.full_until, cx.now);
+            // The table has no room for the entries of a response.
+            return self.deadlines.arm(Timer::SyncRequest, self.full_until, cx.now);
         }
         if self.postponement.is_for_repair(cx.now) && !self.hands_over() {
-            return self.deadlines.arm(Timer::Ask, cx.now + cx.config.membership.reconcile_interval, cx.now);
+            return self.deadlines.arm(
+                Timer::SyncRequest,
+                cx.now + cx.config.membership.reconcile_interval,
+                cx.now,
+            );
         }
 
-        let next = self.question.next.take().filter(|with| peers.compares_recent(with.id));
-        let with = next.or_else(|| peers.partner(&mut self.rng, |id| peers.compares_recent(id)));
-        if with.is_none() && self.hands_over() {
+        let next = self.sync_request.next.take().filter(|partner| peers.compares_recent(partner.id));
+        let partner = next.or_else(|| peers.partner(&mut self.rng, |id| peers.compares_recent(id)));
+        if partner.is_none() && self.hands_over() {
             return self.end_hand_over(false, cx);
         }
-        if let Some(with) = with {
-            let Self { comparison, question, table, disk, .. } = self;
+
+        if let Some(partner) = partner {
+            let Self { comparison, sync_request, table, disk, .. } = self;
             let parts = comparison.with_recent(
                 |id| fingerprint_of(table, disk, id),
-                |tree, _| question.exchange.begin(tree, with, cx),
+                |tree, _| sync_request.exchange.begin(tree, partner, cx),
             );
-            question.asked = Some((parts, cx.now));
+            sync_request.last_request = Some((parts, cx.now));
         }
-        self.deadlines.arm(Timer::Ask, cx.now + self.question.pause, cx.now);
-        self.question.pause = (self.question.pause * 2).min(cx.config.membership.probe_interval);
+
+        self.deadlines.arm(Timer::SyncRequest, cx.now + self.sync_request.retry_delay, cx.now);
+        self.sync_request.retry_delay =
+            (self.sync_request.retry_delay * 2).min(cx.config.membership.probe_interval);
     }
 
-    /// Asks a complete member from which a ping or an ack has come, unless a question is open.
+    /// Handles a ping or an ack from a synced member by sending it a request, unless a request is
+    /// outstanding.
     pub(super) fn on_complete_member(&mut self, from: Partner, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let pause = cx.config.membership.reconcile_interval;
-        self.question.heard = Some(cx.now);
+        let interval = cx.config.membership.reconcile_interval;
+        self.sync_request.synced_peer_at = Some(cx.now);
 
         // A member whose response is arriving is asked next, because it knows what it has queued.
-        let is_served = self.postponement.is_for_repair(cx.now) || self.question.next.is_some();
-        if !is_served && self.question.asked.is_none_or(|(_, at)| cx.now.since(at) >= pause) {
-            self.question.next = Some(from);
-            self.ask(peers, cx);
+        let is_served = self.postponement.is_for_repair(cx.now) || self.sync_request.next.is_some();
+        if !is_served && self.sync_request.last_request.is_none_or(|(_, at)| cx.now.since(at) >= interval) {
+            self.sync_request.next = Some(from);
+            self.send_sync_request(peers, cx);
         }
     }
 
-    /// Asks the member that has sent something new again, once all that it sends has come: what is still on its way would come twice.
-    pub(super) fn ask_again(&mut self, from: NodeId, purpose: KvPurpose, peers: Peers<'_>, cx: &Ctx<'_>) {
+    /// Schedules another request to a member that has sent new entries. The request waits for the end of the
+    /// response, or entries in flight would be sent twice.
+    pub(super) fn schedule_sync_request(
+        &mut self,
+        from: NodeId,
+        purpose: KvPurpose,
+        peers: Peers<'_>,
+        cx: &Ctx<'_>,
+    ) {
         if peers.compares_recent(from) {
-            self.question.next = peers.receiver(from).map(|addr| Partner { id: from, addr });
-            self.question.pause = cx.config.membership.reconcile_interval;
+            self.sync_request.next = peers.receiver(from).map(|addr| Partner { id: from, addr });
+            self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
+
             // A series of repairs ends, but new writes may not, so they must not postpone the request.
             let arm = if purpose == KvPurpose::Fresh { Deadlines::arm_by } else { Deadlines::arm };
 
-            // Only the last payload of a response announces more, and the link is idle until the next request.
+            // Only the last payload of a response announces more, and the link is idle until the next
+            // request.
             let is_last = purpose == KvPurpose::Repair { has_more: true };
-            let pause = cx.config.membership.reconcile_interval / if is_last { 64 } else { 4 };
-            arm(&mut self.deadlines, Timer::Ask, cx.now + pause, cx.now);
+            let retry_delay = cx.config.membership.reconcile_interval / if is_last { 64 } else { 4 };
+            arm(&mut self.deadlines, Timer::SyncRequest, cx.now + retry_delay, cx.now);
         }
     }
 
-    /// Handles a message of an exchange about all keys, those included that have changed a moment ago.
+    /// Handles a message of a sync exchange, which also covers recently changed keys.
     pub(crate) fn on_question(
         &mut self,
         from: Partner,
@@ -174,34 +203,36 @@ impl Kv {
         has_queued_response: bool,
         cx: &mut Ctx<'_>,
     ) {
-        if !self.compares_recent {
+        if !self.supports_sync {
             cx.stats.ignored_unknown += 1;
             return;
         }
-        if let Reconcile::Compare(answer @ Compare { credit: OF_COMPLETE | OF_YOUNG, .. }) = message {
-            return self.on_parts(answer, cx);
+        if let Reconcile::Compare(response @ Compare { credit: CREDIT_SYNCED | CREDIT_SYNCING, .. }) = message
+        {
+            return self.on_parts(response, cx);
         }
         if cx.now < self.full_until {
             return;
         }
 
-        let is_asked = matches!(message, Reconcile::Compare(asked) if asked.parts().is_some());
-        let tells = is_asked && self.may_confirm(from.id);
-        let credit = if self.completeness.is_complete() { OF_COMPLETE } else { OF_YOUNG };
-        let handed = self.comparison.with_recent(
+        let is_request = matches!(message, Reconcile::Compare(compare) if compare.parts().is_some());
+        let should_confirm = is_request && self.may_confirm(from.id);
+        let credit = if self.completeness.is_complete() { CREDIT_SYNCED } else { CREDIT_SYNCING };
+        let requested = self.comparison.with_recent(
             |id| fingerprint_of(&self.table, &self.disk, id),
             |tree, recent| {
-                let handed = RequestedKeys::new(&self.table, |id| recent.has(id));
-                self.question.exchange.on_message(tree, &handed, from, message, cx);
-                if tells {
-                    self.question.exchange.tell(tree, from, credit, cx);
+                let requested = RequestedKeys::new(&self.table, |id| recent.has(id));
+                self.sync_request.exchange.on_message(tree, &requested, from, message, cx);
+                if should_confirm {
+                    self.sync_request.exchange.send_summary(tree, from, credit, cx);
                 }
-                handed.into_entries()
+                requested.into_entries()
             },
         );
-        if !handed.is_empty() && self.hands_over() {
-            self.question.pause = cx.config.membership.reconcile_interval;
-            self.deadlines.arm(Timer::Ask, cx.now + self.question.pause, cx.now);
+
+        if !requested.is_empty() && self.hands_over() {
+            self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
+            self.deadlines.arm(Timer::SyncRequest, cx.now + self.sync_request.retry_delay, cx.now);
         }
 
         // The exchange itself must continue, because a leaving member hands over its keys with it (rule C17).
@@ -209,25 +240,30 @@ impl Kv {
             return;
         }
 
-        let mut writers = self.pack_compared(&handed, cx.now);
-        writers.extend(self.pack_recent(&handed, cx.now));
-        self.post_to(from.id, writers, cx);
+        let mut writers = self.pack_compared(&requested, cx.now);
+        writers.extend(self.pack_recent(&requested, cx.now));
+        self.enqueue_repairs(from.id, writers, cx);
     }
 
-    /// Notes which parts another member has as this node had them when it asked. Once that holds for each, a newcomer is complete, and who
-    /// leaves has handed over. A member that may lack keys itself can only tell the latter.
-    fn on_parts(&mut self, answer: &Compare<'_>, cx: &mut Ctx<'_>) {
-        let is_complete = answer.credit == OF_COMPLETE;
-        let (Some((own, _)), Some(theirs)) = (self.question.asked, answer.parts()) else { return };
+    /// Records which parts of a response match the last request. Once all have matched, the sync or handover
+    /// is complete. A responder that is still syncing can only confirm a handover.
+    fn on_parts(&mut self, response: &Compare<'_>, cx: &mut Ctx<'_>) {
+        let is_complete = response.credit == CREDIT_SYNCED;
+        let Some((local, _)) = self.sync_request.last_request else { return };
+        let Some(remote) = response.parts() else { return };
         if !is_complete && !self.hands_over() {
             return;
         }
-        self.question.heard = Some(cx.now).filter(|_| is_complete).or(self.question.heard);
-        let equal = own.iter().zip(theirs).enumerate().filter(|(_, (own, theirs))| *own == theirs);
-        self.question.equal |= equal.fold(0, |all, (way, _)| all | 1 << way);
-        if self.question.equal != u16::MAX {
-            // An answer has come, so the next question need not wait for long.
-            self.question.pause = cx.config.membership.reconcile_interval;
+
+        if is_complete {
+            self.sync_request.synced_peer_at = Some(cx.now);
+        }
+        let matched = local.iter().zip(remote).enumerate().filter(|(_, (local, remote))| *local == remote);
+        self.sync_request.matched |= matched.fold(0, |all, (index, _)| all | 1 << index);
+
+        if self.sync_request.matched != u16::MAX {
+            // The peer is responding, so reset the backoff.
+            self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
         } else if self.hands_over() {
             self.end_hand_over(true, cx);
         } else {
@@ -237,15 +273,15 @@ impl Kv {
 
     pub(super) fn become_complete(&mut self) {
         self.completeness = Completeness::Complete;
-        self.question.asked = None;
+        self.sync_request.last_request = None;
         self.deadlines.cancel(Timer::Complete);
-        self.deadlines.cancel(Timer::Ask);
-        self.is_news = true;
+        self.deadlines.cancel(Timer::SyncRequest);
+        self.must_notify = true;
     }
 
-    /// Notes that something was missing that had not changed lately: no part is known to be equal any more.
+    /// Discards all matches, because an older entry was found missing.
     pub(super) const fn on_missing(&mut self) {
-        self.question.equal = 0;
+        self.sync_request.matched = 0;
     }
 
     /// Leaves time for the initial sync if the first contact comes just before the timeout (rule D16).
@@ -258,21 +294,22 @@ impl Kv {
         }
     }
 
-    /// Takes the table for complete although no member has confirmed it, unless something was missing a moment ago, or a complete member
-    /// can still be asked.
+    /// Completes the sync without confirmation, unless entries were missing recently or a synced member is
+    /// still available.
     pub(super) fn on_complete_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if self.has_met_nobody() {
-            // `follow` looks again at the end of each event.
+            // `follow` checks again at the end of each event.
             return;
         }
         if peers.others() == 0 && cx.now < self.lone_until {
             return self.deadlines.arm(Timer::Complete, self.lone_until, cx.now);
         }
-        let lately = cx.config.membership.probe_interval * PERIODS;
-        let can_ask = self.question.heard.is_some_and(|at| cx.now.since(at) < lately);
-        if can_ask || self.comparison.sync.next_wake().is_some() || self.series.is_some() {
-            let again = cx.now + cx.config.membership.probe_interval;
-            self.deadlines.arm(Timer::Complete, again, cx.now);
+
+        let timeout = cx.config.membership.probe_interval * TIMEOUT_PERIODS;
+        let has_synced_peer = self.sync_request.synced_peer_at.is_some_and(|at| cx.now.since(at) < timeout);
+        if has_synced_peer || self.comparison.sync.next_wake().is_some() || self.continuation.is_some() {
+            let retry_at = cx.now + cx.config.membership.probe_interval;
+            self.deadlines.arm(Timer::Complete, retry_at, cx.now);
         } else {
             self.become_complete();
         }

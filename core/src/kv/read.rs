@@ -94,7 +94,7 @@ impl Kv {
 }
 
 impl<'a> Keys<'a> {
-    fn show(self, key: &'a Key, entry: &'a entry::Entry) -> Option<Entry<'a>> {
+    fn to_public(self, key: &'a Key, entry: &'a entry::Entry) -> Option<Entry<'a>> {
         Some(Entry {
             key: Cow::Borrowed(key.as_str()),
             bytes: Cow::Borrowed(entry.value(self.now)?),
@@ -113,12 +113,12 @@ impl<'a> Keys<'a> {
     #[must_use]
     pub fn entry(self, key: &str) -> Option<Entry<'a>> {
         let (key, entry) = self.kv.table.find(key)?;
-        self.show(key, entry)
+        self.to_public(key, entry)
     }
 
     /// Returns the entries whose keys start with `prefix`, in key order.
     pub fn list(self, prefix: &str) -> impl Iterator<Item = Entry<'a>> {
-        self.kv.table.range(prefix).filter_map(move |(key, entry)| self.show(key, entry))
+        self.kv.table.range(prefix).filter_map(move |(key, entry)| self.to_public(key, entry))
     }
 
     /// Returns a cursor positioned after the latest change.
@@ -155,7 +155,7 @@ impl<'a> Keys<'a> {
         self.kv.completeness.is_complete()
     }
 
-    /// Whether this member has met none of the others that it was told of, so that it does not begin to look for missing keys.
+    /// Whether the initial sync has not started, because this member has reached none of its expected peers.
     pub(crate) const fn has_met_nobody(self) -> bool {
         self.kv.has_met_nobody()
     }
@@ -171,7 +171,7 @@ impl<'a> Keys<'a> {
     #[doc(hidden)]
     #[must_use]
     pub const fn is_kept(self) -> bool {
-        self.kv.is_kept
+        self.kv.is_enabled
     }
 
     /// Returns the anti-entropy hash of all keys, or 0 if there are none. A few seconds after the last write,
@@ -184,7 +184,8 @@ impl<'a> Keys<'a> {
     /// Returns the current memory use of the KV store.
     #[must_use]
     pub fn usage(self) -> Usage {
-        let (table, remembered) = (&self.kv.table, self.kv.table.remembered_len());
+        let table = &self.kv.table;
+        let remembered = self.kv.table.tombstone_count();
         Usage {
             values: table.len() - remembered,
             bytes: table.bytes(),

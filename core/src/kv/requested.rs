@@ -11,7 +11,7 @@ use crate::base::time::Time;
 use crate::link::DatagramWriter;
 use crate::reconcile::{self, ItemFate};
 
-/// The fewest bytes that an encoded entry has besides its key and its value.
+/// The minimum size of an encoded entry without its key and value.
 const HEADER_BYTES_MIN: usize = 4;
 
 /// The entries to transfer. They do not fit in datagrams and are sent as store payloads.
@@ -68,7 +68,7 @@ mod tests {
     use crate::wire::{KvEntries, KvPurpose};
 
     #[test]
-    fn collecting_stops_at_the_limit_and_the_response_announces_more() {
+    fn collection_stops_at_limit_and_response_is_marked_truncated() {
         let mut table = Table::default();
         for number in 0..100 {
             table.set(
@@ -84,6 +84,9 @@ mod tests {
         let entries = requested.into_entries().into_iter().map(|(_, entry)| entry);
         let mut payloads = pack(entries, KvPurpose::Repair { has_more: false }, Time::ZERO);
         let last = payloads.pop().expect("entries were collected").finish();
-        assert_eq!(KvEntries::read(&last).map(|it| it.purpose), Ok(KvPurpose::Repair { has_more: true }));
+        assert_eq!(
+            KvEntries::read(&last).map(|entries| entries.purpose),
+            Ok(KvPurpose::Repair { has_more: true })
+        );
     }
 }

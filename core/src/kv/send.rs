@@ -1,4 +1,4 @@
-//! The parcels: fresh writes for all members, and what an exchange has found missing for one (rule D9).
+//! Outgoing store payloads: new writes for all members, and anti-entropy repairs for one member (rule D9).
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -15,10 +15,10 @@ use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::wire::{KvPurpose, KvWriter, StoreWrite};
 
-/// The bytes of one parcel, unless a single entry is longer.
-const FRESH_BYTES: usize = 16 * 1_024;
-const REPAIR_BYTES: usize = 32 * 1_024;
-/// The most bytes that one message of an exchange brings. If there is more, the receiver compares again.
+/// The maximum sizes of a payload of new writes and of a repair. A single entry may exceed them.
+const WRITE_PAYLOAD_BYTES: usize = 16 * 1_024;
+const REPAIR_PAYLOAD_BYTES: usize = 32 * 1_024;
+/// The maximum size of one response. If it is truncated, the receiver starts another exchange.
 pub(super) const SERVED_BYTES: usize = 256 * 1_024;
 
 /// A requested entry, with its id in the comparison.
@@ -46,64 +46,67 @@ impl UnsentWrites {
 }
 
 impl Kv {
-    /// Whether the broadcast is to send something, or something was written that was not sent yet.
+    /// Whether there are unsent writes or payloads.
     pub(crate) fn has_to_send(&self) -> bool {
-        !self.fresh.keys.is_empty() || !self.parcels.is_empty()
+        !self.unsent.keys.is_empty() || !self.outgoing.is_empty()
     }
 
     /// Whether local writes wait for so long, here or in the relay, that anti-entropy would send them too.
     pub(super) fn is_backlogged(&self, flow: Flow) -> bool {
-        let is_compared = |key| !self.comparison.busy().has(super::table::id_of(key));
-        self.fresh.order.front().is_some_and(is_compared) || flow.is_backlogged()
+        let is_compared = |key| !self.comparison.recent_changes().has(super::table::id_of(key));
+        self.unsent.order.front().is_some_and(is_compared) || flow.is_backlogged()
     }
 
-    /// Removes and returns the next parcel that the broadcast is to send.
+    /// Removes and returns the next payload for the relay.
     pub(crate) fn pop_parcel(&mut self) -> Option<StorePayload> {
-        self.parcels.pop_front()
+        self.outgoing.pop_front()
     }
 
-    /// Sends fresh writes to all members, at the [pace](Pace::allows) that they can follow; called at the end of each
+    /// Sends new writes to all members at a sustainable [pace](Pace::allows). Called at the end of each
     /// event.
     pub(crate) fn flush(&mut self, flow: Flow, peers: Peers<'_>, cx: &Ctx<'_>) {
-        // Deleted keys can be forgotten before their turn. Without them, the table's quota bounds the backlog.
-        if self.fresh.order.len() > 2 * (self.table.len() + self.table.remembered_len()) {
-            self.fresh.keys.retain(|key| self.table.get(key.as_str()).is_some());
-            self.fresh.order.retain(|key| self.fresh.keys.contains(key));
+        // Tombstones can be evicted before they are sent. Pruning their keys lets the quota bound the
+        // backlog.
+        if self.unsent.order.len() > 2 * (self.table.len() + self.table.tombstone_count()) {
+            self.unsent.keys.retain(|key| self.table.get(key.as_str()).is_some());
+            self.unsent.order.retain(|key| self.unsent.keys.contains(key));
         }
 
-        if self.fresh.keys.is_empty() || peers.may_publish().is_err() {
+        if self.unsent.keys.is_empty() || peers.may_publish().is_err() {
             return;
         }
         if peers.receivers().next().is_none() {
             // A member that joins later gets the entries through anti-entropy.
-            self.fresh.order.clear();
-            return self.fresh.keys.clear();
+            self.unsent.order.clear();
+            return self.unsent.keys.clear();
         }
-        if self.fresh.pace.allows(flow, cx.now) {
-            let writer = self.cut_fresh(cx.now);
-            self.post(writer, None);
+
+        if self.unsent.pace.allows(flow, cx.now) {
+            let writer = self.pack_unsent(cx.now);
+            self.enqueue(writer, None);
         }
-        if !self.fresh.keys.is_empty() {
-            self.deadlines.arm_by(Timer::Spread, self.fresh.pace.next(flow, cx.now), cx.now);
+        if !self.unsent.keys.is_empty() {
+            self.deadlines.arm_by(Timer::Flush, self.unsent.pace.next(flow, cx.now), cx.now);
         }
     }
 
-    /// Removes as many fresh writes as fit into a parcel.
-    fn cut_fresh(&mut self, now: Time) -> KvWriter {
+    /// Removes and encodes as many unsent writes as fit in one payload.
+    fn pack_unsent(&mut self, now: Time) -> KvWriter {
         let mut writer = KvWriter::new(KvPurpose::Fresh);
-        while let Some(key) = self.fresh.pop() {
+        while let Some(key) = self.unsent.pop() {
             if let Some(entry) = self.table.get(key.as_str()) {
                 writer.push(&entry.item(&key, now));
             }
-            let next = self.fresh.order.front().and_then(|key| Some((key, self.table.get(key.as_str())?)));
-            if next.is_some_and(|(key, entry)| writer.len() + entry.bytes(key) > FRESH_BYTES) {
+
+            let next = self.unsent.order.front().and_then(|key| Some((key, self.table.get(key.as_str())?)));
+            if next.is_some_and(|(key, entry)| writer.len() + entry.bytes(key) > WRITE_PAYLOAD_BYTES) {
                 break;
             }
         }
         writer
     }
 
-    /// Packs the requested entries that take part in the comparison.
+    /// Packs the requested entries that anti-entropy includes.
     pub(super) fn pack_compared(&self, requested: &[Requested<'_>], now: Time) -> Vec<KvWriter> {
         let compared = requested.iter().filter(|(id, _)| self.comparison.leaf(*id).is_some());
         pack(compared.map(|(_, entry)| *entry), KvPurpose::Repair { has_more: false }, now)
@@ -112,23 +115,23 @@ impl Kv {
     /// Packs the requested entries that have just changed. No member compares them yet, so they are sent as
     /// fresh writes.
     pub(super) fn pack_recent(&self, requested: &[Requested<'_>], now: Time) -> Vec<KvWriter> {
-        let recent = requested.iter().filter(|(id, _)| self.comparison.busy().has(*id));
+        let recent = requested.iter().filter(|(id, _)| self.comparison.recent_changes().has(*id));
         let recent = recent.filter(|(id, _)| self.comparison.leaf(*id).is_none());
         pack(recent.map(|(_, entry)| *entry), KvPurpose::Fresh, now)
     }
 
-    pub(super) fn post_to(&mut self, to: NodeId, writers: Vec<KvWriter>, cx: &mut Ctx<'_>) {
+    pub(super) fn enqueue_repairs(&mut self, to: NodeId, writers: Vec<KvWriter>, cx: &mut Ctx<'_>) {
         for writer in writers {
             cx.stats.kv_served += 1;
-            self.post(writer, Some(to));
+            self.enqueue(writer, Some(to));
         }
     }
 
     /// Sends a store payload under this node's id, regardless of who wrote its entries, so that receivers do
     /// not wait for the record of a departed writer.
-    fn post(&mut self, writer: KvWriter, to: Option<NodeId>) {
+    fn enqueue(&mut self, writer: KvWriter, to: Option<NodeId>) {
         let id = StoreWrite::new(self.me, self.epoch, self.rng.next_u64());
-        self.parcels.push_back(StorePayload { id, to, bytes: writer.finish() });
+        self.outgoing.push_back(StorePayload { id, to, bytes: writer.finish() });
     }
 }
 
@@ -140,19 +143,22 @@ pub(super) fn pack<'a>(
     now: Time,
 ) -> Vec<KvWriter> {
     let new = || KvWriter::new(purpose);
-    let (mut writers, mut full) = (Vec::new(), 0);
+    let mut writers = Vec::new();
+    let mut packed_bytes = 0;
     let mut writer = new();
+
     for (key, entry) in entries {
-        if full + writer.len() >= SERVED_BYTES {
+        if packed_bytes + writer.len() >= SERVED_BYTES {
             writer.announce_more();
             break;
         }
-        if !writer.is_empty() && writer.len() + entry.bytes(key) > REPAIR_BYTES {
-            full += writer.len();
+        if !writer.is_empty() && writer.len() + entry.bytes(key) > REPAIR_PAYLOAD_BYTES {
+            packed_bytes += writer.len();
             writers.push(core::mem::replace(&mut writer, new()));
         }
         writer.push(&entry.item(key, now));
     }
+
     writers.push(writer);
     writers.retain(|writer| !writer.is_empty());
     writers

@@ -6,8 +6,8 @@ use std::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::entry::{Entry, STAMP_END, State};
-use super::table::{Due, MergeResult, Table};
+use super::entry::{Entry, State, TIMESTAMP_END};
+use super::table::{ExpiryResult, MergeResult, Table};
 use super::{Cursor, Resync};
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command, Expect, Write};
@@ -22,7 +22,7 @@ use crate::lan::{Lan, boot};
 use crate::readiness::Readiness;
 use crate::wire::{Kind, KvItem, KvState};
 
-/// The first epoch of a boot, so that the next one of a member is later.
+/// One second in nanoseconds, which is added to give a restarted member a higher epoch.
 const SECOND: u64 = 1_000_000_000;
 
 fn config() -> Config {
@@ -31,7 +31,7 @@ fn config() -> Config {
     config
 }
 
-/// Members whose tables are complete.
+/// Returns a cluster whose members have completed the initial sync.
 fn lan(n: u64) -> Lan {
     let mut lan = Lan::with(n, &config());
     lan.run(10_000);
@@ -58,36 +58,39 @@ impl Lan {
     }
 
     /// Restarts the member with the contents of its disk.
-    fn start_anew(&mut self, id: u64, with_disk: bool, config: &Config) {
+    fn restart_kv_member(&mut self, id: u64, with_disk: bool, config: &Config) {
         let mut boot = boot(id, self.now.as_nanos() + SECOND);
         if with_disk {
-            let kept = self.stored.iter().rev().find(|(of, slot, ..)| (*of, *slot) == (id, Slot::Kv));
-            boot.restored = kept.map(|(.., bytes)| (Slot::Kv, bytes.clone())).into_iter().collect();
+            let saved = self.stored.iter().rev().find(|(of, slot, ..)| (*of, *slot) == (id, Slot::Kv));
+            boot.restored = saved.map(|(.., bytes)| (Slot::Kv, bytes.clone())).into_iter().collect();
         }
         self.start(boot, config);
     }
 }
 
 #[test]
-fn a_key_is_known_to_all_and_anybody_changes_it() {
+fn any_member_can_write_and_delete_a_replicated_key() {
     let mut lan = lan(20);
     let (first, replaced) = lan.kv(3, [Write::put("k", "a")]);
-    assert_eq!((lan.nodes[&3].kv().get("k"), replaced), (Some(&b"a"[..]), 0), "at once by its writer");
+    assert_eq!((lan.nodes[&3].kv().get("k"), replaced), (Some(&b"a"[..]), 0), "the writer sees the value");
     lan.run(10);
     assert!(lan.all_have("k", Some("a")));
+
     let (second, replaced) = lan.kv(7, [Write::put("k", "b")]);
     lan.run(10);
     assert!(lan.all_have("k", Some("b")) && second > first && replaced == 1);
+
     assert_eq!(lan.kv(9, [Write::delete("k")]).1, 1);
     lan.run(10);
     assert!(lan.all_have("k", None));
     assert_eq!(lan.kv(9, [Write::delete("k")]).1, 0, "there was no value");
+
     lan.run(5_000);
     assert!(lan.nodes.values().all(|node| node.kv().fingerprint() == lan.nodes[&1].kv().fingerprint()));
 }
 
 #[test]
-fn a_settled_member_sends_nothing_for_its_keys_but_their_root() {
+fn converged_replicas_start_no_exchanges() {
     let mut lan = lan(5);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(20_000);
@@ -98,29 +101,31 @@ fn a_settled_member_sends_nothing_for_its_keys_but_their_root() {
 }
 
 #[test]
-fn a_write_that_was_lost_on_its_way_is_found_missing() {
+fn anti_entropy_repairs_lost_write() {
     let mut lan = lan(5);
     lan.deaf = Vec::from([4]);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(60);
     lan.deaf.clear();
-    lan.nodes.get_mut(&1).expect("it runs");
+    lan.nodes.get_mut(&1).expect("the node is running");
     lan.run(15_000);
     assert!(lan.all_have("k", Some("a")), "{:?}", lan.values("k"));
 }
 
 // Rule D9.
 #[test]
-fn a_value_survives_its_writer_and_a_new_process_writes_above_it() {
+fn value_survives_restart_of_writer_and_can_be_overwritten() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("k", "first")]);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(100);
-    lan.start_anew(1, false, &config());
+
+    lan.restart_kv_member(1, false, &config());
     lan.run(3_000);
     assert!(lan.all_have("k", Some("a")), "{:?}", lan.values("k"));
-    // It has seen nothing when it writes.
-    lan.start_anew(1, false, &config());
+
+    // The new process writes before it has received any entry.
+    lan.restart_kv_member(1, false, &config());
     lan.kv(1, [Write::put("k", "b")]);
     lan.run(5_000);
     assert!(lan.all_have("k", Some("b")), "{:?}", lan.values("k"));
@@ -128,7 +133,7 @@ fn a_value_survives_its_writer_and_a_new_process_writes_above_it() {
 
 // Rule D10.
 #[test]
-fn a_delete_counts_also_where_the_value_has_not_come() {
+fn delete_wins_even_if_deleter_never_saw_the_value() {
     let mut lan = lan(3);
     lan.lost = Vec::from([Kind::Publish]);
     lan.kv(1, [Write::put("k", "a")]);
@@ -140,48 +145,54 @@ fn a_delete_counts_also_where_the_value_has_not_come() {
 }
 
 #[test]
-fn a_cluster_that_was_stopped_has_its_keys_and_deletes_again() {
+fn values_and_tombstones_survive_cluster_restart() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("k", "a"), Write::put("gone", "b"), Write::put("short", "c").ttl(Duration::MAX)]);
     lan.run(2_000);
     lan.kv(2, [Write::delete("gone")]);
     lan.run(2_000);
+
     let disks = lan.stored.clone();
-    let mut again = Lan::with(0, &config());
-    again.stored = disks;
-    again.now = lan.now + Duration::from_secs(3_600);
-    (1..=3).for_each(|id| again.start_anew(id, true, &config()));
-    again.run(9_000);
-    assert!(again.all_have("k", Some("a")) && again.all_have("gone", None));
-    assert!(again.all_have("short", None), "nobody knows for how long the cluster was stopped");
-    assert!(again.nodes.values().all(|node| node.kv().usage().remembered == 2));
+    let mut restarted = Lan::with(0, &config());
+    restarted.stored = disks;
+    restarted.now = lan.now + Duration::from_secs(3_600);
+    for id in 1..=3 {
+        restarted.restart_kv_member(id, true, &config());
+    }
+    restarted.run(9_000);
+
+    assert!(restarted.all_have("k", Some("a")) && restarted.all_have("gone", None));
+    assert!(restarted.all_have("short", None), "the TTL may have expired during the downtime");
+    assert!(restarted.nodes.values().all(|node| node.kv().usage().remembered == 2));
 }
 
 // Rule D11.
 #[test]
-fn a_value_that_ends_is_remembered_and_what_was_before_does_not_return() {
+fn expiry_leaves_tombstone_that_hides_older_value() {
     let mut lan = lan(3);
     lan.deaf = Vec::from([3]);
     lan.kv(1, [Write::put("k", "old")]);
     lan.deaf.clear();
     lan.run(10);
+
     lan.kv(2, [Write::put("k", "new").ttl(Duration::from_secs(5))]);
     lan.run(4_000);
     assert!(lan.all_have("k", Some("new")));
     lan.run(2_000);
     assert!(lan.all_have("k", None));
     assert_eq!(lan.nodes[&1].kv().usage().remembered, 1);
+
     lan.run(70_000);
-    assert_eq!(lan.nodes[&1].kv().usage().remembered, 0, "it is forgotten after the grace");
+    assert_eq!(lan.nodes[&1].kv().usage().remembered, 0, "the tombstone expires after the grace period");
 }
 
 // Rule D11.
 #[test]
-fn a_restarted_member_shows_a_value_that_may_have_ended_once_another_one_confirms_it() {
+fn restored_ttl_value_is_hidden_until_peer_confirms_it() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("k", "a").ttl(Duration::from_secs(50))]);
     lan.run(5_000);
-    lan.start_anew(3, true, &config());
+    lan.restart_kv_member(3, true, &config());
     assert_eq!(lan.nodes[&3].kv().get("k"), None);
     lan.run(3_000);
     assert!(lan.all_have("k", Some("a")));
@@ -191,39 +202,44 @@ fn a_restarted_member_shows_a_value_that_may_have_ended_once_another_one_confirm
 
 // Rule D12.
 #[test]
-fn a_newcomer_refuses_conditions_until_its_table_is_complete() {
+fn new_member_rejects_conditional_writes_until_synced() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("early", "a")]);
     lan.run(5_000);
     lan.kv(2, [Write::put("late", "a")]);
     lan.run(10);
+
     lan.start(boot(4, 1), &config());
     let default = |key| Command::Kv(Vec::from([Write::put(key, "default").expect(Expect::Nothing)]));
     assert_eq!(lan.refused(4, default("late")), Rejected::Incomplete);
+
     let since = lan.now;
     while !lan.nodes[&4].kv().is_complete() {
         lan.run(1);
     }
-    let took = lan.now.since(since);
-    assert!(took < Duration::from_millis(100), "{took:?} with a round trip of 2 ms");
+    let elapsed = lan.now.since(since);
+    assert!(elapsed < Duration::from_millis(100), "{elapsed:?} with a round trip of 2 ms");
+
     for key in ["early", "late"] {
         assert!(matches!(lan.refused(4, default(key)), Rejected::Conflict { version: Some(_), .. }));
     }
 }
 
 #[test]
-fn who_is_told_of_others_later_takes_no_condition_until_it_has_met_them() {
+fn lone_member_rejects_conditional_writes_after_peer_is_added() {
     let mut lan = Lan::with(1, &config());
     lan.start(boot(2, 1), &config());
     lan.nodes.remove(&2);
-    let node = crate::Node::new(boot(3, 1), config(), lan.now).expect("good");
+    let node = crate::Node::new(boot(3, 1), config(), lan.now).expect("the configuration is valid");
     lan.nodes.insert(3, node);
     lan.command(3, Command::Join { seeds: Vec::new() });
     lan.run(15_000);
+
     lan.kv(1, [Write::put("k", "custom")]);
     let default = || Command::Kv(Vec::from([Write::put("k", "default").expect(Expect::Nothing)]));
     lan.command(3, Command::AddPeer(crate::lan::addr(2)));
     assert_eq!(lan.refused(3, default()), Rejected::Incomplete);
+
     lan.command(3, Command::AddPeer(crate::lan::addr(1)));
     lan.run(10_000);
     assert!(lan.nodes[&3].kv().is_complete() && lan.all_have("k", Some("custom")), "{:?}", lan.values("k"));
@@ -231,7 +247,7 @@ fn who_is_told_of_others_later_takes_no_condition_until_it_has_met_them() {
 
 // Rule D16.
 #[test]
-fn a_member_that_has_met_nobody_waits_twelve_seconds_before_conditional_writes() {
+fn lone_member_waits_twelve_seconds_before_conditional_writes() {
     let mut lan = Lan::with(1, &config());
     let default = || Command::Kv(Vec::from([Write::put("k", "default").expect(Expect::Nothing)]));
     lan.run(11_900);
@@ -242,7 +258,7 @@ fn a_member_that_has_met_nobody_waits_twelve_seconds_before_conditional_writes()
 
 // Rule D16.
 #[test]
-fn a_lone_member_that_is_contacted_late_syncs_before_it_is_complete() {
+fn lone_member_contacted_just_before_timeout_still_syncs() {
     for contact in [8_497, 10_300, 11_997] {
         let mut lan = lan(2);
         lan.kv(1, [Write::put("k", "custom")]);
@@ -258,25 +274,27 @@ fn a_lone_member_that_is_contacted_late_syncs_before_it_is_complete() {
 
 // Rule D16.
 #[test]
-fn who_expects_others_and_has_met_none_is_not_the_first() {
+fn member_that_expects_peers_is_not_ready_while_alone() {
     let mut lan = Lan::with(0, &config());
-    let node = crate::Node::new(boot(1, 1), config(), lan.now).expect("good");
+    let node = crate::Node::new(boot(1, 1), config(), lan.now).expect("the configuration is valid");
     lan.nodes.insert(1, node);
     lan.command(1, Command::ExpectMembers { within: Duration::MAX });
     lan.command(1, Command::Join { seeds: Vec::new() });
     lan.run(60_000);
+
     let default = || Command::Kv(Vec::from([Write::put("k", "default").expect(Expect::Nothing)]));
     let readiness = |lan: &Lan| lan.nodes[&1].readiness(lan.now);
     assert_eq!(readiness(&lan), Readiness::MetNobody);
     assert_eq!(lan.refused(1, default()), Rejected::Incomplete);
     lan.kv(1, [Write::put("plain", "a")]);
     lan.command(1, Command::Broadcast(crate::Broadcast::new("", "to nobody")));
-    // The name server says at last that there is nobody.
+
+    // DNS finally reports that there are no other members.
     lan.command(1, Command::ExpectMembers { within: Duration::from_secs(10) });
     lan.run(9_900);
     assert_eq!(readiness(&lan), Readiness::MetNobody);
     lan.run(200);
-    assert_eq!(readiness(&lan), Readiness::LacksKeys, "others may be about to come");
+    assert_eq!(readiness(&lan), Readiness::LacksKeys, "peers may still make contact");
     lan.run(10_000);
     assert_eq!(readiness(&lan), Readiness::Ready);
     lan.command(1, default());
@@ -284,56 +302,68 @@ fn who_expects_others_and_has_met_none_is_not_the_first() {
 
 #[test]
 #[ignore = "long"]
-fn a_newcomer_gets_many_keys_that_were_written_a_moment_ago() {
+fn initial_sync_transfers_many_recent_writes_efficiently() {
     let mut lan = lan(3);
     for key in 0..60_u8 {
         lan.kv(1, [Write::put(key.to_string(), [key; 50_000])]);
     }
     lan.run(1_000);
+
     lan.start(boot(4, 1), &config());
     lan.run(2_000);
     let keys = lan.nodes[&4].kv();
     assert!(keys.is_complete() && keys.usage().values == 60, "{:?}", keys.usage());
-    let (bytes, data) = (lan.nodes[&4].stats().bytes_received, 60 * 50_000);
+    let bytes = lan.nodes[&4].stats().bytes_received;
+    let data = 60 * 50_000;
     assert!(bytes < data * 3 / 2, "{bytes} bytes for {data}");
 }
 
 // Rule D12.
 #[test]
-fn a_newcomer_among_members_of_earlier_versions_waits_until_all_keys_are_compared() {
+fn initial_sync_with_legacy_peers_waits_for_anti_entropy() {
     let mut lan = Lan::with(0, &config());
     for id in 1..=2 {
-        let node = crate::Node::new(boot(id, 1), config(), lan.now).expect("good").without_recent_keys();
+        let node = crate::Node::new(boot(id, 1), config(), lan.now)
+            .expect("the configuration is valid")
+            .without_recent_keys();
         lan.nodes.insert(id, node);
         lan.command(id, Command::Join { seeds: Vec::from([crate::lan::addr(1)]) });
     }
+
     lan.run(10_000);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(10);
+
     lan.start(boot(3, 1), &config());
     lan.run(3_500);
     assert!(!lan.nodes[&3].kv().is_complete());
     lan.run(2_500);
     assert!(lan.nodes[&3].kv().is_complete() && lan.all_have("k", Some("a")));
+
     let unknown = lan.nodes.values().map(|node| node.stats().ignored_unknown).sum::<u64>();
-    assert_eq!(unknown, 0, "they are not asked what they do not know");
+    assert_eq!(unknown, 0, "legacy peers get no unknown messages");
 }
 
 // Rule D12.
 #[test]
-fn a_newcomer_is_not_complete_by_the_table_of_another_newcomer() {
+fn syncing_members_do_not_complete_each_others_sync() {
     let mut lan = lan(4);
     lan.kv(1, [Write::put("flag", "on")]);
     lan.run(3_000);
-    // Who has the key answers nobody, so that the three others have equal tables.
+
+    // The only member with the key does not respond, so the other three have equal tables.
     lan.lost = Vec::from([Kind::Compare, Kind::Publish]);
-    (2..=4).for_each(|id| lan.start_anew(id, false, &config()));
+    for id in 2..=4 {
+        lan.restart_kv_member(id, false, &config());
+    }
     lan.run(200);
     lan.lost.clear();
     lan.deaf = Vec::from([1]);
     lan.run(3_000);
+
     let newcomers = || (2..=4).map(|id| lan.nodes[&id].kv());
     assert!(newcomers().all(|keys| keys.get("flag").is_none() && !keys.is_complete()));
+
     lan.deaf.clear();
     lan.run(10_000);
     assert!(lan.all_have("flag", Some("on")), "{:?}", lan.values("flag"));
@@ -345,17 +375,19 @@ fn leave() -> Command {
 
 // Rule D15.
 #[test]
-fn a_member_that_leaves_hands_over_what_only_it_has() {
+fn leaving_member_hands_over_unreplicated_keys() {
     let mut lan = lan(3);
     lan.lost = Vec::from([Kind::Publish]);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(3);
+
     lan.command(1, leave());
     assert_eq!(lan.nodes[&1].phase(), crate::Phase::Leaving);
     lan.run(3);
     lan.lost.clear();
     let late = Command::Kv(Vec::from([Write::put("k", "b")]));
     assert_eq!(lan.refused(1, late), Rejected::Leaving);
+
     lan.run(1_500);
     assert_eq!(lan.nodes[&1].phase(), crate::Phase::Left);
     assert!(lan.all_have("k", Some("a")), "{:?}", lan.values("k"));
@@ -364,35 +396,40 @@ fn a_member_that_leaves_hands_over_what_only_it_has() {
 
 // Rule D15.
 #[test]
-fn of_members_that_all_leave_only_the_last_one_tells_that_nobody_has_the_keys() {
+fn only_last_leaving_member_reports_failed_handover() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(100);
-    (1..=3).for_each(|id| lan.command(id, leave()));
+    for id in 1..=3 {
+        lan.command(id, leave());
+    }
     lan.run(1_000);
-    assert!(lan.nodes.values().all(|node| node.phase() == crate::Phase::Left), "nobody waits to the end");
-    let told = lan.notices.iter().filter(|(_, notice)| matches!(notice, Notice::KvNotHandedOver { keys: 1 }));
-    assert_eq!(told.map(|(id, _)| *id).collect::<Vec<_>>(), [3]);
+    assert!(lan.nodes.values().all(|node| node.phase() == crate::Phase::Left), "no leave times out");
+    let notices =
+        lan.notices.iter().filter(|(_, notice)| matches!(notice, Notice::KvNotHandedOver { keys: 1 }));
+    assert_eq!(notices.map(|(id, _)| *id).collect::<Vec<_>>(), [3]);
 }
 
 #[test]
-fn a_write_with_a_condition_compares_what_this_member_has() {
+fn conditional_write_checks_local_replica() {
     let mut lan = lan(2);
     let put = |value, expect| Write::put("k", value).expect(expect);
     let (version, _) = lan.kv(1, [put("a", Expect::Nothing)]);
     lan.run(10);
-    let seen = lan.nodes[&2].kv().entry("k").expect("it has come");
+    let seen = lan.nodes[&2].kv().entry("k").expect("the write has replicated");
     assert_eq!(seen.version, version);
+
     let expected = Some(seen.into_owned()).into();
     lan.kv(2, [put("b", expected), Write::put("other", "c")]);
     lan.run(10);
+
     let late = Command::Kv(Vec::from([Write::delete("other"), put("c", expected)]));
     assert!(matches!(lan.refused(1, late), Rejected::Conflict { .. }));
     assert!(lan.all_have("k", Some("b")) && lan.all_have("other", Some("c")), "nothing was written");
 }
 
 #[test]
-fn a_full_table_takes_deletes() {
+fn full_table_accepts_deletes() {
     let mut config = config();
     config.store.quota_bytes = 1_024;
     let mut lan = Lan::with(2, &config);
@@ -406,7 +443,7 @@ fn a_full_table_takes_deletes() {
 }
 
 #[test]
-fn a_table_that_is_full_does_not_ask_for_the_same_all_the_time() {
+fn full_table_backs_off_anti_entropy() {
     let mut small = config();
     small.store.quota_bytes = 20_000;
     let mut lan = Lan::with(1, &config());
@@ -414,81 +451,93 @@ fn a_table_that_is_full_does_not_ask_for_the_same_all_the_time() {
         lan.kv(1, [Write::put(key.to_string(), [key; 10_000])]);
     }
     lan.run(9_000);
+
     lan.start(boot(2, 1), &small);
     lan.run(5_000);
+
     let before = lan.nodes[&1].stats().kv_served;
     lan.run(10_000);
-    let (served, usage) = (lan.nodes[&1].stats().kv_served - before, lan.nodes[&2].kv().usage());
+    let served = lan.nodes[&1].stats().kv_served - before;
+    let usage = lan.nodes[&2].kv().usage();
     assert!(usage.bytes <= 80_000 && lan.nodes[&2].stats().kv_refused > 0);
-    assert!(served < 30, "{served} parcels in ten seconds");
+    assert!(served < 30, "{served} payloads in ten seconds");
 }
 
 #[test]
-fn a_watcher_goes_on_where_it_was_or_reads_anew() {
+fn watcher_resumes_from_cursor_or_must_resync() {
     let mut lan = lan(2);
     let start = lan.nodes[&2].kv().cursor();
     lan.notices.clear();
     lan.kv(1, [Write::put("a/1", "x"), Write::put("b", "y")]);
     lan.run(10);
+
     let changes = |since: Cursor| {
         let changes = lan.nodes[&2].kv().changes("a/", since)?;
         Ok(changes.iter().map(|change| (change.key.to_string(), change.value.is_some())).collect::<Vec<_>>())
     };
     assert_eq!(changes(start), Ok(Vec::from([("a/1".to_string(), true)])));
     assert_eq!(changes(lan.nodes[&1].kv().cursor()), Err(Resync));
-    let told = lan.notices.iter().filter(|(id, notice)| *id == 2 && *notice == Notice::KvChanged);
-    assert_eq!(told.count(), 1);
+    let notices = lan.notices.iter().filter(|(id, notice)| *id == 2 && *notice == Notice::KvChanged);
+    assert_eq!(notices.count(), 1);
 }
 
 #[test]
-fn the_end_of_a_value_is_told_also_if_a_delete_comes_before_the_tick() {
+fn expiry_is_reported_if_delete_arrives_before_tick() {
     let mut lan = lan(2);
     lan.kv(1, [Write::put("k", "a").ttl(Duration::from_millis(50))]);
     lan.run(20);
     let since = lan.nodes[&2].kv().cursor();
     lan.kv(1, [Write::delete("k")]);
-    // Node 2 is late: the delete is there when it wakes.
-    let mut late = lan.nodes.remove(&2).expect("it runs");
+
+    // Node 2 is paused past the expiry, and receives the delete before its next tick.
+    let mut late = lan.nodes.remove(&2).expect("the node is running");
     lan.now = lan.now + Duration::from_millis(100);
     let arrived = core::mem::take(&mut lan.wires).into_values();
-    let own = late.addr();
-    for (from, _, bytes) in arrived.filter(|(_, to, _)| *to == own) {
+    let own_addr = late.addr();
+    for (from, _, bytes) in arrived.filter(|(_, to, _)| *to == own_addr) {
         late.handle(Event::Datagram { from, bytes: &bytes }, lan.now);
     }
-    let changes = late.kv().changes("", since).expect("few");
+
+    let changes = late.kv().changes("", since).expect("the cursor is recent");
     assert_eq!((late.kv().get("k"), changes.len()), (None, 1));
 }
 
 #[test]
-fn a_value_that_may_have_been_deleted_long_ago_is_told() {
+fn resurrected_value_is_reported() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(5_000);
-    let away = lan.nodes.remove(&3).expect("it runs");
+
+    let away = lan.nodes.remove(&3).expect("the node is running");
     lan.kv(1, [Write::delete("k")]);
     lan.run(70_000);
     assert_eq!(lan.nodes[&1].kv().usage().remembered, 0);
     drop(away);
-    lan.start_anew(3, true, &config());
+
+    lan.restart_kv_member(3, true, &config());
     lan.run(12_000);
     assert!(lan.all_have("k", Some("a")), "{:?}", lan.values("k"));
     assert!(lan.notices.contains(&(1, Notice::KvReturned { key: "k".into() })));
 }
 
 #[test]
-fn members_of_earlier_versions_relay_the_keys_and_are_not_asked() {
+fn members_without_kv_relay_writes_and_get_no_exchanges() {
     let mut lan = Lan::with(1, &config());
     for id in 2..=4 {
-        let node = crate::Node::new(boot(id, 1), config(), lan.now).expect("good").without_kv();
+        let node = crate::Node::new(boot(id, 1), config(), lan.now)
+            .expect("the configuration is valid")
+            .without_kv();
         lan.nodes.insert(id, node);
         lan.command(id, Command::Join { seeds: Vec::from([crate::lan::addr(1)]) });
     }
     lan.start(boot(5, 1), &config());
     lan.run(10_000);
+
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(10_000);
     assert_eq!(lan.values("k"), [Some("a"), None, None, None, Some("a")].map(|v| v.map(String::from)));
     assert_eq!(lan.nodes[&1].kv().members_without(), 3);
+
     let before = lan.nodes[&1].stats().reconciliations;
     lan.run(30_000);
     assert_eq!(lan.nodes[&1].stats().reconciliations, before);
@@ -499,25 +548,25 @@ fn key(text: &str) -> Key {
 }
 
 #[test]
-fn no_write_has_a_stamp_that_others_refuse() {
-    let mut stamps = super::write::TimestampSource::new(u64::MAX, Time::ZERO);
-    stamps.see(u64::MAX);
+fn generated_timestamps_stay_in_valid_range() {
+    let mut timestamps = super::write::TimestampSource::new(u64::MAX, Time::ZERO);
+    timestamps.observe(u64::MAX);
     let mut lan = Lan::with(1, &config());
     let (version, _) = lan.kv(1, [Write::put("k", "a")]);
-    assert!(version.epoch < STAMP_END && stamps.next(true, Time::MAX) < STAMP_END);
+    assert!(version.epoch < TIMESTAMP_END && timestamps.next(true, Time::MAX) < TIMESTAMP_END);
 }
 
-/// The copies of a few writes of one key, with different rests of their lives.
+/// Generates copies of a few writes of one key, as timestamp, kind and remaining TTL.
 fn item() -> impl Strategy<Value = (u64, usize, u64)> {
     (1_u64..4, 0_usize..6, 1_u64..50)
 }
 
 fn entry((stamp, kind, rest): (u64, usize, u64)) -> Entry {
-    let mortal = Entry::put(stamp, b"m", Time::from_millis(rest));
+    let expiring = Entry::put(stamp, b"m", Time::from_millis(rest));
     let state = match kind {
         0 => KvState::Deleted { rest },
-        1 => KvState::Ended { hash: mortal.hash, rest: rest + 50 },
-        2 => KvState::Unsure { hash: mortal.hash, rest: rest + 50 },
+        1 => KvState::Ended { hash: expiring.hash, rest: rest + 50 },
+        2 => KvState::Unsure { hash: expiring.hash, rest: rest + 50 },
         3 => KvState::Value(b"a"),
         4 => KvState::Value(b"b"),
         _ => KvState::Mortal { value: b"m", life: rest },
@@ -528,50 +577,61 @@ fn entry((stamp, kind, rest): (u64, usize, u64)) -> Entry {
 proptest! {
     // Rule D9.
     #[test]
-    fn entries_taken_in_any_order_give_one_table(
+    fn merge_is_commutative_and_idempotent(
         items in prop::collection::vec(item(), 1..8).prop_flat_map(|items| (Just(items.clone()), Just(items).prop_shuffle())),
     ) {
         let table = |items: &[(u64, usize, u64)]| {
             let mut table = Table::default();
-            items.iter().chain(items).for_each(|item| _ = table.take(&key("k"), entry(*item)));
+            for item in items.iter().chain(items) {
+                table.merge(&key("k"), entry(*item));
+            }
             table.check();
             table
         };
-        let (one, other) = (table(&items.0), table(&items.1));
+
+        let one = table(&items.0);
+        let other = table(&items.1);
         prop_assert_eq!(one.get("k"), other.get("k"));
     }
 }
 
 #[test]
-fn of_two_copies_of_one_write_the_one_that_ends_earlier_stays() {
+fn copies_of_one_write_keep_earlier_expiry() {
     let mut table = Table::default();
     let copy = |life| entry((1, 5, life));
-    assert_eq!(table.take(&key("k"), copy(9)), MergeResult::Newer);
+    assert_eq!(table.merge(&key("k"), copy(9)), MergeResult::Newer);
     assert_eq!(
-        (table.take(&key("k"), copy(4)), table.next_due()),
+        (table.merge(&key("k"), copy(4)), table.next_due()),
         (MergeResult::Same, Some(Time::from_millis(4)))
     );
     assert_eq!(
-        (table.take(&key("k"), copy(7)), table.next_due()),
+        (table.merge(&key("k"), copy(7)), table.next_due()),
         (MergeResult::Same, Some(Time::from_millis(4)))
     );
-    let due = table.pop_due(Time::from_millis(4)).expect("it ends");
-    assert_eq!(table.end(&due, Duration::from_secs(1)), Some(Due::Ended));
-    assert_eq!(table.take(&key("k"), copy(7)), MergeResult::Same);
-    assert_eq!(table.get("k").map(|own| own.state.clone()), Some(State::Ended), "what has ended stays so");
+
+    let due = table.pop_due(Time::from_millis(4)).expect("the expiry is due");
+    assert_eq!(table.expire(&due, Duration::from_secs(1)), Some(ExpiryResult::Expired));
+    assert_eq!(table.merge(&key("k"), copy(7)), MergeResult::Same);
+    assert_eq!(
+        table.get("k").map(|own_addr| own_addr.state.clone()),
+        Some(State::Expired),
+        "the value stays expired"
+    );
 }
 
 #[test]
-fn returned_values_above_the_limit_are_not_reported() {
+fn resurrection_notices_are_rate_limited() {
     let max = crate::base::limits::KV_RETURNS_TOLD_MAX;
     let keys = || (0..=max).map(|number| number.to_string());
     let mut lan = lan(2);
     lan.kv(1, keys().map(|key| Write::put(key, "a")).collect::<Vec<_>>());
     lan.run(5_000);
+
     lan.nodes.remove(&2);
     lan.kv(1, keys().map(Write::delete).collect::<Vec<_>>());
     lan.run(70_000);
-    lan.start_anew(2, true, &config());
+
+    lan.restart_kv_member(2, true, &config());
     lan.run(12_000);
     assert!(keys().all(|key| lan.all_have(&key, Some("a"))));
     let reported = lan.notices.iter().filter(|notice| matches!(notice, (1, Notice::KvReturned { .. })));
@@ -582,7 +642,7 @@ const YEAR_NANOS: u64 = 365 * 24 * 3_600 * 1_000_000_000;
 
 // Rule D9.
 #[test]
-fn a_jump_of_a_year_that_is_undone_does_not_affect_later_conflicts() {
+fn reverted_clock_jump_does_not_affect_later_conflicts() {
     let mut lan = lan(2);
     lan.command(1, Command::SetWallClock { nanos: YEAR_NANOS });
     lan.run(1_000);
@@ -600,7 +660,7 @@ fn a_jump_of_a_year_that_is_undone_does_not_affect_later_conflicts() {
 
 // Rule D9.
 #[test]
-fn timestamps_keep_increasing_after_a_write_during_a_jump() {
+fn timestamps_keep_increasing_after_write_during_clock_jump() {
     for jump in [YEAR_NANOS, u64::MAX] {
         let mut lan = lan(2);
         lan.command(1, Command::SetWallClock { nanos: jump });

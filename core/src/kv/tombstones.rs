@@ -22,24 +22,25 @@ type SortKey = (u64, Key);
 /// The retained tombstones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Tombstones {
-    /// The most keys of each kind.
+    /// The limit on `latest`, and separately on all lasting tombstones.
     max: usize,
-    /// Whether only the latest ones are kept, as by members of earlier versions.
+    /// Whether to keep only `latest`, as older releases do.
     only_latest: bool,
-    /// The latest ones, and whether each [lasts](Entry::lasts). Members of earlier versions have only these.
+    /// The newest tombstones, and whether each is [lasting](Entry::is_lasting). Older releases keep only
+    /// these.
     latest: BTreeMap<SortKey, bool>,
-    /// Earlier ones, which all last.
+    /// Older tombstones, all of which are lasting.
     earlier: BTreeSet<SortKey>,
-    /// How many of both last.
+    /// The number of lasting tombstones in both collections.
     lasting: usize,
 }
 
 /// The result of [`Tombstones::balance`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Balance {
-    /// The key is one of the earlier ones now, or is none of them any more.
+    /// The tombstone has moved between `latest` and `earlier`.
     Moved(Key),
-    /// The key must be forgotten.
+    /// The tombstone must be evicted.
     Excess(Key),
 }
 
@@ -54,7 +55,7 @@ impl Tombstones {
         Self { max, only_latest: false, latest: BTreeMap::new(), earlier: BTreeSet::new(), lasting: 0 }
     }
 
-    /// Keeps only the latest ones, as members of earlier versions.
+    /// Emulates older releases, which keep only the newest tombstones.
     pub(super) const fn keep_only_latest(&mut self) {
         self.only_latest = true;
     }
@@ -63,72 +64,80 @@ impl Tombstones {
         self.latest.len() + self.earlier.len()
     }
 
-    /// The keys, the one that was written last first.
+    /// Returns the keys, newest first.
     pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.latest.keys().rev().chain(self.earlier.iter().rev()).map(|(_, key)| key)
     }
 
-    /// The keys that members of earlier versions have forgotten.
+    /// Returns the keys whose tombstones older releases have already evicted.
     pub(super) fn earlier(&self) -> impl Iterator<Item = &Key> {
         self.earlier.iter().map(|(_, key)| key)
     }
 
-    /// Whether a key without a value is one of [`earlier`](Self::earlier).
+    /// Whether a tombstone is in [`earlier`](Self::earlier).
     pub(super) fn is_earlier(&self, key: &Key, entry: &Entry) -> bool {
         self.earlier.last().is_some_and(|(stamp, last)| (entry.stamp, key) <= (*stamp, last))
     }
 
-    /// The stamp of the first write that is remembered, if there is no room for another delete.
-    pub(super) fn first_of_full(&self) -> Option<u64> {
+    /// Returns the timestamp of the oldest tombstone, if the limit on lasting tombstones is reached.
+    pub(super) fn oldest_if_full(&self) -> Option<u64> {
+        if self.lasting < self.max {
+            return None;
+        }
+
         let first = self.earlier.first().or_else(|| self.latest.keys().next());
-        first.filter(|_| self.lasting >= self.max).map(|(stamp, _)| *stamp)
+        first.map(|(stamp, _)| *stamp)
     }
 
     pub(super) fn insert(&mut self, key: &Key, entry: &Entry) {
-        self.latest.insert((entry.stamp, key.clone()), entry.lasts());
-        self.lasting += usize::from(entry.lasts());
+        self.latest.insert((entry.stamp, key.clone()), entry.is_lasting());
+        self.lasting += usize::from(entry.is_lasting());
     }
 
     pub(super) fn remove(&mut self, key: &Key, entry: &Entry) {
-        let place = (entry.stamp, key.clone());
-        if self.latest.remove(&place).is_some() || self.earlier.remove(&place) {
-            self.lasting -= usize::from(entry.lasts());
+        let sort_key = (entry.stamp, key.clone());
+        if self.latest.remove(&sort_key).is_some() || self.earlier.remove(&sort_key) {
+            self.lasting -= usize::from(entry.is_lasting());
         }
     }
 
-    /// Brings one key to its place, and returns it; `None` if all are there.
+    /// Moves or evicts one tombstone to satisfy the limits. Returns `None` if nothing needs to change.
     pub(super) fn balance(&mut self) -> Option<Balance> {
         if self.latest.len() > self.max {
-            let (place, lasts) = self.latest.pop_first()?;
-            let key = place.1.clone();
-            if !lasts || self.only_latest {
-                self.lasting -= usize::from(lasts);
+            let (sort_key, is_lasting) = self.latest.pop_first()?;
+            let key = sort_key.1.clone();
+            if !is_lasting || self.only_latest {
+                self.lasting -= usize::from(is_lasting);
                 return Some(Balance::Excess(key));
             }
-            self.earlier.insert(place);
+            self.earlier.insert(sort_key);
             return Some(Balance::Moved(key));
         }
+
         if self.lasting > self.max {
             let (_, key) = self.earlier.pop_first()?;
             self.lasting -= 1;
             return Some(Balance::Excess(key));
         }
+
+        // Refill `latest` if tombstones were removed from it.
         if self.latest.len() == self.max {
             return None;
         }
-        let place = self.earlier.pop_last()?;
-        let key = place.1.clone();
-        self.latest.insert(place, true);
+        let sort_key = self.earlier.pop_last()?;
+        let key = sort_key.1.clone();
+        self.latest.insert(sort_key, true);
         Some(Balance::Moved(key))
     }
 
     pub(super) fn check(&self) {
-        assert!(self.latest.len() <= self.max, "not too much is remembered");
-        let lasting = self.earlier.len() + self.latest.values().filter(|lasts| **lasts).count();
-        assert_eq!(self.lasting, lasting, "what lasts is counted");
-        assert!(lasting <= self.max, "not too many deletes are remembered");
-        let (last, first) = (self.earlier.last(), self.latest.keys().next());
-        assert!(last.is_none() || last < first, "the earlier ones are earlier");
+        assert!(self.latest.len() <= self.max, "the latest tombstones are bounded");
+        let lasting = self.earlier.len() + self.latest.values().filter(|is_lasting| **is_lasting).count();
+        assert_eq!(self.lasting, lasting, "lasting tombstones are counted");
+        assert!(lasting <= self.max, "lasting tombstones are bounded");
+        let last = self.earlier.last();
+        let first = self.latest.keys().next();
+        assert!(last.is_none() || last < first, "`earlier` precedes `latest`");
     }
 }
 

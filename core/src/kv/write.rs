@@ -1,11 +1,11 @@
-//! The command: writes of several keys, all of them or none (rule D12).
+//! The KV write command, which applies several writes atomically (rule D12).
 
 use alloc::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::Kv;
-use super::entry::{Entry, LAST_END, STAMP_END};
+use super::entry::{EXPIRY_MAX, Entry, TIMESTAMP_END};
 use crate::api::boot::EPOCH_CREDIBLE;
 use crate::api::command::{Answer, Expect, Unchanged, Write};
 use crate::base::collections::one_by_one;
@@ -21,7 +21,7 @@ use crate::wire::KvPurpose;
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct TimestampSource {
     wall_clock: WallClock,
-    /// The greatest stamp that was seen or given.
+    /// The highest timestamp that was received or generated.
     last: u64,
 }
 
@@ -30,21 +30,22 @@ impl TimestampSource {
         Self { wall_clock: WallClock::new(epoch.min(EPOCH_CREDIBLE), since), last: 0 }
     }
 
-    /// The time of day in nanoseconds since 1970, as far as this process knows.
+    /// Returns the estimated wall clock in nanoseconds since 1970.
     pub(super) const fn clock(&self, now: Time) -> u64 {
         self.wall_clock.at(now)
     }
 
-    /// Notes the stamp of another write.
-    pub(super) fn see(&mut self, stamp: u64) {
-        self.last = self.last.max(stamp.min(STAMP_END - 2));
+    /// Records the timestamp of another write.
+    pub(super) fn observe(&mut self, stamp: u64) {
+        self.last = self.last.max(stamp.min(TIMESTAMP_END - 2));
     }
 
-    /// The stamp of the next write. Its lowest bit says whether that [lasts](Entry::lasts).
-    pub(super) fn next(&mut self, lasts: bool, now: Time) -> u64 {
+    /// Returns the timestamp of the next write. Its lowest bit marks the write as
+    /// [lasting](Entry::is_lasting).
+    pub(super) fn next(&mut self, is_lasting: bool, now: Time) -> u64 {
         let next = self.clock(now).max(self.last + 1);
-        let odd = u64::from(next & 1 == 1);
-        self.last = (next + (odd ^ u64::from(lasts))).min(STAMP_END - 1);
+        let low_bit = u64::from(next & 1 == 1);
+        self.last = (next + (low_bit ^ u64::from(is_lasting))).min(TIMESTAMP_END - 1);
         self.last
     }
 }
@@ -52,11 +53,11 @@ impl TimestampSource {
 impl Kv {
     /// Corrects the clock for later writes. Their timestamps keep increasing (rule D9).
     pub(crate) fn set_wall_clock(&mut self, nanos: u64, now: Time) -> Answer {
-        self.stamps = TimestampSource { last: self.stamps.last, ..TimestampSource::new(nanos, now) };
+        self.timestamps = TimestampSource { last: self.timestamps.last, ..TimestampSource::new(nanos, now) };
         Answer::Done
     }
 
-    /// Writes several keys: all of them, or none.
+    /// Writes several keys atomically.
     pub(crate) fn write(
         &mut self,
         writes: &[Write],
@@ -72,37 +73,43 @@ impl Kv {
         if has_condition && !self.completeness.is_complete() {
             return Err(Rejected::Incomplete);
         }
+
         let value_of = |key: &str| self.table.get(key).filter(|entry| entry.value(cx.now).is_some());
         let mut last = Write::last_of_each(writes, |key| value_of(key).map(Entry::version))?;
         if unchanged == Unchanged::Skip {
-            last.retain(|_, write| !self.is_repeated(write, cx.now));
+            last.retain(|_, write| !self.is_unchanged(write, cx.now));
             if last.is_empty() {
                 return Ok(Answer::Kv { version: self.first_version(writes), replaced: 0 });
             }
         }
         Write::must_fit(last.values().copied())?;
         let replaced = last.keys().filter(|key| value_of(key).is_some()).count();
-        // Who may lack keys does not know what it replaces.
-        let lasts = !self.completeness.is_complete()
-            || last.keys().any(|key| self.table.get(key).is_some_and(Entry::lasts));
-        let stamp = self.stamps.next(lasts, cx.now);
+
+        // A syncing member cannot know which values it replaces, so it must assume that they are permanent.
+        let is_lasting = !self.completeness.is_complete()
+            || last.keys().any(|key| self.table.get(key).is_some_and(Entry::is_lasting));
+        let stamp = self.timestamps.next(is_lasting, cx.now);
+
         let entry_of = |write: &Write| match &write.value {
             Some(value) => {
-                let ends = write.ttl.map_or(Time::MAX, |ttl| LAST_END.min(cx.now + ttl));
-                Entry::put(stamp, value, ends)
+                let expires_at = write.ttl.map_or(Time::MAX, |ttl| EXPIRY_MAX.min(cx.now + ttl));
+                Entry::put(stamp, value, expires_at)
             }
             None => Entry::deleted(stamp, cx.now + cx.config.store.kv_grace),
         };
         let entries: BTreeMap<Key, Entry> =
             one_by_one(last.into_iter().map(|(key, write)| (key.into(), entry_of(write))));
-        self.must_have_room(&entries, cx.config.store.quota_bytes as usize)?;
+        self.check_quota(&entries, cx.config.store.quota_bytes as usize)?;
+
         for (key, entry) in entries {
-            // A delete is an entry also where the key has no value: one may be on its way (rule D10).
+            // A delete leaves a tombstone even for an absent key, because a value may be in flight (rule
+            // D10).
             self.table.set(&key, entry);
             self.changes.push(key.clone());
             self.on_changed(&key, KvPurpose::Fresh, cx);
-            self.fresh.push(key);
+            self.unsent.push(key);
         }
+
         self.has_written = true;
         self.arm_entries(cx);
         Ok(Answer::Kv { version: self.first_version(writes), replaced })
@@ -115,7 +122,7 @@ impl Kv {
 
     /// Returns whether a write would change nothing. During the initial sync, and for an entry that only the
     /// disk has confirmed, the local replica may be stale, so the write counts as a change.
-    fn is_repeated(&self, write: &Write, now: Time) -> bool {
+    fn is_unchanged(&self, write: &Write, now: Time) -> bool {
         let entry = self.table.get(&write.key);
         let current = entry.and_then(|entry| Some((entry.value(now)?, entry.until)));
         self.completeness.is_complete()
@@ -123,7 +130,7 @@ impl Kv {
             && write.repeats(current)
     }
 
-    fn must_have_room(&self, entries: &BTreeMap<Key, Entry>, max: usize) -> Result<(), Rejected> {
+    fn check_quota(&self, entries: &BTreeMap<Key, Entry>, max: usize) -> Result<(), Rejected> {
         let replaced = entries.keys().filter_map(|key| Some(self.table.get(key.as_str())?.bytes(key)));
         let new: usize = entries.iter().map(|(key, entry)| entry.bytes(key)).sum();
         let before = self.table.bytes();

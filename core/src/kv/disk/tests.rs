@@ -1,4 +1,4 @@
-//! One member with a disk that counts its bytes and takes its time. A crash is tried after each single write.
+//! Tests of one member with a slow simulated disk, which counts bytes and can crash after any write.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -20,45 +20,47 @@ use crate::node::Node;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The values that stay, with their versions.
+/// The versions of the values without a TTL.
 type Values = BTreeMap<String, Version>;
 
 fn values(node: &Node) -> Values {
-    let stay = node.kv().list("").filter(|entry| entry.life.is_none());
-    stay.map(|entry| (entry.key.into_owned(), entry.version)).collect()
+    let permanent = node.kv().list("").filter(|entry| entry.life.is_none());
+    permanent.map(|entry| (entry.key.into_owned(), entry.version)).collect()
 }
 
-/// A write that waits for the disk, and what the member had when it asked for it.
-struct Waiting {
+/// A pending disk write, with the member's values at the time of the request.
+struct PendingWrite {
     serial: u64,
     bytes: Vec<u8>,
     values: Values,
     at: Time,
 }
 
-struct Machine {
+struct Host {
     config: Config,
     node: Node,
     now: Time,
     boots: u64,
-    /// At most one write of each slot waits, as in the drivers.
-    waiting: BTreeMap<Slot, Waiting>,
+    /// Each slot has at most one pending write, as in the drivers.
+    pending: BTreeMap<Slot, PendingWrite>,
     disk: BTreeMap<Slot, Vec<u8>>,
-    /// What a process has that starts with this disk, and the time of the write that brought it there.
+    /// The values that a restart must restore, and the time of the write that persisted them.
     saved: (Values, Time),
     written: usize,
 }
 
-impl Machine {
+impl Host {
     fn new(config: Config) -> Self {
-        let node = Node::new(boot(1, 1), config.clone(), Time::ZERO).expect("a good configuration");
-        let (waiting, disk, saved) = (BTreeMap::new(), BTreeMap::new(), (Values::new(), Time::ZERO));
-        let mut machine = Self { config, node, now: Time::ZERO, boots: 1, waiting, disk, saved, written: 0 };
-        machine.start();
-        machine
+        let node = Node::new(boot(1, 1), config.clone(), Time::ZERO).expect("the configuration is valid");
+        let pending = BTreeMap::new();
+        let disk = BTreeMap::new();
+        let saved = (Values::new(), Time::ZERO);
+        let mut host = Self { config, node, now: Time::ZERO, boots: 1, pending, disk, saved, written: 0 };
+        host.start();
+        host
     }
 
-    /// A boot with what the disk has.
+    /// Returns a boot with the contents of the disk.
     fn boot(&self) -> Boot {
         let mut boot = boot(1, self.now.as_nanos() + self.boots);
         boot.restore(|slot| self.disk.get(&slot).cloned());
@@ -66,36 +68,36 @@ impl Machine {
     }
 
     fn restored(&self) -> Node {
-        Node::new(self.boot(), self.config.clone(), self.now).expect("its disk is good")
+        Node::new(self.boot(), self.config.clone(), self.now).expect("the disk is valid")
     }
 
-    /// Ends the process, with all that has not reached the disk, and starts the next one.
+    /// Restarts the process, discarding its pending writes.
     fn start(&mut self) {
         self.boots += 1;
-        self.waiting.clear();
+        self.pending.clear();
         self.node = self.restored();
-        self.give(Event::Command(Command::Join { seeds: Vec::new() }));
+        self.handle(Event::Command(Command::Join { seeds: Vec::new() }));
     }
 
-    fn give(&mut self, event: Event<'_>) {
+    fn handle(&mut self, event: Event<'_>) {
         let actions = self.node.handle(event, self.now);
         for action in actions {
             let Action::Store { slot, serial, bytes } = action else { continue };
             if matches!(slot, Slot::Kv | Slot::KvRecent | Slot::KvLatest) {
                 let values = values(&self.node);
-                self.waiting
-                    .insert(slot, Waiting { serial, bytes: bytes.into_owned(), values, at: self.now });
+                self.pending
+                    .insert(slot, PendingWrite { serial, bytes: bytes.into_owned(), values, at: self.now });
             }
         }
     }
 
     fn write(&mut self, writes: Vec<Write>) {
-        self.give(Event::Command(Command::Kv(writes)));
+        self.handle(Event::Command(Command::Kv(writes)));
     }
 
-    /// Makes the waiting write of a slot durable. Its confirmation follows.
+    /// Makes the pending write of a slot durable, and returns the confirmation to deliver.
     fn sync(&mut self, slot: Slot) -> Option<(Slot, u64)> {
-        let Waiting { serial, bytes, values, at } = self.waiting.remove(&slot)?;
+        let PendingWrite { serial, bytes, values, at } = self.pending.remove(&slot)?;
         self.written += bytes.len();
         self.disk.insert(slot, bytes);
         if at >= self.saved.1 {
@@ -105,18 +107,18 @@ impl Machine {
     }
 
     fn sync_all(&mut self) {
-        while let Some((slot, _)) = self.waiting.first_key_value() {
-            let (slot, serial) = self.sync(*slot).expect("it waits");
-            self.give(Event::Stored { slot, serial });
+        while let Some((slot, _)) = self.pending.first_key_value() {
+            let (slot, serial) = self.sync(*slot).expect("a write is pending");
+            self.handle(Event::Stored { slot, serial });
         }
     }
 
-    /// Lets time pass, on a disk without delay.
+    /// Advances the clock, completing all disk writes immediately.
     fn run(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some(wake) = self.node.next_wake().filter(|wake| *wake <= end) {
             self.now = self.now.max(wake);
-            self.give(Event::Tick);
+            self.handle(Event::Tick);
             self.sync_all();
         }
         self.now = end;
@@ -127,54 +129,60 @@ fn config() -> Config {
     Config::local("test")
 }
 
-/// Lets a member write, delete and restart at random, with a disk that confirms late, and starts another process after each write.
+/// Writes, deletes and restarts at random with delayed confirmations, and checks a restore after each disk
+/// write.
 fn crash_after_each_write(seed: u8, grace: Duration) -> BTreeMap<Slot, usize> {
     let mut config = config();
     config.store.kv_grace = grace;
-    let mut machine = Machine::new(config);
+    let mut host = Host::new(config);
     let mut rng = Rng::new([seed; 32], Stream::Kv);
     let mut below = move |end: u64| rng.next_u64() % end;
-    let (mut writes, mut confirmations) = (BTreeMap::new(), Vec::new());
+    let mut writes = BTreeMap::new();
+    let mut confirmations = Vec::new();
+
     for step in 0..250 {
-        let many = if step < 20 || below(20) == 0 { 12 } else { below(3) };
-        for _ in 0..many {
+        let count = if step < 20 || below(20) == 0 { 12 } else { below(3) };
+        for _ in 0..count {
             let key = format!("{}", below(150));
             let put = Write::put(
                 key.as_str(),
-                std::vec![seed; 9_000 + usize::try_from(below(1_000)).expect("it is small")],
+                std::vec![seed; 9_000 + usize::try_from(below(1_000)).expect("the number fits")],
             );
-            machine.write(Vec::from([match below(6) {
+            host.write(Vec::from([match below(6) {
                 0 => Write::delete(key.as_str()),
                 1 => put.ttl(Duration::from_secs(1 + below(20))),
                 _ => put,
             }]));
         }
-        let end = machine.now + Duration::from_millis(100 + below(1_500));
-        while let Some(wake) = machine.node.next_wake().filter(|wake| *wake <= end) {
-            machine.now = machine.now.max(wake);
-            machine.give(Event::Tick);
+
+        let end = host.now + Duration::from_millis(100 + below(1_500));
+        while let Some(wake) = host.node.next_wake().filter(|wake| *wake <= end) {
+            host.now = host.now.max(wake);
+            host.handle(Event::Tick);
         }
-        machine.now = end;
-        let waiting: Vec<Slot> = machine.waiting.keys().copied().filter(|_| below(3) > 0).collect();
-        for slot in waiting {
-            confirmations.extend(machine.sync(slot));
+        host.now = end;
+
+        let pending: Vec<Slot> = host.pending.keys().copied().filter(|_| below(3) > 0).collect();
+        for slot in pending {
+            confirmations.extend(host.sync(slot));
             *writes.entry(slot).or_insert(0) += 1;
-            let restored = machine.restored();
+            let restored = host.restored();
             restored.check();
             assert_eq!(
                 values(&restored),
-                machine.saved.0,
+                host.saved.0,
                 "seed {seed}, step {step}, after a write of {slot:?}"
             );
         }
+
         if below(30) == 0 {
             confirmations.clear();
-            machine.start();
+            host.start();
         }
         for (slot, serial) in confirmations.extract_if(.., |_| below(2) == 0).collect::<Vec<_>>() {
-            machine.give(Event::Stored { slot, serial });
+            host.handle(Event::Stored { slot, serial });
         }
-        machine.node.check();
+        host.node.check();
     }
     writes
 }
@@ -182,10 +190,10 @@ fn crash_after_each_write(seed: u8, grace: Duration) -> BTreeMap<Slot, usize> {
 // Rule D14.
 #[test]
 #[ignore = "long"]
-fn a_crash_after_any_write_leaves_all_that_was_written_up_to_it() {
+fn crash_after_any_write_preserves_all_durable_changes() {
     let mut writes = BTreeMap::new();
     for seed in 0..4 {
-        // A short memory forgets deletes while a larger slot has the value.
+        // A short grace period expires tombstones while a larger slot still has the value.
         let grace = if seed % 2 == 0 { Duration::from_secs(20) } else { config().store.kv_grace };
         for (slot, count) in crash_after_each_write(seed, grace) {
             *writes.entry(slot).or_insert(0) += count;
@@ -195,169 +203,176 @@ fn a_crash_after_any_write_leaves_all_that_was_written_up_to_it() {
 }
 
 /// A member with 15 MB of keys, all of them on the disk.
-fn large() -> Machine {
-    let mut machine = Machine::new(config());
+fn host_with_large_table() -> Host {
+    let mut host = Host::new(config());
     for key in 0..250 {
-        machine.write(Vec::from([Write::put(format!("long/{key}"), std::vec![7; 60_000])]));
+        host.write(Vec::from([Write::put(format!("long/{key}"), std::vec![7; 60_000])]));
     }
-    machine.run(60 * SECOND);
-    machine.written = 0;
-    machine
+    host.run(60 * SECOND);
+    host.written = 0;
+    host
 }
 
 // Rule D14.
 #[test]
 #[ignore = "long"]
-fn a_small_change_beside_many_keys_writes_little_within_a_second() {
-    let mut machine = large();
-    machine.write(Vec::from([Write::put("flag", "on")]));
-    machine.run(SECOND);
-    assert!(machine.saved.0.contains_key("flag"));
-    machine.run(60 * SECOND);
-    assert!(machine.written <= LATEST_BYTES, "{} bytes for one flag", machine.written);
+fn small_change_to_large_table_causes_small_prompt_write() {
+    let mut host = host_with_large_table();
+    host.write(Vec::from([Write::put("flag", "on")]));
+    host.run(SECOND);
+    assert!(host.saved.0.contains_key("flag"));
+    host.run(60 * SECOND);
+    assert!(host.written <= LATEST_BYTES, "{} bytes for one flag", host.written);
 
-    machine.written = 0;
+    host.written = 0;
     let seconds = 120;
     for second in 0..seconds {
-        let before = machine.now;
+        let before = host.now;
         let flag = |flag| Write::put(format!("flags/{}", (second * 100 + flag) % 7_000), format!("{second}"));
-        machine.write((0..100).map(flag).collect());
-        machine.run(SECOND);
-        assert!(machine.saved.1 >= before, "the disk is late in second {second}");
+        host.write((0..100).map(flag).collect());
+        host.run(SECOND);
+        assert!(host.saved.1 >= before, "the disk is late in second {second}");
     }
-    assert!(machine.written <= seconds << 20, "{} bytes in {seconds} s", machine.written);
-    assert_eq!(values(&machine.restored()), machine.saved.0);
+    assert!(host.written <= seconds << 20, "{} bytes in {seconds} s", host.written);
+    assert_eq!(values(&host.restored()), host.saved.0);
 }
 
 #[test]
-fn a_small_change_behind_a_long_import_is_on_the_disk_within_a_second() {
-    let mut machine = large();
+fn small_change_after_large_import_is_durable_within_a_second() {
+    let mut host = host_with_large_table();
     for key in 0..250 {
-        machine.write(Vec::from([Write::put(format!("long/{key}"), std::vec![8; 60_000])]));
+        host.write(Vec::from([Write::put(format!("long/{key}"), std::vec![8; 60_000])]));
     }
-    machine.run(SECOND);
-    machine.write(Vec::from([Write::put("flag", "on")]));
-    machine.run(SECOND);
-    assert!(machine.saved.0.contains_key("flag"));
+    host.run(SECOND);
+    host.write(Vec::from([Write::put("flag", "on")]));
+    host.run(SECOND);
+    assert!(host.saved.0.contains_key("flag"));
 }
 
 // Rule D14.
 #[test]
-fn a_driver_that_may_not_restore_the_small_slots_is_given_the_whole_table() {
-    let mut machine = large();
-    let mut boot = machine.boot();
+fn driver_without_small_slots_gets_whole_table() {
+    let mut host = host_with_large_table();
+    let mut boot = host.boot();
     boot.restored.retain(|(slot, _)| *slot != Slot::KvLatest && *slot != Slot::KvRecent);
-    machine.node = Node::new(boot, config(), machine.now).expect("its disk is good");
-    machine.give(Event::Command(Command::Join { seeds: Vec::new() }));
-    machine.disk.clear();
-    machine.write(Vec::from([Write::put("flag", "on")]));
-    machine.run(60 * SECOND);
-    assert_eq!(machine.disk.keys().collect::<Vec<_>>(), [&Slot::Kv]);
-    assert_eq!(values(&machine.restored()), values(&machine.node));
+    host.node = Node::new(boot, config(), host.now).expect("the disk is valid");
+    host.handle(Event::Command(Command::Join { seeds: Vec::new() }));
+
+    host.disk.clear();
+    host.write(Vec::from([Write::put("flag", "on")]));
+    host.run(60 * SECOND);
+    assert_eq!(host.disk.keys().collect::<Vec<_>>(), [&Slot::Kv]);
+    assert_eq!(values(&host.restored()), values(&host.node));
 }
 
 #[test]
-fn a_member_that_stops_writes_the_whole_table() {
-    let mut machine = large();
-    machine.write(Vec::from([Write::put("flag", "on")]));
-    machine.run(5 * SECOND);
-    machine.give(Event::Command(Command::Leave { within: SECOND }));
-    machine.run(2 * SECOND);
-    machine.sync_all();
-    machine.disk.retain(|slot, _| *slot == Slot::Kv);
-    assert_eq!(values(&machine.restored()).len(), 251, "an earlier version reads this slot only");
+fn stopping_member_writes_whole_table() {
+    let mut host = host_with_large_table();
+    host.write(Vec::from([Write::put("flag", "on")]));
+    host.run(5 * SECOND);
+    host.handle(Event::Command(Command::Leave { within: SECOND }));
+    host.run(2 * SECOND);
+    host.sync_all();
+    host.disk.retain(|slot, _| *slot == Slot::Kv);
+    assert_eq!(values(&host.restored()).len(), 251, "an earlier version reads this slot only");
 }
 
 #[test]
-fn a_delete_that_was_forgotten_hides_the_value_of_a_table_that_is_still_on_the_disk() {
+fn expired_tombstone_still_hides_value_in_older_table() {
     let mut config = config();
     config.store.kv_grace = 20 * SECOND;
-    let mut machine = Machine::new(config);
+    let mut host = Host::new(config);
     for key in 0..10 {
-        machine.write(Vec::from([Write::put(format!("long/{key}"), std::vec![7; 10_000])]));
+        host.write(Vec::from([Write::put(format!("long/{key}"), std::vec![7; 10_000])]));
     }
-    machine.run(10 * SECOND);
-    machine.write(Vec::from([Write::delete("long/0")]));
+    host.run(10 * SECOND);
+
+    host.write(Vec::from([Write::delete("long/0")]));
     for second in 0..60 {
-        machine.write(Vec::from([Write::put("flag", format!("{second}"))]));
-        let end = machine.now + SECOND;
-        while let Some(wake) = machine.node.next_wake().filter(|wake| *wake <= end) {
-            machine.now = machine.now.max(wake);
-            machine.give(Event::Tick);
+        host.write(Vec::from([Write::put("flag", format!("{second}"))]));
+        let end = host.now + SECOND;
+        while let Some(wake) = host.node.next_wake().filter(|wake| *wake <= end) {
+            host.now = host.now.max(wake);
+            host.handle(Event::Tick);
             // The disk is slow, and the next table takes a minute.
             for slot in [Slot::KvRecent, Slot::KvLatest] {
-                if let Some((slot, serial)) = machine.sync(slot) {
-                    machine.give(Event::Stored { slot, serial });
+                if let Some((slot, serial)) = host.sync(slot) {
+                    host.handle(Event::Stored { slot, serial });
                 }
             }
         }
-        machine.now = end;
+        host.now = end;
     }
-    assert!(machine.waiting.contains_key(&Slot::Kv));
-    let restored = values(&machine.restored());
+
+    assert!(host.pending.contains_key(&Slot::Kv));
+    let restored = values(&host.restored());
     assert!(restored.contains_key("flag") && !restored.contains_key("long/0"), "{restored:?}");
 }
 
 // Rule D14.
 #[test]
-fn changes_of_another_table_are_left_out() {
-    let mut machine = large();
-    let former = machine.disk.clone();
-    machine.write(Vec::from([Write::put("flag", "on")]));
-    machine.run(5 * SECOND);
-    assert!(machine.disk.contains_key(&Slot::KvLatest));
-    assert!(values(&machine.restored()).contains_key("flag"));
-    // An operator removes the table, or an earlier version goes on with it.
-    let table = machine.disk.remove(&Slot::Kv).expect("a table");
-    assert_eq!(values(&machine.restored()), Values::new());
+fn small_slots_of_another_table_are_ignored() {
+    let mut host = host_with_large_table();
+    let former = host.disk.clone();
+    host.write(Vec::from([Write::put("flag", "on")]));
+    host.run(5 * SECOND);
+    assert!(host.disk.contains_key(&Slot::KvLatest));
+    assert!(values(&host.restored()).contains_key("flag"));
+
+    // An operator removes the table, or an older release rewrites it.
+    let table = host.disk.remove(&Slot::Kv).expect("a table");
+    assert_eq!(values(&host.restored()), Values::new());
     assert_eq!(former.get(&Slot::Kv), Some(&table));
-    machine.disk.insert(Slot::Kv, table[..5].to_vec());
-    assert_eq!(values(&machine.restored()), Values::new());
+    host.disk.insert(Slot::Kv, table[..5].to_vec());
+    assert_eq!(values(&host.restored()), Values::new());
 }
 
 #[test]
-fn a_table_above_16_mib_is_stored_whole_with_its_tombstones() {
+fn table_above_16_mib_is_stored_with_its_tombstones() {
     let mut config = config();
     config.store.quota_bytes = 64 << 20;
-    let mut machine = Machine::new(config);
-    machine.write(Vec::from([Write::put("deleted", "x")]));
-    machine.write(Vec::from([Write::delete("deleted")]));
+    let mut host = Host::new(config);
+    host.write(Vec::from([Write::put("deleted", "x")]));
+    host.write(Vec::from([Write::delete("deleted")]));
     for key in 0..340 {
-        machine.write(Vec::from([Write::put(format!("long/{key}"), std::vec![7; 60_000])]));
+        host.write(Vec::from([Write::put(format!("long/{key}"), std::vec![7; 60_000])]));
     }
-    machine.run(SECOND);
-    assert_eq!(machine.restored().kv().usage(), machine.node.kv().usage());
+
+    host.run(SECOND);
+    assert_eq!(host.restored().kv().usage(), host.node.kv().usage());
 }
 
 // Rule D14.
 #[test]
-fn the_disk_keeps_up_with_steady_writes_after_an_import() {
-    let mut machine = large();
-    machine.start();
+fn disk_keeps_up_with_steady_writes_after_import() {
+    let mut host = host_with_large_table();
+    host.start();
     for key in 0..250 {
-        machine.write(Vec::from([Write::put(format!("long/{key}"), std::vec![8; 60_000])]));
+        host.write(Vec::from([Write::put(format!("long/{key}"), std::vec![8; 60_000])]));
     }
+
     for second in 0..20 {
-        let before = machine.now;
-        machine.write(Vec::from([Write::put(format!("hot/{}", second % 4), std::vec![second; 60_000])]));
-        machine.write(Vec::from([Write::put("hot", std::vec![second; 40_000])]));
-        machine.run(SECOND);
-        assert!(machine.saved.1 > before, "the disk is late in second {second}");
+        let before = host.now;
+        host.write(Vec::from([Write::put(format!("hot/{}", second % 4), std::vec![second; 60_000])]));
+        host.write(Vec::from([Write::put("hot", std::vec![second; 40_000])]));
+        host.run(SECOND);
+        assert!(host.saved.1 > before, "the disk is late in second {second}");
     }
-    assert!(machine.written < 40_000_000, "{} bytes for 17 MB of changes", machine.written);
+    assert!(host.written < 40_000_000, "{} bytes for 17 MB of changes", host.written);
 }
 
 // Rule D14.
 #[test]
-fn a_quiet_member_compacts_its_recent_changes_into_the_table() {
-    let mut machine = large();
+fn idle_member_compacts_recent_changes_into_table() {
+    let mut host = host_with_large_table();
     for key in 0..10 {
-        machine.write(Vec::from([Write::put(format!("new/{key}"), std::vec![8; 60_000])]));
+        host.write(Vec::from([Write::put(format!("new/{key}"), std::vec![8; 60_000])]));
     }
-    machine.run(20 * SECOND);
-    machine.disk.retain(|slot, _| *slot == Slot::Kv);
-    assert_eq!(values(&machine.restored()).len(), 260);
-    machine.written = 0;
-    machine.run(600 * SECOND);
-    assert_eq!(machine.written, 0, "it compacts once");
+    host.run(20 * SECOND);
+    host.disk.retain(|slot, _| *slot == Slot::Kv);
+    assert_eq!(values(&host.restored()).len(), 260);
+
+    host.written = 0;
+    host.run(600 * SECOND);
+    assert_eq!(host.written, 0, "the table is compacted only once");
 }

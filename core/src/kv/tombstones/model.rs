@@ -1,7 +1,8 @@
-//! A search of all tables that three members can have after some writes, of which one member may be of an earlier version (rule D10).
+//! An exhaustive model check of tombstone retention among three members, one of which may run an older
+//! release (rule D10).
 //!
-//! Each member hears of any of the writes, in any order and any number of times. From each such state the members compare their tables until
-//! they are equal. The tables are the real ones; the comparison is one of lists.
+//! Each member receives any subset of the writes, in any order and with duplicates. From each such state,
+//! anti-entropy runs until the tables match. The model uses real tables, but compares them as plain lists.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -13,7 +14,7 @@ use crate::kv::table::{MergeResult, Table};
 use crate::wire::{KvItem, KvState};
 
 const ENDED: KvState<'_> = KvState::Ended { hash: 0, rest: 9 };
-/// A value and its delete, and sessions that end. One of them comes again, which makes room among the keys without a value.
+/// A value, its delete, and three expired sessions. One session is rewritten, which removes its tombstone.
 const WRITES: [KvItem<'_>; 6] = [
     KvItem { stamp: 2, key: "victim", state: KvState::Value(b"old") },
     KvItem { stamp: 5, key: "victim", state: KvState::Deleted { rest: 9 } },
@@ -24,36 +25,37 @@ const WRITES: [KvItem<'_>; 6] = [
 ];
 const ROUNDS_MAX: usize = 6;
 
-/// What members of this version do beside one of an earlier version.
+/// Alternative ways to interoperate with a member of an older release.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Design {
     Chosen,
     ComparesAll,
-    AnswersNoOldValue,
+    IgnoresStaleValues,
 }
 
-/// Returns whether the table had a later write, which members of earlier versions have forgotten.
-fn take(table: &mut Table, key: &Key, entry: &Entry) -> bool {
-    let is_older = table.take(key, entry.clone()) == MergeResult::Older;
+/// Merges an entry. Returns whether it lost against a tombstone that older releases have evicted.
+fn merge(table: &mut Table, key: &Key, entry: &Entry) -> bool {
+    let is_older = table.merge(key, entry.clone()) == MergeResult::Older;
     while table.balance().is_some() {}
     is_older && table.get(key.as_str()).is_some_and(|own| table.is_earlier(key, own))
 }
 
-/// The entries that take part in the comparison.
-fn compared(table: &Table, leaves_out: bool) -> Vec<(Key, Entry)> {
-    let entries = table.range("").filter(|(key, entry)| !(leaves_out && table.is_earlier(key, entry)));
+/// Returns the entries that anti-entropy includes.
+fn compared(table: &Table, excludes_earlier: bool) -> Vec<(Key, Entry)> {
+    let entries = table.range("").filter(|(key, entry)| !(excludes_earlier && table.is_earlier(key, entry)));
     entries.map(|(key, entry)| (key.clone(), entry.clone())).collect()
 }
 
-/// All tables that follow from an empty one.
+/// Returns all tables that are reachable from an empty table.
 fn tables(empty: Table) -> Vec<Table> {
-    let (mut found, mut open) = (BTreeMap::new(), Vec::from([empty]));
+    let mut found = BTreeMap::new();
+    let mut open = Vec::from([empty]);
     while let Some(table) = open.pop() {
-        let stamps: Vec<u64> = table.range("").map(|(_, entry)| entry.stamp).collect();
-        if found.insert(stamps, table.clone()).is_none() {
+        let timestamps: Vec<u64> = table.range("").map(|(_, entry)| entry.stamp).collect();
+        if found.insert(timestamps, table.clone()).is_none() {
             open.extend(WRITES.iter().map(|item| {
                 let mut next = table.clone();
-                take(&mut next, &item.key.into(), &Entry::read(item, Time::ZERO));
+                merge(&mut next, &item.key.into(), &Entry::read(item, Time::ZERO));
                 next
             }));
         }
@@ -61,19 +63,20 @@ fn tables(empty: Table) -> Vec<Table> {
     found.into_values().collect()
 }
 
-/// Lets the members compare their tables. Returns whether they come to rest.
-fn settle(members: &mut [Table; 3], has_elder: bool, design: Design) -> bool {
-    let list = |table: &Table| compared(table, has_elder && design != Design::ComparesAll);
+/// Runs anti-entropy, and returns whether the tables converge.
+fn converge(members: &mut [Table; 3], has_legacy_peer: bool, design: Design) -> bool {
+    let list = |table: &Table| compared(table, has_legacy_peer && design != Design::ComparesAll);
     for _ in 0..ROUNDS_MAX {
         if members.iter().all(|table| list(table) == list(&members[0])) {
             return true;
         }
+
         for (from, to) in [(0, 1), (1, 2), (2, 0), (1, 0), (2, 1), (0, 2)] {
             let theirs = list(&members[to]);
             for (key, entry) in list(&members[from]).into_iter().filter(|item| !theirs.contains(item)) {
-                if take(&mut members[to], &key, &entry) && design != Design::AnswersNoOldValue {
-                    let delete = members[to].get(key.as_str()).expect("it is later").clone();
-                    take(&mut members[from], &key, &delete);
+                if merge(&mut members[to], &key, &entry) && design != Design::IgnoresStaleValues {
+                    let delete = members[to].get(key.as_str()).expect("the tombstone won the merge").clone();
+                    merge(&mut members[from], &key, &delete);
                 }
             }
         }
@@ -81,42 +84,44 @@ fn settle(members: &mut [Table; 3], has_elder: bool, design: Design) -> bool {
     false
 }
 
-/// The number of states, or what goes wrong in one of them.
-fn search(remembered: usize, has_elder: bool, design: Design) -> Result<usize, &'static str> {
+/// Returns the number of checked states, or the first violation.
+fn search(limit: usize, has_legacy_peer: bool, design: Design) -> Result<usize, &'static str> {
     let mut empty = Table::default();
-    empty.remember(remembered);
-    let present = tables(empty.clone());
-    if has_elder {
-        empty.remembered.keep_only_latest();
+    empty.set_tombstone_limit(limit);
+    let current = tables(empty.clone());
+    if has_legacy_peer {
+        empty.tombstones.keep_only_latest();
     }
     let third = tables(empty);
-    let pairs = || present.iter().flat_map(|one| present.iter().map(move |other| (one, other)));
+
+    let pairs = || current.iter().flat_map(|one| current.iter().map(move |other| (one, other)));
     let has_value = |table: &Table| table.get("victim").map(Entry::is_value);
     for (third, (one, other)) in third.iter().flat_map(|third| pairs().map(move |pair| (third, pair))) {
         let mut members = [one.clone(), other.clone(), third.clone()];
-        if !settle(&mut members, has_elder, design) {
-            return Err("the comparison never comes to rest");
+        if !converge(&mut members, has_legacy_peer, design) {
+            return Err("anti-entropy never converges");
         }
         if has_value(one) == Some(false) && members.iter().any(|table| has_value(table) == Some(true)) {
             return Err("a deleted value is shown");
         }
     }
+
     Ok(third.len() * pairs().count())
 }
 
 // Rule D10.
 #[test]
 #[ignore = "long"]
-fn from_every_state_the_tables_come_to_rest_and_the_delete_holds() {
-    for (remembered, has_elder) in [(1, false), (1, true), (2, false), (2, true)] {
-        let states = search(remembered, has_elder, Design::Chosen);
-        assert!(states.is_ok_and(|states| states > 1_000), "{remembered}, {has_elder}: {states:?}");
+fn all_states_converge_without_resurrecting_deleted_value() {
+    for (limit, has_legacy_peer) in [(1, false), (1, true), (2, false), (2, true)] {
+        let states = search(limit, has_legacy_peer, Design::Chosen);
+        assert!(states.is_ok_and(|states| states > 1_000), "{limit}, {has_legacy_peer}: {states:?}");
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn simpler_designs_fail_beside_a_member_of_an_earlier_version() {
-    assert_eq!(search(1, true, Design::ComparesAll), Err("the comparison never comes to rest"));
-    assert!(search(1, true, Design::AnswersNoOldValue).is_err());
+fn simpler_designs_fail_with_legacy_peer() {
+    assert_eq!(search(1, true, Design::ComparesAll), Err("anti-entropy never converges"));
+    assert!(search(1, true, Design::IgnoresStaleValues).is_err());
 }
