@@ -18,18 +18,18 @@ use crate::base::time::Time;
 pub(super) struct Entry {
     /// The version of the map at which it was written.
     pub(super) version: u64,
-    /// The Lamport stamp of the write (rule D6).
+    /// The Lamport timestamp of the write (rule D6).
     pub(super) stamp: u64,
     /// `None` if the key is deleted.
     pub(super) value: Option<Box<[u8]>>,
-    /// The time at which the value ends; the end of time if it does not.
-    pub(super) ends: Time,
+    /// The expiry of the value, or `Time::MAX` if it has no TTL.
+    pub(super) expires_at: Time,
 }
 
 impl Entry {
-    /// The value, unless the key is deleted or the value has ended (rule D5).
+    /// Returns the value, unless it is deleted or has expired (rule D5).
     pub(super) fn live(&self, now: Time) -> Option<&[u8]> {
-        self.value.as_deref().filter(|_| self.ends > now)
+        if self.expires_at > now { self.value.as_deref() } else { None }
     }
 
     pub(super) fn bytes(&self, key: &[u8]) -> usize {
@@ -47,11 +47,11 @@ impl Entry {
     }
 }
 
-/// The entries, in no order.
+/// A hash table of entries.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Entries(Lookup<Slot, ()>);
 
-/// An entry with its key. Together they fill one cache line, so that a look-up waits for memory once.
+/// An entry with its key. Together they fill one cache line, so that a lookup has a single cache miss.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[repr(align(64))]
 struct Slot {
@@ -62,7 +62,7 @@ struct Slot {
 const _: () = assert!(size_of::<Slot>() == 64, "an entry is one cache line");
 
 impl Entries {
-    /// Without any. The `secret` keys the hashes.
+    /// Creates an empty table whose hash function is keyed with `secret`.
     pub(super) fn new(secret: u64) -> Self {
         Self(Lookup::new(secret))
     }
@@ -79,12 +79,12 @@ impl Entries {
         self.0.find(key).map(|(slot, ())| &slot.entry)
     }
 
-    /// The entry of a key, and the key as it stands here.
+    /// Returns the stored key and its entry.
     pub(super) fn find(&self, key: &str) -> Option<(&Key, &Entry)> {
         self.0.find(&Sought::from(key)).map(|(slot, ())| (&slot.key, &slot.entry))
     }
 
-    /// Replaces the entry of a key, and returns the one before.
+    /// Replaces the entry of a key, and returns the previous entry.
     pub(super) fn insert(&mut self, key: Key, entry: Entry) -> Option<Entry> {
         let before = self.remove(&key);
         self.0.insert(Slot { key, entry }, ());

@@ -1,4 +1,4 @@
-//! The frontiers, owner → version of its map, as a table of the reconciliation (rule D2).
+//! Anti-entropy for the map versions (`Frontier` on the wire) of all members (rule D2).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -19,32 +19,32 @@ impl Store {
     pub(crate) fn on_root(&mut self, from: Partner, root: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let config = cx.config;
         let partner = || peers.receiver(from.id).map(|_| from);
-        self.frontiers.on_root(from.id, root, partner, || peers.spread_time(config), cx);
+        self.comparison.on_root(from.id, root, partner, || peers.spread_time(config), cx);
     }
 
-    /// Handles a message of an exchange about frontiers.
+    /// Handles an anti-entropy message about map versions.
     pub(crate) fn on_reconcile(&mut self, from: Partner, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
-        self.frontiers.on_message(&self.maps, from, message, cx);
+        self.comparison.on_message(&self.maps, from, message, cx);
     }
 
-    /// Puts the present frontiers of the maps that have been quiet for long enough into the comparison.
+    /// Updates the fingerprints of the maps that have been unchanged for long enough.
     pub(super) fn on_quiet_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
-        while let Some(owner) = self.frontiers.pop_quiet(cx) {
-            self.compare(owner, peers);
+        while let Some(owner) = self.comparison.pop_quiet(cx) {
+            self.update_fingerprint(owner, peers);
         }
-        self.frontiers.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
+        self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
     }
 
-    /// Puts the present frontier of a map into the comparison, if it is of its owner's present epoch (rule D2).
-    pub(super) fn compare(&mut self, owner: NodeId, peers: Peers<'_>) {
+    /// Updates the fingerprint of a map. Only maps of their owner's current epoch are compared (rule D2).
+    pub(super) fn update_fingerprint(&mut self, owner: NodeId, peers: Peers<'_>) {
         let epoch = self.epoch_of(owner, peers);
         let map = self.maps.get(&owner).map(|replica| &replica.map);
-        let is_hidden = owner == self.me && self.own.waits;
+        let is_hidden = owner == self.me && self.local.is_withheld;
         let map = map.filter(|map| Some(map.epoch) == epoch && map.version > 0 && !is_hidden);
-        self.frontiers.set(owner, map.map(|map| map.fingerprint(owner)));
+        self.comparison.set(owner, map.map(|map| map.fingerprint(owner)));
     }
 
-    /// Handles how far a member's copy of a map is.
+    /// Handles the version that a peer reports for its replica of a map.
     pub(super) fn on_frontier(
         &mut self,
         from: Partner,
@@ -54,29 +54,31 @@ impl Store {
     ) {
         let Frontier { owner, epoch, version, sum } = frontier;
         if owner == self.me {
-            return self.on_own_frontier(frontier, peers, cx);
+            return self.on_local_frontier(frontier, peers, cx);
         }
         if self.epoch_of(owner, peers) != Some(epoch) {
             return;
         }
-        let held = self.maps.get(&owner).map(|replica| &replica.map).filter(|map| map.epoch == epoch);
-        let at = held.map_or(0, |map| map.version);
-        if version > at {
-            self.pulls.note(owner, (epoch, version), from.id, Duration::ZERO, cx);
+
+        let local_map = self.maps.get(&owner).map(|replica| &replica.map).filter(|map| map.epoch == epoch);
+        let local_version = local_map.map_or(0, |map| map.version);
+        if version > local_version {
+            self.pulls.schedule(owner, (epoch, version), from.id, Duration::ZERO, cx);
             self.arm_pull(cx);
-            self.frontiers.sync.find(cx);
-        } else if held.is_some_and(|map| map.version == version && map.sum() != sum) {
-            // Two processes of the owner have written the version. The owner moves to another epoch when it hears of it.
+            self.comparison.sync.find(cx);
+        } else if local_map.is_some_and(|map| map.version == version && map.sum() != sum) {
+            // Two processes of the owner wrote this version. The owner moves to a new epoch when it detects
+            // that.
             cx.stats.maps_divided += 1;
         }
     }
 
-    /// Notes that a member has this node's own map in a version that this process has not written (rule A1).
-    fn on_own_frontier(&self, frontier: Frontier, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let held = self.maps.get(&self.me).map(|replica| &replica.map);
-        let (version, sum) = held.map_or((0, 0), |map| (map.version, map.sum()));
-        let is_other = frontier.version > version || (frontier.version == version && frontier.sum != sum);
-        if frontier.epoch >= self.own.epoch && is_other && peers.is_in_group() {
+    /// Detects a peer's replica of the local map that this process has not written (rule A1).
+    fn on_local_frontier(&self, frontier: Frontier, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let local_map = self.maps.get(&self.me).map(|replica| &replica.map);
+        let (version, sum) = local_map.map_or((0, 0), |map| (map.version, map.sum()));
+        let is_foreign = frontier.version > version || (frontier.version == version && frontier.sum != sum);
+        if frontier.epoch >= self.local.epoch && is_foreign && peers.is_in_group() {
             cx.signals.push(Signal::EpochUsed(frontier.epoch));
         }
     }

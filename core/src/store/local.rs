@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::entries::Entry;
 use super::map::Map;
 use super::replica::Replica;
-use super::{STAMP_END, Store, Timer};
+use super::{Store, TIMESTAMP_END, Timer};
 use crate::api::command::{Answer, Unchanged, Write};
 use crate::base::id::{Slot, Version};
 use crate::base::key::{ENTRY_BYTES, Key};
@@ -23,8 +23,8 @@ use crate::wire::{Segment, StoreWrite};
 
 /// The bytes of one segment that is sent to all members.
 const SEGMENT_BYTES: usize = 16 * 1_024;
-/// So many keys are deleted in one version: a version travels in one piece, and that must not be too long.
-const DELETED_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_BYTES);
+/// The maximum number of keys deleted in one version, because a version cannot be split across segments.
+const DELETES_PER_VERSION_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_BYTES);
 
 /// The state of the local map, apart from its contents.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,16 +35,18 @@ pub(super) struct LocalMap {
     sent: u64,
     unsent: bool,
     pace: Pace,
-    /// The versions that the map had at some times, the first one first: deleted keys are forgotten after the grace.
-    past: VecDeque<(Time, u64)>,
-    /// The number of the latest write to disk.
+    /// Past versions with their times, oldest first. They show which tombstones are older than the grace
+    /// period.
+    history: VecDeque<(Time, u64)>,
+    /// The serial of the latest write to disk.
     serial: u64,
-    /// The version that was written.
+    /// The version that was last written to disk.
     written: u64,
-    /// The version up to which the entries come from the disk.
+    /// Entries up to this version were restored from disk.
     restored: u64,
-    /// Whether the map waits until it is known to which life this member belongs: its disk may be that of another cluster (rule E17).
-    pub(super) waits: bool,
+    /// Whether the map is withheld from peers until this member's generation is verified. The disk may belong
+    /// to another cluster (rule E17).
+    pub(super) is_withheld: bool,
 }
 
 impl LocalMap {
@@ -54,11 +56,11 @@ impl LocalMap {
             sent: 0,
             unsent: false,
             pace: Pace::default(),
-            past: VecDeque::new(),
+            history: VecDeque::new(),
             serial: 0,
             written: 0,
             restored: 0,
-            waits: false,
+            is_withheld: false,
         }
     }
 }
@@ -73,141 +75,161 @@ impl Store {
         cx: &Ctx<'_>,
     ) -> Result<Answer, Rejected> {
         peers.may_write()?;
-        let Self { me, maps, own, secret, stamp, .. } = self;
-        let map = &mut maps.entry(*me).or_insert_with(|| Replica::new(Map::new(own.epoch, *secret))).map;
+
+        let Self { me, maps, local, secret, stamp, .. } = self;
+        let map = &mut maps.entry(*me).or_insert_with(|| Replica::new(Map::new(local.epoch, *secret))).map;
         let live = |key: &str| map.get(key).filter(|entry| entry.live(cx.now).is_some());
         let version = |key: &str| Some(Version { epoch: map.epoch, number: live(key)?.version });
         let mut last = Write::last_of_each(writes, version)?;
-        // Nothing changes if there is nothing to delete.
+
+        // Deleting an absent key has no effect.
         last.retain(|key, write| write.value.is_some() || live(key).is_some());
         if unchanged == Unchanged::Skip {
-            // A restored value is rewritten, or it would be deleted with a disk of another cluster (rule E17).
-            let written = |key: &str| live(key).filter(|entry| entry.version > own.restored);
-            let current = |key: &str| written(key).and_then(|entry| Some((entry.live(cx.now)?, entry.ends)));
+            // A restored value is rewritten, or it would be deleted with a disk of another cluster (rule
+            // E17).
+            let written = |key: &str| live(key).filter(|entry| entry.version > local.restored);
+            let current =
+                |key: &str| written(key).and_then(|entry| Some((entry.live(cx.now)?, entry.expires_at)));
             last.retain(|key, write| write.value.is_none() || !write.repeats(current(key)));
         }
+
         let replaced = last.keys().filter_map(|key| Some(map.get(key)?.bytes(key.as_bytes())));
         let after = map.bytes() + Write::must_fit(last.values().copied())? - replaced.sum::<usize>();
         Write::must_have_room(map.bytes(), after, cx.config.store.quota_bytes as usize)?;
+
         if !last.is_empty() {
-            (*stamp, map.version) = (*stamp + 1, map.version + 1);
+            *stamp = *stamp + 1;
+            map.version = map.version + 1;
         }
         let number = map.version;
         let mut changed = Vec::new();
         for (key, write) in last {
-            let ends = write.ttl.map_or(Time::MAX, |ttl| cx.now + ttl);
+            let expires_at = write.ttl.map_or(Time::MAX, |ttl| cx.now + ttl);
             let value = write.value.as_deref().map(Into::into);
             let key = Key::from(key);
             changed.push(key.clone());
-            map.set(key, Entry { version: number, stamp: *stamp, value, ends });
+            map.set(key, Entry { version: number, stamp: *stamp, value, expires_at });
         }
+
         if !changed.is_empty() {
-            self.on_own_changed(&changed, cx);
+            self.on_local_change(&changed, cx);
         }
-        Ok(Answer::Written(Version { epoch: self.own.epoch, number }))
+        Ok(Answer::Written(Version { epoch: self.local.epoch, number }))
     }
 
-    fn on_own_changed(&mut self, keys: &[Key], cx: &Ctx<'_>) {
-        self.own.unsent = true;
+    fn on_local_change(&mut self, keys: &[Key], cx: &Ctx<'_>) {
+        self.local.unsent = true;
         self.on_changed(self.me, keys, cx);
-        self.arm_own(cx);
+        self.arm_local_timers(cx);
     }
 
-    /// Deletes own keys, such as those whose values have ended (rule D5).
+    /// Deletes local keys, such as those whose values have expired (rule D5).
     pub(super) fn delete(&mut self, keys: &[Key], cx: &Ctx<'_>) {
-        let Some(replica) = self.maps.get_mut(&self.me).filter(|_| !keys.is_empty()) else { return };
+        if keys.is_empty() {
+            return;
+        }
+
+        let Some(replica) = self.maps.get_mut(&self.me) else { return };
         let map = &mut replica.map;
-        for some in keys.chunks(DELETED_MAX) {
-            (self.stamp, map.version) = (self.stamp + 1, map.version + 1);
-            for key in some {
-                let entry = Entry { version: map.version, stamp: self.stamp, value: None, ends: Time::MAX };
+        for chunk in keys.chunks(DELETES_PER_VERSION_MAX) {
+            self.stamp = self.stamp + 1;
+            map.version = map.version + 1;
+            for key in chunk {
+                let entry =
+                    Entry { version: map.version, stamp: self.stamp, value: None, expires_at: Time::MAX };
                 map.set(key.clone(), entry);
             }
         }
-        self.on_own_changed(keys, cx);
+        self.on_local_change(keys, cx);
     }
 
     /// Sets the timers that a change to the local map requires.
-    pub(super) fn arm_own(&mut self, cx: &Ctx<'_>) {
+    pub(super) fn arm_local_timers(&mut self, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get(&self.me) else { return };
         let settings = &cx.config.store;
-        if settings.persist_after > Duration::ZERO && self.own.written != replica.map.version {
+        if settings.persist_after > Duration::ZERO && self.local.written != replica.map.version {
             self.deadlines.arm_by(Timer::Persist, cx.now + settings.persist_after, cx.now);
         }
-        if replica.map.has_deleted() {
+        if replica.map.has_tombstones() {
             self.deadlines.arm_by(Timer::Purge, cx.now + settings.grace / 2, cx.now);
         }
-        if let Some(at) = replica.map.next_end() {
-            self.deadlines.arm_by(Timer::End(self.me), at, cx.now);
+        if let Some(at) = replica.map.next_expiry() {
+            self.deadlines.arm_by(Timer::Expiry(self.me), at, cx.now);
         }
     }
 
-    /// Sends what was written to all members, at the [pace](Pace::allows) that they can follow; called at the end of
-    /// each event (rule D3).
+    /// Sends new writes to all members at a sustainable [pace](Pace::allows). Called at the end of each event
+    /// (rule D3).
     pub(crate) fn flush(&mut self, flow: Flow, peers: Peers<'_>, cx: &Ctx<'_>) {
-        let Some(replica) = self.maps.get(&self.me).filter(|_| self.has_unsent()) else { return };
-        if peers.may_publish().is_err() {
+        let Some(replica) = self.maps.get(&self.me) else { return };
+        if !self.has_unsent() || peers.may_publish().is_err() {
             return;
         }
         if peers.receivers().next().is_none() {
             // A member that joins later gets the changes through anti-entropy.
-            (self.own.sent, self.own.unsent) = (replica.map.version, false);
+            self.local.sent = replica.map.version;
+            self.local.unsent = false;
             return;
         }
-        if self.own.pace.allows(flow, cx.now) {
-            let bytes = replica.map.cut(self.own.sent, SEGMENT_BYTES, cx.now);
-            self.own.sent = Segment::read(&bytes).expect("it was just written").to;
-            self.own.unsent = self.own.sent < replica.map.version;
-            let id = StoreWrite::new(self.me, self.own.epoch, self.rng.next_u64());
-            self.parcels.push_back(StorePayload { id, to: None, bytes });
+
+        if self.local.pace.allows(flow, cx.now) {
+            let bytes = replica.map.encode_segment(self.local.sent, SEGMENT_BYTES, cx.now);
+            self.local.sent = Segment::read(&bytes).expect("the segment was just encoded").to;
+            self.local.unsent = self.local.sent < replica.map.version;
+            let id = StoreWrite::new(self.me, self.local.epoch, self.rng.next_u64());
+            self.outgoing.push_back(StorePayload { id, to: None, bytes });
         }
-        if self.own.unsent {
-            self.deadlines.arm_by(Timer::Spread, self.own.pace.next(flow, cx.now), cx.now);
+        if self.local.unsent {
+            self.deadlines.arm_by(Timer::Flush, self.local.pace.next(flow, cx.now), cx.now);
         }
     }
 
-    /// Whether something was written that was not sent yet.
+    /// Whether there are unsent writes that may be published.
     pub(super) const fn has_unsent(&self) -> bool {
-        self.own.unsent && !self.own.waits
+        self.local.unsent && !self.local.is_withheld
     }
 
-    /// Writes in another epoch from here on: the whole map is issued again.
+    /// Switches to a new epoch, in which the whole map is sent again.
     pub(crate) fn on_new_epoch(&mut self, epoch: u64, peers: Peers<'_>, cx: &Ctx<'_>) {
-        (self.own.epoch, self.own.sent) = (epoch, 0);
+        self.local.epoch = epoch;
+        self.local.sent = 0;
         if let Some(replica) = self.maps.get_mut(&self.me) {
             replica.map.use_epoch(epoch);
-            self.own.unsent = replica.map.version > 0;
-            self.compare(self.me, peers);
-            self.arm_own(cx);
+            self.local.unsent = replica.map.version > 0;
+            self.update_fingerprint(self.me, peers);
+            self.arm_local_timers(cx);
         }
     }
 
-    /// Forgets the deleted keys that are older than the grace. The new floor is a write of its own, so that all copies at one version
-    /// have forgotten the same (rule D1).
+    /// Purges the tombstones that are older than the grace period. Raising the floor increments the version,
+    /// so that all replicas at one version have the same tombstones (rule D1).
     pub(super) fn purge(&mut self, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get_mut(&self.me) else { return };
-        let (map, past) = (&mut replica.map, &mut self.own.past);
-        past.push_back((cx.now, map.version));
+        let map = &mut replica.map;
+        let history = &mut self.local.history;
+        history.push_back((cx.now, map.version));
+
         let mut floor = 0;
         while let Some((_, version)) =
-            past.front().filter(|(at, _)| cx.now.since(*at) >= cx.config.store.grace)
+            history.front().filter(|(at, _)| cx.now.since(*at) >= cx.config.store.grace)
         {
             floor = *version;
-            past.pop_front();
+            history.pop_front();
         }
-        if map.has_deleted_up_to(floor) {
+
+        if map.has_tombstones_up_to(floor) {
             map.version += 1;
             map.raise_floor(floor);
-            self.on_own_changed(&[], cx);
+            self.on_local_change(&[], cx);
         }
-        self.arm_own(cx);
+        self.arm_local_timers(cx);
     }
 
     /// Writes the local map to disk, if it has changed.
     pub(super) fn persist(&mut self, cx: &mut Ctx<'_>) {
         let Some(replica) = self.maps.get(&self.me) else { return };
         let map = &replica.map;
-        if cx.config.store.persist_after == Duration::ZERO || self.own.written == map.version {
+        if cx.config.store.persist_after == Duration::ZERO || self.local.written == map.version {
             return;
         }
         self.write_map(cx);
@@ -216,36 +238,40 @@ impl Store {
     /// Writes the local map to disk, and returns the serial number of the write.
     fn write_map(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
         let map = &self.maps.get(&self.me)?.map;
-        (self.own.written, self.own.serial) = (map.version, self.own.serial + 1);
-        cx.out.store(Slot::Map, self.own.serial, &map.cut(0, usize::MAX, cx.now));
-        Some(self.own.serial)
+        self.local.written = map.version;
+        self.local.serial = self.local.serial + 1;
+        cx.out.store(Slot::Map, self.local.serial, &map.encode_segment(0, usize::MAX, cx.now));
+        Some(self.local.serial)
     }
 
-    /// Shows the others the map of the disk from now on, if it has waited.
+    /// Publishes the restored map, if it was withheld.
     pub(crate) fn show_restored(&mut self, peers: Peers<'_>) {
-        if core::mem::take(&mut self.own.waits) {
-            self.compare(self.me, peers);
+        if core::mem::take(&mut self.local.is_withheld) {
+            self.update_fingerprint(self.me, peers);
         }
     }
 
-    /// The keys whose values come from the disk, and were not written since.
+    /// Returns the keys whose values were restored from disk and not rewritten since.
     pub(crate) fn restored(&self) -> Vec<Key> {
         let map = self.maps.get(&self.me).map(|replica| &replica.map);
         let entries = map.into_iter().flat_map(|map| map.range(""));
-        let is_restored = |entry: &Entry| entry.version <= self.own.restored && entry.value.is_some();
+        let is_restored = |entry: &Entry| entry.version <= self.local.restored && entry.value.is_some();
         entries.filter(|(_, entry)| is_restored(entry)).map(|(key, _)| key.into()).collect()
     }
 
-    /// Deletes what comes from the disk, because that belongs to another life, and writes the rest at once. Returns the number of that write;
-    /// `None` if nothing came from the disk.
+    /// Deletes the restored keys, which belong to another generation, and persists the map immediately.
+    /// Returns the serial of that write, or `None` if there were no such keys.
     pub(crate) fn leave_aside(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
         let keys = self.restored();
         if keys.is_empty() {
             return None;
         }
+
         self.delete(&keys, cx);
-        if let Some(Replica { map, .. }) = self.maps.get_mut(&self.me).filter(|_| self.own.waits) {
-            // Nobody has seen them, so nobody must hear that they are deleted.
+        if self.local.is_withheld
+            && let Some(Replica { map, .. }) = self.maps.get_mut(&self.me)
+        {
+            // No peer has seen these keys, so they need no tombstones.
             let floor = map.version;
             map.version += 1;
             map.raise_floor(floor);
@@ -253,24 +279,36 @@ impl Store {
         self.write_map(cx)
     }
 
-    /// Issues the entries of an earlier process again, as the first ones of this process (rule D7). `None` if they are not valid.
+    /// Restores an earlier process's entries as the first writes of this process (rule D7). Returns `None` if
+    /// the bytes are invalid.
     pub(super) fn restore(&mut self, bytes: &[u8]) -> Option<()> {
         let segment = Segment::read(bytes).ok()?;
-        let mut map = Map::new(self.own.epoch, self.secret);
+        let mut map = Map::new(self.local.epoch, self.secret);
         for part in segment.parts() {
-            if part.stamp >= STAMP_END {
+            if part.stamp >= TIMESTAMP_END {
                 return None;
             }
             self.stamp = self.stamp.max(part.stamp);
-            // Nobody knows how long the process was away, so that a value with a time to live ends with it (rule D5).
-            let Some(value) = part.value.filter(|_| part.life.is_none()) else { continue };
+
+            // The downtime is unknown, so values with a TTL are dropped (rule D5).
+            if part.life.is_some() {
+                continue;
+            }
+
+            let Some(value) = part.value else { continue };
             map.version += 1;
-            let entry =
-                Entry { version: map.version, stamp: part.stamp, value: Some(value.into()), ends: Time::MAX };
+            let entry = Entry {
+                version: map.version,
+                stamp: part.stamp,
+                value: Some(value.into()),
+                expires_at: Time::MAX,
+            };
             map.set(part.key.into(), entry);
         }
-        (self.own.written, self.own.unsent) = (map.version, map.version > 0);
-        self.own.restored = map.version;
+
+        self.local.written = map.version;
+        self.local.unsent = map.version > 0;
+        self.local.restored = map.version;
         self.maps.insert(self.me, Replica::new(map));
         Some(())
     }

@@ -12,34 +12,36 @@ use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::wire::{Frontier, Part, Put as _, SegmentWriter, life_of};
 
-/// One map. All copies at one version are equal, deleted keys included (rule D1).
+/// One member map. All replicas at one version are equal, including their tombstones (rule D1).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Map {
-    /// The epoch of the owner in which it was written.
+    /// The owner's epoch in which the map was written.
     pub(super) epoch: u64,
-    /// Rises by one with each write.
+    /// Incremented by each write.
     pub(super) version: u64,
-    /// Deleted keys up to this version are forgotten.
+    /// Tombstones up to this version have been purged.
     pub(super) floor: u64,
     entries: Entries,
-    /// The keys in their own order, and in that of the versions of their entries.
+    /// The keys in key order, and in version order.
     keys: BTreeSet<Key>,
     order: BTreeSet<(u64, Key)>,
-    /// The keys whose values end, by the time at which they do.
-    ends: BTreeSet<(Time, Key)>,
+    /// The keys whose values have a TTL, ordered by expiry.
+    expiries: BTreeSet<(Time, Key)>,
     /// The sum of the fingerprints of all entries.
     sum: u64,
     bytes: usize,
-    /// The number of deleted keys.
+    /// The number of tombstones.
     deleted: usize,
 }
 
 impl Map {
-    /// An empty map. The `secret` keys its hashes, so that an owner cannot choose keys that fall into one bucket.
+    /// Creates an empty map. `secret` keys the hash function, so that an owner cannot force collisions.
     pub(super) fn new(epoch: u64, secret: u64) -> Self {
         let entries = Entries::new(secret);
-        let (keys, order, ends) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        Self { epoch, version: 0, floor: 0, entries, keys, order, ends, sum: 0, bytes: 0, deleted: 0 }
+        let keys = BTreeSet::new();
+        let order = BTreeSet::new();
+        let expiries = BTreeSet::new();
+        Self { epoch, version: 0, floor: 0, entries, keys, order, expiries, sum: 0, bytes: 0, deleted: 0 }
     }
 
     /// An empty map of the same owner.
@@ -57,7 +59,7 @@ impl Map {
         self.sum
     }
 
-    /// The number of entries, deleted ones included.
+    /// Returns the number of entries, including tombstones.
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -66,12 +68,12 @@ impl Map {
         self.find(key).map(|(_, entry)| entry)
     }
 
-    /// The entry of a key, and the key as the map holds it.
+    /// Returns the stored key and its entry.
     pub(super) fn find(&self, key: &str) -> Option<(&str, &Entry)> {
         self.entries.find(key).map(|(key, entry)| (key.as_str(), entry))
     }
 
-    /// The entries whose keys begin with `prefix`, in the order of their keys, deleted ones included.
+    /// Returns the entries whose keys start with `prefix`, in key order, including tombstones.
     pub(super) fn range(&self, prefix: &str) -> impl Iterator<Item = (&str, &Entry)> {
         let prefix = prefix.as_bytes();
         let from = (Bound::Included(prefix), Bound::Unbounded);
@@ -79,7 +81,7 @@ impl Map {
         keys.filter_map(|key| self.entries.get(key).map(|entry| (key.as_str(), entry)))
     }
 
-    /// Replaces the entry of a key, and returns the one before.
+    /// Replaces the entry of a key, and returns the previous entry.
     pub(super) fn set(&mut self, key: Key, entry: Entry) -> Option<Entry> {
         let known = self.entries.find(key.as_str()).map(|(key, _)| Key::clone(key));
         let key = known.unwrap_or_else(|| {
@@ -89,15 +91,17 @@ impl Map {
             }
             key
         });
+
         self.sum = self.sum.wrapping_add(entry.fingerprint(&key));
         self.bytes += entry.bytes(key.as_bytes());
         self.deleted += usize::from(entry.value.is_none());
         self.order.insert((entry.version, Key::clone(&key)));
-        if entry.ends < Time::MAX && entry.value.is_some() {
-            self.ends.insert((entry.ends, Key::clone(&key)));
+        if entry.expires_at < Time::MAX && entry.value.is_some() {
+            self.expiries.insert((entry.expires_at, Key::clone(&key)));
         }
+
         let before = self.entries.insert(Key::clone(&key), entry)?;
-        self.discount(&key, &before);
+        self.remove_from_indices(&key, &before);
         Some(before)
     }
 
@@ -106,72 +110,74 @@ impl Map {
         self.order = core::mem::take(&mut self.order).into_iter().collect();
     }
 
-    fn discount(&mut self, key: &Key, entry: &Entry) {
+    fn remove_from_indices(&mut self, key: &Key, entry: &Entry) {
         self.sum = self.sum.wrapping_sub(entry.fingerprint(key));
         self.bytes -= entry.bytes(key.as_bytes());
         self.deleted -= usize::from(entry.value.is_none());
-        // An entry that was replaced at the same version, or with the same end, keeps its place.
-        let now = self.entries.get(key);
-        if now.is_none_or(|now| now.version != entry.version) {
+
+        // A replacement with the same version or expiry shares the index entry, which must then stay.
+        let current = self.entries.get(key);
+        if current.is_none_or(|current| current.version != entry.version) {
             self.order.remove(&(entry.version, Key::clone(key)));
         }
-        if now.is_none_or(|now| now.ends != entry.ends || now.value.is_none()) {
-            self.ends.remove(&(entry.ends, Key::clone(key)));
+        if current.is_none_or(|current| current.expires_at != entry.expires_at || current.value.is_none()) {
+            self.expiries.remove(&(entry.expires_at, Key::clone(key)));
         }
     }
 
-    /// The time at which the next value ends.
-    pub(super) fn next_end(&self) -> Option<Time> {
-        self.ends.first().map(|(at, _)| *at)
+    /// Returns the next expiry of a value.
+    pub(super) fn next_expiry(&self) -> Option<Time> {
+        self.expiries.first().map(|(at, _)| *at)
     }
 
     /// Returns the number of values with a TTL that have not expired.
     pub(super) fn expiring(&self) -> usize {
-        self.ends.len()
+        self.expiries.len()
     }
 
-    /// Removes and returns a key whose value has ended. Its entry stays: the owner deletes it (rule D5).
-    pub(super) fn pop_ended(&mut self, now: Time) -> Option<Key> {
-        if self.next_end()? > now {
+    /// Returns the next key whose value has expired. Its entry stays until the owner deletes it (rule D5).
+    pub(super) fn pop_expired(&mut self, now: Time) -> Option<Key> {
+        if self.next_expiry()? > now {
             return None;
         }
-        self.ends.pop_first().map(|(_, key)| key)
+        self.expiries.pop_first().map(|(_, key)| key)
     }
 
-    /// Forgets the deleted keys up to the version `floor`.
+    /// Purges the tombstones up to the version `floor`.
     pub(super) fn raise_floor(&mut self, floor: u64) {
         if floor <= self.floor {
             return;
         }
+
         let old = self.order.iter().take_while(|(version, _)| *version <= floor);
         let is_deleted = |key: &Key| self.entries.get(key).is_some_and(|entry| entry.value.is_none());
         let deleted: Vec<Key> = old.filter(|(_, key)| is_deleted(key)).map(|(_, key)| key.clone()).collect();
         for key in deleted {
             if let Some(entry) = self.entries.remove(&key) {
                 self.keys.remove(&key);
-                self.discount(&key, &entry);
+                self.remove_from_indices(&key, &entry);
             }
         }
         self.floor = floor;
     }
 
-    /// Whether a deleted key is kept.
-    pub(super) const fn has_deleted(&self) -> bool {
+    /// Whether the map has a tombstone.
+    pub(super) const fn has_tombstones(&self) -> bool {
         self.deleted > 0
     }
 
-    /// Whether a deleted key up to this version is kept.
-    pub(super) fn has_deleted_up_to(&self, version: u64) -> bool {
+    /// Whether the map has a tombstone at or below this version.
+    pub(super) fn has_tombstones_up_to(&self, version: u64) -> bool {
         let old = self.order.iter().take_while(|(at, _)| *at <= version);
         old.into_iter().any(|(_, key)| self.entries.get(key).is_some_and(|entry| entry.value.is_none()))
     }
 
-    /// How far this copy is.
+    /// Returns the version and content hash of this replica.
     pub(super) const fn frontier(&self, owner: NodeId) -> Frontier {
         Frontier { owner, epoch: self.epoch, version: self.version, sum: self.sum }
     }
 
-    /// The fingerprint of the frontier, by which copies are compared.
+    /// Returns the fingerprint by which anti-entropy compares replicas.
     pub(super) fn fingerprint(&self, owner: NodeId) -> u64 {
         let mut bytes = Vec::with_capacity(40);
         self.frontier(owner).put(&mut bytes);
@@ -179,22 +185,29 @@ impl Map {
         hash64(&bytes)
     }
 
-    /// Cuts the segment that follows the version `from`, of about `limit` bytes. The entries of one version stay together.
-    pub(super) fn cut(&self, from: u64, limit: usize, now: Time) -> Vec<u8> {
+    /// Encodes the changes after version `from` as a segment of about `limit` bytes. A version is never
+    /// split.
+    pub(super) fn encode_segment(&self, from: u64, limit: usize, now: Time) -> Vec<u8> {
         let mut writer = SegmentWriter::new(from);
-        // The last version that is complete, and the bytes up to it.
-        let (mut to, mut complete) = (from, None);
+
+        // `complete` is the encoded length and the version at the last version boundary.
+        let mut to = from;
+        let mut complete = None;
         for (version, key) in self.order.range((from + 1, "".into())..) {
             let Some(entry) = self.entries.get(key) else { continue };
             if *version != to && to > from {
                 complete = Some((writer.len(), to));
             }
             to = *version;
-            let life = (entry.ends < Time::MAX).then(|| life_of(entry.ends.since(now)));
+
             let value = entry.value.as_deref();
-            let life = life.filter(|_| value.is_some());
+            let has_ttl = value.is_some() && entry.expires_at < Time::MAX;
+            let life = has_ttl.then(|| life_of(entry.expires_at.since(now)));
             writer.push(&Part { version: to, stamp: entry.stamp, key: key.as_str(), value, life });
-            if let Some((len, to)) = complete.filter(|_| writer.len() > limit) {
+
+            if writer.len() > limit
+                && let Some((len, to)) = complete
+            {
                 writer.truncate(len);
                 return writer.finish(self.floor, to, self.version);
             }
@@ -209,23 +222,27 @@ impl Map {
 
     /// Checks the invariants between the fields.
     pub(super) fn check(&self) {
-        assert_eq!(self.entries.len(), self.order.len(), "each entry has its place in the order");
-        let (mut sum, mut bytes, mut deleted) = (0_u64, 0, 0);
+        assert_eq!(self.entries.len(), self.order.len(), "each entry is in the version index");
         assert_eq!(self.entries.len(), self.keys.len(), "each key is listed");
         assert!(self.keys.iter().all(|key| self.entries.get(key).is_some()), "each listed key has an entry");
+
+        let mut sum = 0_u64;
+        let mut bytes = 0;
+        let mut deleted = 0;
         for (version, key) in &self.order {
             let entry = self.entries.get(key).filter(|entry| entry.version == *version);
-            let entry = entry.unwrap_or_else(|| panic!("{key} has its place"));
+            let entry = entry.unwrap_or_else(|| panic!("{key} is indexed at its version"));
             assert!(entry.version <= self.version, "no entry is ahead of its map");
             assert!(
                 entry.value.is_some() || entry.version > self.floor,
-                "what was deleted long ago is forgotten"
+                "tombstones up to the floor are purged"
             );
             sum = sum.wrapping_add(entry.fingerprint(key));
             bytes += entry.bytes(key.as_bytes());
             deleted += usize::from(entry.value.is_none());
         }
+
         assert_eq!((sum, bytes), (self.sum, self.bytes), "the content is counted");
-        assert_eq!(deleted, self.deleted, "and so are the deleted keys");
+        assert_eq!(deleted, self.deleted, "the tombstones are counted");
     }
 }

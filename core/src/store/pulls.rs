@@ -1,5 +1,5 @@
-//! Requests for the missing parts of the maps of others. Every map gets its turn, so one with megabytes of changes does
-//! not delay the first keys of the others (rule D3).
+//! Requests the missing versions of other members' maps. All maps are requested together, so a map with
+//! megabytes of changes does not delay the others (rule D3).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -14,11 +14,11 @@ use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::wire::{Position, Pull};
 
-/// The most positions in one [`Pull`]. They fit the least mtu.
+/// The maximum number of positions in one [`Pull`], which must fit the minimum MTU.
 const POSITIONS_MAX: usize = 32;
-/// After so many questions without an answer a map is given up until there is news of it.
-const TRIES: u8 = 20;
-/// The greatest lateness that counts.
+/// After this many unanswered requests, a map is not pulled until a peer announces it again.
+const ATTEMPTS_MAX: u8 = 20;
+/// The maximum send queue delay that is considered when postponing requests.
 const LATENESS_MAX: Duration = Duration::from_secs(30);
 
 /// The missing part of one map.
@@ -27,13 +27,14 @@ struct Missing {
     epoch: u64,
     /// The highest version that is known to exist.
     version: u64,
-    /// A member that has it, and the one that was asked last.
+    /// A member that has this version, and the receiver of the last request.
     source: Option<NodeId>,
-    asked: Option<NodeId>,
-    /// The last time at which it was found missing, asked for, or a part of it came by itself. `None` after an answer.
+    requested_from: Option<NodeId>,
+    /// When the gap was last detected, requested, or reduced by an unrequested segment. `None` after a
+    /// response.
     since: Option<Time>,
     due: Time,
-    tries: u8,
+    attempts: u8,
 }
 
 /// The missing parts of all maps.
@@ -43,14 +44,14 @@ pub(super) struct Pulls {
 }
 
 impl Pulls {
-    /// The number of maps of which something is missing.
+    /// Returns the number of incomplete maps.
     pub(super) fn len(&self) -> usize {
         self.missing.len()
     }
 
-    /// Notes that a member has a version that this node lacks. It is asked for after `wait`. If a question is open, its
-    /// receiver has `request_timeout` to answer.
-    pub(super) fn note(
+    /// Records that `source` has a newer version, and schedules a request after `wait`. An outstanding
+    /// request still gets its full `request_timeout`.
+    pub(super) fn schedule(
         &mut self,
         owner: NodeId,
         (epoch, version): (u64, u64),
@@ -60,44 +61,49 @@ impl Pulls {
     ) {
         let due = cx.now + wait;
         let since = Some(cx.now);
-        let new = Missing { epoch, version, source: Some(source), asked: None, since, due, tries: 0 };
+        let new =
+            Missing { epoch, version, source: Some(source), requested_from: None, since, due, attempts: 0 };
         let missing = self.missing.entry(owner).or_insert_with(|| new.clone());
         if (epoch, version) > (missing.epoch, missing.version) {
-            (missing.epoch, missing.version, missing.source) = (epoch, version, Some(source));
+            missing.epoch = epoch;
+            missing.version = version;
+            missing.source = Some(source);
         }
         missing.source = missing.source.or(Some(source));
-        let asked = missing.since.filter(|_| missing.tries > 0);
-        let answered = asked.map_or(due, |asked| asked + cx.config.broadcast.request_timeout);
-        missing.due = missing.due.min(due.max(answered));
+
+        let requested_at = if missing.attempts > 0 { missing.since } else { None };
+        let timeout_at =
+            requested_at.map_or(due, |requested_at| requested_at + cx.config.broadcast.request_timeout);
+        missing.due = missing.due.min(due.max(timeout_at));
     }
 
-    /// Notes that a map is at this version now, and nothing is missing if that is the highest one.
+    /// Stops pulling a map if its replica has reached the highest known version.
     pub(super) fn on_version(&mut self, owner: NodeId, version: (u64, u64)) {
         if self.missing.get(&owner).is_some_and(|missing| version >= (missing.epoch, missing.version)) {
             self.missing.remove(&owner);
         }
     }
 
-    /// Notes that a part of what is missing has come from a member. If that was asked for it, it is asked for the next one at once.
-    /// If not, the next one may come by itself, too.
+    /// Records a received segment. After a response, the next request is due immediately. Otherwise it is
+    /// delayed, because more segments may arrive unrequested.
     pub(super) fn on_part(&mut self, owner: NodeId, from: NodeId, cx: &Ctx<'_>) {
         let Some(missing) = self.missing.get_mut(&owner) else { return };
-        let is_answer = missing.asked == Some(from);
-        let wait = if is_answer { Duration::ZERO } else { cx.config.broadcast.request_delay };
-        missing.tries = 0;
-        missing.since = (!is_answer).then_some(cx.now);
+        let is_response = missing.requested_from == Some(from);
+        let wait = if is_response { Duration::ZERO } else { cx.config.broadcast.request_delay };
+        missing.attempts = 0;
+        missing.since = (!is_response).then_some(cx.now);
         missing.due = cx.now + wait;
         missing.source = Some(from);
     }
 
-    /// Whether something of this map is asked for.
+    /// Whether this map is being pulled.
     pub(super) fn has(&self, owner: NodeId) -> bool {
         self.missing.contains_key(&owner)
     }
 
-    /// Whether a member was asked for something of this map.
-    pub(super) fn has_asked(&self, owner: NodeId) -> bool {
-        self.missing.get(&owner).is_some_and(|missing| missing.tries > 0)
+    /// Whether a request for this map is outstanding.
+    pub(super) fn has_request(&self, owner: NodeId) -> bool {
+        self.missing.get(&owner).is_some_and(|missing| missing.attempts > 0)
     }
 
     pub(super) fn forget(&mut self, owner: NodeId) {
@@ -108,23 +114,26 @@ impl Pulls {
         self.missing.clear();
     }
 
-    /// Removes and returns the maps of which nobody has sent what is missing. Somebody may have invented it.
+    /// Removes and returns the maps whose requests have all failed. Their announced versions may be forged.
     pub(super) fn give_up(&mut self) -> Vec<NodeId> {
-        let given_up = self.missing.iter().filter(|(_, missing)| missing.tries >= TRIES);
+        let given_up = self.missing.iter().filter(|(_, missing)| missing.attempts >= ATTEMPTS_MAX);
         let given_up: Vec<NodeId> = given_up.map(|(owner, _)| *owner).collect();
-        given_up.iter().for_each(|owner| _ = self.missing.remove(owner));
+        for owner in &given_up {
+            self.missing.remove(owner);
+        }
         given_up
     }
 
-    /// The time at which something is to be asked for.
+    /// Returns the time of the next request.
     pub(super) fn next(&self) -> Option<Time> {
         self.missing.values().map(|missing| missing.due).min()
     }
 
-    /// Asks for what is due. `position` tells the floor and the version from which a map goes on.
+    /// Sends the requests that are due. `position` returns the floor and the version at which a replica
+    /// continues.
     ///
-    /// `lateness` is that of what this node sends. In a group that has more to send than it can, what is missing is only
-    /// late, and a question would make everything later. So a question waits for twice that time.
+    /// `lateness` is the delay of this node's send queues. In an overloaded cluster, missing segments are
+    /// merely delayed, and requests would add to the load. A request therefore waits for twice that delay.
     pub(super) fn on_due(
         &mut self,
         lateness: Duration,
@@ -133,42 +142,49 @@ impl Pulls {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        let mut questions: BTreeMap<NodeId, Vec<Position>> = BTreeMap::new();
-        let patience = lateness.min(LATENESS_MAX) * 2;
+        let mut requests: BTreeMap<NodeId, Vec<Position>> = BTreeMap::new();
+        let overload_delay = lateness.min(LATENESS_MAX) * 2;
         let timeout = cx.config.broadcast.request_timeout;
+
         for (owner, missing) in self.missing.iter_mut().filter(|(_, missing)| missing.due <= cx.now) {
-            if missing.since.is_some_and(|since| cx.now.since(since) < patience) {
+            if missing.since.is_some_and(|since| cx.now.since(since) < overload_delay) {
                 missing.due = cx.now + timeout;
                 continue;
             }
+
             let source = missing.source.filter(|source| peers.receiver(*source).is_some());
             let mut chosen = Vec::new();
             if source.is_none() {
                 peers.choose(1, rng, &mut chosen, |_| true);
             }
+
             missing.source = None;
             missing.since = Some(cx.now);
-            missing.due = cx.now + timeout * (1 << missing.tries.min(3));
-            missing.tries += 1;
+            missing.due = cx.now + timeout * (1 << missing.attempts.min(3));
+            missing.attempts += 1;
+
             let Some(to) = source.or(chosen.pop()) else { continue };
-            missing.asked = Some(to);
+            missing.requested_from = Some(to);
             let (floor, from) = position(*owner, missing.epoch);
-            questions.entry(to).or_default().push(Position {
+            requests.entry(to).or_default().push(Position {
                 owner: *owner,
                 epoch: missing.epoch,
                 floor,
                 from,
             });
         }
-        for (to, positions) in questions {
+
+        for (to, positions) in requests {
             let Some(addr) = peers.receiver(to) else { continue };
-            for some in positions.chunks(POSITIONS_MAX) {
+            for chunk in positions.chunks(POSITIONS_MAX) {
                 let mut bytes = Vec::new();
-                some.iter().for_each(|position| position.put(&mut bytes));
+                for position in chunk {
+                    position.put(&mut bytes);
+                }
                 let mut datagram = cx.datagram(addr, to);
                 datagram.push(&Pull::of(&bytes).into());
                 datagram.send();
-                cx.stats.maps_pulled += some.len() as u64;
+                cx.stats.maps_pulled += chunk.len() as u64;
             }
         }
     }

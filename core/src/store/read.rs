@@ -52,7 +52,8 @@ impl Value<'_> {
     #[must_use]
     pub fn into_owned(self) -> Value<'static> {
         let Self { owner, key, bytes, version, stamp, life } = self;
-        let (key, bytes) = (Cow::Owned(key.into_owned()), Cow::Owned(bytes.into_owned()));
+        let key = Cow::Owned(key.into_owned());
+        let bytes = Cow::Owned(bytes.into_owned());
         Value { owner, key, bytes, version, stamp, life }
     }
 }
@@ -62,7 +63,8 @@ impl Value<'_> {
 pub struct Holding<'a> {
     /// The member.
     pub owner: NodeId,
-    /// The state of the member in the local view. The map of a failed member stays readable until the member is forgotten.
+    /// The state of the member in the local view. The map of a failed member stays readable until the member
+    /// is forgotten.
     pub state: MemberState,
     /// The member's roster status, or `None` if it is not in the roster.
     pub status: Option<NodeStatus>,
@@ -99,7 +101,8 @@ impl Change<'_> {
     }
 }
 
-/// Identifies the contents of a member's [current map](Maps::current). Equal revisions mean equal keys and values.
+/// Identifies the contents of a member's [current map](Maps::current). Equal revisions mean equal keys and
+/// values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revision {
     version: Version,
@@ -136,7 +139,7 @@ impl<'a> Maps<'a> {
             bytes: Cow::Borrowed(bytes),
             version: Version { epoch: replica.map.epoch, number: entry.version },
             stamp: entry.stamp,
-            life: (entry.ends < Time::MAX).then(|| entry.ends.since(self.now)),
+            life: (entry.expires_at < Time::MAX).then(|| entry.expires_at.since(self.now)),
         })
     }
 
@@ -151,7 +154,7 @@ impl<'a> Maps<'a> {
 
     fn replica(self, owner: NodeId) -> Option<&'a Replica> {
         let is_visible = owner == self.store.me || self.membership.members.shown_state(owner).is_some();
-        self.store.maps.get(&owner).filter(|_| is_visible)
+        if is_visible { self.store.maps.get(&owner) } else { None }
     }
 
     /// Returns one member's value for a key.

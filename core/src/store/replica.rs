@@ -1,8 +1,8 @@
-//! The copy of one owner's map, and the segments that are to become part of it.
+//! The replica of one member's map, and its partly received updates.
 //!
-//! A segment that is cut from a map at version `until` shows the map as it is *then*: what was overwritten since an earlier
-//! version is not in it. So the segments up to `until` are collected, and become visible together (rules D1 and D4). A reader
-//! never sees half of a write, and all copies at one version are equal.
+//! A segment encoded at version `until` omits the entries that were overwritten before that version. The
+//! segments up to `until` are therefore staged, and become visible atomically (rules D1 and D4). A reader
+//! never sees a partial write, and all replicas at one version are equal.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -17,20 +17,21 @@ use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::wire::Segment;
 
-/// The segments that wait for earlier ones: fresh writes overtake each other on the way.
-const EARLY_MAX: usize = 16;
-/// The most bytes of them.
-const EARLY_BYTES_MAX: usize = 64 * 1_024;
+/// The maximum number of buffered segments that arrived out of order.
+const BUFFERED_MAX: usize = 16;
+/// The maximum total size of the buffered segments.
+const BUFFERED_BYTES_MAX: usize = 64 * 1_024;
 
-/// The copy of one map.
+/// The replica of one map.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Replica {
     /// The map that readers see.
     pub(super) map: Map,
     incoming: Option<Incoming>,
-    early: VecDeque<Early>,
-    /// The map is of a former process of its owner, and is dropped at this time unless a new one has come.
-    pub(super) former_until: Option<Time>,
+    buffered: VecDeque<BufferedSegment>,
+    /// If the map belongs to a previous process of its owner, the time at which it is dropped unless
+    /// replaced.
+    pub(super) stale_until: Option<Time>,
     /// An epoch of the map, and the boot number of the process that used that epoch.
     writer: Option<(u64, u64)>,
 }
@@ -40,9 +41,9 @@ pub(super) struct Replica {
 struct Incoming {
     epoch: u64,
     floor: u64,
-    /// Whether they are the whole map, and not what follows the visible version.
-    whole: bool,
-    /// The version up to which they are complete, and the one at which they become visible.
+    /// Whether the entries replace the visible map instead of extending it.
+    replaces_map: bool,
+    /// The version received so far, and the version at which the entries become visible.
     to: u64,
     until: u64,
     entries: BTreeMap<Key, Entry>,
@@ -50,36 +51,37 @@ struct Incoming {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Early {
+struct BufferedSegment {
     epoch: u64,
     from: u64,
     bytes: Box<[u8]>,
-    /// The time at which it came: the lives in it count from then on.
-    came: Time,
+    /// The arrival time, from which the segment's TTLs count.
+    received_at: Time,
 }
 
 /// The result of applying a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ApplyResult {
-    /// The copy has it already, or it is of an earlier epoch.
+    /// The replica already has the segment, or has a later epoch.
     Known,
-    /// Versions before it are missing.
+    /// Versions before the segment are missing.
     Gap,
-    /// Versions behind it are missing before anything becomes visible.
+    /// The segment was staged, and becomes visible once later segments arrive.
     Part,
-    /// The map is at a new version. These keys have other entries than before.
+    /// The map has a new version, in which these keys have changed.
     Complete(Vec<Key>),
 }
 
 impl Replica {
     pub(super) const fn new(map: Map) -> Self {
-        Self { map, incoming: None, early: VecDeque::new(), former_until: None, writer: None }
+        Self { map, incoming: None, buffered: VecDeque::new(), stale_until: None, writer: None }
     }
 
-    /// Remembers which process wrote the map, if that is the owner's latest `process`: its epoch and boot number.
-    pub(super) fn note_writer(&mut self, process: Option<(u64, u64)>) {
-        let is_of_map = |(epoch, _): (u64, u64)| epoch == self.map.epoch;
-        if process.is_some_and(is_of_map) && !self.writer.is_some_and(is_of_map) {
+    /// Remembers which process wrote the map, if that is the owner's latest `process`: its epoch and boot
+    /// number.
+    pub(super) fn record_writer(&mut self, process: Option<(u64, u64)>) {
+        let has_map_epoch = |(epoch, _): (u64, u64)| epoch == self.map.epoch;
+        if process.is_some_and(has_map_epoch) && !self.writer.is_some_and(has_map_epoch) {
             self.writer = process;
         }
     }
@@ -90,7 +92,7 @@ impl Replica {
         writer.map_or(epoch == self.map.epoch, |(_, writer)| writer == boot)
     }
 
-    /// The epoch, the floor and the version from which the copy goes on.
+    /// Returns the floor and the version from which the replica continues in this epoch.
     pub(super) fn position(&self, epoch: u64) -> (u64, u64) {
         match &self.incoming {
             Some(incoming) if incoming.epoch == epoch => (incoming.floor, incoming.to),
@@ -99,80 +101,95 @@ impl Replica {
         }
     }
 
-    /// The number of bytes, those that are not visible yet included.
+    /// Returns the size in bytes, including staged entries.
     pub(super) fn bytes(&self) -> usize {
         self.map.bytes() + self.incoming.as_ref().map_or(0, |incoming| incoming.bytes)
     }
 
-    /// Takes a segment of the map in this epoch, which `came` now or earlier.
-    pub(super) fn take(&mut self, epoch: u64, segment: &Segment<'_>, came: Time, now: Time) -> ApplyResult {
+    /// Applies a segment of this epoch. Its TTLs count from `received_at`.
+    pub(super) fn apply(
+        &mut self,
+        epoch: u64,
+        segment: &Segment<'_>,
+        received_at: Time,
+        now: Time,
+    ) -> ApplyResult {
         let is_behind =
             epoch < self.map.epoch || (epoch == self.map.epoch && segment.until <= self.map.version);
         if is_behind {
             return ApplyResult::Known;
         }
+
         let (floor, at) = self.position(epoch);
-        let goes_on = segment.from <= at
-            && (segment.floor == floor || at >= segment.floor)
-            && epoch_is_held(self, epoch);
-        if goes_on && segment.to <= at {
+        let continues =
+            segment.from <= at && (segment.floor == floor || at >= segment.floor) && has_epoch(self, epoch);
+        if continues && segment.to <= at {
             return ApplyResult::Known;
         }
-        if !goes_on && segment.from > 0 {
+        if !continues && segment.from > 0 {
             return ApplyResult::Gap;
         }
-        let begins = self.incoming.as_ref().is_none_or(|incoming| incoming.epoch != epoch) || !goes_on;
-        if begins {
-            // A whole map replaces the visible one; anything else follows it.
-            let whole = !goes_on || epoch != self.map.epoch;
-            let to = if whole { 0 } else { at };
-            let (entries, bytes) = (BTreeMap::new(), 0);
-            self.incoming = Some(Incoming { epoch, floor, whole, to, until: 0, entries, bytes });
+
+        let starts_update =
+            self.incoming.as_ref().is_none_or(|incoming| incoming.epoch != epoch) || !continues;
+        if starts_update {
+            // A segment that does not continue the visible map starts a replacement for it.
+            let replaces_map = !continues || epoch != self.map.epoch;
+            let to = if replaces_map { 0 } else { at };
+            let entries = BTreeMap::new();
+            let bytes = 0;
+            self.incoming = Some(Incoming { epoch, floor, replaces_map, to, until: 0, entries, bytes });
         }
-        let incoming = self.incoming.as_mut().expect("it has just begun, or goes on");
+
+        let incoming = self.incoming.as_mut().expect("an update is in progress");
         for part in segment.parts().filter(|part| part.version > incoming.to) {
-            let ends = part.life.map_or(Time::MAX, |life| came + Duration::from_millis(life));
-            let entry =
-                Entry { version: part.version, stamp: part.stamp, value: part.value.map(Into::into), ends };
+            let expires_at = part.life.map_or(Time::MAX, |life| received_at + Duration::from_millis(life));
+            let entry = Entry {
+                version: part.version,
+                stamp: part.stamp,
+                value: part.value.map(Into::into),
+                expires_at,
+            };
             incoming.bytes += part.key.len() + part.value.map_or(0, <[u8]>::len);
             if let Some(before) = incoming.entries.insert(part.key.into(), entry) {
                 incoming.bytes -= part.key.len() + before.value.map_or(0, |value| value.len());
             }
         }
-        (incoming.floor, incoming.to) = (segment.floor, segment.to);
+
+        incoming.floor = segment.floor;
+        incoming.to = segment.to;
         incoming.until = incoming.until.max(segment.until);
-        if incoming.to < incoming.until {
-            ApplyResult::Part
-        } else {
-            ApplyResult::Complete(self.complete(now))
-        }
+        if incoming.to < incoming.until { ApplyResult::Part } else { ApplyResult::Complete(self.commit(now)) }
     }
 
-    /// Makes what has come visible.
-    fn complete(&mut self, now: Time) -> Vec<Key> {
-        let Some(Incoming { epoch, floor, whole, to, entries, .. }) = self.incoming.take() else {
+    /// Makes the staged entries visible, and returns the changed keys.
+    fn commit(&mut self, now: Time) -> Vec<Key> {
+        let Some(Incoming { epoch, floor, replaces_map, to, entries, .. }) = self.incoming.take() else {
             return Vec::new();
         };
-        self.former_until = None;
-        // Changes are told in the order in which they were written.
+        self.stale_until = None;
+
+        // Changes are reported in write order.
         let mut entries: Vec<(Key, Entry)> = entries.into_iter().collect();
         entries.sort_unstable_by(|one, other| (one.1.version, &one.0).cmp(&(other.1.version, &other.0)));
+
         let mut changed = Vec::new();
-        if whole {
+        if replaces_map {
             let next = self.map.successor(epoch);
-            let former = core::mem::replace(&mut self.map, next);
+            let previous = core::mem::replace(&mut self.map, next);
             for (key, mut entry) in entries {
-                let before = former.get(key.as_str());
+                let before = previous.get(key.as_str());
                 if let Some(before) =
-                    before.filter(|before| former.epoch == epoch && before.version == entry.version)
+                    before.filter(|before| previous.epoch == epoch && before.version == entry.version)
                 {
-                    // The same write: its end only ever moves forward in time (rule D5).
-                    entry.ends = entry.ends.min(before.ends);
+                    // Another copy of the same write may only shorten its TTL (rule D5).
+                    entry.expires_at = entry.expires_at.min(before.expires_at);
                 }
+
                 // For a restarted owner, report only what differs from its previous map (rule D4): values
                 // that were rewritten, that have expired, or that replace a value whose expiry was not
                 // reported yet. Values restored from disk keep their timestamps.
-                let is_same = |before: &Entry| match former.epoch == epoch {
+                let is_same = |before: &Entry| match previous.epoch == epoch {
                     true => before.version == entry.version,
                     false => before.stamp == entry.stamp && before.live(now) == entry.live(now),
                 };
@@ -181,8 +198,9 @@ impl Replica {
                 }
                 self.map.set(key, entry);
             }
+
             changed.extend(
-                former.range("").filter(|(key, _)| self.map.get(key).is_none()).map(|(key, _)| key.into()),
+                previous.range("").filter(|(key, _)| self.map.get(key).is_none()).map(|(key, _)| key.into()),
             );
         } else {
             for (key, entry) in entries {
@@ -190,41 +208,45 @@ impl Replica {
                 self.map.set(key, entry);
             }
         }
+
         self.map.version = to;
         self.map.raise_floor(floor);
         changed
     }
 
-    /// Keeps a segment that has overtaken earlier ones (rule D3).
-    pub(super) fn keep_early(&mut self, epoch: u64, from: u64, bytes: &[u8], came: Time) {
-        self.early.push_back(Early { epoch, from, bytes: bytes.into(), came });
-        let held = |early: &VecDeque<Early>| early.iter().map(|early| early.bytes.len()).sum::<usize>();
-        while self.early.len() > EARLY_MAX || held(&self.early) > EARLY_BYTES_MAX {
-            self.early.pop_front();
+    /// Buffers a segment that arrived out of order (rule D3).
+    pub(super) fn buffer(&mut self, epoch: u64, from: u64, bytes: &[u8], received_at: Time) {
+        self.buffered.push_back(BufferedSegment { epoch, from, bytes: bytes.into(), received_at });
+        let total_bytes = |buffered: &VecDeque<BufferedSegment>| {
+            buffered.iter().map(|buffered| buffered.bytes.len()).sum::<usize>()
+        };
+        while self.buffered.len() > BUFFERED_MAX || total_bytes(&self.buffered) > BUFFERED_BYTES_MAX {
+            self.buffered.pop_front();
         }
     }
 
-    /// Removes and returns a segment that was kept, and follows what the copy has now, with the time at which it came.
-    pub(super) fn pop_early(&mut self, epoch: u64) -> Option<(Box<[u8]>, Time)> {
+    /// Removes a buffered segment that now follows without a gap, and returns it with its arrival time.
+    pub(super) fn pop_buffered(&mut self, epoch: u64) -> Option<(Box<[u8]>, Time)> {
         let (_, at) = self.position(epoch);
-        self.early.retain(|early| early.epoch >= epoch);
-        let place = self.early.iter().position(|early| early.epoch == epoch && early.from <= at)?;
-        self.early.remove(place).map(|early| (early.bytes, early.came))
+        self.buffered.retain(|buffered| buffered.epoch >= epoch);
+        let index =
+            self.buffered.iter().position(|buffered| buffered.epoch == epoch && buffered.from <= at)?;
+        self.buffered.remove(index).map(|buffered| (buffered.bytes, buffered.received_at))
     }
 
-    /// Drops what is not visible yet.
+    /// Drops all staged entries and buffered segments.
     pub(super) fn abandon(&mut self) {
         self.incoming = None;
-        self.early.clear();
+        self.buffered.clear();
     }
 
-    /// Whether a part of the map in this epoch has come, and is not visible yet.
-    pub(super) fn is_coming_in(&self, epoch: Option<u64>) -> bool {
+    /// Whether entries of this epoch are staged.
+    pub(super) fn has_staged(&self, epoch: Option<u64>) -> bool {
         self.incoming.as_ref().is_some_and(|incoming| Some(incoming.epoch) == epoch)
     }
 }
 
-/// Whether the copy has anything of this epoch.
-fn epoch_is_held(replica: &Replica, epoch: u64) -> bool {
+/// Whether the replica has visible or staged data of this epoch.
+fn has_epoch(replica: &Replica, epoch: u64) -> bool {
     replica.map.epoch == epoch || replica.incoming.as_ref().is_some_and(|incoming| incoming.epoch == epoch)
 }

@@ -64,12 +64,13 @@ fn some(text: &str) -> Option<String> {
 
 // Rule D3.
 #[test]
-fn a_write_is_read_by_all_a_few_milliseconds_later() {
+fn write_replicates_within_milliseconds() {
     let mut lan = lan(20);
     let first = lan.put(3, "k", "a");
-    assert_eq!(lan.text(3, 3, "k"), some("a"), "at once by its writer");
+    assert_eq!(lan.text(3, 3, "k"), some("a"), "the writer sees the value immediately");
     lan.run(10);
     assert_eq!(lan.all(3, "k"), [const { None::<String> }; 20].map(|_| some("a")));
+
     let second = lan.write(3, [Write::delete("k")]);
     lan.run(10);
     assert_eq!(lan.all(3, "k"), [const { None::<String> }; 20]);
@@ -78,10 +79,11 @@ fn a_write_is_read_by_all_a_few_milliseconds_later() {
 
 // Rule D8.
 #[test]
-fn several_keys_are_written_together_or_not_at_all() {
+fn batch_of_writes_is_atomic() {
     let mut lan = lan(3);
     let version = lan.write(1, [Write::put("a", "1"), Write::put("b", "2"), Write::put("a", "3")]);
     lan.run(10);
+
     let values = |lan: &Lan| {
         let node = &lan.nodes[&2];
         node.store()
@@ -91,6 +93,7 @@ fn several_keys_are_written_together_or_not_at_all() {
     };
     assert_eq!(values(&lan), [("a".into(), version), ("b".into(), version)]);
     assert_eq!(lan.text(2, 1, "a"), some("3"), "the last change of a key counts");
+
     let writes = vec![Write::put("c", "4"), Write::put("a", "5").expect(Expect::Nothing)];
     let refused = lan.refused(1, Command::Write(writes));
     assert_eq!(refused, Rejected::Conflict { key: "a".into(), version: Some(version) });
@@ -101,26 +104,29 @@ fn several_keys_are_written_together_or_not_at_all() {
 
 // Rule D8.
 #[test]
-fn limits_are_named() {
+fn rejected_write_reports_exceeded_limit() {
     let mut config = config();
     config.store.quota_bytes = 2_000;
     let mut lan = Lan::with(1, &config);
+
     let long = "k".repeat(256);
     let refused = lan.refused(1, Command::Write(vec![Write::put(long, "")]));
     assert_eq!(refused, Rejected::Oversized { what: Field::Key, len: 256, max: 255 });
     let refused = lan.refused(1, Command::Write(vec![Write::put("k", vec![0; 70_000])]));
     assert!(matches!(refused, Rejected::Oversized { what: Field::Value, .. }));
+
     lan.write(1, [Write::put("k", vec![0; 2_000 - 33])]);
     lan.write(1, [Write::delete("absent")]);
     let refused = lan.refused(1, Command::Write(vec![Write::put("l", vec![0; 500])]));
     assert!(matches!(refused, Rejected::OverQuota { max: 2_000, .. }), "{refused:?}");
+
     lan.write(1, [Write::delete("k")]);
     lan.write(1, [Write::put("l", vec![0; 500])]);
 }
 
 // Rule D5.
 #[test]
-fn a_value_ends_everywhere_after_its_time() {
+fn value_expires_on_all_members() {
     let mut lan = lan(4);
     lan.write(2, [Write::put("k", "a").ttl(Duration::from_secs(2))]);
     lan.run(1_900);
@@ -133,7 +139,7 @@ fn a_value_ends_everywhere_after_its_time() {
 
 #[test]
 #[ignore = "long"]
-fn who_joins_late_gets_all_maps() {
+fn late_joiner_receives_all_maps() {
     let mut lan = lan(4);
     for owner in 1..=4 {
         for some in 0..10 {
@@ -143,6 +149,7 @@ fn who_joins_late_gets_all_maps() {
         lan.put(owner, "long", &"x".repeat(60_000));
     }
     lan.run(10_000);
+
     lan.start(boot(5, 1), &config());
     lan.run(3_000);
     let read = |lan: &Lan, owner| lan.nodes[&5].store().map(NodeId(owner), "").count();
@@ -153,7 +160,7 @@ fn who_joins_late_gets_all_maps() {
 
 // Rule D2.
 #[test]
-fn a_write_that_was_lost_on_its_way_is_found_missing() {
+fn anti_entropy_repairs_lost_write() {
     let mut lan = lan(5);
     lan.lost.push(Kind::Publish);
     lan.put(2, "k", "a");
@@ -164,15 +171,17 @@ fn a_write_that_was_lost_on_its_way_is_found_missing() {
 }
 
 #[test]
-fn no_write_shows_before_an_earlier_one() {
+fn writes_become_visible_in_order() {
     let mut lan = lan(5);
     lan.put(2, "k", "all have this version");
     lan.run(20);
+
     lan.lost.push(Kind::Publish);
     lan.put(2, "first", "a");
     lan.run(20);
     lan.lost.clear();
     lan.put(2, "second", "b");
+
     for _ in 0..10_000 {
         lan.run(1);
         for (first, second) in lan.all(2, "first").iter().zip(lan.all(2, "second")) {
@@ -185,7 +194,7 @@ fn no_write_shows_before_an_earlier_one() {
 // Rule D5.
 #[test]
 #[ignore = "long"]
-fn many_values_that_end_together_are_deleted_in_pieces() {
+fn mass_expiry_does_not_block_replication() {
     let mut lan = lan(3);
     for some in 0..20 {
         let lease =
@@ -200,16 +209,18 @@ fn many_values_that_end_together_are_deleted_in_pieces() {
 
 // Rule D5.
 #[test]
-fn a_value_that_ended_is_told_when_the_next_process_writes_it_again() {
+fn expired_value_is_reported_when_rewritten_after_restart() {
     let mut lan = lan(3);
     let lease = || [Write::put("lease", "up").ttl(Duration::from_secs(4))];
     lan.write(2, lease());
     lan.run(100);
+
     lan.nodes.remove(&2);
     lan.run(5_000);
     lan.start(boot(2, 9), &config());
     lan.run(2_000);
     assert_eq!(lan.text(1, 2, "lease"), None);
+
     let cursor = lan.nodes[&1].store().cursor();
     lan.write(2, lease());
     lan.run(1_000);
@@ -218,57 +229,61 @@ fn a_value_that_ended_is_told_when_the_next_process_writes_it_again() {
 }
 
 #[test]
-fn a_value_that_ends_as_it_is_deleted_is_told_to_be_gone() {
-    // The next process has deleted the key, and its map comes before the reader has noticed the end.
-    let mut former = Map::new(7, 1);
-    former.version = 1;
+fn delete_is_reported_if_it_races_with_expiry() {
+    // The restarted owner has deleted the key, and its map arrives before the reader processes the expiry.
+    let mut previous = Map::new(7, 1);
+    previous.version = 1;
     let value = Some(vec![1].into());
-    former.set("k".into(), Entry { version: 1, stamp: 1, value, ends: Time::from_nanos(10) });
-    let mut reader = Replica::new(former);
+    previous.set("k".into(), Entry { version: 1, stamp: 1, value, expires_at: Time::from_nanos(10) });
+    let mut reader = Replica::new(previous);
+
     let mut writer = SegmentWriter::new(0);
     writer.push(&Part { version: 1, stamp: 2, key: "k", value: None, life: None });
     let bytes = writer.finish(0, 1, 1);
-    let segment = Segment::read(&bytes).expect("it was just written");
+    let segment = Segment::read(&bytes).expect("the segment was just encoded");
     assert_eq!(
-        reader.take(8, &segment, Time::from_nanos(20), Time::from_nanos(20)),
+        reader.apply(8, &segment, Time::from_nanos(20), Time::from_nanos(20)),
         ApplyResult::Complete(vec!["k".into()])
     );
 }
 
 // Rule D5.
 #[test]
-fn a_value_does_not_outlive_its_time_by_a_restart() {
+fn restart_does_not_extend_ttl() {
     let mut lan = lan(3);
     lan.write(2, [Write::put("lease", "up").ttl(Duration::from_secs(10)), Write::put("k", "a")]);
     lan.run(8_000);
-    let kept = lan.stored.iter().rfind(|(id, slot, ..)| *id == 2 && *slot == Slot::Map);
-    let mut again = boot(2, 9);
-    again.restored.push((Slot::Map, kept.expect("it has asked for it").3.clone()));
+
+    let saved = lan.stored.iter().rfind(|(id, slot, ..)| *id == 2 && *slot == Slot::Map);
+    let mut reboot = boot(2, 9);
+    reboot.restored.push((Slot::Map, saved.expect("the map was stored").3.clone()));
     lan.nodes.remove(&2);
-    lan.start(again, &config());
+    lan.start(reboot, &config());
     lan.run(3_000);
     assert_eq!((lan.all(2, "lease"), lan.text(1, 2, "k")), (vec![None; 3], some("a")));
 }
 
 // Rules D4 and D7.
 #[test]
-fn the_map_of_a_restarted_member_is_that_of_its_disk_or_goes() {
-    for keeps in [true, false] {
+fn restarted_member_keeps_its_map_only_if_restored() {
+    for has_disk in [true, false] {
         let mut lan = lan(3);
         lan.put(2, "k", "a");
         lan.write(2, [Write::put("gone", "b")]);
         lan.write(2, [Write::delete("gone")]);
         lan.run(5_000);
-        let kept = lan.stored.iter().rfind(|(id, slot, ..)| *id == 2 && *slot == Slot::Map);
-        let kept = kept.expect("it has asked for it").3.clone();
-        let mut again = boot(2, 9);
-        if keeps {
-            again.restored.push((Slot::Map, kept));
+
+        let saved = lan.stored.iter().rfind(|(id, slot, ..)| *id == 2 && *slot == Slot::Map);
+        let saved = saved.expect("the map was stored").3.clone();
+        let mut reboot = boot(2, 9);
+        if has_disk {
+            reboot.restored.push((Slot::Map, saved));
         }
         lan.nodes.remove(&2);
-        lan.start(again, &config());
+        lan.start(reboot, &config());
         lan.run(40_000);
-        let expected = if keeps { some("a") } else { None };
+
+        let expected = if has_disk { some("a") } else { None };
         assert_eq!(lan.all(2, "k"), [const { None::<String> }; 3].map(|_| expected.clone()));
         assert_eq!(lan.all(2, "gone"), [const { None::<String> }; 3]);
         assert!(lan.agree());
@@ -276,17 +291,21 @@ fn the_map_of_a_restarted_member_is_that_of_its_disk_or_goes() {
 }
 
 #[test]
-fn the_map_of_a_failed_member_stays_and_that_of_a_leaver_goes() {
+fn map_is_kept_after_failure_and_dropped_after_leave() {
     let mut lan = lan(5);
     lan.put(2, "k", "a");
     lan.put(3, "k", "b");
     lan.run(1_000);
+
     lan.nodes.remove(&2);
     lan.command(3, Command::Leave { within: Duration::from_secs(1) });
     lan.run(20_000);
+
     let holdings: Vec<_> =
         lan.nodes[&1].store().get_all("k").map(|one| (one.owner.0, one.state, one.value.is_some())).collect();
-    let (alive, down, left) = (MemberState::Alive, MemberState::Down, MemberState::Left);
+    let alive = MemberState::Alive;
+    let down = MemberState::Down;
+    let left = MemberState::Left;
     let empty = [(1, alive, false), (3, left, false), (4, alive, false), (5, alive, false)];
     assert_eq!(
         holdings,
@@ -297,7 +316,7 @@ fn the_map_of_a_failed_member_stays_and_that_of_a_leaver_goes() {
 
 // Rule D1.
 #[test]
-fn a_deleted_key_stays_deleted_for_who_was_away_longer_than_the_grace() {
+fn delete_reaches_member_partitioned_beyond_grace_period() {
     let mut config = config();
     config.store.grace = Duration::from_secs(2);
     let mut lan = Lan::with(4, &config);
@@ -305,12 +324,14 @@ fn a_deleted_key_stays_deleted_for_who_was_away_longer_than_the_grace() {
     lan.put(1, "k", "a");
     lan.put(1, "l", "b");
     lan.run(1_000);
-    // Member 4 hears nothing while the key is deleted, and forgotten.
+
+    // Member 4 receives nothing while the key is deleted and its tombstone is purged.
     lan.deaf = vec![4];
     lan.write(1, [Write::delete("k")]);
     lan.run(12_000);
-    assert_eq!(lan.nodes[&2].store().usage().entries, 1, "the deleted key is forgotten");
+    assert_eq!(lan.nodes[&2].store().usage().entries, 1, "the tombstone is purged");
     assert_eq!(lan.text(4, 1, "k"), some("a"));
+
     lan.deaf.clear();
     lan.run(20_000);
     assert_eq!((lan.text(4, 1, "k"), lan.text(4, 1, "l")), (None, some("b")));
@@ -319,32 +340,35 @@ fn a_deleted_key_stays_deleted_for_who_was_away_longer_than_the_grace() {
 
 // Rule D4.
 #[test]
-fn nothing_is_visible_before_all_of_it_has_come() {
-    // The owner overwrites a key of its first write before a reader has all: half of that write would be visible.
-    let mut own = Map::new(7, 1);
+fn partial_update_is_invisible_until_complete() {
+    // The second write overwrites a key of the first, so the first segment contains only half of a write.
+    let mut local = Map::new(7, 1);
     let mut write = |version, keys: &[&str]| {
-        own.version = version;
+        local.version = version;
         for key in keys {
             let value = Some(vec![1; 600].into());
-            own.set((*key).into(), Entry { version, stamp: version, value, ends: Time::MAX });
+            local.set((*key).into(), Entry { version, stamp: version, value, expires_at: Time::MAX });
         }
-        own.clone()
+        local.clone()
     };
     write(1, &["a", "b"]);
-    let own = write(2, &["b"]);
+    let local = write(2, &["b"]);
+
     let mut reader = Replica::new(Map::new(0, 1));
-    let (first, now) = (own.cut(0, 700, Time::ZERO), Time::ZERO);
-    let segment = Segment::read(&first).expect("just written");
+    let first = local.encode_segment(0, 700, Time::ZERO);
+    let now = Time::ZERO;
+    let segment = Segment::read(&first).expect("the bytes were just encoded");
     assert_eq!((segment.to, segment.until), (1, 2));
-    assert_eq!((reader.take(7, &segment, now, now), reader.map.len()), (ApplyResult::Part, 0));
+    assert_eq!((reader.apply(7, &segment, now, now), reader.map.len()), (ApplyResult::Part, 0));
     assert_eq!(reader.position(7), (0, 1));
-    let rest = own.cut(1, 700, Time::ZERO);
-    let taken = reader.take(7, &Segment::read(&rest).expect("just written"), now, now);
+
+    let rest = local.encode_segment(1, 700, Time::ZERO);
+    let result = reader.apply(7, &Segment::read(&rest).expect("the bytes were just encoded"), now, now);
     assert!(
-        matches!(taken, ApplyResult::Complete(_))
-            && reader.map.fingerprint(NodeId(1)) == own.fingerprint(NodeId(1))
+        matches!(result, ApplyResult::Complete(_))
+            && reader.map.fingerprint(NodeId(1)) == local.fingerprint(NodeId(1))
     );
-    assert_eq!(reader.take(7, &segment, now, now), ApplyResult::Known, "a replayed segment changes nothing");
+    assert_eq!(reader.apply(7, &segment, now, now), ApplyResult::Known, "a replayed segment changes nothing");
 }
 
 /// Lets member 3 send member 1 a second write to the map of member 2, which claims to end at version `until`.
@@ -354,10 +378,14 @@ fn forge_second_write(lan: &mut Lan, stamp: u64, until: u64) {
     let epoch = lan.nodes[&2].incarnation().epoch;
     let item = encode_item("", &writer.finish(0, 2, until));
     let id = StoreWrite::new(NodeId(2), epoch, 7).into();
-    let content = Content::Whole(Item::read(&item).expect("just written"));
+    let content = Content::Whole(Item::read(&item).expect("the bytes were just encoded"));
     let forged = Publish { id, hops: 1, errand: ForwardTask::Keep { age: 0 }, content };
-    let (three, mut body) = (&lan.nodes[&3], Vec::new());
-    let (cluster, incarnation, boot) = (cluster_tag("test"), three.incarnation(), three.boot());
+
+    let sender = &lan.nodes[&3];
+    let mut body = Vec::new();
+    let cluster = cluster_tag("test");
+    let incarnation = sender.incarnation();
+    let boot = sender.boot();
     let header =
         Header { cluster, sender: NodeId(3), incarnation, boot, receiver: NodeId(1), sequence: 1 << 20 };
     Message::from(forged).encode(&mut body);
@@ -366,11 +394,11 @@ fn forge_second_write(lan: &mut Lan, stamp: u64, until: u64) {
 }
 
 #[test]
-fn an_invented_version_does_not_hide_a_map_for_long() {
+fn forged_version_blocks_replication_only_temporarily() {
     let mut lan = lan(3);
     lan.put(2, "k", "a");
     lan.run(3_000);
-    // Somebody says that a first part of a later version exists, and that much follows it.
+    // The forged segment claims to be the first part of a huge update.
     forge_second_write(&mut lan, 9, 1 << 40);
     lan.run(90_000);
     lan.put(2, "k", "b");
@@ -381,21 +409,24 @@ fn an_invented_version_does_not_hide_a_map_for_long() {
 // Rule D8.
 #[test]
 #[ignore = "long"]
-fn a_watcher_goes_on_where_it_was_or_reads_anew() {
+fn watcher_resumes_from_cursor_or_must_resync() {
     let mut lan = lan(2);
     let start = lan.nodes[&2].store().cursor();
     let read = |lan: &Lan, since: Cursor| -> Result<Vec<(String, bool)>, Resync> {
         let changes = lan.nodes[&2].store().changes("a/", since)?;
         Ok(changes.iter().map(|Change { key, value, .. }| (key.to_string(), value.is_some())).collect())
     };
+
     lan.put(1, "a/1", "x");
     lan.put(1, "b/1", "x");
     lan.put(1, "a/2", "x");
     lan.write(1, [Write::delete("a/1")]);
     lan.run(20);
     assert_eq!(read(&lan, start), Ok(vec![("a/2".into(), true), ("a/1".into(), false)]));
-    let told = lan.notices.iter().filter(|(id, notice)| *id == 2 && *notice == Notice::StoreChanged).count();
-    assert!((1..=4).contains(&told));
+    let notices =
+        lan.notices.iter().filter(|(id, notice)| *id == 2 && *notice == Notice::StoreChanged).count();
+    assert!((1..=4).contains(&notices));
+
     let next = lan.nodes[&2].store().cursor();
     assert_eq!(read(&lan, next), Ok(vec![]));
     for _ in 0..2_500 {
@@ -408,22 +439,22 @@ fn a_watcher_goes_on_where_it_was_or_reads_anew() {
 
 // Rule D6.
 #[test]
-fn the_latest_value_is_that_of_who_has_seen_the_others() {
+fn latest_value_follows_causal_order() {
     let mut lan = lan(3);
     lan.put(3, "k", "first");
     lan.put(3, "other", "");
     lan.run(10);
     lan.put(1, "k", "second");
     lan.run(10);
-    let latest = lan.nodes[&2].store().latest("k").expect("two have one");
+    let latest = lan.nodes[&2].store().latest("k").expect("two members have the key");
     assert_eq!((latest.owner, &*latest.bytes), (NodeId(1), &b"second"[..]));
 }
 
 #[test]
-fn a_write_before_the_join_is_there_after_it() {
+fn write_before_join_replicates_after_join() {
     let mut lan = Lan::new(2);
     lan.run(3_000);
-    let mut node = crate::node::Node::new(boot(3, 1), config(), lan.now).expect("a good configuration");
+    let mut node = crate::node::Node::new(boot(3, 1), config(), lan.now).expect("the configuration is valid");
     node.handle(Event::Command(Command::Write(vec![Write::put("k", "a")])), lan.now);
     lan.nodes.insert(3, node);
     lan.command(3, Command::Join { seeds: vec![addr(1)] });
@@ -433,51 +464,58 @@ fn a_write_before_the_join_is_there_after_it() {
 
 // Rule D2.
 #[test]
-fn a_settled_store_sends_nothing_of_its_own() {
+fn converged_store_sends_no_messages() {
     let mut lan = lan(6);
-    (1..=6).for_each(|id| _ = lan.put(id, "k", "a"));
+    for id in 1..=6 {
+        lan.put(id, "k", "a");
+    }
     lan.run(20_000);
     lan.kinds.clear();
     lan.run(20_000);
-    let own = [Kind::Frontiers, Kind::Pull, Kind::Publish, Kind::PublishAck, Kind::Compare];
-    assert!(own.iter().all(|kind| !lan.kinds.contains_key(kind)), "{:?}", lan.kinds);
+    let kinds = [Kind::Frontiers, Kind::Pull, Kind::Publish, Kind::PublishAck, Kind::Compare];
+    assert!(kinds.iter().all(|kind| !lan.kinds.contains_key(kind)), "{:?}", lan.kinds);
 }
 
 // Rule D5.
 #[test]
-fn the_life_of_what_waits_for_an_earlier_version_goes_on() {
+fn ttl_keeps_running_while_segment_is_buffered() {
     let mut lan = lan(4);
     lan.put(2, "a", "1");
     lan.run(3_000);
+
     lan.deaf = vec![4];
     lan.write(2, [Write::put("long", vec![0; 60_000])]);
     lan.run(1_500);
     lan.deaf.clear();
+
     lan.write(2, [Write::put("lease", "up").ttl(Duration::from_secs(3))]);
     lan.run(5);
     lan.deaf = vec![4];
     lan.nodes.remove(&2);
     lan.run(8_000);
-    assert_eq!(lan.all(2, "lease"), [const { None::<String> }; 3], "it has ended everywhere");
+    assert_eq!(lan.all(2, "lease"), [const { None::<String> }; 3], "the value has expired");
+
     lan.deaf.clear();
     for step in 0..10_000 {
         lan.run(1);
-        assert_eq!(lan.text(4, 2, "lease"), None, "it is back {step} ms after the cut");
+        assert_eq!(lan.text(4, 2, "lease"), None, "the value is back {step} ms after the partition healed");
     }
 }
 
 #[test]
-fn a_value_that_the_next_process_writes_again_is_told_because_it_is_the_latest() {
+fn equal_value_rewritten_after_restart_is_reported_as_change() {
     let mut lan = lan(3);
     lan.put(2, "k", "a");
     lan.run(100);
     lan.put(1, "k", "b");
     lan.run(3_000);
+
     lan.nodes.remove(&2);
     lan.start(boot(2, 9), &config());
     lan.run(3_000);
     let latest = |lan: &Lan| lan.nodes[&3].store().latest("k").map(|value| value.owner.0);
     assert_eq!(latest(&lan), Some(1));
+
     let cursor = lan.nodes[&3].store().cursor();
     lan.put(2, "k", "a");
     lan.run(3_000);
@@ -500,7 +538,7 @@ fn lan_with_stamp(stamp: u64) -> Lan {
 
 // Rule D6.
 #[test]
-fn a_new_member_reads_and_supersedes_a_map_after_any_number_of_writes() {
+fn new_member_reads_and_supersedes_map_with_large_timestamp() {
     for stamp in [(1 << 32) - 1, (1 << 32) + 1, 1 << 60] {
         let mut lan = lan_with_stamp(stamp);
         assert_eq!(lan.text(2, 1, "k"), some("old"), "timestamp {stamp}");
@@ -513,7 +551,7 @@ fn a_new_member_reads_and_supersedes_a_map_after_any_number_of_writes() {
 
 // Rule D6.
 #[test]
-fn an_invented_timestamp_does_not_make_correct_writes_invalid() {
+fn forged_timestamp_does_not_invalidate_correct_writes() {
     let mut lan = lan_with_stamp((1 << 62) - 1);
     lan.put(2, "k", "new");
     lan.start(boot(3, 1), &config());
@@ -523,7 +561,7 @@ fn an_invented_timestamp_does_not_make_correct_writes_invalid() {
 
 // Rule D6.
 #[test]
-fn a_timestamp_beyond_the_range_is_misbehaviour() {
+fn out_of_range_timestamp_counts_as_misbehaviour() {
     let mut lan = lan(3);
     lan.put(2, "k", "a");
     lan.run(3_000);
@@ -534,12 +572,14 @@ fn a_timestamp_beyond_the_range_is_misbehaviour() {
 // Rule B26.
 #[test]
 #[ignore = "long"]
-fn a_write_crosses_a_healed_partition_within_three_seconds() {
+fn write_crosses_healed_partition_within_three_seconds() {
     let mut lan = Lan::new(24);
     lan.run(12_000);
+
     lan.broken.extend((1..=12).flat_map(|one| (13..=24).flat_map(move |other| [(one, other), (other, one)])));
     lan.command(2, Command::Write(Vec::from([Write::put("k", "v")])));
     lan.run(25_000);
+
     lan.broken.clear();
     let has_healed = |lan: &Lan| lan.states(13).iter().all(|(_, state)| *state == MemberState::Alive);
     assert!(!has_healed(&lan));

@@ -23,7 +23,7 @@ fn saved_map(lan: &Lan) -> (Slot, Vec<u8>) {
 
 // Rule D17.
 #[test]
-fn a_restarted_member_has_no_current_map_until_it_writes() {
+fn restarted_member_has_no_current_map_until_it_writes() {
     let mut lan = ready();
     lan.start(boot(2, 1 << 40), &config());
     lan.run(3_000);
@@ -36,12 +36,13 @@ fn a_restarted_member_has_no_current_map_until_it_writes() {
 
 // Rule D17.
 #[test]
-fn a_restored_map_becomes_current_with_a_notice_although_no_key_changes() {
+fn restored_map_becoming_current_triggers_notice() {
     let mut lan = ready();
     lan.lost = std::vec![Kind::Publish];
     lan.start(crate::Boot { restored: std::vec![saved_map(&lan)], ..boot(2, 1 << 40) }, &config());
     lan.run(1_000);
     assert_eq!(current(&lan), [""; 0]);
+
     let cursor = lan.nodes[&1].store().cursor();
     lan.lost.clear();
     lan.notices.clear();
@@ -52,29 +53,37 @@ fn a_restored_map_becomes_current_with_a_notice_although_no_key_changes() {
 
 // Rule D17.
 #[test]
-fn a_new_epoch_of_the_same_process_keeps_its_map_current() {
+fn new_epoch_of_same_process_keeps_map_current() {
     let mut lan = ready();
     lan.lost = std::vec![Kind::Publish];
+
+    // A forged version of its own map makes node 2 move to a new epoch.
     let node = &lan.nodes[&1];
     let epoch = lan.nodes[&2].incarnation().epoch;
-    let (sender, receiver, sequence) = (NodeId(1), NodeId(2), 1 << 40);
-    let (incarnation, boot) = (node.incarnation(), node.boot());
+    let sender = NodeId(1);
+    let receiver = NodeId(2);
+    let sequence = 1 << 40;
+    let incarnation = node.incarnation();
+    let boot = node.boot();
     let header = Header { cluster: cluster_tag("test"), sender, incarnation, boot, receiver, sequence };
-    let (mut frontier, mut message) = (Vec::new(), Vec::new());
+    let mut frontier = Vec::new();
+    let mut message = Vec::new();
     crate::wire::Frontier { owner: receiver, epoch, version: 99, sum: 0 }.put(&mut frontier);
     Message::from(crate::wire::Frontiers::of(&frontier)).encode(&mut message);
     lan.event(2, Event::Datagram { from: addr(1), bytes: &compose(&header, &message) });
+
     for _ in 0..1_000 {
         lan.run(1);
         assert_eq!(current(&lan), ["ready"]);
     }
+
     let node = &lan.nodes[&1];
     assert!(node.member(NodeId(2)).is_some_and(|member| member.incarnation.epoch > epoch));
     assert_eq!(node.store().version(NodeId(2)).map(|version| version.epoch), Some(epoch));
 }
 
 #[test]
-fn an_expiry_changes_the_revision_of_a_replica() {
+fn expiry_changes_revision_of_replica() {
     let mut lan = ready();
     lan.write(2, [Write::put("busy", "yes").ttl(Duration::from_millis(100))]);
     lan.run(10);

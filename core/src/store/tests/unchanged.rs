@@ -18,10 +18,11 @@ fn synced() -> Lan {
 }
 
 #[test]
-fn an_equal_value_is_skipped_unless_a_ttl_is_involved() {
+fn equal_value_is_skipped_unless_ttl_is_involved() {
     for command in [Command::WriteIfChanged, Command::KvIfChanged] {
         let mut lan = synced();
         let expiring = Write::put("k", "b").ttl(Duration::from_secs(9));
+
         for (write, expected) in [
             (Write::delete("k"), false),
             (Write::put("k", "a"), true),
@@ -43,7 +44,7 @@ fn an_equal_value_is_skipped_unless_a_ttl_is_involved() {
 }
 
 #[test]
-fn a_skipped_key_is_checked_for_its_precondition_but_does_not_count_towards_the_size() {
+fn skipped_write_checks_precondition_but_not_size() {
     for command in [Command::WriteIfChanged, Command::KvIfChanged] {
         let mut lan = synced();
         let [a, b] = ["a", "b"].map(|key| Write::put(key, std::vec![0; 40_000]));
@@ -51,6 +52,7 @@ fn a_skipped_key_is_checked_for_its_precondition_but_does_not_count_towards_the_
             lan.refused(1, command(std::vec![a.clone(), b.clone()])),
             Rejected::Oversized { .. }
         ));
+
         lan.command(1, command(std::vec![a.clone()]));
         lan.command(1, command(std::vec![a.clone(), b]));
         let refused = lan.refused(1, command(std::vec![a.expect(Expect::Nothing)]));
@@ -59,13 +61,15 @@ fn a_skipped_key_is_checked_for_its_precondition_but_does_not_count_towards_the_
 }
 
 #[test]
-fn a_write_is_not_skipped_for_a_restored_value_or_during_the_initial_sync() {
+fn write_is_not_skipped_for_restored_value_or_during_initial_sync() {
     let mut lan = lan(1);
     lan.put(1, "k", "a");
     lan.run(2_000);
+
     let (.., map) = lan.stored.iter().rfind(|(_, slot, ..)| *slot == Slot::Map).expect("stored").clone();
     lan.start(crate::Boot { restored: std::vec![(Slot::Map, map)], ..boot(1, 1 << 40) }, &config());
     assert_eq!(lan.text(1, 1, "k"), some("a"));
+
     assert_eq!(
         [(); 2].map(|()| changes(&mut lan, Command::WriteIfChanged, Write::put("k", "a"))),
         [true, false]
