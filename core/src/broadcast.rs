@@ -18,7 +18,7 @@
 //! # Source layout
 //!
 //! - Shared state, indexed through `by_member`: `log` (messages seen and cached payloads; it sends nothing),
-//! `queue` (outgoing messages), `congestion` (the window of each member) and `relay/links` (link statistics).
+//!   `queue` (outgoing messages), `congestion` (per-member windows) and `relay/links` (link statistics).
 //! - First phases: `relay`, `push` and `collect`.
 //! - `repair` fetches missed messages, `reports` tracks delivery, and `unattributed` buffers messages from
 //!   unknown origins.

@@ -172,7 +172,7 @@ impl Reports {
         let now = bcx.cx.now;
         for (id, report) in self.open.iter_mut().filter(|(_, report)| report.poll_at <= now) {
             report.poll_at = Time::MAX;
-            report.polls = report.polls + 1;
+            report.polls += 1;
             let id = Payload::Broadcast(*id);
             let Some(handle) = bcx.log.find(id) else { continue };
 

@@ -270,7 +270,7 @@ impl Kv {
 
         self.disk.recent_bytes = 0;
         let bytes = writer.finish();
-        self.disk.serial = self.disk.serial + 1;
+        self.disk.serial += 1;
         self.disk.written = cx.now;
         self.disk.has_changed = false;
         if let Some(dirty) = &mut self.disk.dirty {

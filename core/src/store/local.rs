@@ -98,8 +98,8 @@ impl Store {
         Write::must_have_room(map.bytes(), after, cx.config.store.quota_bytes as usize)?;
 
         if !last.is_empty() {
-            *stamp = *stamp + 1;
-            map.version = map.version + 1;
+            *stamp += 1;
+            map.version += 1;
         }
         let number = map.version;
         let mut changed = Vec::new();
@@ -132,8 +132,8 @@ impl Store {
         let Some(replica) = self.maps.get_mut(&self.me) else { return };
         let map = &mut replica.map;
         for chunk in keys.chunks(DELETES_PER_VERSION_MAX) {
-            self.stamp = self.stamp + 1;
-            map.version = map.version + 1;
+            self.stamp += 1;
+            map.version += 1;
             for key in chunk {
                 let entry =
                     Entry { version: map.version, stamp: self.stamp, value: None, expires_at: Time::MAX };
@@ -239,7 +239,7 @@ impl Store {
     fn write_map(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
         let map = &self.maps.get(&self.me)?.map;
         self.local.written = map.version;
-        self.local.serial = self.local.serial + 1;
+        self.local.serial += 1;
         cx.out.store(Slot::Map, self.local.serial, &map.encode_segment(0, usize::MAX, cx.now));
         Some(self.local.serial)
     }
