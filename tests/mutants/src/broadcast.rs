@@ -33,7 +33,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CS11"],
         patches: &[(
             REPAIR,
-            "            wanted.poll = None;\n            let before",
+            "            schedule.poll = None;\n            let before",
             "            let before",
         )],
         by: By::Unit("broadcast::tests::polls::requests_are_paced_again_once_the_polled_message_has_arrived"),
@@ -42,7 +42,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-repeated-message-is-news",
         checks: &["CB2"],
         patches: &[
-            (SEEN, "            return Take::Known;\n", "            return Take::New;\n"),
+            (SEEN, "            return SeenResult::Known;\n", "            return SeenResult::New;\n"),
             (
                 DELIVERY,
                 "        if self.log.has(id) {\n",
@@ -56,8 +56,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB2"],
         patches: &[(
             LOG,
-            "        epochs.insert(place, opened);\n",
-            "        epochs.clear();\n        epochs.insert(0, opened);\n        let _ = place;\n",
+            "        epochs.insert(index, opened);\n",
+            "        epochs.clear();\n        epochs.insert(0, opened);\n        let _ = index;\n",
         )],
         by: By::Unit("broadcast::log::tests::by_arrival_two_epochs_are_open_and_a_third_ends_the_oldest"),
     },
@@ -88,8 +88,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB3"],
         patches: &[(
             REPAIR,
-            "        if few && !poll.unheld.is_empty() && left() {\n",
-            "        if few && !poll.unheld.is_empty() && poll.refused.is_empty() && left() {\n",
+            "        if needs_more && !poll.unavailable.is_empty() && remaining() {\n",
+            "        if needs_more && !poll.unavailable.is_empty() && poll.responded.is_empty() && remaining() {\n",
         )],
         by: By::Sweep,
     },
@@ -98,8 +98,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB3"],
         patches: &[(
             REPAIR,
-            "        if now.since(poll.begun) > patience {\n",
-            "        if now.since(poll.begun) > patience * 10_000 {\n",
+            "        if now.since(poll.started_at) > duration_max {\n",
+            "        if now.since(poll.started_at) > duration_max * 10_000 {\n",
         )],
         by: By::Unit(
             "broadcast::tests::polls::a_member_that_lacked_a_message_early_in_a_long_poll_is_polled_again",
@@ -110,8 +110,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB3"],
         patches: &[(
             LOG,
-            "            let (first, last) = (epoch.released + 1, epoch.seen.contiguous());\n",
-            "            let (first, last) = (epoch.released + 1, epoch.seen.top());\n",
+            "let last = epoch.seen.contiguous();",
+            "let last = epoch.seen.top();",
         )],
         by: By::Sweep,
     },
@@ -120,8 +120,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB3", "CB4"],
         patches: &[(
             SEEN,
-            "        if self.missing.as_slice().len() >= RANGES_MAX && self.missing.contains(seq - 1) {\n            return Take::Full;\n",
-            "        if self.missing.as_slice().len() >= 2 && self.missing.contains(seq - 1) {\n            self.missing.remove(1, seq);\n            return Take::New;\n",
+            "        if self.missing.as_slice().len() >= RANGES_MAX && self.missing.contains(seq - 1) {\n            return SeenResult::Full;\n",
+            "        if self.missing.as_slice().len() >= 2 && self.missing.contains(seq - 1) {\n            self.missing.remove(1, seq);\n            return SeenResult::New;\n",
         )],
         by: By::Scenario("broadcast::experiments::nothing_is_lost_at_thousands_of_messages_a_second"),
     },
@@ -150,8 +150,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB4", "CB6", "CB10"],
         patches: &[(
             REPAIR,
-            "        wanted.due = now + pause(answer_time(tools), wanted.tries);\n",
-            "        wanted.due = now + pause(answer_time(tools), wanted.tries) * 1_000;\n",
+            "        schedule.due = now + retry_delay(response_timeout(bcx), schedule.attempts);\n",
+            "        schedule.due = now + retry_delay(response_timeout(bcx), schedule.attempts) * 1_000;\n",
         )],
         by: By::Sweep,
     },
@@ -170,8 +170,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB7"],
         patches: &[(
             LOG,
-            "        while self.cache.bytes() > most {\n",
-            "        while self.cache.bytes() > most * 4 {\n",
+            "        while self.cache.bytes() > bytes_max {\n",
+            "        while self.cache.bytes() > bytes_max * 4 {\n",
         )],
         by: By::Scenario(
             "broadcast::losses::a_cache_smaller_than_what_is_in_flight_loses_the_oldest_and_says_so",
@@ -182,8 +182,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB4"],
         patches: &[(
             LOG,
-            "epoch.held.iter().position(|(_, handle)| self.cache.is_spare(*handle))",
-            "epoch.held.iter().rposition(|(_, handle)| self.cache.is_spare(*handle))",
+            "epoch.cached.iter().position(|(_, handle)| self.cache.is_evictable(*handle))",
+            "epoch.cached.iter().rposition(|(_, handle)| self.cache.is_evictable(*handle))",
         )],
         by: By::Scenario(
             "broadcast::losses::a_cache_smaller_than_what_is_in_flight_loses_the_oldest_and_says_so",
@@ -194,8 +194,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB10", "CB3"],
         patches: &[(
             REPAIR,
-            "        let polls = age >= settings.lost_after;\n",
-            "        let polls = age >= settings.lost_after * 10_000;\n",
+            "        let is_polling = age >= settings.lost_after;\n",
+            "        let is_polling = age >= settings.lost_after * 10_000;\n",
         )],
         by: By::Sweep,
     },
@@ -204,7 +204,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB11"],
         patches: &[(
             RETRY,
-            "if self.go_round(tag, tools) { AckCount::default() } else { AckCount::missing(to) }",
+            "if self.send_via_bridge(tag, bcx) { AckCount::default() } else { AckCount::missing(to) }",
             "AckCount::one(crate::broadcast::queue::member_hash(to))",
         )],
         by: By::Sweep,
@@ -224,8 +224,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["F6"],
         patches: &[(
             LINKS,
-            "        let may = link.credit > 0;\n",
-            "        let may = link.credit > 0 || bytes > 0;\n",
+            "        let is_allowed = link.credit > 0;\n",
+            "        let is_allowed = link.credit > 0 || bytes > 0;\n",
         )],
         by: By::Scenario("broadcast::hostile::a_member_is_served_a_quarter_of_the_rate"),
     },
@@ -244,7 +244,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "who-never-answers-is-waited-for-for-ever",
         checks: &["CB3"],
-        patches: &[(REPAIR, "(!is_asked_enough || ", "(true || !is_asked_enough || ")],
+        patches: &[(REPAIR, "(!is_exhausted || ", "(true || !is_exhausted || ")],
         by: By::Scenario("broadcast::reach::a_loss_is_told_although_one_link_is_down"),
     },
     Mutant {

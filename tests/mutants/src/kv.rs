@@ -46,15 +46,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CK4", "CK5", "CM7"],
         patches: &[(
             TABLE,
-            "|own| entry.rank().cmp(&own.rank()))",
-            "|own| entry.rank().cmp(&own.rank()).reverse())",
+            "|local| entry.rank().cmp(&local.rank()))",
+            "|local| entry.rank().cmp(&local.rank()).reverse())",
         )],
         by: By::WideSweep,
     },
     Mutant {
         name: "a-delete-of-another-member-is-no-news",
         checks: &["CK6"],
-        patches: &[(KV, "MergeResult::Newer => was_shown || is_visible", "MergeResult::Newer => is_visible")],
+        patches: &[(KV, "MergeResult::Newer => had_value || is_visible", "MergeResult::Newer => is_visible")],
         by: By::WideSweep,
     },
     Mutant {
@@ -72,11 +72,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CK7"],
         patches: &[(
             "core/src/kv/disk.rs",
-            "for (key, entry) in values.chain(self.table.remembered()) {",
-            "let mut bytes = 0;
-            for (key, entry) in values.chain(self.table.remembered()) {
-                bytes += entry.bytes(key);
-                if bytes > cx.config.store.quota_bytes as usize { break; }",
+            "for (key, entry) in values.chain(self.table.tombstones()) {",
+            "let mut bytes = 0;\n            for (key, entry) in values.chain(self.table.tombstones()) {\n                bytes += entry.bytes(key);\n                if bytes > cx.config.store.quota_bytes as usize { break; }",
         )],
         by: By::MixedSweep,
     },

@@ -26,13 +26,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[
             (
                 RELAY,
-                "(self.parcels.remove(&place), task.counted.take());",
-                "(None::<Time>, task.counted.take());",
+                "let sent = self.store_payloads.remove(&index);",
+                "let sent = None::<Time>;",
             ),
             (
                 RELAY,
-                "        if let Some(task) = self.tasks.remove(place) {\n",
-                "        if let Some(sent) = self.parcels.remove(&place) {\n            self.took = tools.cx.now.since(sent);\n        }\n        if let Some(task) = self.tasks.remove(place) {\n",
+                "        if let Some(task) = self.tasks.remove(index) {\n",
+                "        if let Some(sent) = self.store_payloads.remove(&index) {\n            self.latency = bcx.cx.now.since(sent);\n        }\n        if let Some(task) = self.tasks.remove(index) {\n",
             ),
         ],
         by: By::Scenario("kv::members_that_have_dropped_off_hold_up_no_write"),
@@ -42,15 +42,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CM7", "CK1", "CK2"],
         patches: &[(
             FRONTIERS,
-            "        while let Some(owner) = self.frontiers.pop_quiet(cx) {\n",
-            "        while let Some(owner) = self.frontiers.pop_quiet(cx) {\n            if let Some(replica) = self.maps.get_mut(&owner) {\n                replica.map.raise_floor(replica.map.version);\n            }\n",
+            "        while let Some(owner) = self.comparison.pop_quiet(cx) {\n",
+            "        while let Some(owner) = self.comparison.pop_quiet(cx) {\n            if let Some(replica) = self.maps.get_mut(&owner) {\n                replica.map.raise_floor(replica.map.version);\n            }\n",
         )],
         by: By::WideSweep,
     },
     Mutant {
         name: "a-segment-joins-any-version",
         checks: &["CK1"],
-        patches: &[(REPLICA, "let goes_on = segment.from <= at", "let goes_on = segment.from <= u64::MAX")],
+        patches: &[(REPLICA, "segment.from <= at &&", "segment.from <= u64::MAX &&")],
         by: By::WideSweep,
     },
     Mutant {
