@@ -275,11 +275,11 @@ impl Broadcast {
 
     /// Whether the subsystem is idle until [`next_wake`](Self::next_wake), provided that the high-water marks
     /// of all peers match the local ones.
-    pub(crate) fn rests(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         !self.has_queued()
-            && !self.has_arrived()
+            && !self.has_store_payloads()
             && !self.links.is_any_silent()
-            && self.repair.marks.sync.rests()
+            && self.repair.marks.sync.is_idle()
     }
 
     pub(crate) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
@@ -313,7 +313,7 @@ impl Broadcast {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        if !peers.is_in_group() {
+        if !peers.is_running() {
             cx.stats.dropped_stopped += 1;
             return;
         }
@@ -373,8 +373,8 @@ impl Broadcast {
     /// it requires the member record of the broadcast's origin, or of the store write's owner.
     fn visibility(payload: Payload, peers: Peers<'_>) -> Option<bool> {
         match payload {
-            Payload::Broadcast(id) => peers.shows_origin(id.origin, id.epoch),
-            Payload::StoreWrite(id) => (peers.writes_in(id.owner)? >= id.epoch).then_some(false),
+            Payload::Broadcast(id) => peers.is_origin_visible(id.origin, id.epoch),
+            Payload::StoreWrite(id) => (peers.store_epoch_of(id.owner)? >= id.epoch).then_some(false),
         }
     }
 
@@ -504,7 +504,7 @@ impl Broadcast {
     }
 
     /// Returns for how long the rate limit has delayed queued messages.
-    pub(crate) fn lateness(&self, now: Time) -> Duration {
+    pub(crate) fn send_delay(&self, now: Time) -> Duration {
         self.queue.lateness(now)
     }
 

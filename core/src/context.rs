@@ -103,17 +103,17 @@ pub(crate) enum Signal {
     /// This node has moved to a new epoch (rule A1).
     NewEpoch(u64),
     /// A member's roster differs from the local roster.
-    RosterSeen(NodeId),
+    RosterDiffers(NodeId),
     /// A roster of a different generation has replaced the local roster.
-    LifeLeft,
+    GenerationReplaced,
     /// The local record must show this election role.
     Candidacy(Candidacy),
     /// The local record must show whether this node is giving up its vote.
     GivesUpVote(bool),
     /// Membership should check whether the node `id` responds at `addr`.
-    AskAlive { id: NodeId, addr: SocketAddr },
-    /// The check that `AskAlive` requested has completed.
-    AskEnded { id: NodeId, answered: bool },
+    CheckLiveness { id: NodeId, addr: SocketAddr },
+    /// The check that `CheckLiveness` requested has completed.
+    LivenessChecked { id: NodeId, answered: bool },
     /// The node has stopped.
     Stopped,
     /// The first datagram from another process of the cluster has arrived since the node started.

@@ -57,7 +57,7 @@ impl Node {
             );
         }
 
-        if let Some(slot) = self.machines.unconfirmed.overdue(self.now()) {
+        if let Some(slot) = self.subsystems.unconfirmed.overdue(self.now()) {
             let file = slot.file_name();
             return format!(
                 "no leader: this member cannot vote, because its write of {file} is not confirmed"

@@ -188,19 +188,19 @@ impl Kv {
     }
 
     /// Emulates a release without a KV store.
-    pub(crate) const fn keep_none(&mut self) {
+    pub(crate) const fn disable(&mut self) {
         self.is_enabled = false;
         self.supports_sync = false;
     }
 
     /// Emulates a release without the initial sync and without extended tombstone retention.
-    pub(crate) const fn compare_none_recent(&mut self) {
+    pub(crate) const fn disable_initial_sync(&mut self) {
         self.supports_sync = false;
         self.table.tombstones.keep_only_latest();
     }
 
     /// Sets the maximum number of tombstones of each kind.
-    pub(crate) fn remember(&mut self, deleted: usize) {
+    pub(crate) fn set_tombstone_limit(&mut self, deleted: usize) {
         self.table.set_tombstone_limit(deleted);
         self.evict_tombstones(Time::ZERO);
 
@@ -223,7 +223,7 @@ impl Kv {
         if self.is_enabled {
             KvSummary::new(self.comparison.root(), self.completeness.is_complete())
         } else {
-            KvSummary::Silent
+            KvSummary::Absent
         }
     }
 
@@ -232,33 +232,33 @@ impl Kv {
     }
 
     /// Whether the store is idle until [`next_wake`](Self::next_wake), provided that all replicas match.
-    pub(crate) fn rests(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         // An empty table needs no anti-entropy.
-        let is_equal = self.comparison.root() == 0 || self.comparison.sync.rests();
+        let is_equal = self.comparison.root() == 0 || self.comparison.sync.is_idle();
         let is_complete = !self.is_enabled || self.completeness.is_complete() && is_equal;
         is_complete
-            && !self.has_met_nobody()
-            && !self.hands_over()
-            && !self.has_to_send()
+            && !self.awaits_first_contact()
+            && !self.is_handing_over()
+            && !self.has_outgoing()
             && !self.has_changes()
     }
 
     /// Whether the application has changes to be notified of.
     pub(crate) fn has_changes(&self) -> bool {
-        self.must_notify || self.changes.has_untold()
+        self.must_notify || self.changes.has_unreported()
     }
 
     /// Notifies the application of changes. Called at most once per event.
-    pub(crate) fn tell_changes(&mut self, cx: &mut Ctx<'_>) {
+    pub(crate) fn notify_changes(&mut self, cx: &mut Ctx<'_>) {
         self.must_notify = false;
-        self.changes.tell();
+        self.changes.mark_reported();
         cx.out.notify(Notice::KvChanged);
     }
 
     pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.completeness = Completeness::NoContact;
         self.lone_until = cx.now + initial_sync::lone_wait(cx.config);
-        self.follow(peers, cx);
+        self.try_start_sync(peers, cx);
 
         self.arm_entries(cx);
         self.arm_persist(cx);
@@ -271,7 +271,7 @@ impl Kv {
     }
 
     /// Starts the initial sync once this node has contacted another member, or does not expect any.
-    pub(crate) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn try_start_sync(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if peers.may_publish().is_err() {
             return;
         }
@@ -297,7 +297,7 @@ impl Kv {
     /// Restarts the initial sync when a lone member is given peers to join, which may have other keys (rule
     /// D16).
     pub(crate) fn on_contacts(&mut self, peers: Peers<'_>) {
-        if self.completeness.is_complete() && peers.is_in_group() && peers.may_publish().is_err() {
+        if self.completeness.is_complete() && peers.is_running() && peers.may_publish().is_err() {
             self.completeness = Completeness::NoContact;
         }
     }
@@ -310,7 +310,7 @@ impl Kv {
     }
 
     /// Whether this node has started, and has not contacted another member yet.
-    pub(crate) const fn has_met_nobody(&self) -> bool {
+    pub(crate) const fn awaits_first_contact(&self) -> bool {
         matches!(self.completeness, Completeness::NoContact)
     }
 
@@ -334,7 +334,7 @@ impl Kv {
     }
 
     /// Updates the reasons to postpone anti-entropy. Call it before each event that can start an exchange.
-    pub(crate) fn follow_transfers(&mut self, is_being_repaired: bool, flow: Flow, now: Time) {
+    pub(crate) fn update_postponement(&mut self, is_being_repaired: bool, flow: Flow, now: Time) {
         let reason = if is_being_repaired {
             Some(postpone::Reason::Repair)
         } else {
@@ -381,7 +381,7 @@ impl Kv {
     /// Compares the root that a member has sent with a ping or an ack.
     pub(crate) fn on_root(&mut self, from: Partner, summary: KvSummary, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let (root, is_complete) = match summary {
-            KvSummary::Silent => return,
+            KvSummary::Absent => return,
             KvSummary::Unused if self.comparison.root() == 0 && self.completeness.is_complete() => return,
             KvSummary::Unused => (0, true),
             KvSummary::Root { root, is_complete } => (root, is_complete),
@@ -411,7 +411,7 @@ impl Kv {
     }
 
     /// Merges the entries of a received store payload.
-    pub(crate) fn on_parcel(
+    pub(crate) fn on_store_payload(
         &mut self,
         from: NodeId,
         id: StoreWrite,
@@ -462,7 +462,7 @@ impl Kv {
             if is_new {
                 self.on_missing();
                 // Other members may have missed the same entries.
-                self.comparison.sync.find(cx);
+                self.comparison.sync.on_difference_found(cx);
             }
 
             // A node with a full table would be sent the same entries repeatedly.

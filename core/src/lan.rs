@@ -39,15 +39,15 @@ pub(crate) struct Lan {
     pub(crate) nodes: BTreeMap<u64, Node>,
     pub(crate) now: Time,
     /// The datagrams in flight, by arrival time and send order, as (source, destination, bytes).
-    pub(crate) wires: BTreeMap<(Time, u64), (SocketAddr, SocketAddr, Vec<u8>)>,
+    pub(crate) in_flight: BTreeMap<(Time, u64), (SocketAddr, SocketAddr, Vec<u8>)>,
     pub(crate) sent: u64,
     pub(crate) notices: Vec<(u64, Notice<'static>)>,
     /// The nodes that receive no datagrams.
-    pub(crate) deaf: Vec<u64>,
+    pub(crate) inbound_blocked: Vec<u64>,
     /// The links that drop every datagram, as (sender, receiver).
     pub(crate) broken: Vec<(u64, u64)>,
     /// Datagrams that contain a message of one of these kinds are dropped.
-    pub(crate) lost: Vec<Kind>,
+    pub(crate) dropped_kinds: Vec<Kind>,
     /// The packet loss in percent.
     pub(crate) loss: usize,
     /// The partition side of each process. Unlisted processes are on side 0.
@@ -103,12 +103,12 @@ impl Lan {
         let mut lan = Self {
             nodes: BTreeMap::new(),
             now: Time::ZERO,
-            wires: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sent: 0,
             notices: Vec::new(),
-            deaf: Vec::new(),
+            inbound_blocked: Vec::new(),
             broken: Vec::new(),
-            lost: Vec::new(),
+            dropped_kinds: Vec::new(),
             loss: 0,
             side: BTreeMap::new(),
             rng: Rng::new([4; 32], Stream::Membership),
@@ -282,7 +282,7 @@ impl Lan {
         let mut is_dropped = false;
         for kind in describe(&bytes).expect("nodes send only valid datagrams").kinds() {
             *self.kinds.entry(kind).or_insert(0) += 1;
-            is_dropped |= self.lost.contains(&kind);
+            is_dropped |= self.dropped_kinds.contains(&kind);
         }
 
         let (from, to) = self.route(sender, to);
@@ -293,7 +293,7 @@ impl Lan {
         }
 
         if !is_dropped {
-            self.wires.insert((self.now + self.delay, self.sent), (from, to, bytes));
+            self.in_flight.insert((self.now + self.delay, self.sent), (from, to, bytes));
         }
     }
 
@@ -338,7 +338,7 @@ impl Lan {
         let end = self.now + Duration::from_millis(millis);
         loop {
             let wake = self.nodes.iter().filter_map(|(id, node)| Some((node.next_wake()?, *id))).min();
-            let arrival = self.wires.first_key_value().map(|(at, _)| at.0);
+            let arrival = self.in_flight.first_key_value().map(|(at, _)| at.0);
 
             let next = arrival.into_iter().chain(wake.map(|(at, _)| at)).fold(end, Time::min);
             if let Some(&(at, id, serial)) = self.ballot_writes.first().filter(|write| write.0 <= next) {
@@ -351,9 +351,10 @@ impl Lan {
             match (arrival, wake) {
                 (Some(at), wake) if at <= end && wake.is_none_or(|(wake, _)| at <= wake) => {
                     self.now = self.now.max(at);
-                    let (_, (from, to, bytes)) = self.wires.pop_first().expect("a datagram is in flight");
-                    let receives =
-                        |id: &u64| (to.ip().is_multicast() || self.is_at(*id, to)) && !self.deaf.contains(id);
+                    let (_, (from, to, bytes)) = self.in_flight.pop_first().expect("a datagram is in flight");
+                    let receives = |id: &u64| {
+                        (to.ip().is_multicast() || self.is_at(*id, to)) && !self.inbound_blocked.contains(id)
+                    };
                     let ids: Vec<u64> = self.nodes.keys().copied().filter(receives).collect();
                     for id in ids {
                         self.event(id, Event::Datagram { from, bytes: &bytes });
@@ -393,7 +394,7 @@ impl Lan {
     }
 
     /// Returns whether all nodes have the same root hashes.
-    pub(crate) fn agree(&self) -> bool {
+    pub(crate) fn has_converged(&self) -> bool {
         let mut roots: Vec<_> = self.nodes.values().map(Node::roots).collect();
         roots.dedup();
         roots.len() == 1
@@ -413,7 +414,7 @@ pub(crate) fn with_ctx<R>(now: Time, call: impl FnOnce(&mut Ctx<'_>) -> R) -> (R
         now,
         config: &config,
         roots: [0; crate::reconcile::TABLES],
-        kv: crate::wire::KvSummary::Silent,
+        kv: crate::wire::KvSummary::Absent,
         out: &mut out,
         stats: &mut stats,
         link: &mut link,

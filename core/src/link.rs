@@ -13,7 +13,7 @@ mod shares;
 mod writer;
 
 pub use outbox::Outbox;
-pub(crate) use seal::{Age, Opened, Receiver, Seal, ended, has_it_or_later, lacks};
+pub(crate) use seal::{Freshness, Opened, Receiver, Seal, has_key_or_successor, keys_to_retire, missing_key};
 pub(crate) use shares::{Packed, Shares};
 pub(crate) use writer::{DatagramFiller, DatagramWriter};
 
@@ -73,7 +73,7 @@ impl Link {
 
     /// Handles a new encryption key from another member.
     #[cold]
-    pub(crate) fn take_key(&mut self, new: &wire::NewKey<'_>) {
+    pub(crate) fn on_new_key(&mut self, new: &wire::NewKey<'_>) {
         if let Some(seal) = &mut self.seal {
             seal.on_new_key(new);
         }
@@ -137,7 +137,7 @@ impl Link {
 
     /// Encodes a datagram with one message, which the caller sends separately from the outbox.
     #[cold]
-    pub(crate) fn datagram_apart(&mut self, to: SocketAddr, message: &Message<'_>) -> Vec<u8> {
+    pub(crate) fn standalone_datagram(&mut self, to: SocketAddr, message: &Message<'_>) -> Vec<u8> {
         let mut out = Outbox::new();
         let mut datagram = self.datagram(to, NodeId::NOBODY, &mut out);
         datagram.push(message);

@@ -142,8 +142,8 @@ impl Queries {
     pub(crate) fn on_sent(&mut self, id: MessageId, query: &Query, peers: Peers<'_>, cx: &Ctx<'_>) {
         let tags = tags::encode(&query.tags).expect("the query was validated");
         let tags = Tags::trusted(&tags);
-        let local = peers.has(&query.zone, &tags).then_some((self.me, true));
-        let members = peers.to_query(&query.zone, &tags).chain(local);
+        let local = peers.matches_local(&query.zone, &tags).then_some((self.me, true));
+        let members = peers.query_targets(&query.zone, &tags).chain(local);
 
         self.latest = (id.epoch, id.seq);
         self.outgoing.push(OutgoingQuery::new(id, cx.now + query.within, members, cx.now));
@@ -163,7 +163,7 @@ impl Queries {
             Ok(query) => query,
             Err(error) => return cx.stats.count_undecodable(error),
         };
-        if id.is_direct() || !peers.is_in_group() || !peers.has(query.zone, &query.tags) {
+        if id.is_direct() || !peers.is_running() || !peers.matches_local(query.zone, &query.tags) {
             return;
         }
 
@@ -222,7 +222,7 @@ impl Queries {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        if !peers.is_in_group() {
+        if !peers.is_running() {
             cx.stats.dropped_stopped += 1;
             return;
         }

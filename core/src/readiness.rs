@@ -60,7 +60,7 @@ impl Node {
     /// affect [`readiness`](Self::readiness).
     #[must_use]
     pub fn replication_stall(&self, now: Time) -> Option<Duration> {
-        let stall = self.machines.siblings.get().broadcast.replication_stall(now)?;
+        let stall = self.subsystems.upper.get().broadcast.replication_stall(now)?;
         self.live_members().any(|member| member.id != self.id()).then_some(stall)
     }
 
@@ -71,7 +71,7 @@ impl Node {
     /// [`readiness`](Self::readiness).
     #[doc(alias("backpressure", "overload"))]
     pub fn congested_peers(&self, now: Time) -> impl Iterator<Item = (NodeId, Duration)> {
-        let blocked = self.machines.siblings.get().broadcast.blocked_peers(now);
+        let blocked = self.subsystems.upper.get().broadcast.blocked_peers(now);
         blocked.filter(|(_, duration)| *duration >= CONGESTED_AFTER)
     }
 
@@ -93,7 +93,7 @@ impl Node {
         if matches!(self.phase(), Phase::Idle | Phase::Waiting) {
             return Readiness::NotStarted;
         }
-        if let Some(slot) = self.machines.unconfirmed.overdue(now) {
+        if let Some(slot) = self.subsystems.unconfirmed.overdue(now) {
             return Readiness::Unstored(slot);
         }
 
@@ -122,7 +122,7 @@ impl Node {
 
         match self.kv() {
             keys if keys.is_complete() => self.voter_readiness(now),
-            keys if keys.has_met_nobody() => Readiness::MetNobody,
+            keys if keys.awaits_first_contact() => Readiness::MetNobody,
             _ => Readiness::LacksKeys,
         }
     }
@@ -135,7 +135,7 @@ impl Node {
     fn expected_senders(&self) -> impl Iterator<Item = NodeId> {
         let left = self.members().filter(|member| member.state == MemberState::Left);
         let since_leave = left.filter_map(|member| self.gone_for(member.id)).min().unwrap_or(Duration::MAX);
-        let silence = self.now().since(self.machines.membership.peers().last_received());
+        let silence = self.now().since(self.subsystems.membership.peers().last_received());
         let failed_earlier = move |id| self.gone_for(id).is_some_and(|age| age > since_leave.max(silence));
 
         let others =
@@ -146,14 +146,14 @@ impl Node {
     /// Checks that a voter could take part in an election now.
     fn voter_readiness(&self, now: Time) -> Readiness {
         let config = self.config();
-        let election = &self.machines.siblings.get().election;
+        let election = &self.subsystems.upper.get().election;
         if election.abstains(config, now) {
             return Readiness::Abstaining;
         }
 
         // Every start writes the epoch. A disk that cannot store the epoch could not store a ballot either.
         let needs_disk = config.election.durable && election.is_voter(config);
-        if needs_disk && self.machines.unconfirmed.contains(Slot::Epoch) {
+        if needs_disk && self.subsystems.unconfirmed.contains(Slot::Epoch) {
             return Readiness::Unstored(Slot::Epoch);
         }
         Readiness::Ready

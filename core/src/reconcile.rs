@@ -61,12 +61,12 @@ pub(crate) const KV_RECENT: u8 = 4;
 /// Access to the items of a table, implemented by the subsystem that owns them.
 pub(crate) trait Table {
     /// Appends the messages that carry one item.
-    fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> ItemFate;
+    fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> PushResult;
 }
 
 /// The result of adding an item to a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ItemFate {
+pub(crate) enum PushResult {
     /// The whole item is in the datagram.
     Packed,
     /// The item has nothing to send.

@@ -111,15 +111,15 @@ impl fmt::Display for Reason {
             Self::NotJoined => write!(f, "it has not reached another member yet"),
             Self::UnknownRoster => write!(f, "it has not fetched the cluster's roster yet"),
             Self::NotRunning => write!(f, "it is not running"),
-            Self::RosterSleeps(tally) => write!(f, "{}", Waiting(tally)),
+            Self::RosterSleeps(tally) => write!(f, "{}", VerificationProgress(tally)),
         }
     }
 }
 
 /// Formats the progress of verifying a roster that was loaded from disk.
-pub(crate) struct Waiting<'a>(pub(crate) &'a Tally);
+pub(crate) struct VerificationProgress<'a>(pub(crate) &'a Tally);
 
-impl fmt::Display for Waiting<'_> {
+impl fmt::Display for VerificationProgress<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Tally { up, voters } = self.0;
         let needed = self.0.needed();

@@ -159,35 +159,35 @@ impl Store {
     }
 
     /// Whether the store is idle until [`next_wake`](Self::next_wake), provided that all replicas match.
-    pub(crate) fn rests(&self) -> bool {
-        !self.has_to_send() && !self.has_changes() && self.comparison.sync.rests()
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.has_outgoing() && !self.has_changes() && self.comparison.sync.is_idle()
     }
 
     /// Whether the application has changes to be notified of.
     pub(crate) fn has_changes(&self) -> bool {
-        self.changes.has_untold() || self.has_new_epoch
+        self.changes.has_unreported() || self.has_new_epoch
     }
 
     /// Whether the unreported changes may affect a key with this prefix.
     pub(crate) fn has_changes_under(&self, prefix: &str) -> bool {
         self.has_new_epoch
-            || self.changes.may_have_untold(|(_, key)| key.as_bytes().starts_with(prefix.as_bytes()))
+            || self.changes.may_have_unreported(|(_, key)| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
     /// Notifies the application of changes. Called at most once per event.
-    pub(crate) fn tell_changes(&mut self, cx: &mut Ctx<'_>) {
-        self.changes.tell();
+    pub(crate) fn notify_changes(&mut self, cx: &mut Ctx<'_>) {
+        self.changes.mark_reported();
         self.has_new_epoch = false;
         cx.out.notify(Notice::StoreChanged);
     }
 
     /// Whether there are unsent writes or payloads.
-    pub(crate) fn has_to_send(&self) -> bool {
+    pub(crate) fn has_outgoing(&self) -> bool {
         self.has_unsent() || !self.outgoing.is_empty()
     }
 
     /// Removes and returns the next payload for the relay.
-    pub(crate) fn pop_parcel(&mut self) -> Option<StorePayload> {
+    pub(crate) fn pop_outgoing(&mut self) -> Option<StorePayload> {
         self.outgoing.pop_front()
     }
 
@@ -216,7 +216,7 @@ impl Store {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        if !peers.is_in_group() {
+        if !peers.is_running() {
             cx.stats.dropped_stopped += 1;
             return;
         }
@@ -243,7 +243,7 @@ impl Store {
         if !self.keeps_left && peers.has_left(owner) {
             return None;
         }
-        peers.writes_in(owner)
+        peers.store_epoch_of(owner)
     }
 
     /// Applies a segment from a received store payload (rule D2).
@@ -296,7 +296,7 @@ impl Store {
             // Other members may have missed the same writes, so update the fingerprint now and schedule
             // another exchange.
             self.update_fingerprint(owner, peers);
-            self.comparison.sync.find(cx);
+            self.comparison.sync.on_difference_found(cx);
         }
         self.arm_pull(cx);
     }
@@ -421,7 +421,8 @@ impl Store {
         replica.record_writer(peers.process(id));
         self.has_new_epoch = true;
 
-        if peers.writes_in(id).is_some_and(|epoch| epoch > replica.map.epoch) && replica.stale_until.is_none()
+        if peers.store_epoch_of(id).is_some_and(|epoch| epoch > replica.map.epoch)
+            && replica.stale_until.is_none()
         {
             let until = cx.now + STALE_MAP_RETENTION;
             replica.stale_until = Some(until);
@@ -435,7 +436,7 @@ impl Store {
         let Some(replica) = self.maps.get(&owner).filter(|replica| replica.stale_until.is_some()) else {
             return;
         };
-        let epoch = peers.writes_in(owner);
+        let epoch = peers.store_epoch_of(owner);
         if replica.has_staged(epoch) && self.pulls.has(owner) {
             self.deadlines.arm(Timer::StaleMap(owner), cx.now + STALE_MAP_RETENTION, cx.now);
         } else if epoch != Some(replica.map.epoch) {
@@ -454,7 +455,7 @@ impl Store {
     pub(crate) fn on_member_gone(&mut self, id: NodeId, peers: Peers<'_>) {
         self.comparison.sync.forget(id);
         if !peers.is_visible(id) {
-            self.tell_again(id);
+            self.mark_all_changed(id);
         }
     }
 
@@ -475,7 +476,7 @@ impl Store {
     }
 
     /// Reports all keys of a member as changed, because its map has become visible or hidden.
-    pub(crate) fn tell_again(&mut self, owner: NodeId) {
+    pub(crate) fn mark_all_changed(&mut self, owner: NodeId) {
         let keys = self.maps.get(&owner).into_iter().flat_map(|replica| replica.map.range(""));
         for (key, _) in keys {
             self.changes.push((owner, key.into()));
@@ -483,7 +484,7 @@ impl Store {
     }
 
     fn forget(&mut self, owner: NodeId) {
-        self.tell_again(owner);
+        self.mark_all_changed(owner);
         if self.maps.remove(&owner).is_none() {
             return;
         }

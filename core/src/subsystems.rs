@@ -37,7 +37,7 @@ pub(crate) use upper::UpperLayers;
 /// All subsystems, and their shares of the space in a datagram.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Subsystems {
-    pub(crate) siblings: CachedUpperLayers,
+    pub(crate) upper: CachedUpperLayers,
     pub(crate) membership: Membership,
     pub(crate) unconfirmed: UnconfirmedWrites,
     shares: Shares,
@@ -57,24 +57,24 @@ impl Class {
 impl Subsystems {
     pub(crate) fn new(boot: Boot, config: &Config, now: Time) -> Result<Self, ConfigError> {
         let epoch = boot.epoch(Rng::new(boot.seed, Stream::Epoch).next_u64())?;
-        let siblings = CachedUpperLayers::new(&boot, epoch, config, now)?;
+        let upper = CachedUpperLayers::new(&boot, epoch, config, now)?;
         let membership = Membership::new(boot, epoch, config, now);
         let shares = Shares::new(Class::ALL.len());
-        Ok(Self { siblings, membership, unconfirmed: UnconfirmedWrites::default(), shares })
+        Ok(Self { upper, membership, unconfirmed: UnconfirmedWrites::default(), shares })
     }
 
     /// Returns the root hashes of all reconciled tables, by table number.
     pub(crate) fn roots(&self) -> [u64; TABLES] {
-        let [_, map_versions, marks] = self.siblings.roots();
+        let [_, map_versions, marks] = self.upper.roots();
         [self.membership.members.root(), map_versions, marks]
     }
 
     /// Returns the earliest deadline of any subsystem.
     pub(crate) fn next_wake(&self) -> Option<Time> {
-        if self.membership.awaits_seed() {
-            return self.siblings.get().next_coordination_wake();
+        if self.membership.awaits_reseed() {
+            return self.upper.get().next_coordination_wake();
         }
-        soonest(soonest(self.membership.next_wake(), self.siblings.next_wake()), self.unconfirmed.next_wake())
+        soonest(soonest(self.membership.next_wake(), self.upper.next_wake()), self.unconfirmed.next_wake())
     }
 
     /// Lets membership detect a pause of this process before the event is handled (rule B7).
@@ -103,14 +103,14 @@ impl Subsystems {
         // Nearly all datagrams are steady-state probes, so their fast path is checked first.
         match datagram.messages.lone_probe() {
             Some(probe)
-                if self.siblings.stays_idle_after(probe.roots, probe.kv_root())
-                    && self.membership.hears_settled(&datagram.header, &probe, from, cx) =>
+                if self.upper.stays_idle_after(probe.roots, probe.kv_root())
+                    && self.membership.try_fast_path(&datagram.header, &probe, from, cx) =>
             {
-                self.membership.on_settled_probe(&datagram.header, probe, from, cx)
+                self.membership.on_fast_path_probe(&datagram.header, probe, from, cx)
             }
-            _ if self.membership.leaves_to_others(&datagram, from, cx) => {}
-            _ if self.membership.members.is_about_name(datagram.header.sender) => {
-                self.membership.on_name_datagram(&datagram, from, bytes.len(), cx)
+            _ if self.membership.ignores_multicast_join(&datagram, from, cx) => {}
+            _ if self.membership.members.concerns_only_local_id(datagram.header.sender) => {
+                self.membership.on_id_datagram(&datagram, from, bytes.len(), cx)
             }
             _ => self.on_messages(datagram, from, bytes.len(), cx),
         }
@@ -118,23 +118,23 @@ impl Subsystems {
 
     /// Handles the messages of a datagram in order, and then sends a combined response.
     fn on_messages(&mut self, datagram: Datagram<'_>, from: SocketAddr, len: usize, cx: &mut Ctx<'_>) {
-        self.membership.members.expect_records(&datagram.messages);
+        self.membership.members.prefetch_records(&datagram.messages);
         let mut arrival = self.membership.on_header(&datagram.header, from, len, cx);
 
         // Repeated records are skipped in bulk, except from a member that is not at its validated address.
         // Its record must be handled, so that the advertised address gets validated.
-        let trust = arrival.standing();
+        let trust = arrival.trust();
         let may_skip_repeats = trust >= Kind::Alive.standing() && trust != Trust::Member;
 
         let mut messages = datagram.messages;
         let mut index = 0;
         loop {
             if may_skip_repeats {
-                index += self.membership.members.take_repeated(&arrival, &mut messages, cx);
+                index += self.membership.members.consume_known_records(&arrival, &mut messages, cx);
             }
 
             let Some(message) = messages.next_whole() else { break };
-            let must_be_alone = message.as_ref().is_ok_and(|message| message.kind().stands_alone());
+            let must_be_alone = message.as_ref().is_ok_and(|message| message.kind().is_standalone());
             match message {
                 Ok(_) if must_be_alone && index > 0 => cx.stats.dropped_invalid += 1,
                 Ok(message) => self.on_message(&mut arrival, &message, cx),
@@ -148,13 +148,13 @@ impl Subsystems {
             index += 1;
         }
 
-        self.membership.answer(&arrival, cx);
+        self.membership.respond(&arrival, cx);
     }
 
     /// Passes a message to its subsystem. If the sender's trust level is too low for this kind of message,
     /// the message is counted and ignored (rule B10).
     fn on_message(&mut self, arrival: &mut Arrival, message: &Message<'_>, cx: &mut Ctx<'_>) {
-        let trust = arrival.standing();
+        let trust = arrival.trust();
         if trust < message.kind().standing() {
             let counter = match trust {
                 Trust::Stale => &mut cx.stats.ignored_stale,
@@ -164,7 +164,7 @@ impl Subsystems {
             return;
         }
 
-        let Self { membership, siblings, .. } = self;
+        let Self { membership, upper, .. } = self;
         let from = arrival.partner();
         match message {
             Message::Swim(message) => membership.on_message(arrival, message, cx),
@@ -174,7 +174,7 @@ impl Subsystems {
             Message::Forwarding(envelope) => {
                 let peers = membership.peers();
                 if let Some((sender, message)) = peers.on_envelope((from, arrival.boot()), *envelope, cx) {
-                    siblings.get_mut().on_message(sender, &message, peers, cx);
+                    upper.get_mut().on_message(sender, &message, peers, cx);
                     cx.forwarded = None;
                     membership.forwarders.remember(sender.id, from.id);
                 }
@@ -187,20 +187,20 @@ impl Subsystems {
             | Message::Quorum(_)
             | Message::Locks(_)
             | Message::WithSummary(..)
-            | Message::Election(_) => siblings.get_mut().on_message(from, message, membership.peers(), cx),
+            | Message::Election(_) => upper.get_mut().on_message(from, message, membership.peers(), cx),
         }
 
         if trust == Trust::Validated
             && let Some(roots) = message.roots()
-            && !siblings.stays_idle_after(roots, message.kv_root())
+            && !upper.stays_idle_after(roots, message.kv_root())
         {
-            siblings.get_mut().on_roots(from, message, roots, membership.peers(), cx);
+            upper.get_mut().on_roots(from, message, roots, membership.peers(), cx);
         }
     }
 
     /// Reseeds all subsystems, because this process may be a clone of another process (rule A2c).
     pub(crate) fn on_seed(&mut self, seed: [u8; 32], cx: &mut Ctx<'_>) {
-        self.siblings.get_mut().on_seed(seed);
+        self.upper.get_mut().on_seed(seed);
         if let Some(within) = self.membership.on_seed(seed, cx) {
             self.drain_signals(cx);
             // Start the leave that was deferred until the reseed. It fails only if the node no longer runs.
@@ -209,7 +209,7 @@ impl Subsystems {
     }
 
     pub(crate) fn on_tick(&mut self, cx: &mut Ctx<'_>) {
-        if self.membership.awaits_seed() {
+        if self.membership.awaits_reseed() {
             return;
         }
 
@@ -219,13 +219,13 @@ impl Subsystems {
         }
         self.drain_signals(cx);
 
-        if self.siblings.next_wake().is_some_and(|at| at <= cx.now) {
-            self.siblings.get_mut().on_tick(self.membership.peers(), cx);
+        if self.upper.next_wake().is_some_and(|at| at <= cx.now) {
+            self.upper.get_mut().on_tick(self.membership.peers(), cx);
             self.follow_shards(Shards::on_tick, cx);
         }
 
         while let Some(slot) = self.unconfirmed.pop_due(cx.now) {
-            let messages = if slot == Slot::SeenSet { self.siblings.get().broadcast.blocked() } else { 0 };
+            let messages = if slot == Slot::SeenSet { self.upper.get().broadcast.blocked() } else { 0 };
             cx.out.notify(Notice::Unstored { slot, messages });
         }
     }
@@ -249,30 +249,30 @@ impl Subsystems {
     pub(crate) fn on_command(&mut self, command: Command, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         // A driver may set the keys or the clock before its disk is ready, and those commands store nothing.
         if !matches!(command, Command::SetKeyring(_) | Command::SetWallClock { .. }) {
-            self.siblings.get_mut().quorum.rosters.disk.write_cluster_name(cx);
+            self.upper.get_mut().quorum.rosters.disk.write_cluster_name(cx);
         }
 
         // A roster from disk may require this node to be dormant.
         self.apply_roster(cx);
 
-        let Self { membership, siblings, .. } = self;
+        let Self { membership, upper, .. } = self;
         if matches!(command, Command::Lock(_) | Command::LockFor { .. } | Command::ListLocks { .. }) {
-            siblings.get_mut().follow_leader(true, membership.peers(), cx);
+            upper.get_mut().follow_leader(true, membership.peers(), cx);
         }
 
-        let siblings = siblings.get_mut();
+        let upper = upper.get_mut();
         if let Command::Write(writes) | Command::WriteIfChanged(writes) = &command {
-            siblings.shards.reject_reserved_keys(writes)?;
+            upper.shards.reject_reserved_keys(writes)?;
         }
 
-        let leave = siblings.leave;
-        let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = siblings;
+        let leave = upper.leave;
+        let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = upper;
         match command {
             // A running node is exempt, because it notifies the other members before it becomes dormant.
             Command::Join { seeds }
                 if quorum.rosters.local.is_inactive() && membership.peers().phase() != Phase::Running =>
             {
-                membership.join_later(&seeds)
+                membership.defer_join(&seeds)
             }
             Command::Join { .. } | Command::OpenShards(_) if leave.is_some() => Err(Rejected::Leaving),
             Command::Lock(_) | Command::LockFor { .. }
@@ -318,8 +318,8 @@ impl Subsystems {
                 election.set_candidacy(|candidacy| candidacy.priority = priority, membership.peers(), cx)
             }
             Command::Resign => {
-                siblings.prepare_handover(cx);
-                siblings.election.set_candidacy(|candidacy| candidacy.stands = false, membership.peers(), cx)
+                upper.prepare_handover(cx);
+                upper.election.set_candidacy(|candidacy| candidacy.stands = false, membership.peers(), cx)
             }
             Command::Stand => {
                 election.set_candidacy(|candidacy| candidacy.stands = true, membership.peers(), cx)
@@ -328,7 +328,7 @@ impl Subsystems {
             Command::SetKeyring(keyring) => self.set_keyring(keyring, cx),
             Command::Query(query) => {
                 let payload = queries.encode(&query)?;
-                let id = broadcast.ask(payload, membership.peers(), cx)?;
+                let id = broadcast.send_query(payload, membership.peers(), cx)?;
                 queries.on_sent(id, &query, membership.peers(), cx);
                 Ok(Answer::Querying(id))
             }
@@ -341,29 +341,27 @@ impl Subsystems {
             }
             Command::CancelQuery(query) => Ok(queries.cancel(query, cx)),
             Command::Respond { query, response } => queries.respond(query, response, membership.peers(), cx),
-            Command::Lock(name) => {
-                siblings.lock(&name, cx.config.election.lock_ttl(), membership.peers(), cx)
-            }
-            Command::LockFor { name, ttl } => siblings.lock(&name, ttl, membership.peers(), cx),
-            Command::NewCluster => siblings.declare_new_cluster(membership.peers(), cx),
+            Command::Lock(name) => upper.lock(&name, cx.config.election.lock_ttl(), membership.peers(), cx),
+            Command::LockFor { name, ttl } => upper.lock(&name, ttl, membership.peers(), cx),
+            Command::NewCluster => upper.declare_new_cluster(membership.peers(), cx),
             Command::ListLocks { from, skip } => {
                 quorum.rosters.require_leases()?;
-                siblings.locks_mut(cx).list(from, skip, membership.peers(), cx)
+                upper.locks_mut(cx).list(from, skip, membership.peers(), cx)
             }
             Command::Unlock(name) => {
-                siblings.shards.reject_reserved_lock(&name)?;
-                siblings.locks_mut(cx).unlock_all(&[name], membership.peers(), cx);
+                upper.shards.reject_reserved_lock(&name)?;
+                upper.locks_mut(cx).unlock_all(&[name], membership.peers(), cx);
                 Ok(Answer::Done)
             }
             Command::OpenShards(options) => {
-                let (shards, services) = siblings.shard_services(membership, cx);
+                let (shards, services) = upper.shard_services(membership, cx);
                 shards.open(options, &services, cx)
             }
             Command::ReleaseShard { set, shard, token } => {
-                let (shards, mut services) = siblings.shard_services(membership, cx);
+                let (shards, mut services) = upper.shard_services(membership, cx);
                 Ok(shards.release(&set, shard, token, &mut services, cx))
             }
-            Command::CloseShards(set) => Ok(siblings.shards.close(&set, cx)),
+            Command::CloseShards(set) => Ok(upper.shards.close(&set, cx)),
             Command::NameVoters(voters) => quorum.name_voters(&voters),
             Command::Discovery(report) => {
                 let answer = membership.on_discovery(report, cx);
@@ -377,12 +375,12 @@ impl Subsystems {
     /// if that write is lost, the next boot raises its epoch when a member reports the old epoch (rule A1).
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
         self.unconfirmed.on_stored(slot, serial, cx.now);
-        let siblings = self.siblings.get_mut();
+        let upper = self.upper.get_mut();
         match slot {
-            Slot::SeenSet => siblings.broadcast.on_stored(serial, self.membership.peers(), cx),
-            Slot::Ballot => siblings.election.on_stored(serial, self.membership.peers(), cx),
-            Slot::Map | Slot::Roster | Slot::Life => siblings.quorum.rosters.on_stored(slot, serial, cx),
-            Slot::Kv | Slot::KvRecent | Slot::KvLatest => siblings.kv.on_stored(slot, serial, cx),
+            Slot::SeenSet => upper.broadcast.on_stored(serial, self.membership.peers(), cx),
+            Slot::Ballot => upper.election.on_stored(serial, self.membership.peers(), cx),
+            Slot::Map | Slot::Roster | Slot::Life => upper.quorum.rosters.on_stored(slot, serial, cx),
+            Slot::Kv | Slot::KvRecent | Slot::KvLatest => upper.kv.on_stored(slot, serial, cx),
             Slot::Epoch | Slot::Members | Slot::Locks => {}
         }
     }
@@ -390,63 +388,63 @@ impl Subsystems {
     /// Completes an event: routes the signals, sends the due broadcasts, and fills the outgoing datagrams.
     pub(crate) fn after_event(&mut self, cx: &mut Ctx<'_>) {
         self.drain_signals(cx);
-        if self.membership.awaits_seed() {
+        if self.membership.awaits_reseed() {
             return cx.out.discard_datagrams();
         }
 
-        if !self.siblings.is_idle() {
+        if !self.upper.is_idle() {
             self.update_upper_layers(cx);
         }
 
-        let has_queued = !self.siblings.is_idle() && self.siblings.get().broadcast.has_queued();
+        let has_queued = !self.upper.is_idle() && self.upper.get().broadcast.has_queued();
         if has_queued || self.membership.members.has_updates() {
             self.fill_datagrams(cx);
         }
-        self.siblings.refresh_idle_summary(cx.config);
+        self.upper.refresh_idle_summary(cx.config);
     }
 
     /// Lets the upper layers react to the event, and flushes their messages and notices.
     fn update_upper_layers(&mut self, cx: &mut Ctx<'_>) {
-        if self.siblings.get().quorum.is_bootstrapping() {
-            self.siblings.get_mut().quorum.follow_named_voters(self.membership.peers(), cx);
+        if self.upper.get().quorum.is_bootstrapping() {
+            self.upper.get_mut().quorum.follow_named_voters(self.membership.peers(), cx);
         }
-        if self.siblings.get().quorum.has_roster() {
+        if self.upper.get().quorum.has_roster() {
             self.follow_quorum(cx);
         }
 
-        if self.siblings.get().kv.has_met_nobody() {
-            self.siblings.get_mut().kv.follow(self.membership.peers(), cx);
+        if self.upper.get().kv.awaits_first_contact() {
+            self.upper.get_mut().kv.try_start_sync(self.membership.peers(), cx);
         }
         self.continue_leave(cx);
 
         if cx.config.election.mode != ElectionMode::Off {
             // A leader that has no lock tokens left needs a new lease (rule E21).
-            if self.siblings.get().locks().is_out_of_tokens() {
-                self.siblings.get_mut().election.step_down(self.membership.peers(), cx);
+            if self.upper.get().locks().is_out_of_tokens() {
+                self.upper.get_mut().election.step_down(self.membership.peers(), cx);
                 self.drain_signals(cx);
             }
             self.follow_election(cx);
         }
-        if self.siblings.get().quorum.has_roster() {
-            self.siblings.get_mut().follow_leader(false, self.membership.peers(), cx);
+        if self.upper.get().quorum.has_roster() {
+            self.upper.get_mut().follow_leader(false, self.membership.peers(), cx);
         }
 
-        let UpperLayers { broadcast, store, kv, .. } = self.siblings.get();
-        if store.has_to_send() || kv.has_to_send() || broadcast.has_arrived() {
+        let UpperLayers { broadcast, store, kv, .. } = self.upper.get();
+        if store.has_outgoing() || kv.has_outgoing() || broadcast.has_store_payloads() {
             self.exchange_store_payloads(cx);
         }
-        let UpperLayers { broadcast, queries, .. } = self.siblings.get_mut();
-        while let Some((id, age, bytes)) = broadcast.next_question() {
+        let UpperLayers { broadcast, queries, .. } = self.upper.get_mut();
+        while let Some((id, age, bytes)) = broadcast.pop_query() {
             queries.on_broadcast(id, age, &bytes, self.membership.peers(), cx);
         }
 
         self.follow_shards(Shards::follow, cx);
-        let UpperLayers { broadcast, store, kv, .. } = self.siblings.get_mut();
+        let UpperLayers { broadcast, store, kv, .. } = self.upper.get_mut();
         if store.has_changes() {
-            store.tell_changes(cx);
+            store.notify_changes(cx);
         }
         if kv.has_changes() {
-            kv.tell_changes(cx);
+            kv.notify_changes(cx);
         }
         if broadcast.has_queued() {
             broadcast.flush(self.membership.peers(), cx);
@@ -456,37 +454,37 @@ impl Subsystems {
     /// Updates the quorum state from the view, and applies the roster to the view.
     fn follow_quorum(&mut self, cx: &mut Ctx<'_>) {
         self.apply_roster(cx);
-        self.siblings.get_mut().quorum.follow(self.membership.peers(), cx);
+        self.upper.get_mut().quorum.follow(self.membership.peers(), cx);
 
         // Flap damping must not cost this node its quorum (rule B14).
         let members = &mut self.membership.members;
-        let needed = self.siblings.get().quorum.needed_voters(|id| members.probation(id).is_some());
+        let needed = self.upper.get().quorum.needed_voters(|id| members.probation(id).is_some());
         if !needed.is_empty() {
             for id in needed {
                 members.accept(id, cx);
             }
-            self.siblings.get_mut().quorum.follow(self.membership.peers(), cx);
+            self.upper.get_mut().quorum.follow(self.membership.peers(), cx);
         }
 
         self.apply_roster(cx);
         self.drain_signals(cx);
 
-        let UpperLayers { store, kv, quorum, .. } = self.siblings.get_mut();
+        let UpperLayers { store, kv, quorum, .. } = self.upper.get_mut();
         if quorum.rosters.trusts_disk {
-            store.show_restored(self.membership.peers());
-            kv.show_restored();
+            store.publish_restored(self.membership.peers());
+            kv.publish_restored();
         }
     }
 
     fn follow_shards(&mut self, call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>), cx: &mut Ctx<'_>) {
-        if !self.siblings.get().shards.is_idle() {
-            let (shards, mut services) = self.siblings.get_mut().shard_services(&self.membership, cx);
+        if !self.upper.get().shards.is_idle() {
+            let (shards, mut services) = self.upper.get_mut().shard_services(&self.membership, cx);
             call(shards, &mut services, cx);
         }
     }
 
     fn follow_election(&mut self, cx: &mut Ctx<'_>) {
-        let UpperLayers { quorum, election, .. } = self.siblings.get_mut();
+        let UpperLayers { quorum, election, .. } = self.upper.get_mut();
         let quorum_state = quorum.view(&self.membership).quorum_state();
         election.follow(quorum_state, &quorum.rosters.local, self.membership.peers(), cx);
         self.drain_signals(cx);
@@ -494,11 +492,11 @@ impl Subsystems {
 
     /// Applies a pending roster change to membership.
     fn apply_roster(&mut self, cx: &mut Ctx<'_>) {
-        if self.siblings.get().quorum.rosters.pending_event.is_none() {
+        if self.upper.get().quorum.rosters.pending_event.is_none() {
             return;
         }
 
-        let rosters = &mut self.siblings.get_mut().quorum.rosters;
+        let rosters = &mut self.upper.get_mut().quorum.rosters;
         let is_dormant = rosters.is_dormant(self.membership.peers(), cx);
         let Some(update) = rosters.take_update(cx.config.election.durable) else { return };
         self.membership.on_roster(update, cx);
@@ -506,7 +504,7 @@ impl Subsystems {
         if is_dormant && !self.membership.members.is_dormant() {
             // Queued writes and broadcasts must be sent before the node becomes dormant.
             self.exchange_store_payloads(cx);
-            self.siblings.get_mut().broadcast.flush_all(self.membership.peers(), cx);
+            self.upper.get_mut().broadcast.flush_all(self.membership.peers(), cx);
             self.membership.go_dormant(cx);
         } else if !is_dormant && self.membership.members.is_dormant() {
             self.membership.end_dormancy(cx);
@@ -524,10 +522,10 @@ impl Subsystems {
 
         let Some(datagram) = cx.link.open(bytes, cx.stats) else { return };
         if let Some(Ok(Message::Swim(Swim::Join(join)))) = datagram.messages.into_iter().next()
-            && let is_at_roster_addr = self.siblings.get().quorum.rosters.local.is_at(join.record.id(), from)
-            && self.membership.on_call(from, join.record, is_at_roster_addr, cx)
+            && let is_at_roster_addr = self.upper.get().quorum.rosters.local.is_at(join.record.id(), from)
+            && self.membership.on_contact_while_dormant(from, join.record, is_at_roster_addr, cx)
         {
-            self.siblings.get_mut().quorum.rosters.on_reactivation_attempt(cx);
+            self.upper.get_mut().quorum.rosters.on_reactivation_attempt(cx);
         }
         self.drain_signals(cx);
     }
@@ -535,11 +533,11 @@ impl Subsystems {
     /// Passes received store payloads to the member maps and the KV store, and broadcasts their outgoing
     /// payloads.
     fn exchange_store_payloads(&mut self, cx: &mut Ctx<'_>) {
-        let Self { membership, siblings, .. } = self;
-        let UpperLayers { broadcast, store, kv, .. } = siblings.get_mut();
-        while let Some((from, id, bytes)) = broadcast.next_arrived() {
+        let Self { membership, upper, .. } = self;
+        let UpperLayers { broadcast, store, kv, .. } = upper.get_mut();
+        while let Some((from, id, bytes)) = broadcast.pop_store_payload() {
             if KvEntries::are_in(bytes) {
-                kv.on_parcel(from, id, bytes, membership.peers(), cx);
+                kv.on_store_payload(from, id, bytes, membership.peers(), cx);
             } else {
                 store.on_segment(from, id, bytes, membership.peers(), cx);
             }
@@ -548,10 +546,10 @@ impl Subsystems {
         let flow = broadcast.flow(cx.now);
         store.flush(flow, membership.peers(), cx);
         kv.flush(flow, membership.peers(), cx);
-        while let Some(payload) = store.pop_parcel().or_else(|| kv.pop_parcel()) {
-            broadcast.send_parcel(&payload, membership.peers(), cx);
+        while let Some(payload) = store.pop_outgoing().or_else(|| kv.pop_outgoing()) {
+            broadcast.send_store_payload(&payload, membership.peers(), cx);
         }
-        broadcast.evict_parcels(cx);
+        broadcast.evict_store_payloads(cx);
     }
 
     /// Delivers the pending signals to the subsystems.
@@ -566,10 +564,10 @@ impl Subsystems {
     /// comparison.
     #[inline(never)]
     fn route_signals(&mut self, cx: &mut Ctx<'_>) {
-        let Self { membership, siblings, .. } = self;
-        let siblings = siblings.get_mut();
+        let Self { membership, upper, .. } = self;
+        let upper = upper.get_mut();
         while let Some(signal) = cx.signals.pop() {
-            let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = siblings;
+            let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = upper;
             match signal {
                 Signal::Started => {
                     broadcast.on_started(membership.peers(), cx);
@@ -587,14 +585,14 @@ impl Subsystems {
                     broadcast.on_member_known(id, membership.peers(), cx);
                     store.on_member_epoch(id, membership.peers(), cx);
                     // The member's map is now visible to readers, even if the member has failed.
-                    store.tell_again(id);
+                    store.mark_all_changed(id);
                 }
                 Signal::MemberEpoch(id) => store.on_member_epoch(id, membership.peers(), cx),
-                Signal::MemberShown(id) => store.tell_again(id),
+                Signal::MemberShown(id) => store.mark_all_changed(id),
                 Signal::MemberLeft(id) => {
                     store.on_member_left(id);
                     election.on_member_left(id, membership.peers(), cx);
-                    siblings.locks_mut(cx).on_member_left(id, membership.peers(), cx);
+                    upper.locks_mut(cx).on_member_left(id, membership.peers(), cx);
                 }
                 Signal::MemberGone(id) => {
                     broadcast.on_member_gone(id, membership.peers(), cx);
@@ -612,7 +610,7 @@ impl Subsystems {
                     store.on_member_expired(id);
                     queries.on_member_expired(id);
                 }
-                Signal::MemberSilent(id) => membership.on_silent(id),
+                Signal::MemberSilent(id) => membership.probe_soon(id),
                 Signal::Duplicate => broadcast.on_duplicate(),
                 Signal::EpochUsed(epoch) => membership.on_epoch_used(epoch, cx),
                 Signal::NewEpoch(epoch) => {
@@ -620,24 +618,24 @@ impl Subsystems {
                     store.on_new_epoch(epoch, membership.peers(), cx);
                     kv.on_new_epoch(epoch);
                 }
-                Signal::RosterSeen(id) => quorum.rosters.on_roster_seen(id, membership.peers(), cx),
-                Signal::LifeLeft => {
+                Signal::RosterDiffers(id) => quorum.rosters.on_roster_seen(id, membership.peers(), cx),
+                Signal::GenerationReplaced => {
                     // A lease of the previous generation must not overlap with the leases of the new
                     // generation.
                     election.step_down(membership.peers(), cx);
                     // A member whose previous roster was verified keeps its map.
                     if quorum.rosters.report_archived(store.restored().len() + kv.restored(), cx) {
-                        kv.leave_aside(cx);
-                        if let Some(write) = store.leave_aside(cx) {
+                        kv.discard_restored(cx);
+                        if let Some(write) = store.discard_restored(cx) {
                             quorum.rosters.disk.await_map(write);
                         }
                     }
-                    siblings.locks_mut(cx).lose_all(cx);
+                    upper.locks_mut(cx).lose_all(cx);
                 }
                 Signal::Candidacy(candidacy) => membership.members.set_candidacy(candidacy, cx),
                 Signal::GivesUpVote(gives_up) => membership.members.set_gives_up_vote(gives_up, cx),
-                Signal::AskAlive { id, addr } => membership.ask_alive(id, addr, cx),
-                Signal::AskEnded { id, answered } => quorum.on_ping_result(id, answered, cx),
+                Signal::CheckLiveness { id, addr } => membership.start_internal_ping(id, addr, cx),
+                Signal::LivenessChecked { id, answered } => quorum.on_ping_result(id, answered, cx),
                 Signal::Stopped => {
                     broadcast.on_stopped(membership.peers(), cx);
                     store.on_stopped(cx);
@@ -645,7 +643,7 @@ impl Subsystems {
                     queries.on_stopped(cx);
                     quorum.rosters.on_stopped(cx);
                     election.on_stopped(cx.now);
-                    siblings.locks_mut(cx).on_stopped(membership.peers(), cx);
+                    upper.locks_mut(cx).on_stopped(membership.peers(), cx);
                 }
             }
         }
@@ -654,7 +652,7 @@ impl Subsystems {
     /// Fills the outgoing datagrams with queued updates and broadcasts, according to each class's share (rule
     /// G6).
     fn fill_datagrams(&mut self, cx: &mut Ctx<'_>) {
-        let Self { membership, siblings, shares, .. } = self;
+        let Self { membership, upper, shares, .. } = self;
         for index in 0..cx.out.unfinished() {
             let config = cx.config;
             let now = cx.now;
@@ -662,7 +660,7 @@ impl Subsystems {
             let receiver = datagram.receiver();
             let has_queued = Class::ALL.map(|class| match class {
                 Class::Membership => membership.members.has_updates(),
-                Class::Broadcast => siblings.get().broadcast.has_queued_for(receiver),
+                Class::Broadcast => upper.get().broadcast.has_queued_for(receiver),
             });
 
             shares.fill(
@@ -676,7 +674,7 @@ impl Subsystems {
                             membership.members.has_updates()
                         }
                         Class::Broadcast => {
-                            let broadcast = &mut siblings.get_mut().broadcast;
+                            let broadcast = &mut upper.get_mut().broadcast;
                             broadcast.pack(receiver, now, |message| datagram.push(message, &mut remaining));
                             broadcast.on_packed(receiver, allowance - remaining);
                             broadcast.has_queued_for(receiver)

@@ -7,20 +7,20 @@ use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::id::{Incarnation, NodeId, Slot, is_group};
+use crate::base::id::{Incarnation, NodeId, Slot, is_multicast_or_broadcast};
 use crate::base::limits::{META_BYTES_MAX, NAME_BYTES_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX};
 use crate::base::tags::{self, TagError};
 use crate::config::check_length;
 use crate::error::ConfigError;
 
 /// The number of random bits in the offset that is added to each initial epoch (rule A1).
-pub(crate) const EPOCH_BITS: u32 = 20;
+pub(crate) const EPOCH_RANDOM_BITS: u32 = 20;
 
 /// The exclusive upper bound for `Boot::epoch`. It leaves room for the random offset and for later epochs.
 const BOOT_EPOCH_END: u64 = Incarnation::EPOCH_END - (1 << 32);
 /// Members accept every epoch below this bound, regardless of their wall clocks. The bound is the year 2043,
 /// in nanoseconds since 1970.
-pub(crate) const EPOCH_CREDIBLE: u64 = 1 << 61;
+pub(crate) const PLAUSIBLE_EPOCH_END: u64 = 1 << 61;
 
 /// The inputs for one process start (a *boot*): member identity, epoch, random seed and restored state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,7 +117,7 @@ impl Boot {
             let max = u16::MAX.into();
             return Err(ConfigError::OutOfRange { field, value: 0, min: 1, max });
         }
-        if is_group(self.addr.ip()) {
+        if is_multicast_or_broadcast(self.addr.ip()) {
             return Err(ConfigError::GroupAddress(self.addr));
         }
 
@@ -135,11 +135,11 @@ impl Boot {
     /// stored (rule A1). The result is at least 1, because epoch 0 marks a process that has not claimed its
     /// id yet.
     pub(crate) fn epoch(&self, random: u64) -> Result<u64, ConfigError> {
-        let random = random & ((1 << EPOCH_BITS) - 1);
+        let random = random & ((1 << EPOCH_RANDOM_BITS) - 1);
         let stored = self.restored.iter().find(|(slot, _)| *slot == Slot::Epoch);
 
         // Members would reject the epoch from a wall clock that is far ahead (rule A3).
-        let clock = self.epoch.clamp(1, EPOCH_CREDIBLE - 1);
+        let clock = self.epoch.clamp(1, PLAUSIBLE_EPOCH_END - 1);
         let Some((slot, bytes)) = stored else { return Ok(clock + random) };
 
         let invalid = ConfigError::Restored { slot: *slot };
@@ -182,11 +182,11 @@ mod tests {
     #[test]
     fn initial_epoch_exceeds_stored_epoch_for_any_random_offset() {
         let mut boot = Boot::new(NodeId(1), "n1", SocketAddr::from(([10, 0, 0, 1], 7)), 5, [1; 32]);
-        let stored = (1_u64 << EPOCH_BITS) + 77;
+        let stored = (1_u64 << EPOCH_RANDOM_BITS) + 77;
         boot.restored = vec![(Slot::Epoch, stored.to_le_bytes().to_vec())];
 
         assert_eq!(boot.epoch(0), Ok(stored + 1));
-        assert_eq!(boot.epoch(u64::MAX), Ok(stored + (1 << EPOCH_BITS)));
+        assert_eq!(boot.epoch(u64::MAX), Ok(stored + (1 << EPOCH_RANDOM_BITS)));
 
         boot.epoch = stored * 9;
         assert_eq!(boot.epoch(0), Ok(stored * 9), "the clock is ahead");

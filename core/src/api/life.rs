@@ -55,13 +55,13 @@ impl Life {
     }
 
     /// Creates the generation of a cluster's first roster, with a random origin. Its highest bit is 1.
-    pub(crate) const fn drawn(random: u64) -> Self {
+    pub(crate) const fn from_random(random: u64) -> Self {
         Self((random | RANDOM_ORIGIN_BIT) >> FORCE_COUNT_BITS << FORCE_COUNT_BITS)
     }
 
     /// Derives a generation for a roster whose generation is unknown. All members with that roster derive the
     /// same value. Its highest bit is 0.
-    pub(crate) fn made_from(version: RosterVersion, roster: &[u8]) -> Self {
+    pub(crate) fn derived_from(version: RosterVersion, roster: &[u8]) -> Self {
         let hash = hash64(&[&version.bits().to_le_bytes(), roster].concat()) >> 1;
         Self((hash >> FORCE_COUNT_BITS).max(1) << FORCE_COUNT_BITS)
     }
@@ -185,8 +185,8 @@ mod tests {
 
     #[test]
     fn forcing_a_generation_increments_its_count_and_keeps_its_origin() {
-        let random = Life::drawn(0xABCD_EF01);
-        let derived = Life::made_from(RosterVersion(7), b"roster");
+        let random = Life::from_random(0xABCD_EF01);
+        let derived = Life::derived_from(RosterVersion(7), b"roster");
         assert!(!random.is_derived() && derived.is_derived() && Life::UNKNOWN.is_derived());
         assert_eq!((random.turn(), derived.turn(), derived.is_unknown()), (0, 0, false));
 

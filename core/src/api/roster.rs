@@ -208,7 +208,7 @@ impl Roster {
     }
 
     /// Returns whether a node is a voter. A removed voter still counts.
-    pub(crate) fn votes(&self, id: NodeId) -> bool {
+    pub(crate) fn is_voter(&self, id: NodeId) -> bool {
         self.nodes.get(&id).is_some_and(|seat| seat.voter)
     }
 
@@ -237,7 +237,7 @@ impl Roster {
     }
 
     /// Iterates over the voters of this roster that are not voters in `other`.
-    pub(crate) fn voters_beside(&self, other: &Self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn voters_not_in(&self, other: &Self) -> impl Iterator<Item = NodeId> {
         self.voters().map(|(id, _)| id).filter(|id| !other.nodes.get(id).is_some_and(|seat| seat.voter))
     }
 
@@ -265,7 +265,7 @@ impl Roster {
     }
 
     /// Returns the roster that results from applying `change` on the node `me`.
-    pub(crate) fn changed(&self, change: RosterChange, me: NodeId) -> Result<Self, Rejected> {
+    pub(crate) fn with_change(&self, change: RosterChange, me: NodeId) -> Result<Self, Rejected> {
         let mut roster = self.clone();
         match change {
             RosterChange::Replace(other) | RosterChange::Force(other) => {

@@ -16,7 +16,7 @@ const CHANGES_AHEAD_MAX: u32 = 1 << 16;
 pub(crate) struct RosterRef {
     /// `None` if the member's release has no generations. Its roster then takes the generation of the member
     /// that adopts it.
-    pub(crate) life: Option<Life>,
+    pub(crate) generation: Option<Life>,
     pub(crate) version: RosterVersion,
     /// Whether the roster is in effect on the member. A roster loaded from disk is unverified at first.
     pub(crate) is_verified: bool,
@@ -25,44 +25,44 @@ pub(crate) struct RosterRef {
 impl RosterRef {
     /// The value for a member without a roster.
     pub(crate) const NONE: Self =
-        Self { life: Some(Life::UNKNOWN), version: RosterVersion::NONE, is_verified: false };
+        Self { generation: Some(Life::UNKNOWN), version: RosterVersion::NONE, is_verified: false };
 
     /// The value for a member without a roster whose release predates generations.
-    pub(crate) const NONE_WITHOUT_LIFE: Self = Self { life: None, ..Self::NONE };
+    pub(crate) const NONE_WITHOUT_GENERATION: Self = Self { generation: None, ..Self::NONE };
 
     /// Returns the roster that a member's record advertises.
     pub(crate) fn of(profile: Profile<'_>) -> Self {
         let followed = RosterVersion(profile.roster());
-        match profile.held() {
+        match profile.roster_extension() {
             Some(HeldRoster { life, version, .. }) => Self {
-                life: Some(Life(life)),
+                generation: Some(Life(life)),
                 version: RosterVersion(version),
                 is_verified: followed != RosterVersion::NONE,
             },
             None if followed == RosterVersion::NONE => Self::NONE,
-            None => Self { life: None, version: followed, is_verified: true },
+            None => Self { generation: None, version: followed, is_verified: true },
         }
     }
 
     /// Returns this reference as seen by a member whose roster is `local`. A member that predates generations
     /// sees only the version, and only if the roster is verified.
     pub(crate) fn seen_by(self, local: Self) -> Self {
-        match local.life {
+        match local.generation {
             Some(_) => self,
-            None if self.followed() == RosterVersion::NONE => Self::NONE,
-            None => Self { life: None, ..self },
+            None if self.verified_version() == RosterVersion::NONE => Self::NONE,
+            None => Self { generation: None, ..self },
         }
     }
 
     /// Returns this roster as adopted by a member that currently has `local`. A member without generations
     /// never gains one.
-    pub(crate) fn in_place_of(self, local: Self) -> Self {
-        if local.life.is_some() { self } else { Self { life: None, ..self } }
+    pub(crate) fn adopted_by(self, local: Self) -> Self {
+        if local.generation.is_some() { self } else { Self { generation: None, ..self } }
     }
 
     /// Appends the record extension that advertises this roster.
     pub(crate) fn append_to(self, record: &mut alloc::vec::Vec<u8>) {
-        if let Some(life) = self.life
+        if let Some(life) = self.generation
             && self.is_some()
         {
             HeldRoster { life: life.0, version: self.version.bits(), since: 0 }.append_to(record);
@@ -70,7 +70,7 @@ impl RosterRef {
     }
 
     /// Returns the version if the roster is verified, or `RosterVersion::NONE` otherwise.
-    pub(crate) const fn followed(self) -> RosterVersion {
+    pub(crate) const fn verified_version(self) -> RosterVersion {
         if self.is_verified { self.version } else { RosterVersion::NONE }
     }
 
@@ -85,17 +85,17 @@ impl RosterRef {
     }
 
     /// Returns the generation, or `Life::UNKNOWN` if the member predates generations.
-    pub(crate) fn known_life(self) -> Life {
-        self.life.unwrap_or(Life::UNKNOWN)
+    pub(crate) fn known_generation(self) -> Life {
+        self.generation.unwrap_or(Life::UNKNOWN)
     }
 
     /// Returns whether both rosters belong to the same generation. If a generation is unknown, equal versions
     /// also count as a match.
     pub(crate) fn is_same_generation(self, other: Self) -> bool {
-        let ours = self.known_life();
-        let theirs = other.known_life();
+        let ours = self.known_generation();
+        let theirs = other.known_generation();
         let is_same = if ours.is_unknown() || theirs.is_unknown() {
-            self.version == other.version || self.life == other.life
+            self.version == other.version || self.generation == other.generation
         } else {
             ours == theirs
         };
@@ -104,16 +104,16 @@ impl RosterRef {
 
     /// Returns whether a voter whose roster is `voter` counts towards this roster's majority. A voter that
     /// predates generations counts unless its roster is newer, because the voter would adopt this roster.
-    pub(crate) fn counts(self, voter: Self) -> bool {
-        let would_adopt = voter.is_some() && voter.life.is_none() && voter.version <= self.version;
+    pub(crate) fn counts_voter(self, voter: Self) -> bool {
+        let would_adopt = voter.is_some() && voter.generation.is_none() && voter.version <= self.version;
         self.is_same_generation(voter) || would_adopt
     }
 
     /// Returns whether both rosters descend from the same first roster. If either generation is derived,
     /// equal versions also count as a match.
-    pub(crate) fn is_of_one_origin(self, other: Self) -> bool {
-        let ours = self.known_life();
-        let theirs = other.known_life();
+    pub(crate) fn has_same_origin(self, other: Self) -> bool {
+        let ours = self.known_generation();
+        let theirs = other.known_generation();
         let is_derived = ours.is_derived() || theirs.is_derived();
         ours.origin() == theirs.origin() || self.version == other.version && is_derived
     }
@@ -121,14 +121,14 @@ impl RosterRef {
     /// Returns whether the rosters belong to different clusters. Returns false if either generation is
     /// unknown.
     pub(crate) fn is_foreign_to(self, other: Self) -> bool {
-        let is_known = |roster: Self| roster.is_some() && !roster.known_life().is_unknown();
-        is_known(self) && is_known(other) && !self.is_of_one_origin(other)
+        let is_known = |roster: Self| roster.is_some() && !roster.known_generation().is_unknown();
+        is_known(self) && is_known(other) && !self.has_same_origin(other)
     }
 
     /// Returns whether both rosters are verified and belong to different clusters.
     pub(crate) fn conflicts_with(self, other: Self) -> bool {
-        let is_known = self.life.is_some() && other.life.is_some();
-        is_known && self.is_verified && other.is_verified && !self.is_of_one_origin(other)
+        let is_known = self.generation.is_some() && other.generation.is_some();
+        is_known && self.is_verified && other.is_verified && !self.has_same_origin(other)
     }
 
     /// Returns whether this roster of another member takes precedence over the `local` roster.
@@ -139,13 +139,14 @@ impl RosterRef {
         if !self.is_some() || !local.is_some() {
             return self.is_some() && self.is_verified;
         }
-        if self.life.is_none() {
+        if self.generation.is_none() {
             return self.version > local.version;
         }
 
-        let key = |roster: Self| (roster.known_life().turn(), roster.version, roster.known_life());
+        let key =
+            |roster: Self| (roster.known_generation().turn(), roster.version, roster.known_generation());
         let is_newer = key(self) > key(local);
-        if self.is_of_one_origin(local) {
+        if self.has_same_origin(local) {
             is_newer
         } else {
             self.is_verified && (!local.is_verified || is_newer)
@@ -154,25 +155,27 @@ impl RosterRef {
 
     /// Returns whether another member's roster version is plausible, that is, not too far ahead of this
     /// roster.
-    pub(crate) fn is_near(self, version: RosterVersion) -> bool {
+    pub(crate) fn is_plausible(self, version: RosterVersion) -> bool {
         !self.is_verified || version.number() <= self.version.number().saturating_add(CHANGES_AHEAD_MAX)
     }
 
     /// Returns whether this node should replace this roster with another member's roster.
-    pub(crate) fn gives_way_to(self, theirs: Self) -> bool {
+    pub(crate) fn should_adopt(self, theirs: Self) -> bool {
         // A member that predates generations does not wait for an unverified roster, so its version wins.
-        let legacy_wins = self.is_unverified() && theirs.life.is_none() && theirs.version != self.version;
-        self.is_near(theirs.version) && (legacy_wins || theirs.supersedes(self))
+        let legacy_wins =
+            self.is_unverified() && theirs.generation.is_none() && theirs.version != self.version;
+        self.is_plausible(theirs.version) && (legacy_wins || theirs.supersedes(self))
     }
 
     /// Returns the local reference after this node adopts `theirs`, whose encoding is `roster`.
     pub(crate) fn replaced_by(self, theirs: Self, roster: &[u8]) -> Self {
-        let is_verified = theirs.is_verified || self.is_verified && theirs.is_of_one_origin(self);
-        let life = theirs.life.filter(|life| !life.is_unknown()).unwrap_or_else(|| self.known_life());
+        let is_verified = theirs.is_verified || self.is_verified && theirs.has_same_origin(self);
+        let life =
+            theirs.generation.filter(|life| !life.is_unknown()).unwrap_or_else(|| self.known_generation());
 
         let life =
-            if life.is_unknown() && is_verified { Life::made_from(theirs.version, roster) } else { life };
-        Self { life: Some(life), version: theirs.version, is_verified }.in_place_of(self)
+            if life.is_unknown() && is_verified { Life::derived_from(theirs.version, roster) } else { life };
+        Self { generation: Some(life), version: theirs.version, is_verified }.adopted_by(self)
     }
 }
 
@@ -182,11 +185,11 @@ mod tests {
 
     use super::*;
 
-    const STAGING: Life = Life::drawn(1 << 40);
-    const PROD: Life = Life::drawn(2 << 40);
+    const STAGING: Life = Life::from_random(1 << 40);
+    const PROD: Life = Life::from_random(2 << 40);
 
     fn verified(life: Life, version: u32) -> RosterRef {
-        RosterRef { life: Some(life), version: RosterVersion(version), is_verified: true }
+        RosterRef { generation: Some(life), version: RosterVersion(version), is_verified: true }
     }
 
     fn unverified(life: Life, version: u32) -> RosterRef {
@@ -214,10 +217,12 @@ mod tests {
 
     #[test]
     fn roster_without_a_generation_is_compared_by_version() {
-        let legacy = |version| RosterRef { life: None, ..verified(Life::UNKNOWN, version) };
+        let legacy = |version| RosterRef { generation: None, ..verified(Life::UNKNOWN, version) };
         assert!(legacy(9).supersedes(verified(PROD, 8)) && !legacy(8).supersedes(verified(PROD, 8)));
-        assert!(verified(PROD, 8).counts(legacy(8)) && verified(PROD, 8).counts(legacy(7)));
-        assert!(!verified(PROD, 8).counts(legacy(9)) && !verified(PROD, 8).counts(RosterRef::NONE));
+        assert!(verified(PROD, 8).counts_voter(legacy(8)) && verified(PROD, 8).counts_voter(legacy(7)));
+        assert!(
+            !verified(PROD, 8).counts_voter(legacy(9)) && !verified(PROD, 8).counts_voter(RosterRef::NONE)
+        );
         assert!(
             legacy(8).is_same_generation(unverified(PROD, 8))
                 && !legacy(7).is_same_generation(unverified(PROD, 8))
@@ -226,7 +231,7 @@ mod tests {
 
     #[test]
     fn derived_generation_matches_any_origin_with_the_same_version() {
-        let derived = Life::made_from(RosterVersion(8), b"roster");
+        let derived = Life::derived_from(RosterVersion(8), b"roster");
         assert!(
             unverified(PROD, 8).supersedes(verified(derived, 8))
                 && !verified(derived, 8).supersedes(unverified(PROD, 8))

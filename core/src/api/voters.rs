@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::api::roster::{Roster, Seat};
-use crate::base::collections::one_by_one;
+use crate::base::collections::collect_by_insertion;
 use crate::base::id::NodeId;
 
 /// The initial voters of a cluster, for [`Command::NameVoters`](crate::Command::NameVoters).
@@ -41,7 +41,7 @@ impl Voters {
     }
 
     pub(crate) fn roster(&self) -> Roster {
-        let nodes = one_by_one(self.0.iter().map(|(id, name)| (*id, Seat::voter(name.clone()))));
+        let nodes = collect_by_insertion(self.0.iter().map(|(id, name)| (*id, Seat::voter(name.clone()))));
         Roster { nodes, ..Roster::default() }
     }
 }

@@ -51,18 +51,18 @@ impl<T> Changes<T> {
     }
 
     /// Returns whether a change has not been reported to the application yet.
-    pub(crate) fn has_untold(&self) -> bool {
+    pub(crate) fn has_unreported(&self) -> bool {
         self.reported != self.end().at
     }
 
     /// Returns whether an unreported change matches. An evicted change is assumed to match.
-    pub(crate) fn may_have_untold(&self, matches: impl FnMut(&T) -> bool) -> bool {
+    pub(crate) fn may_have_unreported(&self, matches: impl FnMut(&T) -> bool) -> bool {
         self.since(Cursor { boot: self.boot, at: self.reported })
             .map_or(true, |mut unreported| unreported.any(matches))
     }
 
     /// Marks all changes as reported to the application.
-    pub(crate) fn tell(&mut self) {
+    pub(crate) fn mark_reported(&mut self) {
         self.reported = self.end().at;
     }
 
@@ -102,10 +102,10 @@ mod tests {
             changes.push(change);
         }
         assert_eq!(changes.since(start).map(Iterator::count), Ok(CHANGES_MAX));
-        assert!(!changes.may_have_untold(|_| false));
+        assert!(!changes.may_have_unreported(|_| false));
 
         changes.push(CHANGES_MAX);
-        assert!(changes.may_have_untold(|change| *change == 0));
+        assert!(changes.may_have_unreported(|change| *change == 0));
         assert_eq!(changes.since(start).map(Iterator::count), Err(Resync));
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Builds a B-tree by inserting each item. `collect` would sort the items first, which adds 4 kB of code per
 /// collection type.
-pub(crate) fn one_by_one<T, C: Default + Extend<T>>(items: impl Iterator<Item = T>) -> C {
+pub(crate) fn collect_by_insertion<T, C: Default + Extend<T>>(items: impl Iterator<Item = T>) -> C {
     let mut tree = C::default();
     tree.extend(items);
     tree

@@ -39,7 +39,7 @@ pub(crate) fn hash64(bytes: &[u8]) -> u64 {
 }
 
 /// The [`hash64`] of the empty byte string.
-pub(crate) const HASH_OF_NOTHING: u64 = 0x1e92_4b9d_7377_00d7;
+pub(crate) const EMPTY_HASH: u64 = 0x1e92_4b9d_7377_00d7;
 
 /// The version of a member's record, ordered by epoch and then by counter. The record contains the member's
 /// address, name, zone, metadata and tags.
@@ -328,7 +328,7 @@ pub fn virtual_addr(number: u64) -> SocketAddr {
 }
 
 /// Returns whether this is a multicast or broadcast address.
-pub(crate) const fn is_group(ip: IpAddr) -> bool {
+pub(crate) const fn is_multicast_or_broadcast(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_multicast() || ip.is_broadcast(),
         IpAddr::V6(ip) => ip.is_multicast(),
@@ -337,7 +337,7 @@ pub(crate) const fn is_group(ip: IpAddr) -> bool {
 
 /// Returns whether this is a valid unicast destination.
 pub(crate) const fn is_reachable(addr: SocketAddr) -> bool {
-    !addr.ip().is_unspecified() && !is_group(addr.ip()) && addr.port() != 0
+    !addr.ip().is_unspecified() && !is_multicast_or_broadcast(addr.ip()) && addr.port() != 0
 }
 
 #[cfg(test)]
@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn ids_derived_from_names_are_stable() {
         assert_eq!(NodeId::from_name(""), NodeId(0x1e92_4b9d_7377_00d7));
-        assert_eq!(HASH_OF_NOTHING, hash64(&[]));
+        assert_eq!(EMPTY_HASH, hash64(&[]));
         assert_eq!(NodeId::from_name("web-1"), NodeId(hash64(b"web-1")));
         assert_ne!(NodeId::from_name("web-1"), NodeId::from_name("web-2"));
     }

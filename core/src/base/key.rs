@@ -91,19 +91,19 @@ fn word(bytes: &[u8]) -> u64 {
 
 /// A borrowed key, for hash map lookups.
 #[derive(Clone, Copy)]
-pub(crate) enum Sought<'a> {
+pub(crate) enum KeyRef<'a> {
     /// A short key, packed by [`words`].
     Inline([u64; 3]),
     Heap(&'a str),
 }
 
-impl<'a> From<&'a str> for Sought<'a> {
+impl<'a> From<&'a str> for KeyRef<'a> {
     fn from(text: &'a str) -> Self {
         words(text.as_bytes()).map_or(Self::Heap(text), Self::Inline)
     }
 }
 
-impl Hash for Sought<'_> {
+impl Hash for KeyRef<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {
             Self::Inline(words) => {
@@ -116,7 +116,7 @@ impl Hash for Sought<'_> {
     }
 }
 
-impl Equivalent<Key> for Sought<'_> {
+impl Equivalent<Key> for KeyRef<'_> {
     fn equivalent(&self, key: &Key) -> bool {
         match (self, key) {
             (Self::Inline(words), Key::Inline(inline)) => *words == inline.words(),
@@ -128,10 +128,10 @@ impl Equivalent<Key> for Sought<'_> {
 
 impl Key {
     /// Borrows this key for a lookup.
-    fn as_key_ref(&self) -> Sought<'_> {
+    fn as_key_ref(&self) -> KeyRef<'_> {
         match self {
-            Self::Inline(inline) => Sought::Inline(inline.words()),
-            Self::Heap(text) => Sought::Heap(text),
+            Self::Inline(inline) => KeyRef::Inline(inline.words()),
+            Self::Heap(text) => KeyRef::Heap(text),
         }
     }
 
@@ -230,7 +230,7 @@ mod tests {
 
         for (key, text) in keys.iter().zip(texts) {
             assert_eq!(key.as_str(), text);
-            assert!(Sought::from(text).equivalent(key));
+            assert!(KeyRef::from(text).equivalent(key));
 
             let bytes = postcard::to_allocvec(key).expect("serialisation succeeds");
             assert_eq!(bytes, postcard::to_allocvec(text).expect("serialisation succeeds"));

@@ -59,8 +59,8 @@ fn largest_message_is_delivered_and_larger_is_rejected() {
 fn full_queue_rejects_transmissions_and_broadcasts() {
     let mut lan = Lan::new(2);
     lan.run(3_000);
-    let subsystems = lan.nodes[&1].machines();
-    let mut broadcast = subsystems.siblings.get().broadcast.clone();
+    let subsystems = lan.nodes[&1].subsystems();
+    let mut broadcast = subsystems.upper.get().broadcast.clone();
 
     let id = MessageId { origin: NodeId(2), epoch: 1, seq: 1 }.into();
     let item = encode_item("t", b"x");

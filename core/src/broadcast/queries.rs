@@ -36,7 +36,7 @@ impl DeliveredQueries {
 
 impl Broadcast {
     /// Broadcasts a query.
-    pub(crate) fn ask(
+    pub(crate) fn send_query(
         &mut self,
         query: Vec<u8>,
         peers: Peers<'_>,
@@ -46,12 +46,12 @@ impl Broadcast {
     }
 
     /// Removes and returns the oldest delivered query.
-    pub(crate) fn next_question(&mut self) -> Option<(MessageId, Duration, Box<[u8]>)> {
+    pub(crate) fn pop_query(&mut self) -> Option<(MessageId, Duration, Box<[u8]>)> {
         self.queries.delivered.pop_front()
     }
 
     /// Emulates a release without queries, which delivers them as ordinary broadcasts.
-    pub(crate) const fn know_no_queries(&mut self) {
+    pub(crate) const fn disable_queries(&mut self) {
         self.queries.is_disabled = true;
     }
 }

@@ -98,7 +98,7 @@ impl Queue {
             transmissions: 0,
             tokens: i64::from(settings.steady_rate()) / BURST_DIVISOR,
             refilled_at: Time::ZERO,
-            has_rate_limit: !settings.follows_receivers(),
+            has_rate_limit: !settings.has_no_rate_limit(),
             tags: MarkerTags(hash64(seed)),
             next_receiver: NodeId::NOBODY,
             batchable: (Vec::new(), Time::ZERO),

@@ -301,7 +301,7 @@ impl Relay {
         let awaits_disk = persists_before_delivery && !cached.is_delivered();
 
         // A node with an incomplete view would skip most of the arc.
-        let has_full_view = bcx.peers.is_settled();
+        let has_full_view = bcx.peers.has_converged();
         if has_full_view && !awaits_disk && self.ring.is_empty(arc, bcx.peers, me) {
             // A leaf of the relay tree keeps no state.
             return self.send_done(key, AckCount::one(bcx.queue.local_hash()), false, bcx);

@@ -26,7 +26,7 @@ use smallvec::SmallVec;
 use super::log::Epoch;
 use super::log::seen::Ranges;
 use super::{BroadcastCtx, Timer};
-use crate::base::collections::one_by_one;
+use crate::base::collections::collect_by_insertion;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 use crate::config::{History, Order, Repair, Rounds};
@@ -119,7 +119,7 @@ impl Poll {
     /// Starts a poll for these messages. Members that were `silent` in the previous poll get one more
     /// attempt.
     fn new(unavailable: Ranges, silent: impl Iterator<Item = NodeId>, now: Time) -> Self {
-        let attempts = one_by_one(silent.map(|id| (id, POLL_ATTEMPTS - 1)));
+        let attempts = collect_by_insertion(silent.map(|id| (id, POLL_ATTEMPTS - 1)));
         Self { started_at: now, unavailable, responded: Vec::new(), attempts, known: 0 }
     }
 
@@ -144,8 +144,8 @@ impl Poll {
 
         self.unavailable.remove(0, state.from.saturating_sub(1));
         let mut held = Ranges::default();
-        if state.low > 0 && state.low <= state.known() {
-            held.add(state.low, state.known());
+        if state.low > 0 && state.low <= state.highest_covered() {
+            held.add(state.low, state.highest_covered());
         }
         for (first, last) in &state.gaps {
             held.remove(*first, *last);
@@ -155,7 +155,7 @@ impl Poll {
         }
 
         if state.more {
-            self.unavailable.remove(state.known() + 1, state.top);
+            self.unavailable.remove(state.highest_covered() + 1, state.top);
         }
     }
 }
@@ -475,7 +475,7 @@ impl Repairs {
         if idle >= bcx.settings().quiet_after && bcx.log.fingerprint(origin) != mark {
             // Peers already compare this high-water mark, so include it now and schedule another exchange.
             self.update_fingerprint(origin, bcx.log);
-            self.marks.sync.find(bcx.cx);
+            self.marks.sync.on_difference_found(bcx.cx);
         }
 
         let has_missing = has_gaps && purpose == Purpose::Tell;

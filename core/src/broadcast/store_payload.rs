@@ -84,7 +84,7 @@ impl Pace {
 impl Broadcast {
     /// Sends a store payload until its receivers acknowledge it or stop responding. A repair that exceeds the
     /// receiver's rate limit is dropped, and the receiver requests it again (rule C12).
-    pub(crate) fn send_parcel(&mut self, update: &StorePayload, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn send_store_payload(&mut self, update: &StorePayload, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let StorePayload { id, to, ref bytes } = *update;
         let rate = cx.config.broadcast.served_rate();
 
@@ -126,7 +126,7 @@ impl Broadcast {
     }
 
     /// Brings store payloads back within their budget. The store must have read those that have arrived.
-    pub(crate) fn evict_parcels(&mut self, cx: &Ctx<'_>) {
+    pub(crate) fn evict_store_payloads(&mut self, cx: &Ctx<'_>) {
         self.log.store_payloads.evict(
             cx.config.broadcast.cache_bytes_max as usize,
             &mut self.log.cache,
@@ -145,12 +145,12 @@ impl Broadcast {
     }
 
     /// Whether there are received payloads that the store has not read.
-    pub(crate) fn has_arrived(&self) -> bool {
+    pub(crate) fn has_store_payloads(&self) -> bool {
         !self.arrived.is_empty()
     }
 
     /// Removes the oldest received store payload, and returns its sender, id and bytes.
-    pub(crate) fn next_arrived(&mut self) -> Option<(NodeId, StoreWrite, &[u8])> {
+    pub(crate) fn pop_store_payload(&mut self) -> Option<(NodeId, StoreWrite, &[u8])> {
         let (from, handle) = self.arrived.pop_front()?;
         let cached = self.log.cache.get(handle)?;
         let Payload::StoreWrite(id) = cached.id else { return None };

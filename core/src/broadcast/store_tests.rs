@@ -66,7 +66,7 @@ fn replication_stall_is_reported_until_writes_replicate() {
     let (mut lan, _) = cluster();
     let stall = |lan: &Lan| lan.nodes[&1].replication_stall(lan.now);
 
-    lan.lost.push(Kind::Publish);
+    lan.dropped_kinds.push(Kind::Publish);
     lan.command(1, Command::Kv(vec![Write::put("k", "v")]));
     lan.run(4_000);
     assert_eq!(stall(&lan), None, "a short outage is no stall");
@@ -77,7 +77,7 @@ fn replication_stall_is_reported_until_writes_replicate() {
         assert!(stall(&lan).is_some_and(|stall| stall >= Duration::from_secs(20)), "{:?}", lan.now);
     }
 
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(15_000);
     assert_eq!((stall(&lan), lan.nodes[&2].kv().get("k")), (None, Some(&b"v"[..])));
 }
@@ -94,9 +94,9 @@ fn batching_is_suspended_for_a_member_that_misses_retransmissions() {
     lan.run(100);
     assert_eq!(lan.nodes[&1].batch_receivers().count(), 0, "only the last call counts");
 
-    lan.lost.push(Kind::Publish);
+    lan.dropped_kinds.push(Kind::Publish);
     broadcast(&mut lan, 3, 8_000);
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(1_000);
     assert!(!may_batch(&mut lan));
 

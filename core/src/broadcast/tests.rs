@@ -91,7 +91,7 @@ fn every_preset_delivers_exactly_once_to_all_members() {
             delivered.sort();
             assert_eq!(delivered, ["a", "b"], "preset {preset} at {id}");
         }
-        assert!(lan.agree(), "the marks are equal");
+        assert!(lan.has_converged(), "the marks are equal");
     }
 }
 
@@ -130,7 +130,7 @@ fn delivery_reports_hop_count() {
 #[test]
 fn paused_member_does_not_keep_message_pending() {
     let mut lan = lan(6, BroadcastConfig::relay());
-    lan.deaf.push(4);
+    lan.inbound_blocked.push(4);
     lan.send_text(1, "a");
     assert_eq!(lan.nodes[&1].pending().messages, 1);
     lan.run(40);
@@ -141,7 +141,7 @@ fn paused_member_does_not_keep_message_pending() {
 #[test]
 fn relay_bypasses_crashed_members() {
     let mut lan = lan(20, BroadcastConfig::relay());
-    lan.deaf = vec![4, 9, 16];
+    lan.inbound_blocked = vec![4, 9, 16];
     lan.send_text(1, "a");
     lan.run(400);
     let without = |id: &u64| lan.delivered(*id) != ["a"];
@@ -159,7 +159,7 @@ fn slow_task_completes_promptly_despite_lost_ack() {
         let late = (2..=20).find(|id| lan.delivered(*id).is_empty()).expect("most members are two hops away");
 
         (2..1_000).find(|now| {
-            lan.deaf = if *now < 70 {
+            lan.inbound_blocked = if *now < 70 {
                 vec![late]
             } else {
                 lost_at.filter(|at| at == now).map_or(vec![], |_| vec![1])
@@ -220,9 +220,9 @@ fn only_lost_fragment_is_retransmitted() {
     assert_eq!(text.len(), 64 << 10);
     lan.send_text(1, &text);
 
-    let wires: Vec<_> = lan.wires.keys().copied().collect();
-    let lost = wires[wires.len() / 2];
-    lan.wires.remove(&lost);
+    let in_flight: Vec<_> = lan.in_flight.keys().copied().collect();
+    let lost = in_flight[in_flight.len() / 2];
+    lan.in_flight.remove(&lost);
     lan.run(3_000);
     assert_eq!(lan.delivered(2), [text]);
 
@@ -238,9 +238,9 @@ fn origin_order_waits_for_earlier_messages() {
     lan.send_text(1, "a");
     lan.run(500);
 
-    lan.lost.push(Kind::Publish);
+    lan.dropped_kinds.push(Kind::Publish);
     lan.send_text(1, "b");
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.send_text(1, "c");
     lan.run(20);
     assert_eq!(lan.delivered(2), ["a"], "c waits for b");
@@ -254,9 +254,9 @@ fn origin_order_waits_for_earlier_messages() {
 fn anti_entropy_repairs_last_message_of_idle_origin() {
     let broadcast = BroadcastConfig { repair: Repair::None, ..BroadcastConfig::bimodal() };
     let mut lan = lan(4, broadcast);
-    lan.lost.push(Kind::Publish);
+    lan.dropped_kinds.push(Kind::Publish);
     lan.send_text(1, "last");
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(1_000);
     assert!(lan.delivered(2).is_empty());
     lan.run(9_000);
@@ -266,7 +266,7 @@ fn anti_entropy_repairs_last_message_of_idle_origin() {
 #[test]
 fn failing_repair_requests_are_paced() {
     let mut lan = lan(5, BroadcastConfig::bimodal());
-    lan.lost.push(Kind::Publish);
+    lan.dropped_kinds.push(Kind::Publish);
     lan.send_text(1, "a");
     lan.run(10_000);
     let asked = lan.sent_count(Kind::Request);
@@ -280,24 +280,24 @@ fn delayed_request_does_not_skip_messages_sent_after_join() {
     lan.start(boot(4, 1), &config(broadcast));
     lan.run(1_000);
 
-    lan.deaf.push(4);
+    lan.inbound_blocked.push(4);
     lan.send_text(1, "a");
     lan.run(10);
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
 
     let is_request =
         |bytes: &[u8]| describe(bytes).is_ok_and(|all| all.kinds().any(|kind| kind == Kind::Request));
     let mut first = None;
     for _ in 0..9_000 {
         lan.run(1);
-        let all = core::mem::take(&mut lan.wires).into_iter();
+        let all = core::mem::take(&mut lan.in_flight).into_iter();
         let (requests, others): (BTreeMap<_, _>, _) = all.partition(|(_, (_, _, bytes))| is_request(bytes));
-        lan.wires = others;
+        lan.in_flight = others;
         first = first.or_else(|| requests.into_values().next());
     }
 
     // The message is now older than the membership age in node 4's delayed request.
-    lan.wires.insert((lan.now, 0), first.expect("node 4 knows of the message"));
+    lan.in_flight.insert((lan.now, 0), first.expect("node 4 knows of the message"));
     lan.run(8_000);
     assert_eq!(lan.delivered(4), ["a"]);
 }
@@ -317,13 +317,13 @@ fn message_evicted_everywhere_is_reported_lost() {
     lan.run(500);
 
     // The messages overflow the origin's cache, and no other member receives them.
-    lan.lost.push(Kind::Publish);
+    lan.dropped_kinds.push(Kind::Publish);
     for _ in 0..100 {
         lan.send_text(1, &"big".repeat(21_000));
         lan.run(100);
     }
 
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.send_text(1, "z");
     lan.run(40_000);
 
@@ -479,12 +479,12 @@ fn restored_mark_is_compared_only_after_origin_rejoins() {
     lan.start(reboot, &config(broadcast.clone()));
     lan.start(boot(2, 2), &config(broadcast.clone()));
     lan.run(60_000);
-    assert!(lan.agree(), "the mark of an origin that is no member differs for ever");
+    assert!(lan.has_converged(), "the mark of an origin that is no member differs for ever");
 
     let before = lan.nodes[&2].roots();
     lan.start(boot(3, 2), &config(broadcast));
     lan.run(60_000);
-    assert!(lan.agree() && lan.nodes[&2].roots()[2] != before[2], "node 2 has learnt the mark");
+    assert!(lan.has_converged() && lan.nodes[&2].roots()[2] != before[2], "node 2 has learnt the mark");
 }
 
 // Rule A1.
@@ -533,7 +533,7 @@ fn mark_of_expired_origin_is_not_compared() {
     // Node 4 does not know the origin, and would reject its high-water mark forever.
     lan.start(boot(4, 2), &config(broadcast));
     lan.run(60_000);
-    assert!(lan.agree(), "the mark of an origin that has gone differs for ever");
+    assert!(lan.has_converged(), "the mark of an origin that has gone differs for ever");
 }
 
 #[test]
@@ -543,7 +543,7 @@ fn messages_of_non_member_are_not_requested() {
         ..BroadcastConfig::relay()
     };
     let mut lan = lan(3, broadcast.clone());
-    lan.lost.push(Kind::Publish);
+    lan.dropped_kinds.push(Kind::Publish);
     lan.send_text(3, "a");
     lan.run(5_000);
 
@@ -570,7 +570,7 @@ fn report_gives_majority_then_all_or_missing_members() {
     assert_eq!(lan.reached(1), [Reached::Majority, Reached::All { without: vec![] }]);
 
     lan.notices.clear();
-    lan.deaf.push(4);
+    lan.inbound_blocked.push(4);
     lan.command(1, report("b"));
     lan.run(2_000);
     assert_eq!(lan.reached(1), [Reached::Majority]);
@@ -624,7 +624,7 @@ fn collector_bypasses_failed_hub() {
     let hub =
         (1..=6).min_by_key(|id| crate::base::id::hash64(&u64::to_le_bytes(*id))).expect("there are members");
     let other = hub % 6 + 1;
-    lan.deaf = vec![hub];
+    lan.inbound_blocked = vec![hub];
     lan.send_text(other, "a");
     lan.run(1_000);
     assert!((1..=6).filter(|id| *id != hub).all(|id| lan.delivered(id) == ["a"]));
@@ -634,10 +634,10 @@ fn collector_bypasses_failed_hub() {
 #[test]
 fn report_completes_despite_lost_acks() {
     let mut lan = lan(3, BroadcastConfig::relay());
-    lan.lost.push(Kind::PublishAck);
+    lan.dropped_kinds.push(Kind::PublishAck);
     lan.command(1, Command::Broadcast(Broadcast::new("t", "a").report(Duration::from_secs(9))));
     lan.run(300);
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(4_000);
     assert_eq!(lan.reached(1), [Reached::Majority, Reached::All { without: vec![] }]);
 }
@@ -645,7 +645,7 @@ fn report_completes_despite_lost_acks() {
 #[test]
 fn push_with_too_few_acks_is_offered_to_more_members() {
     let mut lan = lan(10, BroadcastConfig { repair: Repair::None, ..BroadcastConfig::push_ack() });
-    lan.lost.push(Kind::PublishAck);
+    lan.dropped_kinds.push(Kind::PublishAck);
     lan.send_text(1, "a");
     lan.run(1_300);
     assert!((1..=10).all(|id| lan.delivered(id) == ["a"]));
@@ -661,10 +661,10 @@ fn push_with_too_few_acks_is_offered_to_more_members() {
 #[test]
 fn message_from_unknown_origin_waits_for_member_record() {
     let mut lan = lan(3, BroadcastConfig::bimodal());
-    lan.deaf.push(2);
+    lan.inbound_blocked.push(2);
     lan.start(boot(4, 1), &config(BroadcastConfig::bimodal()));
     lan.run(150);
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     assert!(lan.nodes[&2].member(NodeId(4)).is_none());
     assert!(lan.nodes[&4].member(NodeId(2)).is_some());
 
@@ -737,7 +737,7 @@ fn lagging_member_keeps_sender_at_steady_rate() {
     let accepted = |rate_bytes_max| {
         let mut lan = lan(3, BroadcastConfig { rate_bytes_max, ..BroadcastConfig::relay() });
         for millis in 0..400 {
-            lan.deaf = if millis % 40 < 30 { vec![3] } else { vec![] };
+            lan.inbound_blocked = if millis % 40 < 30 { vec![3] } else { vec![] };
             while lan.nodes[&1].pending().bytes < 1 << 19 {
                 lan.command(1, Command::Broadcast(Broadcast::new("", vec![7; 16 << 10])));
             }
@@ -758,8 +758,8 @@ fn flood_waits_briefly_before_evicting_messages_of_paused_member() {
         BroadcastConfig { cache_bytes_max: 1 << 19, pending_bytes_max: 1 << 17, ..BroadcastConfig::relay() },
     );
 
-    let mut flood = |millis, deaf: &[u64]| {
-        lan.deaf = deaf.to_vec();
+    let mut flood = |millis, inbound_blocked: &[u64]| {
+        lan.inbound_blocked = inbound_blocked.to_vec();
         for _ in 0..millis {
             if lan.nodes[&1].pending().messages == 0 {
                 lan.command(1, Command::Broadcast(Broadcast::new("", vec![7; 16 << 10])));
@@ -779,14 +779,14 @@ fn flood_waits_briefly_before_evicting_messages_of_paused_member() {
 #[test]
 fn paused_member_gets_few_retransmissions_during_flood() {
     let mut lan = lan(2, BroadcastConfig::relay());
-    lan.deaf = vec![2];
+    lan.inbound_blocked = vec![2];
     for _ in 0..200 {
         lan.send_text(1, "a");
     }
     lan.run(90);
     let sent = lan.sent_count(Kind::Publish);
     assert!((200..250).contains(&sent), "200 messages were sent {sent} times");
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(5_000);
     assert_eq!(lan.delivered(2).len(), 200);
 }

@@ -399,13 +399,13 @@ impl BroadcastConfig {
     }
 
     /// Returns whether only congestion control limits the unicast rate.
-    pub(crate) const fn follows_receivers(&self) -> bool {
+    pub(crate) const fn has_no_rate_limit(&self) -> bool {
         self.rate_bytes_max == u32::MAX
     }
 
     /// Returns the rate of the token bucket, in bytes per second.
     pub(crate) const fn steady_rate(&self) -> u32 {
-        if self.follows_receivers() { 16 << 20 } else { self.rate_bytes_max }
+        if self.has_no_rate_limit() { 16 << 20 } else { self.rate_bytes_max }
     }
 
     /// Returns the maximum bytes per second sent to one member in response to its repair requests.

@@ -10,7 +10,7 @@ use super::proposer::{Progress, Stage};
 use super::summary::{Inherited, SummaryPublisher};
 use super::voting::{IncomingRequest, with_trailer};
 use super::{Election, Timer};
-use crate::api::boot::EPOCH_CREDIBLE;
+use crate::api::boot::PLAUSIBLE_EPOCH_END;
 use crate::base::id::NodeId;
 use crate::base::time::{Time, nanos};
 use crate::context::Ctx;
@@ -288,7 +288,7 @@ impl Election {
 
         // All disks may have been lost. Then only the wall clock is above the earlier tokens (rule E5).
         if stage == Stage::PreVote && vote.granted && cx.config.election.durable && !self.has_ballot() {
-            self.proposer.observe_round(self.wall_clock.at(cx.now).min(EPOCH_CREDIBLE - 1));
+            self.proposer.observe_round(self.wall_clock.at(cx.now).min(PLAUSIBLE_EPOCH_END - 1));
         }
 
         match self.proposer.on_vote(from, vote, majority, cx.config.election.lease, cx.now) {

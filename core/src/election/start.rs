@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Election;
 use super::summary::Promises;
-use crate::api::boot::{Boot, EPOCH_CREDIBLE};
+use crate::api::boot::{Boot, PLAUSIBLE_EPOCH_END};
 use crate::base::id::Slot;
 use crate::base::time::{Time, nanos};
 use crate::config::{Config, ElectionMode};
@@ -102,7 +102,7 @@ impl Election {
             return;
         }
 
-        let floor = epoch.max(self.wall_clock.at(cx.now).min(EPOCH_CREDIBLE - 1));
+        let floor = epoch.max(self.wall_clock.at(cx.now).min(PLAUSIBLE_EPOCH_END - 1));
         self.acceptor.floor = self.acceptor.floor.max(floor);
         self.proposer.observe_round(floor);
 

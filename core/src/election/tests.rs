@@ -125,11 +125,11 @@ fn priority_outranks_id_and_can_change_at_runtime() {
 /// 3 during the partition, and the token of the final leader.
 #[track_caller]
 fn partition_and_heal(lan: &mut Lan) -> [u64; 3] {
-    lan.deaf = vec![3];
+    lan.inbound_blocked = vec![3];
     lan.run(30_000);
     let [(2, rival), (3, first)] = lan.leaders()[..] else { panic!("{:?}", lan.leaders()) };
 
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(30_000);
     let (leader, last) = lan.leader();
     assert_eq!(leader, 3);
@@ -238,7 +238,7 @@ fn leader_without_majority_steps_down_when_lease_expires() {
     let mut lan = lease_cluster(3, &config(ElectionMode::Lease));
     let lease = config(ElectionMode::Lease).election.lease;
 
-    lan.deaf = vec![1, 2];
+    lan.inbound_blocked = vec![1, 2];
     let since = lan.now;
     lan.run(4_990);
     lan.run(20);

@@ -352,9 +352,9 @@ impl State {
 
     /// Whether another election can still be won.
     fn can_elect(&self) -> bool {
-        let is_standing = |node: &Node| node.candidate.is_some() && !node.leads(self.now);
+        let is_campaigning = |node: &Node| node.candidate.is_some() && !node.leads(self.now);
         let may_stand = self.budget.elections > 0 && self.nodes.iter().any(|node| !node.has_stood);
-        may_stand || self.nodes.iter().any(is_standing)
+        may_stand || self.nodes.iter().any(is_campaigning)
     }
 }
 

@@ -41,7 +41,7 @@ impl Election {
         cx: &mut Ctx<'_>,
     ) {
         let settings = &cx.config.election;
-        if settings.mode != ElectionMode::Lease || !peers.is_in_group() || !self.electorate.has(self.me) {
+        if settings.mode != ElectionMode::Lease || !peers.is_running() || !self.electorate.has(self.me) {
             return;
         }
         self.release_expired(peers, cx);
@@ -177,7 +177,7 @@ impl Election {
             .sort_by_key(|request| core::cmp::Reverse((request.vote_request.round, request.owner.id)));
         for request in awaiting_disk {
             let is_abandoned = request.from.is_none() && self.proposer.stage == Stage::Idle;
-            if peers.is_in_group() && !is_abandoned {
+            if peers.is_running() && !is_abandoned {
                 self.vote(request, LeaseTrailer::default(), peers, cx);
             }
         }

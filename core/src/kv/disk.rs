@@ -292,7 +292,7 @@ impl Kv {
     }
 
     /// Includes the withheld restored entries in anti-entropy.
-    pub(crate) fn show_restored(&mut self) {
+    pub(crate) fn publish_restored(&mut self) {
         if !core::mem::take(&mut self.disk.is_withheld) {
             return;
         }
@@ -311,7 +311,7 @@ impl Kv {
 
     /// Drops the restored entries, because they belong to another generation. Anti-entropy fetches again
     /// those that peers have.
-    pub(crate) fn leave_aside(&mut self, cx: &mut Ctx<'_>) {
+    pub(crate) fn discard_restored(&mut self, cx: &mut Ctx<'_>) {
         let restored = self.table.range("").filter(|(_, entry)| entry.is_restored);
         let restored: Vec<Key> = restored.map(|(key, _)| key.clone()).collect();
         self.disk.is_withheld = false;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::{Version, hash64};
 use crate::base::key::{ENTRY_BYTES, Key};
 use crate::base::time::Time;
-use crate::wire::{KvItem, KvState, life_of};
+use crate::wire::{KvItem, KvState, ttl_millis};
 
 /// The exclusive upper bound of valid timestamps, in the year 2116.
 pub(super) const TIMESTAMP_END: u64 = 1 << 62;
@@ -80,7 +80,7 @@ impl Entry {
     /// Converts this entry to its form on the wire and on disk.
     pub(super) fn item<'a>(&'a self, key: &'a Key, now: Time) -> KvItem<'a> {
         let hash = self.hash;
-        let rest = life_of(self.until.since(now));
+        let rest = ttl_millis(self.until.since(now));
         let state = match &self.state {
             State::Deleted => KvState::Deleted { rest },
             State::Expired => KvState::Ended { hash, rest },

@@ -22,7 +22,7 @@ pub(super) enum HandOver {
 impl Kv {
     /// Starts the handover. Returns whether the leave must wait for it.
     pub(crate) fn hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
-        let may_have_peers = self.supports_sync && peers.is_in_group() && peers.may_publish().is_ok();
+        let may_have_peers = self.supports_sync && peers.is_running() && peers.may_publish().is_ok();
         if self.table.len() == 0 || !may_have_peers || !self.has_unshared() {
             return false;
         }
@@ -42,7 +42,7 @@ impl Kv {
         self.completeness.is_complete() || self.has_written
     }
 
-    pub(crate) const fn hands_over(&self) -> bool {
+    pub(crate) const fn is_handing_over(&self) -> bool {
         self.hand_over.is_some()
     }
 

@@ -26,7 +26,7 @@ use crate::config::Config;
 use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::reconcile::{Exchange, KV_RECENT, Partner};
-use crate::wire::{Compare, KvPurpose, Reconcile, WAYS};
+use crate::wire::{Compare, KvPurpose, Reconcile, SUB_RANGES};
 
 /// The number of probe intervals after which the initial sync times out.
 const TIMEOUT_PERIODS: u32 = 10;
@@ -91,7 +91,7 @@ pub(super) struct SyncRequest {
     /// The preferred receiver of the next request, usually the member that last sent new entries.
     next: Option<Partner>,
     /// The fingerprints in the last request, and its time.
-    last_request: Option<([u64; WAYS], Time)>,
+    last_request: Option<([u64; SUB_RANGES], Time)>,
     /// A bit for each part that has matched a synced member since an entry was last found missing.
     matched: u16,
     /// The time of the last message from a synced member that supports the initial sync.
@@ -129,7 +129,7 @@ impl Kv {
             // The table has no room for the entries of a response.
             return self.deadlines.arm(Timer::SyncRequest, self.full_until, cx.now);
         }
-        if self.postponement.is_for_repair(cx.now) && !self.hands_over() {
+        if self.postponement.is_for_repair(cx.now) && !self.is_handing_over() {
             return self.deadlines.arm(
                 Timer::SyncRequest,
                 cx.now + cx.config.membership.reconcile_interval,
@@ -139,7 +139,7 @@ impl Kv {
 
         let next = self.sync_request.next.take().filter(|partner| peers.compares_recent(partner.id));
         let partner = next.or_else(|| peers.partner(&mut self.rng, |id| peers.compares_recent(id)));
-        if partner.is_none() && self.hands_over() {
+        if partner.is_none() && self.is_handing_over() {
             return self.end_hand_over(false, cx);
         }
 
@@ -196,7 +196,7 @@ impl Kv {
     }
 
     /// Handles a message of a sync exchange, which also covers recently changed keys.
-    pub(crate) fn on_question(
+    pub(crate) fn on_sync_message(
         &mut self,
         from: Partner,
         message: &Reconcile<'_>,
@@ -230,7 +230,7 @@ impl Kv {
             },
         );
 
-        if !requested.is_empty() && self.hands_over() {
+        if !requested.is_empty() && self.is_handing_over() {
             self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
             self.deadlines.arm(Timer::SyncRequest, cx.now + self.sync_request.retry_delay, cx.now);
         }
@@ -251,7 +251,7 @@ impl Kv {
         let is_complete = response.credit == CREDIT_SYNCED;
         let Some((local, _)) = self.sync_request.last_request else { return };
         let Some(remote) = response.parts() else { return };
-        if !is_complete && !self.hands_over() {
+        if !is_complete && !self.is_handing_over() {
             return;
         }
 
@@ -264,7 +264,7 @@ impl Kv {
         if self.sync_request.matched != u16::MAX {
             // The peer is responding, so reset the backoff.
             self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
-        } else if self.hands_over() {
+        } else if self.is_handing_over() {
             self.end_hand_over(true, cx);
         } else {
             self.become_complete();
@@ -297,8 +297,8 @@ impl Kv {
     /// Completes the sync without confirmation, unless entries were missing recently or a synced member is
     /// still available.
     pub(super) fn on_complete_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
-        if self.has_met_nobody() {
-            // `follow` checks again at the end of each event.
+        if self.awaits_first_contact() {
+            // `try_start_sync` checks again at the end of each event.
             return;
         }
         if peers.others() == 0 && cx.now < self.lone_until {

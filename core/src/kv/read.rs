@@ -156,8 +156,8 @@ impl<'a> Keys<'a> {
     }
 
     /// Whether the initial sync has not started, because this member has reached none of its expected peers.
-    pub(crate) const fn has_met_nobody(self) -> bool {
-        self.kv.has_met_nobody()
+    pub(crate) const fn awaits_first_contact(self) -> bool {
+        self.kv.awaits_first_contact()
     }
 
     /// Returns the number of other members whose release has no KV store.

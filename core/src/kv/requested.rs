@@ -9,7 +9,7 @@ use super::table::Table;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::link::DatagramWriter;
-use crate::reconcile::{self, ItemFate};
+use crate::reconcile::{self, PushResult};
 
 /// The minimum size of an encoded entry without its key and value.
 const HEADER_BYTES_MIN: usize = 4;
@@ -34,9 +34,9 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
         self.entries.into_inner()
     }
 
-    fn push(&self, id: NodeId) -> ItemFate {
+    fn push(&self, id: NodeId) -> PushResult {
         if self.is_full.get() {
-            return ItemFate::TooLong;
+            return PushResult::TooLong;
         }
 
         for (key, entry) in self.table.of_id(id) {
@@ -48,12 +48,12 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
                 self.bytes.set(self.bytes.get() + HEADER_BYTES_MIN + key.as_bytes().len() + value);
             }
         }
-        ItemFate::Empty
+        PushResult::Empty
     }
 }
 
 impl<F: Fn(NodeId) -> bool> reconcile::Table for RequestedKeys<'_, F> {
-    fn push_item(&self, id: NodeId, _: Time, _: &mut DatagramWriter<'_>) -> ItemFate {
+    fn push_item(&self, id: NodeId, _: Time, _: &mut DatagramWriter<'_>) -> PushResult {
         self.push(id)
     }
 }
@@ -78,7 +78,8 @@ mod tests {
         }
 
         let requested = RequestedKeys::new(&table, |_| false);
-        let accepted = table.range("").take_while(|(key, _)| requested.push(id_of(key)) != ItemFate::TooLong);
+        let accepted =
+            table.range("").take_while(|(key, _)| requested.push(id_of(key)) != PushResult::TooLong);
         assert_eq!(accepted.count(), 33);
 
         let entries = requested.into_entries().into_iter().map(|(_, entry)| entry);

@@ -47,7 +47,7 @@ impl UnsentWrites {
 
 impl Kv {
     /// Whether there are unsent writes or payloads.
-    pub(crate) fn has_to_send(&self) -> bool {
+    pub(crate) fn has_outgoing(&self) -> bool {
         !self.unsent.keys.is_empty() || !self.outgoing.is_empty()
     }
 
@@ -58,7 +58,7 @@ impl Kv {
     }
 
     /// Removes and returns the next payload for the relay.
-    pub(crate) fn pop_parcel(&mut self) -> Option<StorePayload> {
+    pub(crate) fn pop_outgoing(&mut self) -> Option<StorePayload> {
         self.outgoing.pop_front()
     }
 

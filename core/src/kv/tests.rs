@@ -103,10 +103,10 @@ fn converged_replicas_start_no_exchanges() {
 #[test]
 fn anti_entropy_repairs_lost_write() {
     let mut lan = lan(5);
-    lan.deaf = Vec::from([4]);
+    lan.inbound_blocked = Vec::from([4]);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(60);
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.nodes.get_mut(&1).expect("the node is running");
     lan.run(15_000);
     assert!(lan.all_have("k", Some("a")), "{:?}", lan.values("k"));
@@ -135,11 +135,11 @@ fn value_survives_restart_of_writer_and_can_be_overwritten() {
 #[test]
 fn delete_wins_even_if_deleter_never_saw_the_value() {
     let mut lan = lan(3);
-    lan.lost = Vec::from([Kind::Publish]);
+    lan.dropped_kinds = Vec::from([Kind::Publish]);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(20);
     assert_eq!(lan.kv(2, [Write::delete("k")]).1, 0);
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(10_000);
     assert!(lan.all_have("k", None), "{:?}", lan.values("k"));
 }
@@ -170,9 +170,9 @@ fn values_and_tombstones_survive_cluster_restart() {
 #[test]
 fn expiry_leaves_tombstone_that_hides_older_value() {
     let mut lan = lan(3);
-    lan.deaf = Vec::from([3]);
+    lan.inbound_blocked = Vec::from([3]);
     lan.kv(1, [Write::put("k", "old")]);
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(10);
 
     lan.kv(2, [Write::put("k", "new").ttl(Duration::from_secs(5))]);
@@ -352,19 +352,19 @@ fn syncing_members_do_not_complete_each_others_sync() {
     lan.run(3_000);
 
     // The only member with the key does not respond, so the other three have equal tables.
-    lan.lost = Vec::from([Kind::Compare, Kind::Publish]);
+    lan.dropped_kinds = Vec::from([Kind::Compare, Kind::Publish]);
     for id in 2..=4 {
         lan.restart_kv_member(id, false, &config());
     }
     lan.run(200);
-    lan.lost.clear();
-    lan.deaf = Vec::from([1]);
+    lan.dropped_kinds.clear();
+    lan.inbound_blocked = Vec::from([1]);
     lan.run(3_000);
 
     let newcomers = || (2..=4).map(|id| lan.nodes[&id].kv());
     assert!(newcomers().all(|keys| keys.get("flag").is_none() && !keys.is_complete()));
 
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(10_000);
     assert!(lan.all_have("flag", Some("on")), "{:?}", lan.values("flag"));
 }
@@ -377,14 +377,14 @@ fn leave() -> Command {
 #[test]
 fn leaving_member_hands_over_unreplicated_keys() {
     let mut lan = lan(3);
-    lan.lost = Vec::from([Kind::Publish]);
+    lan.dropped_kinds = Vec::from([Kind::Publish]);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(3);
 
     lan.command(1, leave());
     assert_eq!(lan.nodes[&1].phase(), crate::Phase::Leaving);
     lan.run(3);
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     let late = Command::Kv(Vec::from([Write::put("k", "b")]));
     assert_eq!(lan.refused(1, late), Rejected::Leaving);
 
@@ -492,7 +492,7 @@ fn expiry_is_reported_if_delete_arrives_before_tick() {
     // Node 2 is paused past the expiry, and receives the delete before its next tick.
     let mut late = lan.nodes.remove(&2).expect("the node is running");
     lan.now = lan.now + Duration::from_millis(100);
-    let arrived = core::mem::take(&mut lan.wires).into_values();
+    let arrived = core::mem::take(&mut lan.in_flight).into_values();
     let own_addr = late.addr();
     for (from, _, bytes) in arrived.filter(|(_, to, _)| *to == own_addr) {
         late.handle(Event::Datagram { from, bytes: &bytes }, lan.now);
@@ -648,12 +648,12 @@ fn reverted_clock_jump_does_not_affect_later_conflicts() {
     lan.run(1_000);
     lan.command(1, Command::SetWallClock { nanos: lan.now.as_nanos() });
 
-    lan.deaf = vec![1, 2];
+    lan.inbound_blocked = vec![1, 2];
     for (id, value) in [(1, "earlier"), (2, "later")] {
         lan.kv(id, [Write::put("k", value)]);
         lan.run(100);
     }
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(10_000);
     assert!(lan.all_have("k", Some("later")));
 }

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Kv;
 use super::entry::{EXPIRY_MAX, Entry, TIMESTAMP_END};
-use crate::api::boot::EPOCH_CREDIBLE;
+use crate::api::boot::PLAUSIBLE_EPOCH_END;
 use crate::api::command::{Answer, Expect, Unchanged, Write};
-use crate::base::collections::one_by_one;
+use crate::base::collections::collect_by_insertion;
 use crate::base::id::Version;
 use crate::base::key::Key;
 use crate::base::time::{Time, WallClock};
@@ -27,7 +27,7 @@ pub(super) struct TimestampSource {
 
 impl TimestampSource {
     pub(super) fn new(epoch: u64, since: Time) -> Self {
-        Self { wall_clock: WallClock::new(epoch.min(EPOCH_CREDIBLE), since), last: 0 }
+        Self { wall_clock: WallClock::new(epoch.min(PLAUSIBLE_EPOCH_END), since), last: 0 }
     }
 
     /// Returns the estimated wall clock in nanoseconds since 1970.
@@ -66,7 +66,7 @@ impl Kv {
         cx: &Ctx<'_>,
     ) -> Result<Answer, Rejected> {
         peers.may_write()?;
-        if self.hands_over() {
+        if self.is_handing_over() {
             return Err(Rejected::Leaving);
         }
         let has_condition = writes.iter().any(|write| write.expect != Expect::Anything);
@@ -75,14 +75,14 @@ impl Kv {
         }
 
         let value_of = |key: &str| self.table.get(key).filter(|entry| entry.value(cx.now).is_some());
-        let mut last = Write::last_of_each(writes, |key| value_of(key).map(Entry::version))?;
+        let mut last = Write::last_per_key(writes, |key| value_of(key).map(Entry::version))?;
         if unchanged == Unchanged::Skip {
             last.retain(|_, write| !self.is_unchanged(write, cx.now));
             if last.is_empty() {
                 return Ok(Answer::Kv { version: self.first_version(writes), replaced: 0 });
             }
         }
-        Write::must_fit(last.values().copied())?;
+        Write::check_total_size(last.values().copied())?;
         let replaced = last.keys().filter(|key| value_of(key).is_some()).count();
 
         // A syncing member cannot know which values it replaces, so it must assume that they are permanent.
@@ -98,7 +98,7 @@ impl Kv {
             None => Entry::deleted(stamp, cx.now + cx.config.store.kv_grace),
         };
         let entries: BTreeMap<Key, Entry> =
-            one_by_one(last.into_iter().map(|(key, write)| (key.into(), entry_of(write))));
+            collect_by_insertion(last.into_iter().map(|(key, write)| (key.into(), entry_of(write))));
         self.check_quota(&entries, cx.config.store.quota_bytes as usize)?;
 
         for (key, entry) in entries {
@@ -127,13 +127,13 @@ impl Kv {
         let current = entry.and_then(|entry| Some((entry.value(now)?, entry.until)));
         self.completeness.is_complete()
             && !entry.is_some_and(|entry| entry.is_restored)
-            && write.repeats(current)
+            && write.is_no_op(current)
     }
 
     fn check_quota(&self, entries: &BTreeMap<Key, Entry>, max: usize) -> Result<(), Rejected> {
         let replaced = entries.keys().filter_map(|key| Some(self.table.get(key.as_str())?.bytes(key)));
         let new: usize = entries.iter().map(|(key, entry)| entry.bytes(key)).sum();
         let before = self.table.bytes();
-        Write::must_have_room(before, before + new - replaced.sum::<usize>(), max)
+        Write::check_quota(before, before + new - replaced.sum::<usize>(), max)
     }
 }

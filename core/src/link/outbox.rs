@@ -190,7 +190,7 @@ impl Outbox {
         })
     }
 
-    pub(crate) fn ask_for_seed(&mut self) {
+    pub(crate) fn request_reseed(&mut self) {
         self.entries.push(Entry::Reseed);
     }
 

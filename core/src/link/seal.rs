@@ -32,7 +32,7 @@ pub(crate) use key_selection::Receiver;
 use notice_limit::NoticeLimiter;
 use replay::{ReplayFilter, Seen};
 use rotation::Rotations;
-pub(crate) use rotation::{ended, has_it_or_later, lacks};
+pub(crate) use rotation::{has_key_or_successor, keys_to_retire, missing_key};
 
 /// This node's encryption state: its keys, replay filter and key rotations.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -63,19 +63,19 @@ struct InboundDatagram {
 #[derive(Debug)]
 pub(crate) enum Opened {
     /// The datagram arrived unencrypted, so the caller uses the original bytes.
-    AsItCame,
+    Unencrypted,
     /// The datagram was decrypted into `bytes`. Return the buffer with [`Seal::reuse`].
-    Plain { bytes: Vec<u8>, age: Age },
+    Decrypted { bytes: Vec<u8>, freshness: Freshness },
 }
 
 /// Whether an authenticated datagram is fresh or may be a replay (rule F5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Age {
+pub(crate) enum Freshness {
     /// The datagram is meant for this process and has not arrived before.
-    New,
+    Fresh,
     /// The datagram has arrived before, or was encrypted for an earlier process of this member. Its
     /// incarnation is erased, so only its requests are handled.
-    Old,
+    Stale,
 }
 
 impl Seal {
@@ -104,12 +104,12 @@ impl Seal {
     }
 
     /// Returns whether it is time to check which members are missing a new key.
-    pub(crate) fn must_look(&self, now: Time) -> bool {
+    pub(crate) fn is_rotation_check_due(&self, now: Time) -> bool {
         self.rotations.is_due(&self.keyring, now)
     }
 
     /// Records the result of a rotation check: the keys to retire, and whether all members have the new keys.
-    pub(crate) fn has_looked(
+    pub(crate) fn finish_rotation_check(
         &mut self,
         retired: Vec<KeyId>,
         all_have_new_keys: bool,
@@ -139,8 +139,8 @@ impl Seal {
     }
 
     /// Returns the key that this node uses for a member that accepts the keys `accepted`.
-    pub(crate) fn key_with(&self, accepted: &KeyIds) -> Option<KeyId> {
-        let local = self.keyring.lines();
+    pub(crate) fn shared_key(&self, accepted: &KeyIds) -> Option<KeyId> {
+        let local = self.keyring.entries();
         key_selection::first_shared(local, accepted).map(|index| local[index].id())
     }
 
@@ -162,17 +162,17 @@ impl Seal {
 
         let mut is_for_process = false;
         let opened = if key == KeyId::UNSEALED {
-            Opened::AsItCame
+            Opened::Unencrypted
         } else {
             let secret = self.keyring.key(key).ok_or(DecodeError::UnknownKey(key))?;
             let sealed_for = datagram::open(secret, bytes, &mut self.buffer)?;
 
-            let age = self.check_freshness(bytes, key, sealed_for == boot, now)?;
-            is_for_process = age == Age::New && sealed_for == boot;
-            if age == Age::Old && !wire::mark_stale(&mut self.buffer) {
+            let freshness = self.check_freshness(bytes, key, sealed_for == boot, now)?;
+            is_for_process = freshness == Freshness::Fresh && sealed_for == boot;
+            if freshness == Freshness::Stale && !wire::mark_stale(&mut self.buffer) {
                 return Err(DecodeError::Repeated);
             }
-            Opened::Plain { bytes: core::mem::take(&mut self.buffer), age }
+            Opened::Decrypted { bytes: core::mem::take(&mut self.buffer), freshness }
         };
 
         let (sender, boot) = wire::sender(bytes);
@@ -182,17 +182,17 @@ impl Seal {
 
     /// Determines whether an authenticated datagram is fresh. `is_for_process` is true if the datagram was
     /// encrypted for this process.
-    fn check_freshness(
+    fn check_age(
         &mut self,
         bytes: &[u8],
         key: KeyId,
         is_for_process: bool,
         now: Time,
-    ) -> Result<Age, DecodeError> {
+    ) -> Result<Freshness, DecodeError> {
         let (receiver, sequence) = wire::receiver_and_sequence(bytes);
         let is_addressed_here = is_for_process || receiver == NodeId::NOBODY;
         if !is_addressed_here {
-            return Ok(Age::Old);
+            return Ok(Freshness::Stale);
         }
 
         match self.replay_filter.observe(
@@ -201,14 +201,14 @@ impl Seal {
             (key, datagram::tag_prefix(bytes)),
             now,
         ) {
-            Seen::Never => Ok(Age::New),
-            Seen::Before => Ok(Age::Old),
+            Seen::Never => Ok(Freshness::Fresh),
+            Seen::Before => Ok(Freshness::Stale),
             Seen::WithOtherKey => Err(DecodeError::Repeated),
         }
     }
 
     /// Evicts the replay state of processes that are not members, if the replay filter is full.
-    pub(crate) fn forget(&mut self, is_member: impl Fn(NodeId, u64) -> bool) {
+    pub(crate) fn evict_non_members(&mut self, is_member: impl Fn(NodeId, u64) -> bool) {
         if self.replay_filter.is_full() {
             self.replay_filter.evict_non_members(is_member);
         }
@@ -256,7 +256,7 @@ impl Seal {
         find_receiver: &impl Fn(NodeId) -> Receiver,
         notify: &mut impl FnMut(Notice<'static>),
     ) -> (Range<usize>, u64) {
-        let local = self.keyring.lines();
+        let local = self.keyring.entries();
 
         // A response uses the key of its request (rule F3).
         if let Some(inbound) = self.inbound.filter(|inbound| inbound.sender == to)
@@ -266,7 +266,7 @@ impl Seal {
         }
 
         let receiver = find_receiver(to);
-        if let Some(accepted) = receiver.reads {
+        if let Some(accepted) = receiver.accepted_keys {
             let is_shared = key_selection::first_shared(local, &accepted).is_some();
             if self.notice_limiter.should_report_mismatch(to, accepted, is_shared) {
                 notify(Notice::NoSharedKey { id: to, keys: accepted });
@@ -278,7 +278,7 @@ impl Seal {
 
     /// Encrypts a finished datagram that is sent separately from the outbox. Returns one copy per keyring
     /// entry, because the receiver's keys are unknown.
-    pub(crate) fn seal_apart(&self, datagram: &[u8]) -> Vec<Vec<u8>> {
+    pub(crate) fn seal_standalone(&self, datagram: &[u8]) -> Vec<Vec<u8>> {
         let plain = 0..datagram.len() - wire::CRC_BYTES;
         let sealed = |key_entry: &KeyEntry| match key_entry {
             KeyEntry::Unsealed => Some(datagram.to_vec()),
@@ -289,7 +289,7 @@ impl Seal {
                 Some(bytes.split_off(sealed.start))
             }
         };
-        self.keyring.lines().iter().filter_map(sealed).collect()
+        self.keyring.entries().iter().filter_map(sealed).collect()
     }
 }
 
@@ -314,7 +314,7 @@ impl Outbox {
             let carries_key = wire::carries_key(&arena[bytes.clone()]);
             let plain = bytes.clone();
 
-            let copies = seal.keyring.lines()[selected].iter().filter_map(|key_entry| {
+            let copies = seal.keyring.entries()[selected].iter().filter_map(|key_entry| {
                 let bytes = match key_entry {
                     KeyEntry::Locked(_) => return None,
                     // A key must never be sent unencrypted.
@@ -365,7 +365,7 @@ impl Keyring {
     pub fn seal(&self, datagram: &[u8], boot: u64) -> Vec<u8> {
         let mut bytes = datagram.to_vec();
         let key = self
-            .lines()
+            .entries()
             .iter()
             .find_map(|key_entry| if let KeyEntry::Key(key) = key_entry { Some(key) } else { None });
         let Some(key) = key else { return bytes };

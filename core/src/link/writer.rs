@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 
 use super::outbox::{Entry, Outbox, UnfinishedDatagram};
 use crate::base::id::NodeId;
-use crate::wire::{self, HeaderPrefix, Known, Message, Put as _};
+use crate::wire::{self, HeaderPrefix, Message, Put as _, TypedMessage};
 
 /// The minimum free space for which a datagram is reopened for piggybacking.
 const PIGGYBACK_BYTES_MIN: usize = 16;
@@ -124,7 +124,7 @@ impl DatagramWriter<'_> {
     }
 
     /// Adds a message like [`push`](Self::push), without dispatching on its kind.
-    pub(crate) fn push_known(&mut self, message: &impl Known) -> bool {
+    pub(crate) fn push_typed(&mut self, message: &impl TypedMessage) -> bool {
         push(&mut self.out.arena, self.end, |arena| message.encode_whole(arena))
     }
 

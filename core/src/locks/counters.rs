@@ -107,7 +107,8 @@ impl Counters {
 
     /// Handles the first claim of a name. Returns whether that frees the other names of its counter.
     pub(super) fn on_first_claim(&mut self, index: u16) -> bool {
-        let Some(locks) = self.unclaimed.get_mut(&index).filter(|locks| locks.count < Counter::MANY) else {
+        let Some(locks) = self.unclaimed.get_mut(&index).filter(|locks| locks.count < Counter::SATURATED)
+        else {
             return false;
         };
         locks.count -= 1;
@@ -223,9 +224,9 @@ mod tests {
             counters.summary.counters().next().map(|(_, counter)| (counter.count, counter.leases))
         };
 
-        assert_eq!(change(70, [0, 1]), Some((Counter::MANY, 1)));
-        assert_eq!(change(1, [1, 4]), Some((Counter::MANY, 4)));
-        assert_eq!(change(1, [4, 0]), Some((Counter::MANY, 1)));
+        assert_eq!(change(70, [0, 1]), Some((Counter::SATURATED, 1)));
+        assert_eq!(change(1, [1, 4]), Some((Counter::SATURATED, 4)));
+        assert_eq!(change(1, [4, 0]), Some((Counter::SATURATED, 1)));
         assert_eq!(change(9, [1, 0]), Some((60, 1)));
         assert_eq!(change(60, [1, 0]), None);
     }

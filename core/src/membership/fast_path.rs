@@ -16,7 +16,7 @@ use crate::wire::{Ack, Header, LoneProbe, Trust};
 impl Membership {
     /// Returns whether a probe qualifies for the fast path. If it does, this updates the sender's last-heard
     /// time; otherwise it has no effect.
-    pub(crate) fn hears_settled(
+    pub(crate) fn try_fast_path(
         &mut self,
         header: &Header,
         probe: &LoneProbe,
@@ -26,14 +26,14 @@ impl Membership {
         let members = &mut self.members;
         members.phase == Phase::Running
             && members.root() == probe.roots[usize::from(MEMBERS)]
-            && members.sync.rests()
+            && members.sync.is_idle()
             && self.contacts.joined
             && header.sender != members.local.id
             && members.table.touch_if_steady(header, from, cx.now)
     }
 
     /// Handles a probe that qualifies for the fast path.
-    pub(crate) fn on_settled_probe(
+    pub(crate) fn on_fast_path_probe(
         &mut self,
         header: &Header,
         probe: LoneProbe,
@@ -47,9 +47,9 @@ impl Membership {
         }
 
         if probe.is_ping {
-            let kv = cx.kv.to_answer(probe.kv.is_some());
+            let kv = cx.kv.for_ack(probe.kv.is_some());
             let mut datagram = cx.datagram(from, header.sender);
-            datagram.push_known(&Ack { seq: probe.seq, roots: Some(probe.roots), kv });
+            datagram.push_typed(&Ack { seq: probe.seq, roots: Some(probe.roots), kv });
             datagram.send();
             members.note_pinger(header.sender);
         } else {

@@ -111,7 +111,7 @@ impl Peers<'_> {
 
         match envelope {
             Forwarding::Forward(Forward { to, .. }) => {
-                if !self.is_in_group() {
+                if !self.is_running() {
                     return None;
                 }
                 let addr = self.receiver(to)?;

@@ -22,7 +22,7 @@ use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer as CommandResult;
 use crate::api::roster_ref::RosterRef;
-use crate::base::id::{Incarnation, MemberState, NodeId, Rank, is_group};
+use crate::base::id::{Incarnation, MemberState, NodeId, Rank, is_multicast_or_broadcast};
 use crate::base::limits::{NAME_RELAYS_MAX, RIVALS_TOLD_MAX};
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
@@ -206,7 +206,7 @@ impl Membership {
                 .contacts
                 .others(self.members.local.addr)
                 .map(|contact| contact.addr)
-                .partition(|addr| is_group(addr.ip()));
+                .partition(|addr| is_multicast_or_broadcast(addr.ip()));
 
             let Some(waiting) = &mut self.id_claim.waiting else { return };
             let polls_multicast = !groups.is_empty();
@@ -301,7 +301,7 @@ impl Membership {
 
     /// Handles a datagram sent under this node's id, and every datagram while the node waits for its id. It
     /// uses only messages about the id and responses from the addresses that it has asked.
-    pub(crate) fn on_name_datagram(
+    pub(crate) fn on_id_datagram(
         &mut self,
         datagram: &Datagram<'_>,
         from: SocketAddr,
@@ -325,7 +325,7 @@ impl Membership {
 
         let is_running_duplicate = is_own && header.incarnation != Incarnation::NONE;
         for (index, message) in datagram.messages.enumerate() {
-            let is_standalone = message.as_ref().is_ok_and(|message| message.kind().stands_alone());
+            let is_standalone = message.as_ref().is_ok_and(|message| message.kind().is_standalone());
             if is_standalone && index > 0 {
                 cx.stats.dropped_invalid += 1;
                 continue;
@@ -446,7 +446,7 @@ impl Membership {
             incarnation: entry.incarnation(),
             boot: rank.map_or(0, |rank| rank.boot),
             seniority: rank.map_or(u64::MAX, |rank| rank.seniority),
-            addr: entry.addr().unwrap_or(Holder::NOWHERE),
+            addr: entry.addr().unwrap_or(Holder::UNKNOWN_ADDR),
         })
     }
 
@@ -599,7 +599,7 @@ impl Membership {
     /// member relays the challenge to the address in its table.
     pub(super) fn challenge_self(&mut self, cx: &mut Ctx<'_>) {
         if self.members.phase != Phase::Running
-            || self.awaits_seed()
+            || self.awaits_reseed()
             || self.members.local.addr.ip().is_unspecified()
         {
             return;
@@ -627,17 +627,17 @@ impl Membership {
     pub(super) fn request_reseed(&mut self, reseed: PendingReseed, cx: &mut Ctx<'_>) {
         if self.id_claim.reseed.is_none() {
             self.id_claim.reseed = Some(reseed);
-            cx.out.ask_for_seed();
+            cx.out.request_reseed();
         }
     }
 
     /// Returns whether sending is suspended until the driver supplies a new random seed.
-    pub(crate) const fn awaits_seed(&self) -> bool {
+    pub(crate) const fn awaits_reseed(&self) -> bool {
         self.id_claim.reseed.is_some()
     }
 
     /// Defers a leave until the new random seed arrives, because nothing can be sent before then.
-    pub(crate) fn leave_later(&mut self, within: Duration) -> Result<CommandResult, Rejected> {
+    pub(crate) fn defer_leave(&mut self, within: Duration) -> Result<CommandResult, Rejected> {
         let Some(reseed) = self.id_claim.reseed.as_mut().filter(|reseed| reseed.leave.is_none()) else {
             return Err(Rejected::Leaving);
         };

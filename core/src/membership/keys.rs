@@ -32,17 +32,19 @@ impl Members {
         others.map(Entry::key_ids)
     }
 
-    /// Picks up to `count` random responsive members whose key ids satisfy `lacks`, with their addresses.
+    /// Picks up to `count` random responsive members whose key ids satisfy `is_missing_key`, with their addresses.
     pub(crate) fn choose_lacking(
         &mut self,
         count: usize,
-        lacks: impl Fn(&KeyIds) -> bool,
+        is_missing_key: impl Fn(&KeyIds) -> bool,
     ) -> Vec<(NodeId, SocketAddr)> {
         let Self { table, rng, .. } = self;
         let mut chosen = Vec::new();
         let is_lacking = |entry: Entry<'_>| {
             let is_responsive = entry.state() == MemberState::Alive && entry.reach().failed_probes == 0;
-            is_responsive && !entry.needs_record() && entry.key_ids().is_some_and(|reads| lacks(&reads))
+            is_responsive
+                && !entry.needs_record()
+                && entry.key_ids().is_some_and(|reads| is_missing_key(&reads))
         };
         table.choose_where(count, rng, &mut chosen, is_lacking);
 
@@ -58,8 +60,8 @@ impl Members {
     /// Returns the information that the link layer needs to encrypt a datagram for a member.
     pub(crate) fn receiver(&self, id: NodeId) -> Receiver {
         let Some(entry) = self.table.get(id) else { return Receiver::UNKNOWN };
-        let answers =
+        let is_responsive =
             entry.state() == MemberState::Alive && entry.reach().failed_probes == 0 && !entry.needs_record();
-        Receiver { boot: entry.process(), reads: entry.key_ids(), answers }
+        Receiver { boot: entry.process(), accepted_keys: entry.key_ids(), is_responsive }
     }
 }

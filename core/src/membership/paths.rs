@@ -147,7 +147,7 @@ impl Members {
         let keyring = cx.link.seal.as_ref().map(|seal| seal.keyring()).filter(|keys| keys.reads_unsealed());
         let ack = MESSAGE_BYTES + SHORT_ACK_BYTES;
         let fits = keyring.map_or(response_limit(len) >= ack, |keys| {
-            len >= keys.lines().len() * (ENVELOPE_BYTES_MAX + ack)
+            len >= keys.entries().len() * (ENVELOPE_BYTES_MAX + ack)
         });
 
         if fits && let Some(reach) = self.table.get(source.sender).map(Entry::reach) {
@@ -286,7 +286,7 @@ impl Membership {
             if self.members.table.get(record.id()).is_some_and(|entry| entry.reach().uses_path) {
                 self.detector.prober.note_path_validated(record.id());
             }
-            self.on_silent(record.id());
+            self.probe_soon(record.id());
             let source = Source { trust: Trust::Validated, delta: false, ..*source };
             self.on_record(record, &source, &mut Reply::default(), cx);
         } else if is_validated {
@@ -315,7 +315,7 @@ impl Membership {
     /// Uses a path before the advertised address has been tried, because a join has succeeded over it.
     pub(super) fn use_join_path(&mut self, id: NodeId, at: SocketAddr) {
         self.members.table.set_reach(id, Reach { path: Some(at), uses_path: true, ..Reach::default() });
-        self.on_silent(id);
+        self.probe_soon(id);
     }
 }
 

@@ -106,7 +106,7 @@ pub(super) fn are_conflicting(one: Record<'_>, other: Record<'_>) -> bool {
 pub(super) fn content_change(stored: Record<'_>, new: Record<'_>) -> Option<MemberChange> {
     if stored.boot() != new.boot() {
         Some(MemberChange::Restarted)
-    } else if stored.described() != new.described() {
+    } else if stored.visible_fields() != new.visible_fields() {
         Some(MemberChange::Updated)
     } else {
         None

@@ -196,7 +196,7 @@ impl Membership {
 
     /// Sends the response to a fully processed datagram. An unvalidated address gets no more bytes than it
     /// sent (rule F6).
-    pub(crate) fn answer(&mut self, arrival: &Arrival, cx: &mut Ctx<'_>) {
+    pub(crate) fn respond(&mut self, arrival: &Arrival, cx: &mut Ctx<'_>) {
         let Arrival { source, ref reply, len, .. } = *arrival;
         let Reply { ack, has_kv, local_update, wants_record, verdict, challenge, .. } = *reply;
         if ack.is_some() && self.members.is_leaving_with(source.sender) {
@@ -235,7 +235,7 @@ impl Membership {
         let is_elsewhere =
             self.members.needs_path_validation(&source) || self.members.is_new_candidate(&source);
         let roots = (known && !wants_record && !is_elsewhere).then(|| self.members.roots(cx));
-        let kv = cx.kv.to_answer(has_kv);
+        let kv = cx.kv.for_ack(has_kv);
         let credit = cx.config.membership.reconcile_credit;
         let now = cx.now;
 

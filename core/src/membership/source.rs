@@ -40,7 +40,7 @@ pub(crate) struct Arrival {
 }
 
 impl Arrival {
-    pub(crate) const fn standing(&self) -> Trust {
+    pub(crate) const fn trust(&self) -> Trust {
         self.source.trust
     }
 

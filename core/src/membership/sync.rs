@@ -10,7 +10,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::link::DatagramWriter;
-use crate::reconcile::{self, ItemFate, MEMBERS, Partner, TABLES};
+use crate::reconcile::{self, MEMBERS, Partner, PushResult, TABLES};
 use crate::wire::{Reconcile, Trust};
 
 /// Adapts the member table to [`reconcile::Table`].
@@ -25,9 +25,9 @@ impl reconcile::Table for Items<'_> {
     /// A Down or Left verdict precedes the record, so that the receiver never considers the member Alive in
     /// between. A suspicion or refutation follows the record, which may be new to the receiver. Without it, a
     /// node that joins during a suspicion would consider the suspect alive for longer than its peers do.
-    fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> ItemFate {
+    fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> PushResult {
         let entry = self.table.get(id).filter(|entry| !entry.is_guard());
-        let Some(entry) = entry else { return ItemFate::Empty };
+        let Some(entry) = entry else { return PushResult::Empty };
 
         let build_verdict = if entry.is_live() { live_verdict_of } else { verdict_of };
         let verdict = build_verdict(entry, self.suspicions, now);
@@ -36,7 +36,7 @@ impl reconcile::Table for Items<'_> {
         let fits = before.is_none_or(|verdict| datagram.push(&verdict.into()))
             && entry.parts().is_none_or(|record| record.message(|parts| datagram.push_parts(parts)))
             && after.is_none_or(|verdict| datagram.push(&verdict.into()));
-        if fits { ItemFate::Packed } else { ItemFate::TooLong }
+        if fits { PushResult::Packed } else { PushResult::TooLong }
     }
 }
 
@@ -72,7 +72,7 @@ impl Members {
         let chosen = self.choose(1, self.local.id);
         if let Some((id, addr)) = chosen.first().and_then(|id| Some((*id, self.table.get(*id)?.send_addr()?)))
         {
-            self.sync.go_on(&self.table, Partner { id, addr }, cx);
+            self.sync.exchange_now(&self.table, Partner { id, addr }, cx);
         }
         self.chosen = chosen;
     }

@@ -154,7 +154,7 @@ impl Table {
 
     #[inline(never)]
     fn find_uncached(&self, id: NodeId) -> Option<u32> {
-        if self.lookup_cache.lacks(id) { None } else { self.by_position.find(id, &self.rows) }
+        if self.lookup_cache.is_absent(id) { None } else { self.by_position.find(id, &self.rows) }
     }
 
     /// Finds an entry's row, and caches the result for later lookups.

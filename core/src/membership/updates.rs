@@ -42,7 +42,7 @@ impl Members {
     /// Records that reconciliation has found a difference.
     pub(super) fn note_reconciled_change(&mut self, cx: &mut Ctx<'_>) {
         cx.stats.reconciled_changes += 1;
-        self.sync.find(cx);
+        self.sync.on_difference_found(cx);
     }
 
     /// Whether updates are queued.

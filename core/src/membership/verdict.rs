@@ -18,13 +18,13 @@ use crate::wire::{Alive, Delta, Messages, Record, RecordBuffer, Trust, Verdict};
 impl Members {
     /// Prefetches the table entries for the records in `messages`.
     #[inline]
-    pub(crate) fn expect_records(&self, messages: &Messages<'_>) {
-        self.table.read_ahead(messages.records().filter_map(Record::peek).map(|(id, _)| id));
+    pub(crate) fn prefetch_records(&self, messages: &Messages<'_>) {
+        self.table.prefetch(messages.records().filter_map(Record::peek).map(|(id, _)| id));
     }
 
     /// Consumes the leading records that differ from the stored ones at most in their incarnation. Returns
     /// their number.
-    pub(crate) fn take_repeated(
+    pub(crate) fn consume_known_records(
         &mut self,
         arrival: &Arrival,
         messages: &mut Messages<'_>,
@@ -348,7 +348,7 @@ impl Membership {
                 cx,
             );
         } else if source.delta {
-            self.members.sync.find(cx);
+            self.members.sync.on_difference_found(cx);
         }
     }
 

@@ -74,7 +74,7 @@ impl Members {
         self.deadlines.at(Timer::Probation(id))
     }
 
-    pub(crate) fn doubts_nobody(&self) -> bool {
+    pub(crate) fn has_no_suspects(&self) -> bool {
         self.suspicions.is_empty() && !self.deadlines.keys().any(|timer| matches!(timer, Timer::Probation(_)))
     }
 
@@ -97,17 +97,17 @@ impl Members {
 
 impl Membership {
     /// Returns the last event's datagrams that must be sent from a new source port.
-    pub(crate) fn sends_anew(&self) -> &[FromNewPort] {
+    pub(crate) fn new_port_datagrams(&self) -> &[FromNewPort] {
         &self.contacts.new_port_joins
     }
 
     /// Replaces each datagram for a new source port with its encrypted variants. All variants of one datagram
     /// use the same port.
-    pub(crate) fn seal_anew(&mut self, sealed: impl Fn(&[u8]) -> Vec<Vec<u8>>) {
+    pub(crate) fn seal_new_port_datagrams(&mut self, sealed: impl Fn(&[u8]) -> Vec<Vec<u8>>) {
         let variants = |send: FromNewPort| {
-            let FromNewPort { to, bytes, again } = send;
+            let FromNewPort { to, bytes, reuses_port } = send;
             let variants = sealed(&bytes).into_iter().enumerate();
-            variants.map(move |(i, bytes)| FromNewPort { to, bytes, again: again || i > 0 })
+            variants.map(move |(i, bytes)| FromNewPort { to, bytes, reuses_port: reuses_port || i > 0 })
         };
         self.contacts.new_port_joins =
             core::mem::take(&mut self.contacts.new_port_joins).into_iter().flat_map(variants).collect();

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::request::Request;
 use crate::api::action::Notice;
-use crate::base::collections::one_by_one;
+use crate::base::collections::collect_by_insertion;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 
@@ -51,7 +51,7 @@ impl OutgoingQuery {
         now: Time,
     ) -> Self {
         let progress = |is_supported| if is_supported { Progress::Awaited } else { Progress::Unsupported };
-        let members = one_by_one(members.map(|(id, is_supported)| (id, progress(is_supported))));
+        let members = collect_by_insertion(members.map(|(id, is_supported)| (id, progress(is_supported))));
         let mut query = Self { id, deadline, members, request: None };
         query.end_if_complete(now);
         query

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
-use crate::wire::{DirectQuery, life_of};
+use crate::wire::{DirectQuery, ttl_millis};
 
 /// The contents of a direct query, and its retransmission state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ impl Request {
     }
 
     pub(super) fn message(&self, id: MessageId, boot: u64, within: Duration) -> DirectQuery<'_> {
-        let within = u32::try_from(life_of(within)).expect("a timeout is at most an hour");
+        let within = u32::try_from(ttl_millis(within)).expect("a timeout is at most an hour");
         let others = u8::try_from(self.receivers.len() - 1).expect("the command limits the members");
         let name = self.name.as_str();
         let payload = self.payload.as_slice();

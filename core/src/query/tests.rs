@@ -104,7 +104,7 @@ fn each_member_responds_once_and_only_to_requester() {
 
     lan.run(10_000);
     assert!(
-        lan.nodes.values().all(|node| node.machines().siblings.get().queries.incoming.is_empty()),
+        lan.nodes.values().all(|node| node.subsystems().upper.get().queries.incoming.is_empty()),
         "completed queries are dropped"
     );
 }
@@ -139,12 +139,12 @@ fn responses_of_large_cluster_are_spread_over_at_most_half_the_timeout() {
 #[test]
 fn lost_response_is_retransmitted_and_delivered_once() {
     let mut lan = lan(3);
-    lan.lost = std::vec![Kind::Response, Kind::Forward];
+    lan.dropped_kinds = std::vec![Kind::Response, Kind::Forward];
     start_query(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(10)));
     respond(&mut lan, 3_000);
     assert_eq!(responses(&lan, 1), [(1, std::vec![1].into())], "only the local response needs no datagram");
 
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     // The retry interval doubles, so the next retry comes before the elapsed time has doubled.
     lan.run(4_000);
     assert_eq!(responses(&lan, 1).len(), 3);
@@ -343,7 +343,7 @@ fn query_payload_round_trips_and_ignores_trailing_bytes() {
 #[test]
 fn incoming_queries_above_limits_are_dropped_and_counted() {
     let lan = lan(2);
-    let peers = lan.nodes[&1].machines().membership.peers();
+    let peers = lan.nodes[&1].subsystems().membership.peers();
     let mut queries = super::Queries::new(&boot(1, 1));
     let payload = queries.encode(&Query::new("load", "")).expect("a valid query");
     let mut ignored = |origin: usize, count: usize| {

@@ -123,7 +123,7 @@ pub(super) struct Bootstrap {
 impl Quorum {
     pub(crate) fn name_voters(&mut self, voters: &Voters) -> Result<Answer, Rejected> {
         let roster = voters.roster();
-        let roster = roster.changed(RosterChange::Replace(roster.clone()), self.rosters.local.me)?;
+        let roster = roster.with_change(RosterChange::Replace(roster.clone()), self.rosters.local.me)?;
 
         let is_needed = !roster.nodes.is_empty() && !self.has_roster();
         self.bootstrap =
@@ -216,8 +216,8 @@ impl Quorum {
     /// Whether no live member has a verified roster, and no named voter is known to have any roster.
     fn are_all_rosters_stale(&self, voters: &[NodeId], peers: Peers<'_>) -> bool {
         let has_verified_roster =
-            peers.live_held().any(|(_, roster_ref)| roster_ref.is_some() && roster_ref.is_verified);
-        !self.has_roster() && !has_verified_roster && !voters.iter().any(|id| peers.held(*id).is_some())
+            peers.live_roster_refs().any(|(_, roster_ref)| roster_ref.is_some() && roster_ref.is_verified);
+        !self.has_roster() && !has_verified_roster && !voters.iter().any(|id| peers.roster_ref(*id).is_some())
     }
 
     /// Rejects a lock request if no leader can ever grant it, or if this node has not joined. With named
@@ -240,7 +240,8 @@ impl Quorum {
 
     fn creator(&self, voters: &[NodeId], peers: Peers<'_>) -> Creator {
         let local = &self.rosters.local;
-        if local.roster_ref.is_some() || peers.live_held().any(|(_, roster_ref)| roster_ref.is_some()) {
+        if local.roster_ref.is_some() || peers.live_roster_refs().any(|(_, roster_ref)| roster_ref.is_some())
+        {
             return Creator::Nobody;
         }
 

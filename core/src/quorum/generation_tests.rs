@@ -384,10 +384,10 @@ fn roster_fetched_from_legacy_member_gets_generation_from_other_members() {
         lan.run(2_000);
 
         // The first request is lost, so the retry goes to a random member.
-        lan.lost.push(Kind::RosterAsk);
+        lan.dropped_kinds.push(Kind::RosterAsk);
         lan.start(boot(6, epoch), &config());
         lan.run(500);
-        lan.lost.clear();
+        lan.dropped_kinds.clear();
         lan.run(5_000);
 
         assert_eq!((lan.version(6), lan.generation(6)), (lan.version(1), lan.generation(1)));
@@ -406,13 +406,13 @@ fn node_with_foreign_roster_cannot_become_lease_voter() {
     lan.run(20_000);
 
     lan.nodes.remove(&2);
-    lan.lost.push(Kind::RosterPart);
+    lan.dropped_kinds.push(Kind::RosterPart);
     lan.start(crate::Boot { restored: disk, ..boot(2, 9) }, &config);
     lan.run(20_000);
     let change = || Command::ChangeRoster(RosterChange::Replace(voters([1, 2])));
     assert_eq!(lan.refused(1, change()), Rejected::OtherRoster(NodeId(2)));
 
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(60_000);
     // A new leader first republishes its roster.
     assert_eq!(lan.refused(1, change()), Rejected::RosterUnsettled);
@@ -429,7 +429,7 @@ fn record_advertises_unverified_roster() {
     let version = lan.version(1);
 
     lan.command(1, Command::Join { seeds: std::vec![addr(2)] });
-    let (.., bytes) = lan.wires.values().next_back().expect("a datagram was sent");
+    let (.., bytes) = lan.in_flight.values().next_back().expect("a datagram was sent");
     let datagram = crate::wire::open(bytes, crate::wire::cluster_tag("test")).expect("a valid encoding");
     let Some(Ok(Message::Swim(Swim::Join(join)))) = datagram.messages.into_iter().next() else {
         panic!("no Join")

@@ -30,7 +30,7 @@ use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::{ConfigError, Rejected};
-use crate::membership::{Peers, RosterNews};
+use crate::membership::{Peers, RosterUpdate};
 use disk::Disk;
 use fetch::{Fetch, ResponseLimiter};
 
@@ -141,7 +141,7 @@ impl Rosters {
         let roster_ref = self.local.roster_ref;
         self.advertised = RosterRef {
             is_verified: roster_ref.is_some(),
-            ..roster_ref.in_place_of(RosterRef::NONE_WITHOUT_LIFE)
+            ..roster_ref.adopted_by(RosterRef::NONE_WITHOUT_GENERATION)
         };
         self.local.roster_ref = self.advertised;
         self.disk.restore(self.advertised);
@@ -157,15 +157,20 @@ impl Rosters {
 
     /// Takes the pending roster change for membership. If `durable`, the record advertises a version only
     /// once it is on disk, because the leader relies on that (rule E2).
-    pub(crate) fn take_update(&mut self, durable: bool) -> Option<RosterNews<'_>> {
-        let is_own = self.pending_event.take()? == RosterEvent::Local;
+    pub(crate) fn take_update(&mut self, durable: bool) -> Option<RosterUpdate<'_>> {
+        let is_local_change = self.pending_event.take()? == RosterEvent::Local;
         let roster_ref = self.local.roster_ref;
         if !durable || self.disk.has(roster_ref.version) {
             self.advertised = roster_ref;
         }
 
         let roster = self.local.roster.as_ref()?;
-        Some(RosterNews { roster, named: self.advertised, sleeps: roster_ref.is_unverified(), is_own })
+        Some(RosterUpdate {
+            roster,
+            advertised: self.advertised,
+            is_unverified: roster_ref.is_unverified(),
+            is_local_change,
+        })
     }
 
     /// Handles a completed disk write.

@@ -347,11 +347,11 @@ fn unfetchable_roster_does_not_block_later_change() {
         }
         lan.run(1_000);
 
-        lan.lost.push(crate::wire::Kind::RosterPart);
+        lan.dropped_kinds.push(crate::wire::Kind::RosterPart);
         lan.set_roster(5, voters(1..=4));
         lan.run(300);
         lan.nodes.remove(&5);
-        lan.lost.clear();
+        lan.dropped_kinds.clear();
 
         lan.set_roster(2, voters(1..=3));
         lan.run(60_000);
@@ -404,7 +404,7 @@ fn closed_roster_hides_unlisted_members() {
     lan.set_roster(1, voters([1, 2, 3]));
     lan.run(1_000);
     assert_eq!(lan.states(1).len(), 4);
-    assert!(lan.agree(), "hiding does not affect the member tables");
+    assert!(lan.has_converged(), "hiding does not affect the member tables");
 }
 
 #[test]

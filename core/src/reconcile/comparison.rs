@@ -133,6 +133,6 @@ impl Comparison {
 
     /// Starts an exchange with this member immediately.
     pub(crate) fn compare_now(&mut self, with: Partner, cx: &mut Ctx<'_>) {
-        self.sync.go_on(&self.tree, with, cx);
+        self.sync.exchange_now(&self.tree, with, cx);
     }
 }

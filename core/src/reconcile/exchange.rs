@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::tree::{Fingerprints, Step};
-use super::{ItemFate, MEMBERS, Partner, Table};
+use super::{MEMBERS, Partner, PushResult, Table};
 use crate::base::id::NodeId;
 use crate::base::limits::CREDIT_MAX;
 use crate::base::time::Time;
 use crate::context::Ctx;
-use crate::wire::{self, Compare, Delta, Items, KeyRange, Message, Reconcile, WAYS, Want};
+use crate::wire::{self, Compare, Delta, Items, KeyRange, Message, Reconcile, SUB_RANGES, Want};
 
 /// The number of partners that are served in one interval; further partners wait for the next one.
 const SERVED_MAX: usize = 4_096;
@@ -76,7 +76,12 @@ impl Exchange {
     }
 
     /// Starts an exchange: sends the fingerprints of the parts of the whole table, and returns them.
-    pub(crate) fn begin(&mut self, tree: &impl Fingerprints, with: Partner, cx: &mut Ctx<'_>) -> [u64; WAYS] {
+    pub(crate) fn begin(
+        &mut self,
+        tree: &impl Fingerprints,
+        with: Partner,
+        cx: &mut Ctx<'_>,
+    ) -> [u64; SUB_RANGES] {
         cx.stats.reconciliations += 1;
         self.send_parts(tree, with, cx.config.membership.reconcile_credit, cx)
     }
@@ -98,7 +103,7 @@ impl Exchange {
         to: Partner,
         credit: u32,
         cx: &mut Ctx<'_>,
-    ) -> [u64; WAYS] {
+    ) -> [u64; SUB_RANGES] {
         self.bytes.clear();
         let parts = tree.parts(KeyRange::ROOT).map(|part| part.fingerprint);
         wire::put_compare_range(&mut self.bytes, KeyRange::ROOT, &parts);
@@ -179,7 +184,7 @@ impl Exchange {
         items: &Items<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        tree.read_ahead(items.ranges().flat_map(|listed| listed.iter()).map(|(id, _)| id));
+        tree.prefetch(items.ranges().flat_map(|listed| listed.iter()).map(|(id, _)| id));
         let mut to_send = Vec::with_capacity(IDS_CAPACITY);
         let mut want = Vec::with_capacity(IDS_CAPACITY);
         let mut listed = ItemList::new();
@@ -209,7 +214,7 @@ impl Exchange {
             self.send(from, part, BUILD_WANT, cx);
         }
 
-        tree.read_ahead(to_send.iter().copied());
+        tree.prefetch(to_send.iter().copied());
         let ids = missing.into_iter().flat_map(|(before, range)| {
             to_send[before].iter().copied().chain(tree.items(range).map(|(id, _)| id))
         });
@@ -225,7 +230,7 @@ impl Exchange {
         cx: &mut Ctx<'_>,
     ) {
         let wanted: Vec<NodeId> = want.ids().collect();
-        tree.read_ahead(wanted.iter().copied());
+        tree.prefetch(wanted.iter().copied());
         self.serve(table, from, wanted.into_iter(), want.credit, cx);
     }
 
@@ -323,12 +328,12 @@ impl Exchange {
             while let Some(id) = remaining.peek() {
                 let before = datagram.len();
                 let result = table.push_item(*id, now, &mut datagram);
-                if result == ItemFate::TooLong || !credit.spend(datagram.len() - before) {
+                if result == PushResult::TooLong || !credit.spend(datagram.len() - before) {
                     datagram.truncate(before);
                     break;
                 }
                 remaining.next();
-                sent += u64::from(result == ItemFate::Packed);
+                sent += u64::from(result == PushResult::Packed);
             }
 
             if datagram.len() == empty {

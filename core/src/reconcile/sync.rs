@@ -35,7 +35,7 @@ pub(crate) struct Sync {
     /// Until this time every difference starts an exchange, because the node has just started.
     startup_until: Time,
     /// Whether the table has matched another member's since startup, or the startup period is over.
-    settled: bool,
+    converged: bool,
     /// Whether a difference was found since this node last started an exchange.
     found_difference: bool,
     /// The time of the next exchange, while exchanges keep finding differences.
@@ -53,7 +53,7 @@ impl Sync {
             differing: BTreeMap::new(),
             not_before: Time::ZERO,
             startup_until: Time::ZERO,
-            settled: false,
+            converged: false,
             found_difference: false,
             due: None,
             eager_until: Time::ZERO,
@@ -63,7 +63,7 @@ impl Sync {
     /// Begins the startup period, in which every difference starts an exchange.
     pub(crate) fn start(&mut self, cx: &Ctx<'_>) {
         self.startup_until = cx.now + cx.config.membership.probe_interval * STARTUP_PERIODS;
-        self.settled = false;
+        self.converged = false;
     }
 
     /// Starts an exchange at every difference for a few seconds, because a partition may have healed (rule
@@ -84,13 +84,13 @@ impl Sync {
     }
 
     /// Whether the table appears to have converged at least once since startup.
-    pub(crate) const fn is_settled(&self) -> bool {
-        self.settled
+    pub(crate) const fn has_converged(&self) -> bool {
+        self.converged
     }
 
     /// Whether receiving a matching root would leave this state unchanged.
-    pub(crate) fn rests(&self) -> bool {
-        self.settled && self.mismatch_since.is_none() && self.differing.is_empty()
+    pub(crate) fn is_idle(&self) -> bool {
+        self.converged && self.mismatch_since.is_none() && self.differing.is_empty()
     }
 
     /// Whether the last received root differed from the local root.
@@ -114,7 +114,7 @@ impl Sync {
     ) {
         if root == tree.root() {
             self.mismatch_since = None;
-            self.settled = self.settled || partner().is_some();
+            self.converged = self.converged || partner().is_some();
             if !self.differing.is_empty() {
                 self.differing.remove(&sender);
             }
@@ -123,7 +123,7 @@ impl Sync {
 
         let all_since = *self.mismatch_since.get_or_insert(cx.now);
         let Some(partner) = partner() else { return };
-        self.settled |= cx.now >= self.startup_until;
+        self.converged |= cx.now >= self.startup_until;
         let waited = cx.now.since(self.note_difference(sender, cx.now).min(all_since));
 
         // A first mismatch cannot exceed the spread time, so the latter is not computed.
@@ -176,7 +176,7 @@ impl Sync {
 
     /// Records that an exchange, started by either node, found a difference. Another exchange follows after
     /// `reconcile_interval`.
-    pub(crate) fn find(&mut self, cx: &Ctx<'_>) {
+    pub(crate) fn on_difference_found(&mut self, cx: &Ctx<'_>) {
         self.found_difference = true;
         if self.due.is_none() {
             self.due = Some(self.not_before.max(cx.now + cx.config.membership.reconcile_interval));
@@ -191,7 +191,7 @@ impl Sync {
     }
 
     /// Starts an exchange with this partner immediately, and schedules the next.
-    pub(crate) fn go_on(&mut self, tree: &impl Fingerprints, with: Partner, cx: &mut Ctx<'_>) {
+    pub(crate) fn exchange_now(&mut self, tree: &impl Fingerprints, with: Partner, cx: &mut Ctx<'_>) {
         self.not_before = cx.now;
         self.compare_with(tree, with, cx);
         self.due = Some(self.not_before);

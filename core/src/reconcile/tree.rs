@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
-use crate::wire::{KeyRange, WAYS};
+use crate::wire::{KeyRange, SUB_RANGES};
 
 /// A part with at most this many local items is listed rather than divided.
 pub(super) const LIST_MAX: usize = 8;
@@ -26,16 +26,16 @@ pub(crate) trait Fingerprints {
     fn items(&self, range: KeyRange) -> impl Iterator<Item = (NodeId, u64)>;
 
     /// The parts of a range.
-    fn parts(&self, range: KeyRange) -> [Part; WAYS] {
+    fn parts(&self, range: KeyRange) -> [Part; SUB_RANGES] {
         self.sum_parts(range)
     }
 
     /// Hints that these items will be read next. It does not affect any result.
-    fn read_ahead(&self, _ids: impl Iterator<Item = NodeId>) {}
+    fn prefetch(&self, _ids: impl Iterator<Item = NodeId>) {}
 
     /// Computes the parts of a range by iterating over its items.
-    fn sum_parts(&self, range: KeyRange) -> [Part; WAYS] {
-        let mut parts = [Part::default(); WAYS];
+    fn sum_parts(&self, range: KeyRange) -> [Part; SUB_RANGES] {
+        let mut parts = [Part::default(); SUB_RANGES];
         let shift = 60_u32.saturating_sub(4 * u32::from(range.depth()));
         for (id, fingerprint) in self.items(range) {
             let index = usize::try_from(position(id) >> shift & 0xf).expect("four bits fit in a usize");
@@ -50,7 +50,7 @@ pub(crate) trait Fingerprints {
     ///
     /// Items are sent unrequested only if the peer's part is empty. Otherwise the peer may have newer
     /// versions, which this node only learns by sending a list.
-    fn compare(&self, range: KeyRange, remote: &[u64; WAYS], steps: &mut Vec<Step>) {
+    fn compare(&self, range: KeyRange, remote: &[u64; SUB_RANGES], steps: &mut Vec<Step>) {
         if range.depth() == KeyRange::DEPTH_MAX {
             steps.push(Step::List(range));
             return;
@@ -176,8 +176,10 @@ impl Tree {
         if let Some(sum) = self.sums.get_mut(sum_index(position)) {
             sum.replace(before, fingerprint);
         } else if self.items.len() >= SUMS_THRESHOLD {
-            self.sums =
-                (0..).take(WAYS).flat_map(|index| self.sum_parts(KeyRange::ROOT.child(index))).collect();
+            self.sums = (0..)
+                .take(SUB_RANGES)
+                .flat_map(|index| self.sum_parts(KeyRange::ROOT.child(index)))
+                .collect();
         }
     }
 }
@@ -201,13 +203,13 @@ impl Fingerprints for Tree {
         items.map(|(position, fingerprint)| (id_at(*position), *fingerprint))
     }
 
-    fn parts(&self, range: KeyRange) -> [Part; WAYS] {
+    fn parts(&self, range: KeyRange) -> [Part; SUB_RANGES] {
         if self.sums.is_empty() || range.depth() > 1 {
             return self.sum_parts(range);
         }
 
         let sums = &self.sums[sum_index(range.first())..=sum_index(range.last())];
-        let width = sums.len() / WAYS;
+        let width = sums.len() / SUB_RANGES;
         core::array::from_fn(|index| Part::sum(&sums[index * width..][..width]))
     }
 }

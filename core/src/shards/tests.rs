@@ -113,7 +113,7 @@ fn new_member_gets_its_share_after_rebalance_delay_and_routes_update() {
 #[test]
 fn only_shard_record_writes_trigger_review() {
     let mut lan = cluster(&set());
-    let last_review = |lan: &Lan| lan.nodes[&1].machines.siblings.get().shards.sets[SET].last_review;
+    let last_review = |lan: &Lan| lan.nodes[&1].subsystems.upper.get().shards.sets[SET].last_review;
     lan.run(2_000);
     let before = last_review(&lan);
 
@@ -174,7 +174,7 @@ fn overdue_release_revokes_token_but_keeps_lock_for_grace_period() {
 fn shards_move_away_from_member_that_cannot_reach_leader() {
     let mut lan = cluster(&set());
     lan.broken.push((4, 3));
-    lan.lost.push(crate::wire::Kind::Forward);
+    lan.dropped_kinds.push(Kind::Forward);
     lan.run_workers(45_000);
     assert_eq!(lan.owners().len(), 12);
     assert_eq!((lan.run_workers(20_000), lan.shares().len()), (0, 3));

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::collections::Lookup;
 use crate::base::id::hash64;
-use crate::base::key::{ENTRY_BYTES, Key, Sought};
+use crate::base::key::{ENTRY_BYTES, Key, KeyRef};
 use crate::base::time::Time;
 
 /// The latest write of one key.
@@ -81,7 +81,7 @@ impl Entries {
 
     /// Returns the stored key and its entry.
     pub(super) fn find(&self, key: &str) -> Option<(&Key, &Entry)> {
-        self.0.find(&Sought::from(key)).map(|(slot, ())| (&slot.key, &slot.entry))
+        self.0.find(&KeyRef::from(key)).map(|(slot, ())| (&slot.key, &slot.entry))
     }
 
     /// Replaces the entry of a key, and returns the previous entry.
@@ -102,7 +102,7 @@ impl Borrow<Key> for Slot {
     }
 }
 
-impl Equivalent<Slot> for Sought<'_> {
+impl Equivalent<Slot> for KeyRef<'_> {
     fn equivalent(&self, slot: &Slot) -> bool {
         self.equivalent(&slot.key)
     }

@@ -11,7 +11,7 @@ use crate::base::time::Time;
 use crate::context::{Ctx, Signal};
 use crate::link::DatagramWriter;
 use crate::membership::Peers;
-use crate::reconcile::{ItemFate, Partner, Table};
+use crate::reconcile::{Partner, PushResult, Table};
 use crate::wire::{Frontier, Frontiers, Reconcile};
 
 impl Store {
@@ -65,7 +65,7 @@ impl Store {
         if version > local_version {
             self.pulls.schedule(owner, (epoch, version), from.id, Duration::ZERO, cx);
             self.arm_pull(cx);
-            self.comparison.sync.find(cx);
+            self.comparison.sync.on_difference_found(cx);
         } else if local_map.is_some_and(|map| map.version == version && map.sum() != sum) {
             // Two processes of the owner wrote this version. The owner moves to a new epoch when it detects
             // that.
@@ -78,17 +78,17 @@ impl Store {
         let local_map = self.maps.get(&self.me).map(|replica| &replica.map);
         let (version, sum) = local_map.map_or((0, 0), |map| (map.version, map.sum()));
         let is_foreign = frontier.version > version || (frontier.version == version && frontier.sum != sum);
-        if frontier.epoch >= self.local.epoch && is_foreign && peers.is_in_group() {
+        if frontier.epoch >= self.local.epoch && is_foreign && peers.is_running() {
             cx.signals.push(Signal::EpochUsed(frontier.epoch));
         }
     }
 }
 
 impl Table for BTreeMap<NodeId, Replica> {
-    fn push_item(&self, id: NodeId, _: Time, datagram: &mut DatagramWriter<'_>) -> ItemFate {
-        let Some(replica) = self.get(&id) else { return ItemFate::Empty };
+    fn push_item(&self, id: NodeId, _: Time, datagram: &mut DatagramWriter<'_>) -> PushResult {
+        let Some(replica) = self.get(&id) else { return PushResult::Empty };
         let mut bytes = Vec::new();
         replica.map.frontier(id).put(&mut bytes);
-        if datagram.push(&Frontiers::of(&bytes).into()) { ItemFate::Packed } else { ItemFate::TooLong }
+        if datagram.push(&Frontiers::of(&bytes).into()) { PushResult::Packed } else { PushResult::TooLong }
     }
 }

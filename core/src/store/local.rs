@@ -80,7 +80,7 @@ impl Store {
         let map = &mut maps.entry(*me).or_insert_with(|| Replica::new(Map::new(local.epoch, *secret))).map;
         let live = |key: &str| map.get(key).filter(|entry| entry.live(cx.now).is_some());
         let version = |key: &str| Some(Version { epoch: map.epoch, number: live(key)?.version });
-        let mut last = Write::last_of_each(writes, version)?;
+        let mut last = Write::last_per_key(writes, version)?;
 
         // Deleting an absent key has no effect.
         last.retain(|key, write| write.value.is_some() || live(key).is_some());
@@ -90,12 +90,12 @@ impl Store {
             let written = |key: &str| live(key).filter(|entry| entry.version > local.restored);
             let current =
                 |key: &str| written(key).and_then(|entry| Some((entry.live(cx.now)?, entry.expires_at)));
-            last.retain(|key, write| write.value.is_none() || !write.repeats(current(key)));
+            last.retain(|key, write| write.value.is_none() || !write.is_no_op(current(key)));
         }
 
         let replaced = last.keys().filter_map(|key| Some(map.get(key)?.bytes(key.as_bytes())));
-        let after = map.bytes() + Write::must_fit(last.values().copied())? - replaced.sum::<usize>();
-        Write::must_have_room(map.bytes(), after, cx.config.store.quota_bytes as usize)?;
+        let after = map.bytes() + Write::check_total_size(last.values().copied())? - replaced.sum::<usize>();
+        Write::check_quota(map.bytes(), after, cx.config.store.quota_bytes as usize)?;
 
         if !last.is_empty() {
             *stamp += 1;
@@ -245,7 +245,7 @@ impl Store {
     }
 
     /// Publishes the restored map, if it was withheld.
-    pub(crate) fn show_restored(&mut self, peers: Peers<'_>) {
+    pub(crate) fn publish_restored(&mut self, peers: Peers<'_>) {
         if core::mem::take(&mut self.local.is_withheld) {
             self.update_fingerprint(self.me, peers);
         }
@@ -261,7 +261,7 @@ impl Store {
 
     /// Deletes the restored keys, which belong to another generation, and persists the map immediately.
     /// Returns the serial of that write, or `None` if there were no such keys.
-    pub(crate) fn leave_aside(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
+    pub(crate) fn discard_restored(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
         let keys = self.restored();
         if keys.is_empty() {
             return None;

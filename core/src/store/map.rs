@@ -10,7 +10,7 @@ use super::entries::{Entries, Entry};
 use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::wire::{Frontier, Part, Put as _, SegmentWriter, life_of};
+use crate::wire::{Frontier, Part, Put as _, SegmentWriter, ttl_millis};
 
 /// One member map. All replicas at one version are equal, including their tombstones (rule D1).
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -202,7 +202,7 @@ impl Map {
 
             let value = entry.value.as_deref();
             let has_ttl = value.is_some() && entry.expires_at < Time::MAX;
-            let life = has_ttl.then(|| life_of(entry.expires_at.since(now)));
+            let life = has_ttl.then(|| ttl_millis(entry.expires_at.since(now)));
             writer.push(&Part { version: to, stamp: entry.stamp, key: key.as_str(), value, life });
 
             if writer.len() > limit

@@ -134,7 +134,7 @@ fn value_expires_on_all_members() {
     lan.run(200);
     assert_eq!(lan.all(2, "k"), [const { None::<String> }; 4]);
     lan.run(3_000);
-    assert!(lan.agree());
+    assert!(lan.has_converged());
 }
 
 #[test]
@@ -155,17 +155,17 @@ fn late_joiner_receives_all_maps() {
     let read = |lan: &Lan, owner| lan.nodes[&5].store().map(NodeId(owner), "").count();
     assert_eq!([1, 2, 3, 4].map(|owner| read(&lan, owner)), [2_501; 4]);
     lan.run(10_000);
-    assert!(lan.agree());
+    assert!(lan.has_converged());
 }
 
 // Rule D2.
 #[test]
 fn anti_entropy_repairs_lost_write() {
     let mut lan = lan(5);
-    lan.lost.push(Kind::Publish);
+    lan.dropped_kinds.push(Kind::Publish);
     lan.put(2, "k", "a");
     lan.run(9_000);
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(10_000);
     assert_eq!(lan.all(2, "k"), [const { None::<String> }; 5].map(|_| some("a")));
 }
@@ -176,10 +176,10 @@ fn writes_become_visible_in_order() {
     lan.put(2, "k", "all have this version");
     lan.run(20);
 
-    lan.lost.push(Kind::Publish);
+    lan.dropped_kinds.push(Kind::Publish);
     lan.put(2, "first", "a");
     lan.run(20);
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.put(2, "second", "b");
 
     for _ in 0..10_000 {
@@ -286,7 +286,7 @@ fn restarted_member_keeps_its_map_only_if_restored() {
         let expected = if has_disk { some("a") } else { None };
         assert_eq!(lan.all(2, "k"), [const { None::<String> }; 3].map(|_| expected.clone()));
         assert_eq!(lan.all(2, "gone"), [const { None::<String> }; 3]);
-        assert!(lan.agree());
+        assert!(lan.has_converged());
     }
 }
 
@@ -326,16 +326,16 @@ fn delete_reaches_member_partitioned_beyond_grace_period() {
     lan.run(1_000);
 
     // Member 4 receives nothing while the key is deleted and its tombstone is purged.
-    lan.deaf = vec![4];
+    lan.inbound_blocked = vec![4];
     lan.write(1, [Write::delete("k")]);
     lan.run(12_000);
     assert_eq!(lan.nodes[&2].store().usage().entries, 1, "the tombstone is purged");
     assert_eq!(lan.text(4, 1, "k"), some("a"));
 
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(20_000);
     assert_eq!((lan.text(4, 1, "k"), lan.text(4, 1, "l")), (None, some("b")));
-    assert!(lan.agree());
+    assert!(lan.has_converged());
 }
 
 // Rule D4.
@@ -483,19 +483,19 @@ fn ttl_keeps_running_while_segment_is_buffered() {
     lan.put(2, "a", "1");
     lan.run(3_000);
 
-    lan.deaf = vec![4];
+    lan.inbound_blocked = vec![4];
     lan.write(2, [Write::put("long", vec![0; 60_000])]);
     lan.run(1_500);
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
 
     lan.write(2, [Write::put("lease", "up").ttl(Duration::from_secs(3))]);
     lan.run(5);
-    lan.deaf = vec![4];
+    lan.inbound_blocked = vec![4];
     lan.nodes.remove(&2);
     lan.run(8_000);
     assert_eq!(lan.all(2, "lease"), [const { None::<String> }; 3], "the value has expired");
 
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     for step in 0..10_000 {
         lan.run(1);
         assert_eq!(lan.text(4, 2, "lease"), None, "the value is back {step} ms after the partition healed");
@@ -587,5 +587,5 @@ fn write_crosses_healed_partition_within_three_seconds() {
         lan.run(100);
     }
     lan.run(3_000);
-    assert!(lan.agree());
+    assert!(lan.has_converged());
 }

@@ -67,13 +67,13 @@ impl Subsystems {
         within: Duration,
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
-        if self.siblings.get().leave.is_some_and(|leave| leave.stage != Stage::RemovingVote) {
+        if self.upper.get().leave.is_some_and(|leave| leave.stage != Stage::RemovingVote) {
             return Err(Rejected::Leaving);
         }
 
-        self.siblings.get().quorum.rosters.give_up_vote(self.membership.peers(), cx)?;
+        self.upper.get().quorum.rosters.give_up_vote(self.membership.peers(), cx)?;
         self.drain_signals(cx);
-        if !self.is_running() || self.membership.awaits_seed() {
+        if !self.is_running() || self.membership.awaits_reseed() {
             return self.leave(FINAL_LEAVE_TIMEOUT, cx);
         }
 
@@ -83,12 +83,12 @@ impl Subsystems {
 
     /// Starts a leave, or shortens a leave that is still removing its vote or draining its shards.
     pub(super) fn leave(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        let current = self.siblings.get().leave;
+        let current = self.upper.get().leave;
         if current.is_some_and(Leave::is_releasing_locks) {
             return Err(Rejected::Leaving);
         }
-        if self.membership.awaits_seed() {
-            return self.membership.leave_later(within);
+        if self.membership.awaits_reseed() {
+            return self.membership.defer_leave(within);
         }
 
         let within = current.map_or(within, |leave| within.min(leave.deadline.since(cx.now)));
@@ -97,14 +97,14 @@ impl Subsystems {
         }
 
         self.follow_shards(Shards::drain, cx);
-        if self.siblings.get().shards.are_drained() {
+        if self.upper.get().shards.are_drained() {
             return self.release_locks(within, cx);
         }
         self.enter(Stage::DrainingShards, within, cx)
     }
 
     fn release_locks(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if self.siblings.get_mut().locks_mut(cx).begin_leave(self.membership.peers(), cx) {
+        if self.upper.get_mut().locks_mut(cx).begin_leave(self.membership.peers(), cx) {
             return self.enter(Stage::ReleasingLocks, within, cx);
         }
         self.hand_over_kv(within, cx)
@@ -112,29 +112,29 @@ impl Subsystems {
 
     /// Hands over the KV store, including the final writes made under shards and locks.
     fn hand_over_kv(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if !within.is_zero() && self.siblings.get_mut().kv.hand_over(self.membership.peers(), cx) {
+        if !within.is_zero() && self.upper.get_mut().kv.hand_over(self.membership.peers(), cx) {
             return self.enter(Stage::HandingOverKv, within, cx);
         }
         self.announce_leave(within, cx)
     }
 
     fn announce_leave(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        let siblings = self.siblings.get_mut();
+        let upper = self.upper.get_mut();
         let peers = self.membership.peers();
-        siblings.leave = None;
-        siblings.kv.close_hand_over(cx);
-        siblings.locks_mut(cx).on_stopped(peers, cx);
+        upper.leave = None;
+        upper.kv.close_hand_over(cx);
+        upper.locks_mut(cx).on_stopped(peers, cx);
 
-        siblings.prepare_handover(cx);
-        siblings.election.step_down(peers, cx);
+        upper.prepare_handover(cx);
+        upper.election.step_down(peers, cx);
         if peers.phase() == Phase::Running {
-            siblings.election.save_summary(self.membership.members.incarnation().epoch, cx);
+            upper.election.save_summary(self.membership.members.incarnation().epoch, cx);
         }
         self.drain_signals(cx);
 
         // Queued writes and broadcasts must arrive before the announcement (rule D15).
         self.exchange_store_payloads(cx);
-        self.siblings.get_mut().broadcast.flush_all(self.membership.peers(), cx);
+        self.upper.get_mut().broadcast.flush_all(self.membership.peers(), cx);
         self.membership.leave(within, cx)
     }
 
@@ -142,21 +142,21 @@ impl Subsystems {
         let mut leave = Leave::new(stage, within, cx.now);
 
         // A repeated command must not extend the original deadlines.
-        if let Some(current) = self.siblings.get().leave.filter(|current| current.stage == stage) {
+        if let Some(current) = self.upper.get().leave.filter(|current| current.stage == stage) {
             leave.stage_deadline = leave.stage_deadline.min(current.stage_deadline);
             leave.deadline = leave.deadline.min(current.deadline);
         }
 
-        self.siblings.get_mut().leave = Some(leave);
+        self.upper.get_mut().leave = Some(leave);
         Ok(Answer::Done)
     }
 
     /// Advances past the stages that are complete or have timed out.
     pub(super) fn continue_leave(&mut self, cx: &mut Ctx<'_>) {
-        while let Some(Leave { stage, stage_deadline, deadline }) = self.siblings.get().leave
+        while let Some(Leave { stage, stage_deadline, deadline }) = self.upper.get().leave
             && (stage_deadline <= cx.now || self.is_complete(stage) || !self.is_running())
         {
-            self.siblings.get_mut().leave = None;
+            self.upper.get_mut().leave = None;
             let remaining = deadline.since(cx.now);
 
             // An error means that the node has stopped in the meantime.
@@ -172,15 +172,15 @@ impl Subsystems {
     }
 
     fn is_complete(&self, stage: Stage) -> bool {
-        let siblings = self.siblings.get();
+        let upper = self.upper.get();
         match stage {
             Stage::RemovingVote => {
                 let is_removing_vote = self.membership.peers().gives_up_vote(self.membership.members.id());
-                !is_removing_vote && siblings.shards.are_drained()
+                !is_removing_vote && upper.shards.are_drained()
             }
-            Stage::DrainingShards => siblings.shards.are_drained(),
-            Stage::ReleasingLocks => siblings.locks().are_released(),
-            Stage::HandingOverKv => siblings.kv.has_handed_over(),
+            Stage::DrainingShards => upper.shards.are_drained(),
+            Stage::ReleasingLocks => upper.locks().are_released(),
+            Stage::HandingOverKv => upper.kv.has_handed_over(),
         }
     }
 

@@ -10,7 +10,7 @@ use crate::api::keyring::{Keyring, Rotation};
 use crate::base::limits::ENDS_KEYS_AFTER;
 use crate::context::Ctx;
 use crate::error::{Field, Rejected};
-use crate::link::{Age, Link, Opened, Outbox, ended, has_it_or_later, lacks};
+use crate::link::{Freshness, Link, Opened, Outbox, has_key_or_successor, keys_to_retire, missing_key};
 use crate::wire::{self, KeyIds, NewKey};
 
 /// The number of members to which a new key is sent in each probe interval.
@@ -36,23 +36,27 @@ impl Subsystems {
 
     /// Sends a new key to members that lack it, and retires the keys that no member needs any more (rule F4).
     pub(super) fn follow_rotations(&mut self, cx: &mut Ctx<'_>) {
-        let Some(seal) = cx.link.seal.as_ref().filter(|seal| seal.must_look(cx.now)) else { return };
+        let Some(seal) = cx.link.seal.as_ref().filter(|seal| seal.is_rotation_check_due(cx.now)) else {
+            return;
+        };
         let keyring = seal.keyring();
 
-        let recipients =
-            self.membership.members.choose_lacking(KEY_FANOUT, |key_ids| lacks(keyring, key_ids).is_some());
+        let recipients = self
+            .membership
+            .members
+            .choose_lacking(KEY_FANOUT, |key_ids| missing_key(keyring, key_ids).is_some());
         let members = &self.membership.members;
         let transfers: Vec<_> = recipients
             .into_iter()
             .filter_map(|(id, to)| {
-                let (key, rotation) = lacks(keyring, &members.key_ids(id)?)?;
+                let (key, rotation) = missing_key(keyring, &members.key_ids(id)?)?;
                 let age = seal.age(&rotation, cx.now).as_secs();
                 Some((id, to, key.clone(), u32::try_from(age).unwrap_or(u32::MAX), rotation.replaces))
             })
             .collect();
 
         let has_key = |key, key_ids: Option<KeyIds>| {
-            key_ids.is_some_and(|key_ids| has_it_or_later(keyring, key, &key_ids))
+            key_ids.is_some_and(|key_ids| has_key_or_successor(keyring, key, &key_ids))
         };
         let all_have = |key| members.live_key_ids().all(|key_ids| has_key(key, key_ids));
         let knows_all_members =
@@ -62,7 +66,7 @@ impl Subsystems {
                 && seal.age(rotation, cx.now) >= cx.config.membership.forget_after
                 && all_have(key)
         };
-        let ended = ended(keyring, may_retire);
+        let ended = keys_to_retire(keyring, may_retire);
         let all_have = keyring.rotations().all(|(key, _)| all_have(key));
 
         for (id, to, key, age, replaces) in &transfers {
@@ -71,7 +75,7 @@ impl Subsystems {
             datagram.send_alone();
         }
         if let Some(seal) = &mut cx.link.seal {
-            seal.has_looked(ended, all_have, cx.config.membership.probe_interval, cx.now);
+            seal.finish_rotation_check(ended, all_have, cx.config.membership.probe_interval, cx.now);
         }
     }
 
@@ -81,14 +85,14 @@ impl Subsystems {
         let boot = cx.link.boot();
         let Some(seal) = &mut cx.link.seal else { return self.on_datagram(from, bytes, cx) };
         let error = match seal.open(bytes, boot, cx.now) {
-            Ok(Opened::AsItCame) => return self.on_datagram(from, bytes, cx),
-            Ok(Opened::Plain { bytes: plain, age }) => {
+            Ok(Opened::Unencrypted) => return self.on_datagram(from, bytes, cx),
+            Ok(Opened::Decrypted { bytes: plain, freshness }) => {
                 cx.stats.bytes_received += (bytes.len() - plain.len()) as u64;
-                cx.stats.repeated += u64::from(age == Age::Old);
+                cx.stats.repeated += u64::from(freshness == Freshness::Stale);
                 self.on_datagram(from, &plain, cx);
                 if let Some(seal) = &mut cx.link.seal {
                     seal.reuse(plain);
-                    seal.forget(|id, boot| self.membership.members.is_process(id, boot));
+                    seal.evict_non_members(|id, boot| self.membership.members.is_process(id, boot));
                 }
                 return;
             }
@@ -114,7 +118,7 @@ impl Subsystems {
     /// Finishes the outgoing datagrams of an event, and encrypts them if the node has keys.
     pub(crate) fn seal(&mut self, link: &mut Link, out: &mut Outbox) {
         let Some(seal) = &mut link.seal else { return out.finish() };
-        self.membership.seal_anew(|datagram| seal.seal_apart(datagram));
+        self.membership.seal_new_port_datagrams(|datagram| seal.seal_standalone(datagram));
         out.seal(seal, |id| self.membership.members.receiver(id));
     }
 }

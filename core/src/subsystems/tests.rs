@@ -128,7 +128,7 @@ fn cluster(broadcast: BroadcastConfig) -> Lan {
             lan.event(id, Event::Stored { slot, serial });
         }
     }
-    assert!(lan.agree());
+    assert!(lan.has_converged());
     lan
 }
 
@@ -336,7 +336,7 @@ fn late_tick_handles_all_due_timers() {
     for broadcast in presets {
         for late in [0, 1, 50, 900, 20_000, 600_000] {
             let mut lan = cluster(broadcast.clone());
-            lan.deaf = vec![2];
+            lan.inbound_blocked = vec![2];
             lan.command(1, Command::Broadcast(Broadcast::new("t", "x").report(Duration::from_secs(5))));
             lan.command(2, Command::Broadcast(Broadcast::new("t", "y").report(Duration::from_secs(5))));
             lan.command(3, Command::SetMeta(vec![1]));
@@ -361,17 +361,17 @@ fn rejoined_node_still_reconciles() {
         assert_eq!(lan.nodes[&3].next_wake(), None, "round {round}");
         lan.command(3, Command::Join { seeds: vec![addr(1)] });
         lan.run(15_000);
-        assert!(lan.agree(), "round {round}");
+        assert!(lan.has_converged(), "round {round}");
 
         // Node 3 misses these updates, and must learn them by reconciliation.
-        lan.deaf = vec![3];
+        lan.inbound_blocked = vec![3];
         lan.command(2, Command::SetMeta(vec![round; 9]));
         lan.command(2, Command::Broadcast(Broadcast::new("t", format!("round {round}"))));
         lan.run(2_500);
-        lan.deaf.clear();
+        lan.inbound_blocked.clear();
         lan.run(30_000);
 
-        assert!(lan.agree(), "round {round}");
+        assert!(lan.has_converged(), "round {round}");
         let meta = lan.nodes[&3].member(NodeId(2)).map(|member| member.meta.to_vec());
         assert_eq!(meta, Some(vec![round; 9]));
     }
@@ -388,12 +388,12 @@ fn serialising_and_resuming_nodes_does_not_change_behaviour() {
             for lan in [&mut lan, &mut resumed] {
                 match step {
                     20 => lan.command(2, Command::Broadcast(Broadcast::new("t", vec![7; 5_000]))),
-                    40 => lan.deaf = vec![3],
+                    40 => lan.inbound_blocked = vec![3],
                     50 => lan.command(
                         1,
                         Command::Broadcast(Broadcast::new("t", "x").report(Duration::from_secs(3))),
                     ),
-                    90 => lan.deaf = vec![],
+                    90 => lan.inbound_blocked = vec![],
                     100 => lan.command(4, Command::Leave { within: Duration::from_millis(100) }),
                     250 => lan.command(4, Command::Join { seeds: vec![addr(1)] }),
                     _ => {}
@@ -413,7 +413,7 @@ fn serialising_and_resuming_nodes_does_not_change_behaviour() {
 
             assert_eq!(lan.sent, resumed.sent, "step {step}");
             assert_eq!(lan.notices, resumed.notices, "step {step}");
-            assert_eq!(lan.wires, resumed.wires, "step {step}");
+            assert_eq!(lan.in_flight, resumed.in_flight, "step {step}");
         }
     }
 }
@@ -481,9 +481,9 @@ fn probe_fast_path_matches_slow_path() {
     for step in 0..20_000 {
         match step {
             // Members fail, write, recover, change their metadata, ping and leave.
-            1_500 => lan.deaf.push(3),
+            1_500 => lan.inbound_blocked.push(3),
             2_600 => lan.command(2, Command::Kv(std::vec![Write::put("key", "value")])),
-            3_000 => lan.deaf.clear(),
+            3_000 => lan.inbound_blocked.clear(),
             3_900 => lan.command(4, Command::SetMeta(b"new".to_vec())),
             4_200 => lan.command(1, Command::Ping { id: NodeId(2), addr: addr(2) }),
             5_000 => lan.command(4, Command::Leave { within: Duration::from_secs(1) }),
@@ -491,7 +491,7 @@ fn probe_fast_path_matches_slow_path() {
         }
 
         let next = lan.now + Duration::from_millis(1);
-        for ((at, _), (from, to, bytes)) in lan.wires.range(..(next, u64::MAX)) {
+        for ((at, _), (from, to, bytes)) in lan.in_flight.range(..(next, u64::MAX)) {
             let is_probe = open_any(bytes).is_ok_and(|datagram| datagram.messages.lone_probe().is_some());
             let Some(node) = lan.nodes.values().find(|node| node.addr() == *to) else {
                 continue;
@@ -503,7 +503,7 @@ fn probe_fast_path_matches_slow_path() {
             let deliver = |bytes: &[u8]| {
                 let mut node = node.clone();
                 let actions = node.handle(Event::Datagram { from: *from, bytes }, *at);
-                (actions, postcard::to_allocvec(node.machines()).expect("serialisation succeeds"))
+                (actions, postcard::to_allocvec(node.subsystems()).expect("serialisation succeeds"))
             };
             assert_eq!(deliver(bytes), deliver(&force_slow_path(bytes)), "step {step}");
             compared += 1;

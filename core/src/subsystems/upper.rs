@@ -138,7 +138,7 @@ impl CachedUpperLayers {
     /// Whether the upper layers are idle, and stay idle after a ping or an ack with these root hashes.
     pub(super) fn stays_idle_after(&self, roots: [u64; TABLES], kv: KvSummary) -> bool {
         self.idle.is_some_and(|idle| {
-            let is_kv_in_sync = idle.kv == KvSummary::Silent || kv == KvSummary::Silent || kv == idle.kv;
+            let is_kv_in_sync = idle.kv == KvSummary::Absent || kv == KvSummary::Absent || kv == idle.kv;
             is_kv_in_sync && idle.roots[1..] == roots[1..]
         })
     }
@@ -153,9 +153,9 @@ impl UpperLayers {
             && self.shards.is_idle()
             && self.leave.is_none()
             && config.election.mode == ElectionMode::Off
-            && broadcast.rests()
-            && store.rests()
-            && kv.rests();
+            && broadcast.is_idle()
+            && store.is_idle()
+            && kv.is_idle();
         is_idle.then(|| IdleSummary { wake: self.next_wake(), roots: self.roots(), kv: kv.root() })
     }
 
@@ -190,7 +190,7 @@ impl UpperLayers {
                 KV if self.broadcast.is_repairing(from.id, cx.now) => cx.stats.requests_ignored += 1,
                 KV => self.kv_mut(cx.now).on_reconcile(from, message, cx),
                 KV_RECENT => {
-                    self.kv.on_question(from, message, self.broadcast.is_repairing(from.id, cx.now), cx)
+                    self.kv.on_sync_message(from, message, self.broadcast.is_repairing(from.id, cx.now), cx)
                 }
                 _ => cx.stats.ignored_unknown += 1,
             },
@@ -230,7 +230,7 @@ impl UpperLayers {
     /// Returns the KV store for an event that can start a reconciliation. The store is first informed of
     /// running transfers, which postpone reconciliation (rule C17).
     fn kv_mut(&mut self, now: Time) -> &mut Kv {
-        self.kv.follow_transfers(self.broadcast.is_being_repaired(now), self.broadcast.flow(now), now);
+        self.kv.update_postponement(self.broadcast.is_being_repaired(now), self.broadcast.flow(now), now);
         &mut self.kv
     }
 
@@ -344,7 +344,7 @@ impl UpperLayers {
 
     pub(super) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.broadcast.on_tick(peers, cx);
-        self.store.on_tick(self.broadcast.lateness(cx.now), peers, cx);
+        self.store.on_tick(self.broadcast.send_delay(cx.now), peers, cx);
         self.kv_mut(cx.now).on_tick(peers, cx);
         self.queries.on_tick(peers, cx);
         self.quorum.on_tick(self.election.leads(cx.config, cx.now), peers, cx);

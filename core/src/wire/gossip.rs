@@ -498,12 +498,12 @@ impl State {
         let contains_seq = |(first, last): &(u64, u64)| (*first..=*last).contains(&seq);
         self.low > 0
             && self.low.max(self.from) <= seq
-            && seq <= self.known()
+            && seq <= self.highest_covered()
             && !self.gaps.iter().any(contains_seq)
     }
 
     /// Returns the highest sequence number that the state covers.
-    pub(crate) fn known(&self) -> u64 {
+    pub(crate) fn highest_covered(&self) -> u64 {
         if self.more { self.gaps.last().map_or(0, |(_, last)| *last) } else { self.top }
     }
 }

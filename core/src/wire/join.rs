@@ -72,7 +72,7 @@ pub struct Holder {
 
 impl Holder {
     /// The placeholder for an unknown address.
-    pub(crate) const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+    pub(crate) const UNKNOWN_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 }
 
 /// Confirms a join. The receiver stops contacting seeds, and reconciles its member table with the sender's.

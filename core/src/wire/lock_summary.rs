@@ -52,7 +52,7 @@ impl fmt::Display for LeaseTrailer<'_> {
 /// The summary of the locks whose names hash to the same index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Counter {
-    /// The number of locks that may be held, up to [`MANY`](Self::MANY).
+    /// The number of locks that may be held, up to [`SATURATED`](Self::SATURATED).
     pub(crate) count: u8,
     /// The longest reservation of these locks, rounded up to 1 to 4 lease durations.
     pub(crate) leases: u8,
@@ -60,14 +60,14 @@ pub(crate) struct Counter {
 
 impl Counter {
     /// The saturated count. It represents this or any greater number, and is therefore never decremented.
-    pub(crate) const MANY: u8 = 63;
+    pub(crate) const SATURATED: u8 = 63;
 
     const fn to_byte(self) -> u8 {
         if self.count == 0 { 0 } else { (self.leases - 1) << 6 | self.count }
     }
 
     const fn from_byte(byte: u8) -> Self {
-        Self { count: byte & Self::MANY, leases: (byte >> 6) + 1 }
+        Self { count: byte & Self::SATURATED, leases: (byte >> 6) + 1 }
     }
 }
 
@@ -113,7 +113,7 @@ impl LockSummary {
     pub(crate) fn add(&mut self, index: u16, count: u32, leases: u8) {
         let counter = self.get(index);
         let sum = u8::try_from(count).map_or(u8::MAX, |count| count.saturating_add(counter.count));
-        self.set(index, Counter { count: sum.min(Counter::MANY), leases: counter.leases.max(leases) });
+        self.set(index, Counter { count: sum.min(Counter::SATURATED), leases: counter.leases.max(leases) });
     }
 
     /// Merges another summary by taking the maximum of each counter.

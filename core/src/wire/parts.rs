@@ -124,7 +124,7 @@ impl<'a> RecordParts<'a> {
             id,
             incarnation,
             rank,
-            shared: profile.shared(),
+            shared: profile.shared_digest(),
             roster: profile.roster(),
             candidacy: profile.candidacy(),
             gives_up_vote: profile.gives_up_vote(),
@@ -173,7 +173,7 @@ impl<'a> Record<'a> {
 
     /// Returns the fields that the application can see: the address, the name, and the encoded zone, metadata
     /// and tags.
-    pub(crate) fn described(self) -> (SocketAddr, &'a [u8], &'a [u8]) {
+    pub(crate) fn visible_fields(self) -> (SocketAddr, &'a [u8], &'a [u8]) {
         let RecordParts { addr, name, profile, .. } = self.parts();
         (addr, name, profile.visible_bytes())
     }

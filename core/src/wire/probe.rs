@@ -45,7 +45,7 @@ pub struct Ack {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KvSummary {
     /// No information: the sender has no KV store, or is responding to a ping without a KV root hash.
-    Silent,
+    Absent,
     /// The store is empty and complete. Pings omit the field, so an unused KV store costs no traffic.
     Unused,
     /// The store's root hash, and whether its initial sync has completed.
@@ -58,19 +58,19 @@ impl KvSummary {
     }
 
     /// Returns the `kv` field for a ping.
-    pub(crate) const fn to_ask(self) -> Option<u64> {
+    pub(crate) const fn for_ping(self) -> Option<u64> {
         match self {
-            Self::Silent | Self::Unused => None,
+            Self::Absent | Self::Unused => None,
             Self::Root { root, is_complete } => Some(root | !is_complete as u64),
         }
     }
 
     /// Returns the `kv` field for an ack, which is omitted unless the ping had the field (rule F6).
-    pub(crate) const fn to_answer(self, ping_had_kv: bool) -> Option<u64> {
+    pub(crate) const fn for_ack(self, ping_had_kv: bool) -> Option<u64> {
         match self {
             Self::Unused if ping_had_kv => Some(0),
-            Self::Root { .. } if ping_had_kv => self.to_ask(),
-            Self::Silent | Self::Unused | Self::Root { .. } => None,
+            Self::Root { .. } if ping_had_kv => self.for_ping(),
+            Self::Absent | Self::Unused | Self::Root { .. } => None,
         }
     }
 
@@ -82,7 +82,7 @@ impl KvSummary {
     /// Decodes the `kv` field of an ack.
     pub(super) const fn from_ack(kv: Option<u64>) -> Self {
         match kv {
-            None => Self::Silent,
+            None => Self::Absent,
             Some(kv) => Self::Root { root: kv & !1, is_complete: kv & 1 == 0 },
         }
     }

@@ -57,7 +57,7 @@ impl<'a> Profile<'a> {
         self.fixed.len() + self.rest.len()
     }
 
-    pub(crate) fn shared(self) -> u64 {
+    pub(crate) fn shared_digest(self) -> u64 {
         u64::from_le_bytes(*self.fixed.first_chunk().expect(VALIDATED))
     }
 
@@ -89,7 +89,7 @@ impl<'a> Profile<'a> {
     }
 
     /// Returns the roster extension, if the record has one.
-    pub(crate) fn held(self) -> Option<HeldRoster> {
+    pub(crate) fn roster_extension(self) -> Option<HeldRoster> {
         self.extensions().roster
     }
 

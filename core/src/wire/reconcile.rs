@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{Body, Put, Reader};
 use super::error::DecodeError;
-use super::sizes::{COMPARE_RANGE_BYTES, ITEM_BYTES, RANGE_BYTES, WAYS};
+use super::sizes::{COMPARE_RANGE_BYTES, ITEM_BYTES, RANGE_BYTES, SUB_RANGES};
 use crate::base::id::NodeId;
 
 /// A range of the key space: all positions that start with the first `4 · depth` bits of `prefix`.
@@ -118,12 +118,12 @@ impl<'a> Compare<'a> {
     }
 
     /// Returns the fingerprints of the root's sub-ranges, if the first range is the root.
-    pub(crate) fn parts(self) -> Option<[u64; WAYS]> {
+    pub(crate) fn parts(self) -> Option<[u64; SUB_RANGES]> {
         self.ranges().next().filter(|(range, _)| *range == KeyRange::ROOT).map(|(_, parts)| parts)
     }
 
     /// Iterates over the ranges, each with the fingerprints of its sub-ranges.
-    pub fn ranges(self) -> impl Iterator<Item = (KeyRange, [u64; WAYS])> + 'a {
+    pub fn ranges(self) -> impl Iterator<Item = (KeyRange, [u64; SUB_RANGES])> + 'a {
         self.bytes.chunks_exact(COMPARE_RANGE_BYTES).map(|chunk| {
             let mut reader = Reader::new(chunk);
             let range = KeyRange::read(&mut reader).expect(VALIDATED);
@@ -188,7 +188,7 @@ impl<'a> Want<'a> {
 const VALIDATED: &str = "the length was checked when the message was decoded";
 
 /// Appends one range of a [`Compare`], with the fingerprints of its sub-ranges.
-pub(crate) fn put_compare_range(out: &mut Vec<u8>, range: KeyRange, parts: &[u64; WAYS]) {
+pub(crate) fn put_compare_range(out: &mut Vec<u8>, range: KeyRange, parts: &[u64; SUB_RANGES]) {
     range.put(out);
     for fingerprint in parts {
         out.put_u64(*fingerprint);

@@ -272,7 +272,7 @@ impl<'a> Record<'a> {
     /// Returns the roster extension, if the record has one.
     #[must_use]
     pub fn held(self) -> Option<HeldRoster> {
-        self.profile().held()
+        self.profile().roster_extension()
     }
 
     /// Returns the ids of the encryption keys that the member accepts.

@@ -307,7 +307,7 @@ impl SegmentWriter {
 }
 
 /// Converts a remaining TTL to whole milliseconds, rounding up.
-pub(crate) fn life_of(remaining: Duration) -> u64 {
+pub(crate) fn ttl_millis(remaining: Duration) -> u64 {
     u64::try_from(remaining.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 

@@ -11,7 +11,7 @@ use crate::base::limits::{
 /// marks.
 pub(crate) const TABLES: usize = 3;
 /// The number of sub-ranges into which reconciliation divides a range.
-pub(crate) const WAYS: usize = 16;
+pub(crate) const SUB_RANGES: usize = 16;
 
 /// The header: version, cipher, reserved, key id, cluster tag, sender, incarnation, boot, receiver, sequence.
 pub(crate) const HEADER_BYTES: usize = 1 + 1 + 2 + 4 + 8 + 8 + 12 + 8 + 8 + 8;
@@ -107,7 +107,7 @@ pub(super) const RANGE_BYTES: usize = 4 + 1;
 /// A Compare, an Items or a Want without its list: tag, length, table, credit.
 pub(crate) const RECONCILE_BYTES: usize = MESSAGE_BYTES + 1 + 4;
 /// One range of a Compare: the key range and the fingerprints of its sub-ranges.
-pub(crate) const COMPARE_RANGE_BYTES: usize = RANGE_BYTES + 8 * WAYS;
+pub(crate) const COMPARE_RANGE_BYTES: usize = RANGE_BYTES + 8 * SUB_RANGES;
 /// One entry of an Items message: id, fingerprint.
 pub(crate) const ITEM_BYTES: usize = 8 + 8;
 

@@ -345,10 +345,10 @@ fn ping_and_ack_encode_the_same_kv_summary() {
         (KvSummary::new(6, true), Some(6)),
         (KvSummary::new(6, false), Some(7)),
     ] {
-        let read = KvSummary::from_ping(summary.to_ask());
-        assert_eq!((summary.to_ask(), read), (in_ping, summary));
-        assert_eq!(summary.to_answer(true), Some(in_ping.unwrap_or(0)));
-        assert_eq!(summary.to_answer(false), None, "an ack is no longer than its ping");
+        let read = KvSummary::from_ping(summary.for_ping());
+        assert_eq!((summary.for_ping(), read), (in_ping, summary));
+        assert_eq!(summary.for_ack(true), Some(in_ping.unwrap_or(0)));
+        assert_eq!(summary.for_ack(false), None, "an ack is no longer than its ping");
     }
 }
 

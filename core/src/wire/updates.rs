@@ -15,7 +15,7 @@ fn message_header(kind: Kind, len: usize) -> [u8; MESSAGE_BYTES] {
 
 /// Returns the tag and length of an [`Alive`](super::Alive) message whose record has `len` bytes.
 #[inline]
-pub(crate) fn record_message(len: usize) -> [u8; MESSAGE_BYTES] {
+pub(crate) fn alive_header(len: usize) -> [u8; MESSAGE_BYTES] {
     message_header(Kind::Alive, len)
 }
 
@@ -49,7 +49,7 @@ impl RecordParts<'_> {
         let name = self.name;
         let rest = self.profile.rest;
         let body_len = len - MESSAGE_BYTES + name.len() + rest.len();
-        prefix[..MESSAGE_BYTES].copy_from_slice(&record_message(body_len));
+        prefix[..MESSAGE_BYTES].copy_from_slice(&alive_header(body_len));
         push([&prefix[..len], name, rest])
     }
 }

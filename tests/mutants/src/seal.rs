@@ -22,7 +22,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CF1"],
         patches: &[(
             SUBSYSTEMS,
-            "        self.membership.seal_anew(|datagram| seal.seal_apart(datagram));\n",
+            "        self.membership.seal_new_port_datagrams(|datagram| seal.seal_standalone(datagram));\n",
             "",
         )],
         by: By::WideSweep,

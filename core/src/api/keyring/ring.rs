@@ -108,7 +108,7 @@ impl Keyring {
         Duration::from_secs(self.read_at.saturating_sub(rotation.since))
     }
 
-    pub(crate) fn lines(&self) -> &[KeyEntry] {
+    pub(crate) fn entries(&self) -> &[KeyEntry] {
         &self.entries
     }
 

@@ -38,7 +38,7 @@ impl Harness {
             now: self.now,
             config: &self.config,
             roots: [0; crate::reconcile::TABLES],
-            kv: crate::wire::KvSummary::Silent,
+            kv: crate::wire::KvSummary::Absent,
             out: &mut out,
             stats: &mut stats,
             link: &mut link,

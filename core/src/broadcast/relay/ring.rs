@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use crate::base::id::{HASH_OF_NOTHING, NodeId, hash64};
+use crate::base::id::{EMPTY_HASH, NodeId, hash64};
 use crate::membership::Peers;
 use crate::wire::RingArc;
 
@@ -18,7 +18,7 @@ const ID_BITS: u32 = 48;
 
 /// The position of a member.
 pub(in crate::broadcast) fn position(id: NodeId, zone: &str) -> u64 {
-    let zone = if zone.is_empty() { HASH_OF_NOTHING } else { hash64(zone.as_bytes()) };
+    let zone = if zone.is_empty() { EMPTY_HASH } else { hash64(zone.as_bytes()) };
     zone >> ID_BITS << ID_BITS | hash64(&id.0.to_le_bytes()) >> (u64::BITS - ID_BITS)
 }
 

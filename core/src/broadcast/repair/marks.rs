@@ -12,7 +12,7 @@ use super::{Repairs, state_of};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::link::DatagramWriter;
-use crate::reconcile::{ItemFate, Table};
+use crate::reconcile::{PushResult, Table};
 use crate::wire::{Purpose, State, States};
 
 impl Repairs {
@@ -75,18 +75,18 @@ impl Repairs {
 }
 
 impl Table for Log {
-    fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> ItemFate {
+    fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> PushResult {
         let mut bytes = Vec::new();
         for epoch in self.published(id) {
             epoch.state(id, 0, now).put(&mut bytes);
         }
 
         if bytes.is_empty() {
-            ItemFate::Empty
+            PushResult::Empty
         } else if datagram.push(&States::of(Purpose::Tell, &bytes).into()) {
-            ItemFate::Packed
+            PushResult::Packed
         } else {
-            ItemFate::TooLong
+            PushResult::TooLong
         }
     }
 }

@@ -22,7 +22,8 @@ fn polling(members: u64) -> Lan {
 /// Runs while all datagrams that contain `text` are lost.
 fn run_without(lan: &mut Lan, text: &str, millis: u64) {
     for _ in 0..millis {
-        lan.wires.retain(|_, (_, _, bytes)| !bytes.windows(text.len()).any(|part| part == text.as_bytes()));
+        lan.in_flight
+            .retain(|_, (_, _, bytes)| !bytes.windows(text.len()).any(|part| part == text.as_bytes()));
         lan.run(1);
     }
 }

@@ -115,7 +115,7 @@ fn candidates_on_slow_links_need_one_attempt() {
 #[test]
 fn leader_that_cannot_receive_is_replaced_after_one_lease() {
     let mut lan = cluster(3, None);
-    lan.deaf = vec![3];
+    lan.inbound_blocked = vec![3];
     lan.next_leader(lan.leader().1, failover_limit());
 }
 
@@ -137,7 +137,7 @@ fn voter_promised_to_losing_candidate_supports_leader_after_one_lease() {
     let mut lan = cluster(3, None);
     let leaders = lan.leaders();
     let voter = lan.nodes.get_mut(&1).expect("the node is running");
-    voter.machines.siblings.get_mut().election.acceptor.promised += 1;
+    voter.subsystems.upper.get_mut().election.acceptor.promised += 1;
 
     lan.run(6_000);
     lan.nodes.remove(&2);
@@ -159,9 +159,9 @@ fn term_grows_after_delayed_renewal() {
     let mut lan = cluster(3, Some(TERM));
     let leaders = lan.leaders();
     for outage in [600, 1_800] {
-        lan.lost = vec![Kind::LeaseVote, Kind::Forwarded];
+        lan.dropped_kinds = vec![Kind::LeaseVote, Kind::Forwarded];
         lan.run(outage);
-        lan.lost.clear();
+        lan.dropped_kinds.clear();
         lan.run(3_000);
     }
     assert_eq!(lan.leaders(), leaders);
@@ -174,12 +174,12 @@ fn leader_with_short_term_survives_slow_roster_distribution() {
     let leaders = lan.leaders();
 
     // The leader first republishes its roster. The first copy of its renewal is lost too.
-    lan.lost = vec![Kind::RosterPart, Kind::Forwarded, Kind::LeaseAsk];
+    lan.dropped_kinds = vec![Kind::RosterPart, Kind::Forwarded, Kind::LeaseAsk];
     lan.refused(3, Command::ChangeRoster(voters(2..=3)));
-    lan.lost.pop();
+    lan.dropped_kinds.pop();
     lan.run(2_000);
 
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(8_000);
     assert_eq!(lan.leaders(), leaders);
 }
@@ -229,15 +229,15 @@ fn leave_ends_lease_unless_renewal_was_forwarded() {
     for is_forwarded in [false, true] {
         let mut lan = cluster(3, None);
         if is_forwarded {
-            lan.lost = vec![Kind::LeaseAsk];
+            lan.dropped_kinds = vec![Kind::LeaseAsk];
         }
         lan.run(3_000);
 
         // The voters learn of the leave, but not of the release.
-        lan.lost = vec![Kind::LeaseAsk, Kind::Forward];
+        lan.dropped_kinds = vec![Kind::LeaseAsk, Kind::Forward];
         lan.command(3, Command::Leave { within: TERM });
         lan.run(500);
-        let acceptor = &lan.nodes[&1].machines.siblings.get().election.acceptor;
+        let acceptor = &lan.nodes[&1].subsystems.upper.get().election.acceptor;
         assert_eq!(acceptor.granted_until(lan.now).is_some(), is_forwarded);
     }
 }
@@ -252,7 +252,7 @@ fn replacement_voter_abstains_after_taking_over_id() {
 
     lan.command(1, Command::Leave { within: TERM });
     lan.run(4_500);
-    assert!(lan.nodes[&9].machines.siblings.get().election.abstains(&durable_config(), lan.now));
+    assert!(lan.nodes[&9].subsystems.upper.get().election.abstains(&durable_config(), lan.now));
 }
 
 // Rule E5.

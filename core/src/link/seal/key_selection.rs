@@ -13,14 +13,14 @@ pub(crate) struct Receiver {
     /// The receiver's boot number, or 0 if unknown.
     pub(crate) boot: u64,
     /// The keys that the receiver accepts, or `None` if its record is unknown.
-    pub(crate) reads: Option<KeyIds>,
+    pub(crate) accepted_keys: Option<KeyIds>,
     /// Whether the record is reliable: it belongs to the receiver's current process, which is responding.
-    pub(crate) answers: bool,
+    pub(crate) is_responsive: bool,
 }
 
 impl Receiver {
     /// A multicast group or an unknown receiver.
-    pub(crate) const UNKNOWN: Self = Self { boot: 0, reads: None, answers: false };
+    pub(crate) const UNKNOWN: Self = Self { boot: 0, accepted_keys: None, is_responsive: false };
 }
 
 /// Returns the index of the first local key that the receiver also has, or else of `unsealed` if both accept
@@ -39,7 +39,7 @@ pub(super) fn first_shared(local_keys: &[KeyEntry], accepted: &KeyIds) -> Option
 /// All entries are used if the receiver is unknown, shares no key or is unresponsive, because its key file
 /// may have changed.
 pub(super) fn select(local_keys: &[KeyEntry], receiver: &Receiver) -> Range<usize> {
-    let accepted = if receiver.answers { receiver.reads } else { None };
+    let accepted = if receiver.is_responsive { receiver.accepted_keys } else { None };
     let index = accepted.and_then(|accepted| first_shared(local_keys, &accepted));
     index.map_or(0..local_keys.len(), |index| index..index + 1)
 }
@@ -55,9 +55,9 @@ mod tests {
         ids.iter().map(entry).collect()
     }
 
-    fn selected(ids: &[u32], reads: &[u32], answers: bool) -> Range<usize> {
-        let reads = Some(KeyIds::new(reads.iter().copied().map(KeyId)));
-        select(&local_keys(ids), &Receiver { boot: 1, reads, answers })
+    fn selected(ids: &[u32], accepted_keys: &[u32], is_responsive: bool) -> Range<usize> {
+        let accepted_keys = Some(KeyIds::new(accepted_keys.iter().copied().map(KeyId)));
+        select(&local_keys(ids), &Receiver { boot: 1, accepted_keys, is_responsive })
     }
 
     #[test]

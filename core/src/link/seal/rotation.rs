@@ -78,7 +78,7 @@ fn replaces_any(rotation: &Rotation, keyring: &Keyring) -> bool {
 
 /// Returns whether `accepted` contains the key `id` or a key that replaces it. A member with such keys would
 /// not adopt `id`.
-pub(crate) fn has_it_or_later(keyring: &Keyring, id: KeyId, accepted: &KeyIds) -> bool {
+pub(crate) fn has_key_or_successor(keyring: &Keyring, id: KeyId, accepted: &KeyIds) -> bool {
     let is_later =
         |(later, rotation): (KeyId, Rotation)| rotation.replaces.contains(id) && accepted.contains(later);
     accepted.contains(id) || keyring.rotations().any(is_later)
@@ -86,9 +86,9 @@ pub(crate) fn has_it_or_later(keyring: &Keyring, id: KeyId, accepted: &KeyIds) -
 
 /// Returns the new key to send to a member whose keys are `accepted`. The member must have a replaced key and
 /// be missing the new key.
-pub(crate) fn lacks<'a>(keyring: &'a Keyring, accepted: &KeyIds) -> Option<(&'a Key, Rotation)> {
+pub(crate) fn missing_key<'a>(keyring: &'a Keyring, accepted: &KeyIds) -> Option<(&'a Key, Rotation)> {
     let is_missing = |(id, rotation): &(KeyId, Rotation)| {
-        !has_it_or_later(keyring, *id, accepted)
+        !has_key_or_successor(keyring, *id, accepted)
             && rotation.replaces.iter().any(|old| accepted.contains(old) && has_key(keyring, old))
     };
     let (id, rotation) = keyring.rotations().find(is_missing)?;
@@ -103,7 +103,10 @@ fn may_adopt(keyring: &Keyring, new: KeyId, replaces: &KeyIds) -> bool {
 }
 
 /// Returns the local keys to retire: the keys replaced by each rotation for which `is_complete` is true.
-pub(crate) fn ended(keyring: &Keyring, is_complete: impl Fn(KeyId, &Rotation) -> bool) -> Vec<KeyId> {
+pub(crate) fn keys_to_retire(
+    keyring: &Keyring,
+    is_complete: impl Fn(KeyId, &Rotation) -> bool,
+) -> Vec<KeyId> {
     let mut retired: Vec<KeyId> = Vec::new();
     let retire = |rotation: Rotation, retired: &mut Vec<KeyId>| {
         let new: Vec<KeyId> = rotation.replaces.iter().filter(|id| !retired.contains(id)).collect();
@@ -168,15 +171,15 @@ mod tests {
         assert!(!may_adopt(&missed, KeyId(2), &first), "key 3 replaces key 2");
 
         let ring = keyring(&[3, 2, 1], &[(3, &[2, 1]), (2, &[1])]);
-        assert!(has_it_or_later(&ring, KeyId(2), &KeyIds::new(missed.ids())));
-        assert!(!has_it_or_later(&ring, KeyId(2), &first));
+        assert!(has_key_or_successor(&ring, KeyId(2), &KeyIds::new(missed.ids())));
+        assert!(!has_key_or_successor(&ring, KeyId(2), &first));
     }
 
     #[test]
     fn retiring_a_key_also_retires_the_keys_it_replaced() {
         let ring = keyring(&[3, 2, 1], &[(3, &[2]), (2, &[1])]);
-        assert_eq!(ended(&ring, |_, _| false), []);
-        assert_eq!(ended(&ring, |id, _| id == KeyId(2)), [KeyId(1)]);
-        assert_eq!(ended(&ring, |id, _| id == KeyId(3)), [KeyId(2), KeyId(1)]);
+        assert_eq!(keys_to_retire(&ring, |_, _| false), []);
+        assert_eq!(keys_to_retire(&ring, |id, _| id == KeyId(2)), [KeyId(1)]);
+        assert_eq!(keys_to_retire(&ring, |id, _| id == KeyId(3)), [KeyId(2), KeyId(1)]);
     }
 }

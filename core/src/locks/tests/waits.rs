@@ -166,12 +166,12 @@ fn lock_released_during_election_is_free_after_failover() {
 #[test]
 fn lock_is_granted_only_after_majority_stores_summary() {
     let mut lan = cluster();
-    lan.lost.extend([Kind::LeaseVote, Kind::Forwarded]);
+    lan.dropped_kinds.extend([Kind::LeaseVote, Kind::Forwarded]);
     lan.lock(4, "x");
     lan.run(500);
     assert_eq!(lan.holder("x"), None);
 
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     assert!(lan.millis_until_held(4, "x") < 1_000);
 }
 
@@ -185,7 +185,7 @@ fn lease_messages_grow_by_at_most_ten_bytes_while_no_lock_is_held() {
     let mut longest = [0; 2];
     for _ in 0..4_000 {
         lan.run(1);
-        for (.., bytes) in lan.wires.values() {
+        for (.., bytes) in lan.in_flight.values() {
             // The first message follows the header, and starts with its tag and its length.
             let first = describe(bytes).expect("a valid datagram").kinds().next();
             if let Some(index) =

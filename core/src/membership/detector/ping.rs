@@ -59,7 +59,7 @@ impl Ping {
     fn fail(&self, cx: &mut Ctx<'_>) {
         let Self { ping, id, is_internal, .. } = *self;
         if is_internal {
-            cx.signals.push(Signal::AskEnded { id, answered: false });
+            cx.signals.push(Signal::LivenessChecked { id, answered: false });
         } else {
             cx.out.notify(Notice::PingFailed { ping, id });
         }
@@ -135,7 +135,7 @@ impl Detector {
                 };
                 members.deadlines.arm(Timer::Ping(serial), cx.now + timeout, cx.now);
 
-                let ping = wire::Ping { seq, roots: members.roots(cx), kv: cx.kv.to_ask() };
+                let ping = wire::Ping { seq, roots: members.roots(cx), kv: cx.kv.for_ping() };
                 send(addr, id, &[ping.into()], cx);
             }
         }
@@ -159,7 +159,7 @@ impl Detector {
         if let Some((ping, round_trip)) = self.prober.pings.take_acked(id, seq, cx.now) {
             members.deadlines.cancel(Timer::Ping(ping.ping.0));
             if ping.is_internal {
-                cx.signals.push(Signal::AskEnded { id, answered: true });
+                cx.signals.push(Signal::LivenessChecked { id, answered: true });
             } else {
                 cx.out.notify(Notice::Pong { ping: ping.ping, id, round_trip });
             }
@@ -189,8 +189,8 @@ impl Membership {
         Ok(Answer::Pinging(self.detector.start_ping(&mut self.members, id, addr, false, cx)))
     }
 
-    /// Starts a ping for another subsystem. The result is an `AskEnded` signal (rule E14).
-    pub(crate) fn ask_alive(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
+    /// Starts a ping for another subsystem. The result is an `LivenessChecked` signal (rule E14).
+    pub(crate) fn start_internal_ping(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
         if self.members.phase == Phase::Running {
             self.detector.start_ping(&mut self.members, id, addr, true, cx);
         }

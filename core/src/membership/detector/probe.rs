@@ -264,7 +264,7 @@ impl Members {
     fn ping_again(&self, to: SocketAddr, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
         let down = self.table.get(id).filter(|entry| entry.state() == MemberState::Down);
         let Some(accused) = down.map(accusation_of) else { return self.ping_at(to, id, seq, cx) };
-        send(to, id, &[accused.into(), Ping { seq, roots: self.roots(cx), kv: cx.kv.to_ask() }.into()], cx);
+        send(to, id, &[accused.into(), Ping { seq, roots: self.roots(cx), kv: cx.kv.for_ping() }.into()], cx);
     }
 
     /// Pings a member at its advertised address.
@@ -275,13 +275,13 @@ impl Members {
     }
 
     fn ping_at(&self, to: SocketAddr, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
-        let ping = Ping { seq, roots: self.roots(cx), kv: cx.kv.to_ask() };
+        let ping = Ping { seq, roots: self.roots(cx), kv: cx.kv.for_ping() };
         let suspicion = self.buddy_accusation(id, cx);
         let mut datagram = cx.datagram(to, id);
         if let Some(suspicion) = suspicion {
-            datagram.push_known(&suspicion);
+            datagram.push_typed(&suspicion);
         }
-        datagram.push_known(&ping);
+        datagram.push_typed(&ping);
         datagram.send();
     }
 
@@ -570,7 +570,7 @@ impl Membership {
     }
 
     /// Probes a member next, because it did not respond to another subsystem.
-    pub(crate) fn on_silent(&mut self, id: NodeId) {
+    pub(crate) fn probe_soon(&mut self, id: NodeId) {
         self.detector.prober.probe_soon(id);
     }
 

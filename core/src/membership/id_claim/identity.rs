@@ -23,7 +23,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use crate::api::boot::{EPOCH_BITS, EPOCH_CREDIBLE};
+use crate::api::boot::{EPOCH_RANDOM_BITS, PLAUSIBLE_EPOCH_END};
 use crate::base::id::{Incarnation, MemberState, Rank};
 use crate::base::time::{Time, nanos};
 use crate::reconcile::Partner;
@@ -198,7 +198,7 @@ impl Identity {
     /// member (rule A3).
     pub(in crate::membership) fn is_plausible(&self, epoch: u64, stored: u64) -> bool {
         epoch <= stored.saturating_add(EPOCH_STEP_MAX)
-            || epoch <= self.first_epoch.max(EPOCH_CREDIBLE).saturating_add(TEN_YEARS)
+            || epoch <= self.first_epoch.max(PLAUSIBLE_EPOCH_END).saturating_add(TEN_YEARS)
     }
 
     /// Sets the seniority when the id is claimed: one less than the lowest reported seniority, or the current
@@ -248,7 +248,7 @@ impl Identity {
 
     /// Moves to an epoch above `reported`, with random low bits. Returns false if there is no such epoch.
     pub(in crate::membership) fn jump(&mut self, reported: Incarnation, random: u64) -> bool {
-        let random = random & ((1 << EPOCH_BITS) - 1);
+        let random = random & ((1 << EPOCH_RANDOM_BITS) - 1);
         let next = Incarnation::first(reported.epoch.max(self.incarnation.epoch) + 1 + random);
         if next.is_sane() {
             self.incarnation = next;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
 use crate::api::action::Notice;
-use crate::base::id::{NodeId, is_group};
+use crate::base::id::{NodeId, is_multicast_or_broadcast};
 use crate::base::limits::{RECENT_JOINERS_MAX, SEEDS_MAX};
 use crate::base::rng::Rng;
 use crate::base::time::{Time, nanos};
@@ -68,7 +68,7 @@ pub(crate) struct FromNewPort {
     pub(crate) to: SocketAddr,
     pub(crate) bytes: Vec<u8>,
     /// Whether to reuse the last temporary port, because this datagram responds to one that arrived there.
-    pub(crate) again: bool,
+    pub(crate) reuses_port: bool,
 }
 
 /// An address to send a Join to.
@@ -110,8 +110,9 @@ impl Contact {
         self.joins_sent = self.joins_sent.wrapping_add(1);
 
         let may_be_load_balanced = self.tries > TRIES_MIN || self.responder.is_some() || self.is_shared;
-        self.uses_new_port =
-            may_be_load_balanced && self.joins_sent.is_multiple_of(2) && !is_group(self.addr.ip());
+        self.uses_new_port = may_be_load_balanced
+            && self.joins_sent.is_multiple_of(2)
+            && !is_multicast_or_broadcast(self.addr.ip());
     }
 
     pub(in crate::membership) const fn new(addr: SocketAddr) -> Self {
@@ -172,7 +173,7 @@ impl Contacts {
 
         let failure = |contact: Contact| match contact {
             // It is normal for the first member to get no response from a multicast group.
-            Contact { addr, .. } if is_group(addr.ip()) => None,
+            Contact { addr, .. } if is_multicast_or_broadcast(addr.ip()) => None,
             Contact { addr, is_other_cluster: true, .. } => Some(Notice::SeedOfOtherCluster { addr }),
             Contact { addr, tries: tries @ TRIES_MIN.., .. } => Some(Notice::SeedSilent { addr, tries }),
             _ => None,
@@ -263,7 +264,8 @@ impl Contacts {
     /// Returns whether this node appears to be the only member: every seed and peer is the address `local` or
     /// an unresponsive multicast group.
     pub(in crate::membership) fn is_only_member(&self, local: SocketAddr) -> bool {
-        let is_silent = |contact: &Contact| is_group(contact.addr.ip()) && contact.tries >= TRIES_MIN;
+        let is_silent =
+            |contact: &Contact| is_multicast_or_broadcast(contact.addr.ip()) && contact.tries >= TRIES_MIN;
         self.seeds.iter().chain(&self.peers).all(|contact| contact.addr == local || is_silent(contact))
     }
 
@@ -289,7 +291,8 @@ impl Contacts {
         process: (NodeId, u64),
         rng: &mut Rng,
     ) -> Option<SocketAddr> {
-        let is_pending = |contact: &Contact| contact.awaits_echo && !is_group(contact.addr.ip());
+        let is_pending =
+            |contact: &Contact| contact.awaits_echo && !is_multicast_or_broadcast(contact.addr.ip());
         let pending: Vec<Contact> = self.all().filter(is_pending).collect();
         let known = pending.iter().find(|contact| contact.responder == Some(process));
         let last = pending.iter().find(|contact| Some(contact.addr) == self.last_join_to);
@@ -311,7 +314,7 @@ impl Contacts {
     pub(in crate::membership) fn accept_multicast_responder(&mut self, addr: SocketAddr) -> bool {
         let is_found = !self.has(addr) && self.found.take(addr);
         if is_found {
-            for group in self.all_mut().filter(|contact| is_group(contact.addr.ip())) {
+            for group in self.all_mut().filter(|contact| is_multicast_or_broadcast(contact.addr.ip())) {
                 group.tries = 0;
             }
         }
@@ -423,7 +426,7 @@ impl MulticastResponders {
     /// be spoofed, so only a few responders are accepted per Join (rule F6).
     pub(in crate::membership) fn take(&mut self, from: SocketAddr) -> bool {
         if self.remaining == 0
-            || is_group(from.ip())
+            || is_multicast_or_broadcast(from.ip())
             || self.contacts.iter().any(|contact| contact.addr == from)
         {
             return false;

@@ -210,7 +210,7 @@ mod tests {
 
         let mut contacted = BTreeSet::new();
         for _ in 0..4 {
-            contacted.extend(lan.nodes[&2].machines.membership.contacts.all().map(|contact| contact.addr));
+            contacted.extend(lan.nodes[&2].subsystems.membership.contacts.all().map(|contact| contact.addr));
             lan.run(5_000);
         }
         assert_eq!(contacted.len(), 248);

@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::contacts::Contact;
-use crate::base::id::{NodeId, is_group};
+use crate::base::id::{NodeId, is_multicast_or_broadcast};
 use crate::context::Ctx;
 use crate::membership::table::Entry;
 use crate::membership::updates::accusation_of;
@@ -66,7 +66,7 @@ impl Membership {
         let unconnected: Vec<Contact> =
             self.contacts.all().filter(|contact| !self.members.is_connected(contact)).collect();
         if let Some(contact) = unconnected.get(round % unconnected.len().max(1))
-            && (!is_group(contact.addr.ip()) || self.members.should_heal_by_multicast())
+            && (!is_multicast_or_broadcast(contact.addr.ip()) || self.members.should_heal_by_multicast())
         {
             self.send_join(contact.addr, contact.cookie, cx);
         }
@@ -76,9 +76,12 @@ impl Membership {
     /// member may have purged this node or never known it.
     fn contact_down(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
         let record = self.members.local.record();
-        let ping =
-            Ping { seq: self.detector.prober.next_seq(), roots: self.members.roots(cx), kv: cx.kv.to_ask() }
-                .into();
+        let ping = Ping {
+            seq: self.detector.prober.next_seq(),
+            roots: self.members.roots(cx),
+            kv: cx.kv.for_ping(),
+        }
+        .into();
         let local = Alive(Record::trusted(&record)).into();
         match self.members.table.get(id).map(accusation_of) {
             Some(accused) => send(addr, id, &[local, accused.into(), ping], cx),

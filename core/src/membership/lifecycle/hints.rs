@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::contacts::{Contact, Contacts};
 use crate::api::boot::{Boot, Phase};
-use crate::base::id::{NodeId, Slot, is_group, is_reachable};
+use crate::base::id::{NodeId, Slot, is_multicast_or_broadcast, is_reachable};
 use crate::config::Config;
 use crate::context::Ctx;
 use crate::membership::table::Entry;
@@ -91,7 +91,9 @@ fn decode(bytes: &[u8], cluster: &str) -> Option<Vec<Hint>> {
     while reader.remaining() > 0 && hints.len() < HINTS_MAX {
         hints.push(Hint { id: reader.id().ok()?, addr: reader.addr().ok()? });
     }
-    hints.retain(|hint| hint.id != NodeId::NOBODY && is_reachable(hint.addr) && !is_group(hint.addr.ip()));
+    hints.retain(|hint| {
+        hint.id != NodeId::NOBODY && is_reachable(hint.addr) && !is_multicast_or_broadcast(hint.addr.ip())
+    });
     Some(hints)
 }
 

@@ -21,7 +21,7 @@ use super::local::UNKNOWN_ADDR;
 use super::multicast::is_multicast_join;
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
-use crate::base::id::{MemberState, NodeId, is_group, is_reachable};
+use crate::base::id::{MemberState, NodeId, is_multicast_or_broadcast, is_reachable};
 use crate::context::Ctx;
 use crate::error::Field;
 use crate::membership::source::Challenge;
@@ -108,7 +108,11 @@ impl Membership {
         let is_unanswered =
             self.contacts.all_with_temporary().any(|contact| contact.addr == to && contact.tries > TRIES_MIN);
         let cookie = if is_unanswered || self.contacts.uses_new_port(to) { 0 } else { cookie };
-        if is_group(to.ip()) { self.send_multicast_join(to, cx) } else { self.write_join(to, cookie, cx) }
+        if is_multicast_or_broadcast(to.ip()) {
+            self.send_multicast_join(to, cx)
+        } else {
+            self.write_join(to, cookie, cx)
+        }
     }
 
     pub(in crate::membership) fn write_join(&mut self, to: SocketAddr, cookie: u64, cx: &mut Ctx<'_>) {
@@ -121,8 +125,8 @@ impl Membership {
         let join = Join { cookie, cluster, record: Record::trusted(&record) }.into();
 
         if self.contacts.uses_new_port(to) {
-            let bytes = cx.link.datagram_apart(to, &join);
-            return self.contacts.new_port_joins.push(FromNewPort { to, bytes, again: cookie != 0 });
+            let bytes = cx.link.standalone_datagram(to, &join);
+            return self.contacts.new_port_joins.push(FromNewPort { to, bytes, reuses_port: cookie != 0 });
         }
 
         let mut datagram = cx.datagram(to, self.contacts.hinted_at(to).unwrap_or(NodeId::NOBODY));
@@ -403,7 +407,7 @@ impl Membership {
         let is_silent = |contact: Contact| contact.addr == to && contact.tries > TRIES_WITH_ADDRESS;
         !self.members.local.has_learned_addr
             && self.members.phase == Phase::Running
-            && !is_group(to.ip())
+            && !is_multicast_or_broadcast(to.ip())
             && !self.contacts.uses_new_port(to)
             && self.contacts.all().any(is_silent)
     }
@@ -422,7 +426,7 @@ impl Membership {
             (holder.state, Some(holder.incarnation), holder.addr)
                 == (MemberState::Alive, incarnation, local.addr)
         };
-        let is_late = self.contacts.last_join_to.is_some_and(|to| is_group(to.ip()))
+        let is_late = self.contacts.last_join_to.is_some_and(|to| is_multicast_or_broadcast(to.ip()))
             && cx.now < self.contacts.since + cx.config.membership.join_interval;
         let is_unrelated = local.unanswered_introductions == 0
             && (is_late || matches!(name, NameState::Held(holder) if is_up_to_date(holder)));

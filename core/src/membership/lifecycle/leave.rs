@@ -180,7 +180,7 @@ impl Membership {
 
         for receiver in &chosen {
             if let Some(to) = self.members.table.get(*receiver).and_then(Entry::send_addr) {
-                let ping = Ping { seq, roots: self.members.roots(cx), kv: cx.kv.to_ask() };
+                let ping = Ping { seq, roots: self.members.roots(cx), kv: cx.kv.for_ping() };
                 let record = record.as_deref().map(|record| Alive(Record::trusted(record)).into());
                 let messages: Vec<_> = record.into_iter().chain([verdict.into(), ping.into()]).collect();
                 send(to, *receiver, &messages, cx);

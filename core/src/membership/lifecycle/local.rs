@@ -107,7 +107,7 @@ impl LocalMember {
         let fields = RecordFields {
             rank: self.identity.rank(),
             shared: self.shared,
-            roster: self.roster_ref.followed().bits(),
+            roster: self.roster_ref.verified_version().bits(),
             candidacy: self.candidacy,
             gives_up_vote: self.gives_up_vote,
             protocol: self.protocol,

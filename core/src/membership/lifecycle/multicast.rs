@@ -99,7 +99,7 @@ impl Membership {
 
     /// Returns whether a datagram is a multicast Join that this node ignores. It ignores its own Joins,
     /// healing Joins from known members, and Joins for which it was not randomly selected.
-    pub(crate) fn leaves_to_others(
+    pub(crate) fn ignores_multicast_join(
         &mut self,
         datagram: &Datagram<'_>,
         from: SocketAddr,
@@ -255,7 +255,7 @@ mod tests {
     fn forged_multicast_responses_trigger_limited_number_of_joins() {
         // Rule F6: each echo has the spoofed source address of a different victim.
         let mut lan = lan_of(1);
-        lan.wires.clear();
+        lan.in_flight.clear();
         let node = &lan.nodes[&1];
         let receiver = node.id();
         let seen = node.addr();
@@ -277,7 +277,7 @@ mod tests {
         }
 
         assert_eq!(sent(&lan, Kind::Join) - before, RESPONDERS_MAX as u64);
-        let victims: Vec<_> = lan.wires.values().map(|(_, to, _)| *to).collect();
+        let victims: Vec<_> = lan.in_flight.values().map(|(_, to, _)| *to).collect();
         assert_eq!(victims.len(), RESPONDERS_MAX);
     }
 
@@ -286,7 +286,7 @@ mod tests {
         let mut lan = Lan::new(0);
         start(&mut lan, 1, &Config::lan("test"));
         assert_eq!(lan.nodes[&1].phase(), Phase::Waiting);
-        let mut contacts = lan.nodes[&1].machines().membership.contacts.clone();
+        let mut contacts = lan.nodes[&1].subsystems().membership.contacts.clone();
         assert_eq!(
             (10..100).filter(|id| contacts.accept_multicast_responder(addr(*id))).count(),
             RESPONDERS_WAITING_MAX

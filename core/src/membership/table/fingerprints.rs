@@ -8,17 +8,17 @@ use super::Table;
 use super::entry::Entry;
 use super::head::Flags;
 use super::rows::Rows;
-use crate::base::id::{HASH_OF_NOTHING, MemberState, NodeId, hash64};
+use crate::base::id::{EMPTY_HASH, MemberState, NodeId, hash64};
 use crate::reconcile::{Fingerprints, Part, position};
-use crate::wire::{KeyRange, RecordBuffer, WAYS};
+use crate::wire::{KeyRange, RecordBuffer, SUB_RANGES};
 
 /// The sum of the leaves in each range of the index, so that the first response to a mismatch needs no scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FingerprintSums {
     root: u64,
-    parts: [Part; WAYS],
+    parts: [Part; SUB_RANGES],
     /// The sums of each range's subranges. Empty until the table first becomes large.
-    subparts: Vec<[Part; WAYS]>,
+    subparts: Vec<[Part; SUB_RANGES]>,
 }
 
 impl FingerprintSums {
@@ -79,14 +79,14 @@ impl Table {
     pub(super) fn refine_sums(&mut self) {
         if self.sums.subparts.is_empty() {
             self.sums.subparts = (0..)
-                .take(WAYS)
+                .take(SUB_RANGES)
                 .map(|child_index| self.sum_parts(KeyRange::ROOT.child(child_index)))
                 .collect();
         }
     }
 
     pub(super) fn check_sums(&self) {
-        let subparts = alloc::vec![[Part::default(); WAYS]; self.sums.subparts.len()];
+        let subparts = alloc::vec![[Part::default(); SUB_RANGES]; self.sums.subparts.len()];
         let mut sums = FingerprintSums { subparts, ..FingerprintSums::default() };
         for entry in self.iter() {
             let id = entry.id();
@@ -105,7 +105,7 @@ fn fingerprint(entry: Entry<'_>) -> Option<u64> {
     }
 
     let mut buffer = RecordBuffer::new();
-    let content = entry.record(&mut buffer).map_or(HASH_OF_NOTHING, |record| hash64(record.bytes()));
+    let content = entry.record(&mut buffer).map_or(EMPTY_HASH, |record| hash64(record.bytes()));
     if entry.is_live() {
         return Some(content);
     }
@@ -141,7 +141,7 @@ impl Fingerprints for Table {
         rows.filter_map(|row| leaf_at(&self.rows, row))
     }
 
-    fn parts(&self, range: KeyRange) -> [Part; WAYS] {
+    fn parts(&self, range: KeyRange) -> [Part; SUB_RANGES] {
         match (range.depth(), self.sums.subparts.get(child_index(range.first()))) {
             (0, _) => self.sums.parts,
             (1, Some(subparts)) => *subparts,
@@ -150,7 +150,7 @@ impl Fingerprints for Table {
     }
 
     #[inline]
-    fn read_ahead(&self, ids: impl Iterator<Item = NodeId>) {
+    fn prefetch(&self, ids: impl Iterator<Item = NodeId>) {
         if self.is_large() {
             self.fetch(ids);
         }

@@ -34,7 +34,7 @@ impl LookupCache {
 
     /// Whether the table is known to have no entry with this id.
     #[inline(always)]
-    pub(super) fn lacks(&self, id: NodeId) -> bool {
+    pub(super) fn is_absent(&self, id: NodeId) -> bool {
         self.absent == id
     }
 

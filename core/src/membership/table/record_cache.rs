@@ -4,7 +4,7 @@
 
 use alloc::vec::Vec;
 
-use crate::wire::{MESSAGE_BYTES, record_message};
+use crate::wire::{MESSAGE_BYTES, alive_header};
 
 /// The cache's capacity in bytes. A full cache is cleared, and evicted records are re-encoded from the table.
 const BYTES_MAX: usize = 1 << 15;
@@ -35,7 +35,7 @@ impl RecordCache {
         let key = self.base_offset + self.bytes.len() as u64 + 1;
         let mut prefix = [0; PREFIX_BYTES];
         prefix[..LEAF_BYTES].copy_from_slice(&leaf.to_le_bytes());
-        prefix[LEAF_BYTES..].copy_from_slice(&record_message(record.len()));
+        prefix[LEAF_BYTES..].copy_from_slice(&alive_header(record.len()));
         self.bytes.extend_from_slice(&prefix);
         self.bytes.extend_from_slice(record);
         key

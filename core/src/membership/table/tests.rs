@@ -321,7 +321,7 @@ fn cached_sums_match_full_scan_while_table_grows_and_shrinks() {
     let mut table = Table::new(NodeId(1));
     let matches_scan = |table: &Table| {
         table.check();
-        table.read_ahead((0..1_400).map(NodeId));
+        table.prefetch((0..1_400).map(NodeId));
         assert_eq!(table.unordered().count(), table.iter().count());
         let mut ranges = (0..16).map(|way| KeyRange::ROOT.child(way));
         ranges.all(|range| table.parts(range) == table.sum_parts(range))

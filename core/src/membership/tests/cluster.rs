@@ -22,7 +22,7 @@ fn nodes_with_one_seed_converge_within_a_second() {
     for id in 1..=20 {
         assert_eq!(lan.states(id), all, "at {id}");
     }
-    assert!(lan.agree());
+    assert!(lan.has_converged());
     assert_eq!(lan.changes(3, 17), [MemberChange::Up]);
 }
 
@@ -121,7 +121,7 @@ fn leave_is_not_reported_as_failure() {
     lan.command(3, Command::Join { seeds: vec![] });
     lan.run(2_000);
     assert_eq!(lan.changes(1, 3), [MemberChange::Up, MemberChange::Left, MemberChange::Up]);
-    assert!(lan.agree());
+    assert!(lan.has_converged());
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn restarted_node_rejoins_even_if_clock_was_set_back() {
         lan.start(restarted, &Config::lan("test"));
         lan.run(3_000);
 
-        assert!(lan.agree(), "epoch {epoch}");
+        assert!(lan.has_converged(), "epoch {epoch}");
         let member = lan.nodes[&1].member(NodeId(3)).expect("the member is known");
         assert_eq!((member.state, member.boot), (MemberState::Alive, lan.nodes[&3].boot()), "epoch {epoch}");
         assert!(member.incarnation.epoch >= epoch.max(1));
@@ -331,7 +331,7 @@ fn metadata_and_address_changes_reach_all_members() {
     assert!(
         lan.nodes.values().all(|node| node.member(NodeId(2)).is_some_and(|member| member.addr.port() == 1))
     );
-    assert!(lan.agree());
+    assert!(lan.has_converged());
 }
 
 #[test]
@@ -376,7 +376,7 @@ fn admission_can_be_accepted_vetoed_or_time_out() {
     lan.run(70_000);
     assert_eq!(lan.states(1), [(1, MemberState::Alive), (2, MemberState::Alive)], "a veto stays");
     assert_eq!(lan.states(2).len(), 3, "a timeout admits the member");
-    assert!(lan.agree(), "a veto does not affect the table");
+    assert!(lan.has_converged(), "a veto does not affect the table");
 }
 
 #[test]
@@ -418,7 +418,7 @@ fn member_with_incompatible_protocol_is_hidden_and_eventually_purged() {
             "{node} gets one notice per incompatible member"
         );
     }
-    assert!(lan.agree(), "the tables contain member 4");
+    assert!(lan.has_converged(), "the tables contain member 4");
 
     lan.nodes.remove(&4);
     lan.run(23 * 3_600_000);
@@ -430,7 +430,7 @@ fn member_with_incompatible_protocol_is_hidden_and_eventually_purged() {
     let stored = lan.nodes[&2].roots();
     lan.run(2 * 3_600_000);
     assert_ne!(lan.nodes[&2].roots(), stored, "member 4 is purged");
-    assert!(lan.agree());
+    assert!(lan.has_converged());
 }
 
 // Rule F6.

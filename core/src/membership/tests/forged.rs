@@ -323,7 +323,7 @@ fn join_echo_is_never_sent_to_multicast_or_broadcast_address() {
 fn acks_from_unknown_senders_do_not_complete_leave() {
     let mut lan = Lan::new(5);
     lan.run(20_000);
-    lan.deaf = vec![1, 2, 3, 4];
+    lan.inbound_blocked = vec![1, 2, 3, 4];
     lan.command(5, Command::Leave { within: Duration::from_secs(5) });
 
     for sender in 1_000..1_003 {
@@ -336,7 +336,7 @@ fn acks_from_unknown_senders_do_not_complete_leave() {
     }
 
     lan.run(500);
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(30_000);
     let notices = lan.changes(1, 5);
     assert!(!notices.contains(&MemberChange::Down), "{notices:?} {:?}", lan.notices.last());
@@ -431,7 +431,7 @@ fn join_traffic_stops_after_burst_of_joiners_with_largest_records() {
     }
 
     lan.run(20_000);
-    assert!(lan.agree());
+    assert!(lan.has_converged());
     assert!(lan.nodes.values().all(|node| node.member_count() == 60));
 
     lan.kinds.clear();

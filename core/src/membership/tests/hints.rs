@@ -20,7 +20,7 @@ fn crashed(members: u64) -> Lan {
     let mut lan = Lan::new(members);
     lan.run(3_000);
     lan.nodes.clear();
-    lan.wires.clear();
+    lan.in_flight.clear();
     lan.kinds.clear();
     lan
 }

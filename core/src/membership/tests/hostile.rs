@@ -66,12 +66,12 @@ fn waiting_process_in_its_own_seed_list_ignores_its_own_response() {
         lan.run(3_000);
         add_duplicate(&mut lan, 2, local);
 
-        lan.deaf = vec![1];
+        lan.inbound_blocked = vec![1];
         for command in commands {
             lan.command(DUPLICATE, command.clone());
         }
         lan.run(500);
-        lan.deaf = vec![];
+        lan.inbound_blocked = vec![];
         lan.run(1_000);
 
         assert_eq!(lan.nodes[&DUPLICATE].phase(), Phase::Waiting, "{commands:?}");
@@ -86,11 +86,12 @@ fn waiting_process_without_address_ignores_its_own_response() {
     add_duplicate(&mut lan, 2, "0.0.0.0:7".parse().expect("an address"));
     lan.command(DUPLICATE, Command::Join { seeds: vec![addr(1), addr(DUPLICATE)] });
 
-    let local = |wires: &Lan| wires.wires.values().find(|(_, to, _)| *to == addr(DUPLICATE)).cloned();
+    let local =
+        |in_flight: &Lan| in_flight.in_flight.values().find(|(_, to, _)| *to == addr(DUPLICATE)).cloned();
     let (_, _, bytes) = local(&lan).expect("the node sends itself a Join");
     lan.event(DUPLICATE, Event::Datagram { from: addr(DUPLICATE), bytes: &bytes });
 
-    lan.wires.retain(|_, (_, to, bytes)| {
+    lan.in_flight.retain(|_, (_, to, bytes)| {
         *to != addr(DUPLICATE)
             || wire::describe(bytes).expect("a valid datagram").kinds().any(|kind| kind == Kind::JoinEcho)
     });
@@ -109,7 +110,7 @@ fn not_joined_response_from_former_contact_does_not_free_id() {
     // Member 9 cannot join either, because its seed receives nothing.
     let waiting = Node::new(boot(9, 1), Config::lan("test"), lan.now).expect("a valid configuration");
     lan.nodes.insert(9, waiting);
-    lan.deaf = vec![1];
+    lan.inbound_blocked = vec![1];
     lan.command(9, Command::Join { seeds: vec![addr(1)] });
     lan.command(DUPLICATE, Command::Join { seeds: vec![] });
 
@@ -133,10 +134,10 @@ fn pause_during_wait_does_not_free_id() {
     add_duplicate(&mut lan, 2, addr(DUPLICATE));
     lan.command(DUPLICATE, Command::Join { seeds: vec![addr(1)] });
 
-    lan.deaf = vec![DUPLICATE];
+    lan.inbound_blocked = vec![DUPLICATE];
     let node = lan.nodes.remove(&DUPLICATE).expect("the node was just added");
     lan.run(10_000);
-    lan.deaf = vec![];
+    lan.inbound_blocked = vec![];
     lan.nodes.insert(DUPLICATE, node);
 
     lan.event(DUPLICATE, Event::Tick);
@@ -150,10 +151,10 @@ fn pause_after_challenge_to_down_holder_does_not_free_id() {
     lan.run(3_000);
 
     // All members mark member 2 Down, although it is still running.
-    lan.deaf = vec![2];
-    lan.lost = vec![Kind::Ping, Kind::Ack];
+    lan.inbound_blocked = vec![2];
+    lan.dropped_kinds = vec![Kind::Ping, Kind::Ack];
     let two = lan.nodes.remove(&2).expect("the node exists");
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(60_000);
     lan.nodes.insert(2, two);
 
@@ -161,7 +162,7 @@ fn pause_after_challenge_to_down_holder_does_not_free_id() {
     lan.command(DUPLICATE, Command::Join { seeds: vec![addr(1)] });
     lan.run(2);
     assert!(
-        lan.wires.values().any(|(from, to, _)| *from == addr(DUPLICATE) && *to == addr(2)),
+        lan.in_flight.values().any(|(from, to, _)| *from == addr(DUPLICATE) && *to == addr(2)),
         "the holder is challenged"
     );
     lan.run(160);
@@ -260,10 +261,10 @@ fn rejoin_at_new_address_after_lost_leave_is_not_an_id_conflict() {
     let mut lan = Lan::with(3, &config);
     lan.run(3_000);
 
-    lan.deaf = vec![1, 3];
+    lan.inbound_blocked = vec![1, 3];
     lan.command(2, Command::Leave { within: Duration::ZERO });
     lan.run(100);
-    lan.deaf = vec![];
+    lan.inbound_blocked = vec![];
 
     lan.command(2, Command::Join { seeds: vec![] });
     lan.command(2, Command::SetAddr(addr(20)));
@@ -297,7 +298,7 @@ fn forged_header_with_local_id_is_not_amplified() {
         let mut later = 0;
         for _ in 0..1_500 {
             lan.run(1);
-            later += lan.wires.values().filter(|(_, to, _)| *to == victim).count();
+            later += lan.in_flight.values().filter(|(_, to, _)| *to == victim).count();
         }
         assert_eq!(later, 0, "retries do not go to the victim");
     }
@@ -313,7 +314,7 @@ fn header_with_local_id_is_ignored_if_reflected_or_while_leaving() {
         let old = lan.nodes[&2].incarnation();
         lan.command(2, Command::SetMeta(vec![1]));
         if leaves {
-            lan.deaf = vec![1, 3];
+            lan.inbound_blocked = vec![1, 3];
             lan.command(2, Command::Leave { within: Duration::from_secs(5) });
         }
 
@@ -337,14 +338,14 @@ fn duplicates_without_other_members_leave_one_survivor() {
         lan.nodes.insert(2, first);
         add_duplicate(&mut lan, 2, addr(DUPLICATE));
 
-        lan.deaf = vec![2, DUPLICATE];
+        lan.inbound_blocked = vec![2, DUPLICATE];
         lan.command(2, Command::Join { seeds: vec![addr(seed_of_first)] });
         lan.command(DUPLICATE, Command::Join { seeds: vec![addr(2)] });
         lan.run(11_000);
         let running = |lan: &Lan| lan.nodes.values().filter(|node| node.phase() == Phase::Running).count();
         assert_eq!(running(&lan), 2);
 
-        lan.deaf = vec![];
+        lan.inbound_blocked = vec![];
         lan.run(30_000);
         assert_eq!(running(&lan), 1, "the first one knows {seed_of_first}");
     }
@@ -422,7 +423,7 @@ fn unsolicited_echoes_trigger_one_join_per_member_and_interval() {
         }
 
         assert!(
-            lan.wires.values().all(|(_, to, _)| *to != addr(200)),
+            lan.in_flight.values().all(|(_, to, _)| *to != addr(200)),
             "the answer goes to the address in the record"
         );
         let joins = lan.kinds.get(&Kind::Join).copied().unwrap_or(0) - before;
@@ -527,11 +528,11 @@ fn random_event_sequences_preserve_invariants() {
                     lan.nodes.insert(key, node);
                     lan.event(key, Event::Seed([random_byte(&mut rng); 32]));
                 }
-                8 => lan.wires.retain(|_, _| rng.below(3) > 0),
+                8 => lan.in_flight.retain(|_, _| rng.below(3) > 0),
                 9 => {
                     // Deliver a corrupted datagram with a valid checksum to a random node.
                     let Some((_, _, bytes)) =
-                        lan.wires.values().nth(rng.below(lan.wires.len().max(1))).cloned()
+                        lan.in_flight.values().nth(rng.below(lan.in_flight.len().max(1))).cloned()
                     else {
                         continue;
                     };

@@ -34,7 +34,7 @@ fn leaving_node_ignores_challenges() {
     };
     assert_eq!(answered(&mut lan), 1);
 
-    lan.deaf = vec![1, 3];
+    lan.inbound_blocked = vec![1, 3];
     lan.command(2, Command::Leave { within: Duration::from_secs(5) });
     assert_eq!((lan.nodes[&2].phase(), answered(&mut lan)), (Phase::Leaving, 0));
 }
@@ -69,7 +69,7 @@ fn accusation_names_only_process_seen_at_that_incarnation() {
 
     lan.run(2_000);
     assert_eq!(lan.nodes[&2].boot(), original_boot, "member 2 does not reseed");
-    assert!(lan.nodes[&2].incarnation() > before && lan.agree());
+    assert!(lan.nodes[&2].incarnation() > before && lan.has_converged());
 }
 
 // Rule A2c.
@@ -89,7 +89,7 @@ fn member_challenges_itself_every_heal_interval() {
 
 /// Returns the cookie that is in flight to address 9.
 fn cookie_in_flight(lan: &Lan) -> Option<u64> {
-    let (_, _, bytes) = lan.wires.values().find(|(_, to, _)| *to == addr(9))?;
+    let (_, _, bytes) = lan.in_flight.values().find(|(_, to, _)| *to == addr(9))?;
     let mut datagram = wire::open(bytes, wire::cluster_tag("test")).expect("a valid datagram");
     match datagram.messages.next()? {
         Ok(Message::Swim(Swim::JoinEcho(echo))) => Some(echo.cookie),
@@ -101,7 +101,7 @@ fn cookie_in_flight(lan: &Lan) -> Option<u64> {
 fn relayed_challenge(lan: &mut Lan) -> Option<(u64, u64)> {
     for _ in 0..2_000 {
         lan.run(1);
-        for (from, to, bytes) in lan.wires.values().filter(|(_, to, _)| *to == addr(9)) {
+        for (from, to, bytes) in lan.in_flight.values().filter(|(_, to, _)| *to == addr(9)) {
             let member = [1, 3].into_iter().find(|id| addr(*id) == *from);
             let datagram = wire::open(bytes, wire::cluster_tag("test")).expect("a valid datagram");
             for message in datagram.messages {
@@ -127,9 +127,9 @@ fn challenge_is_not_relayed_after_late_wake_up() {
     let challenge = forged_datagram(2, incarnation, boot, 3, &[ask.into()]);
 
     let relayed_challenge = |lan: &mut Lan| {
-        lan.wires.clear();
+        lan.in_flight.clear();
         lan.event(3, Event::Datagram { from: addr(2), bytes: &challenge });
-        let messages = lan.wires.values().filter(|(from, to, _)| (*from, *to) == (addr(3), addr(2)));
+        let messages = lan.in_flight.values().filter(|(from, to, _)| (*from, *to) == (addr(3), addr(2)));
         let is_match = |bytes: &[u8]| {
             let datagram = wire::open(bytes, wire::cluster_tag("test")).expect("a valid datagram");
             let mut messages = datagram.messages;
@@ -209,7 +209,7 @@ fn reseed_changes_random_numbers() {
         let mut lan = Lan::new(2);
         lan.run(2_000);
         lan.event(2, Event::Seed([seed; 32]));
-        lan.nodes[&2].machines().membership.members.rng.clone().next_u64()
+        lan.nodes[&2].subsystems().membership.members.rng.clone().next_u64()
     };
     assert_ne!(next_random(1), next_random(2));
 }
@@ -227,7 +227,7 @@ fn conflicting_record_from_restored_snapshot_converges() {
     lan.command(2, Command::SetMeta(vec![2; 9]));
     lan.run(30_000);
 
-    assert!(lan.agree());
+    assert!(lan.has_converged());
     let seen = |id| lan.nodes[&id].member(NodeId(2)).expect("the member is known").meta.to_vec();
     assert_eq!([seen(1), seen(2), seen(3)], [vec![2; 9], vec![2; 9], vec![2; 9]]);
 }
@@ -295,7 +295,7 @@ fn verdict_above_local_incarnation_causes_epoch_jump() {
     }
 
     lan.run(3_000);
-    assert!(lan.agree());
+    assert!(lan.has_converged());
     assert_eq!(lan.states(2), lan.states(3));
 }
 

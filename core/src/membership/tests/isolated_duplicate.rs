@@ -19,13 +19,13 @@ fn lan(clock: u64, seeds: &[u64]) -> Lan {
     let mut isolated = boot(2, clock);
     isolated.addr = addr(ISOLATED);
     lan.start_with_seeds(ISOLATED, isolated, &config, seeds);
-    lan.deaf.push(ISOLATED);
+    lan.inbound_blocked.push(ISOLATED);
     lan.run(5_000);
 
     lan.start(boot(1, 105 * SECOND), &config);
     lan.start(boot(2, 105 * SECOND), &config);
     lan.run(1_000);
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan
 }
 

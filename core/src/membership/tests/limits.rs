@@ -50,7 +50,7 @@ fn full_rate_limiter_rejects_members_until_next_interval() {
 
 #[test]
 fn failure_report_above_limit_evicts_oldest() {
-    let mut members = Lan::new(1).nodes[&1].machines().membership.members.clone();
+    let mut members = Lan::new(1).nodes[&1].subsystems().membership.members.clone();
     let last = 100 + OBITUARIES_MAX as u64;
     with_ctx(Time::from_secs(1), |cx| {
         // The verdicts arrive in the order of their timestamps, and the oldest has the highest id.
@@ -76,7 +76,7 @@ fn confirmation_above_limit_does_not_shorten_suspicion() {
     let deadlines: [Time; SUSPICION_AUTHORS_MAX + 1] = core::array::from_fn(|number| {
         let author = NodeId(50 + number as u64);
         receive(&mut lan, Verdict { author, incarnation, ..verdict(3, MemberState::Suspect) }.into());
-        let deadlines = &lan.nodes[&1].machines().membership.members.deadlines;
+        let deadlines = &lan.nodes[&1].subsystems().membership.members.deadlines;
         deadlines.at(crate::membership::Timer::Suspicion(NodeId(3))).expect("member 3 is suspected")
     });
 

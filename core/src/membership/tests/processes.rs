@@ -25,7 +25,7 @@ fn one_seed_with_empty_table_does_not_free_id_in_use() {
 
     // The seed restarts. Its only seed is its own address, so it runs immediately with an empty table.
     lan.nodes.remove(&1);
-    lan.wires.clear();
+    lan.in_flight.clear();
     let mut seed = boot(1, 2_000_000);
     seed.seed = [9; 32];
     lan.start(seed, &config);
@@ -63,8 +63,12 @@ fn claim_for_challenge_from_before_leave_is_ignored() {
         &[Alive(Record::trusted(&forged)).into()],
     );
     lan.event(2, Event::Datagram { from: addr(3), bytes: &bytes });
-    let challenge =
-        lan.wires.values().find(|(_, to, _)| *to == addr(200)).cloned().expect("the duplicate is challenged");
+    let challenge = lan
+        .in_flight
+        .values()
+        .find(|(_, to, _)| *to == addr(200))
+        .cloned()
+        .expect("the duplicate is challenged");
 
     lan.command(2, Command::Leave { within: Duration::ZERO });
     lan.run(30_000);
@@ -104,7 +108,7 @@ fn leave_cancels_pending_challenge() {
     lan.run(100_000);
 
     assert!(lan.nodes[&1].phase() == Phase::Running);
-    let mut identity = lan.nodes[&1].machines().membership.members.local.identity.clone();
+    let mut identity = lan.nodes[&1].subsystems().membership.members.local.identity.clone();
     assert!(identity.has_recent_self_challenge(lan.now) || lan.kinds.contains_key(&wire::Kind::Ask));
     assert_eq!(identity.pending_nonce(), None, "no challenge is pending");
 }
@@ -153,7 +157,7 @@ fn waiting_for_reseed_postpones_verdicts() {
     assert!(actions.contains(&Action::Reseed));
 
     lan.run(60_000);
-    lan.wires.clear();
+    lan.in_flight.clear();
     let resumed = node.handle(Event::Seed([5; 32]), lan.now);
     drop(resumed);
     let actions = node.handle(Event::Tick, lan.now);
@@ -528,7 +532,7 @@ fn commands_during_pending_reseed_are_deferred_or_rejected() {
             _ => {}
         }
         if round < 7 && round != 4 {
-            assert!(lan.agree(), "round {round}");
+            assert!(lan.has_converged(), "round {round}");
         }
     }
 }
@@ -560,7 +564,7 @@ fn node_keeps_running_after_reseed_at_any_point() {
             }
             lan.run(60_000);
 
-            assert!(lan.agree(), "{moment} {rejoin}");
+            assert!(lan.has_converged(), "{moment} {rejoin}");
             assert_eq!(lan.nodes[&2].phase(), Phase::Running);
             let stored = lan.nodes[&1].member(NodeId(2)).expect("the member is known");
             assert_eq!((stored.state, stored.boot), (MemberState::Alive, lan.nodes[&2].boot()));

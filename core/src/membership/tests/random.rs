@@ -299,14 +299,14 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
     for (key, node) in running_nodes() {
         for (other, peer) in running_nodes() {
             let id = peer.id();
-            let stored = node.machines().membership.members.table.get(id);
+            let stored = node.subsystems().membership.members.table.get(id);
             if !stored
                 .is_some_and(|entry| entry.state() == MemberState::Alive && entry.boot() == Some(peer.boot()))
             {
                 errors.push(std::format!("{key} holds {stored:?} of {other}"));
             }
         }
-        let live = node.machines().membership.members.table.live();
+        let live = node.subsystems().membership.members.table.live();
         if live != running_nodes().count() {
             errors.push(std::format!("{key} holds {live} live"));
         }

@@ -34,7 +34,7 @@ fn tables_converge_after_more_crashes_than_tombstones_max() {
     for id in 1..=10 {
         assert_eq!(live_and_gone(&lan, id), ((1..=10).collect(), (11..=20).collect()), "at {id}");
     }
-    assert!(lan.agree() && after == before, "{} comparisons in a minute of calm", after - before);
+    assert!(lan.has_converged() && after == before, "{} comparisons in a minute of calm", after - before);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn removal_at_outdated_incarnation_has_no_lasting_effect() {
         let mut lan = Lan::new(4);
         lan.run(5_000);
 
-        lan.deaf = vec![1];
+        lan.inbound_blocked = vec![1];
         lan.command(3, Command::SetMeta(b"new".to_vec()));
         lan.run(1_000);
         let incarnation = lan.nodes[&3].incarnation();
@@ -93,14 +93,14 @@ fn removal_at_outdated_incarnation_has_no_lasting_effect() {
         let bytes = datagram(&lan, 2, 1, &[down.into()]);
         lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
 
-        lan.deaf.clear();
-        lan.wires.clear();
+        lan.inbound_blocked.clear();
+        lan.in_flight.clear();
         lan.event(1, Event::Datagram { from: addr(3), bytes: &ping });
         lan.run(120_000);
 
         let running: Vec<u64> = if crashes { vec![1, 2, 4] } else { vec![1, 2, 3, 4] };
         assert_eq!(live_and_gone(&lan, 1).0, running);
-        assert!(lan.agree(), "crashed: {crashes}");
+        assert!(lan.has_converged(), "crashed: {crashes}");
         assert!(!lan.notices.iter().any(|(id, notice)| *id == 3 && *notice == Notice::Removed));
     }
 }
@@ -133,14 +133,14 @@ fn leave_fails_pending_pings_exactly_once() {
         let mut lan = Lan::new(2);
         lan.run(3_000);
 
-        lan.deaf = vec![2];
+        lan.inbound_blocked = vec![2];
         lan.command(1, Command::Ping { id: NodeId(2), addr: addr(2) });
         lan.command(1, Command::Leave { within });
         let failed = Notice::PingFailed { ping: crate::PingId(1), id: NodeId(2) };
         assert_eq!(lan.notices.iter().filter(|(_, notice)| *notice == failed).count(), 1);
 
         lan.run(5_000);
-        lan.deaf.clear();
+        lan.inbound_blocked.clear();
         lan.command(1, Command::Join { seeds: vec![addr(2)] });
         lan.run(60_000);
         assert_eq!(lan.notices.iter().filter(|(_, notice)| *notice == failed).count(), 1, "{within:?}");
@@ -155,12 +155,12 @@ fn probe_from_before_leave_causes_no_suspicion_after_rejoin() {
     lan.run(5_000);
 
     // Wait until a probe is in flight.
-    while !lan.nodes[&1].machines().membership.detector.prober.has_unacked_probes() {
+    while !lan.nodes[&1].subsystems().membership.detector.prober.has_unacked_probes() {
         lan.run(1);
     }
 
     lan.command(1, Command::Leave { within: Duration::ZERO });
-    lan.wires.clear();
+    lan.in_flight.clear();
     lan.run(600_000);
     lan.command(1, Command::Join { seeds: vec![addr(2)] });
     lan.run(3_000);
@@ -175,21 +175,21 @@ fn missing_record_of_moved_member_is_requested_at_source_address() {
     let mut lan = Lan::new(5);
     lan.run(5_000);
 
-    lan.lost = vec![Kind::Alive];
+    lan.dropped_kinds = vec![Kind::Alive];
     lan.command(3, Command::SetAddr("10.0.0.33:7".parse().expect("an address")));
     lan.run(1_500);
     let stored_addr = |lan: &Lan| lan.nodes[&1].member(NodeId(3)).map(|member| member.addr);
     assert_eq!(stored_addr(&lan), Some(addr(3)));
 
-    lan.lost.clear();
-    lan.wires.clear();
+    lan.dropped_kinds.clear();
+    lan.in_flight.clear();
     let from = lan.nodes[&3].addr();
     // Every ping triggers the request, because the response to an earlier ping may have been lost.
     for receiver in [1, 1] {
         let ping = datagram(&lan, 3, receiver, &[Ping { seq: 1, roots: [0; 3], kv: None }.into()]);
-        lan.wires.clear();
+        lan.in_flight.clear();
         lan.event(receiver, Event::Datagram { from, bytes: &ping });
-        let longest = lan.wires.values().filter(|(_, to, _)| *to == from).map(|wire| wire.2.len()).max();
+        let longest = lan.in_flight.values().filter(|(_, to, _)| *to == from).map(|wire| wire.2.len()).max();
         assert!(longest.is_some_and(|len| len <= ping.len()), "rule F6");
     }
 
@@ -203,7 +203,7 @@ fn alive_verdict_is_gossiped_even_if_record_is_missing() {
     let mut lan = Lan::new(5);
     lan.run(5_000);
 
-    lan.lost = vec![Kind::Alive];
+    lan.dropped_kinds = vec![Kind::Alive];
     let incarnation = lan.nodes[&3].incarnation();
     let refuted = Incarnation { counter: 1, ..incarnation };
     let suspicion = Verdict { incarnation, ..verdict(3, MemberState::Suspect) };
@@ -215,7 +215,7 @@ fn alive_verdict_is_gossiped_even_if_record_is_missing() {
 
     let boot = lan.nodes[&3].boot();
     lan.nodes.remove(&3);
-    lan.wires.clear();
+    lan.in_flight.clear();
     let bytes = forged_datagram(3, refuted, boot, 1, &[Ping { seq: 1, roots: [0; 3], kv: None }.into()]);
     lan.event(1, Event::Datagram { from: "10.0.0.33:7".parse().expect("an address"), bytes: &bytes });
     lan.run(600);
@@ -242,7 +242,7 @@ fn boot_address_with_port_0_is_rejected() {
 #[test]
 fn each_cookie_is_echoed_only_once() {
     let mut lan = Lan::new(1);
-    lan.deaf = vec![1];
+    lan.inbound_blocked = vec![1];
     lan.start(boot(2, 1), &Config::lan("test"));
     let echo = |cookie| {
         let echo = wire::JoinEcho { cookie, seen: addr(2), name: wire::NameState::Unknown };
@@ -291,7 +291,7 @@ fn three_of_four_probes_go_to_ring_successor() {
     let mut all = 0;
     for _ in 0..60_000 {
         lan.run(1);
-        for (from, to, bytes) in lan.wires.values().filter(|(from, ..)| *from == addr(8)) {
+        for (from, to, bytes) in lan.in_flight.values().filter(|(from, ..)| *from == addr(8)) {
             let described = wire::describe(bytes).expect("the bytes were just encoded");
             if described.kinds().any(|kind| kind == Kind::Ping) {
                 all += 1;
@@ -315,13 +315,13 @@ fn failed_probes_slow_probing_until_local_health_recovers() {
     lan.run(9_000);
     let healthy = probes(&lan) - start;
 
-    lan.deaf = vec![1];
+    lan.inbound_blocked = vec![1];
     lan.run(9_000);
     let unhealthy = probes(&lan) - start - healthy;
     assert!(unhealthy < healthy, "{unhealthy} probes in the time of {healthy}");
     assert!(lan.nodes[&1].health() > 1);
 
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(60_000);
     assert_eq!(lan.nodes[&1].health(), 1);
 }
@@ -348,10 +348,10 @@ fn leave_is_repeated_until_acknowledged() {
     let mut lan = Lan::new(4);
     lan.run(2_000);
 
-    lan.lost = vec![Kind::Verdict];
+    lan.dropped_kinds = vec![Kind::Verdict];
     lan.command(3, Command::Leave { within: Duration::from_secs(5) });
     lan.run(500);
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(1_000);
 
     assert!(lan.notices.contains(&(3, Notice::Departed { acknowledged: true, alone: false })));
@@ -381,12 +381,12 @@ fn outdated_record_of_live_member_is_not_gossiped() {
     receive(&mut lan, Alive(Record::read(&records[0]).expect("a valid record")).into());
     let incarnation = Incarnation { epoch: 1, counter: 2 << 16 };
     receive(&mut lan, Verdict { incarnation, ..verdict(3, MemberState::Alive) }.into());
-    while lan.nodes[&1].machines().membership.members.has_updates() {
+    while lan.nodes[&1].subsystems().membership.members.has_updates() {
         lan.run(100);
     }
 
     receive(&mut lan, Alive(Record::read(&records[1]).expect("a valid record")).into());
-    assert!(!lan.nodes[&1].machines().membership.members.has_updates());
+    assert!(!lan.nodes[&1].subsystems().membership.members.has_updates());
 }
 
 #[test]

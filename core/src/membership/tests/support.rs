@@ -14,7 +14,7 @@ pub(super) fn live_and_gone(lan: &Lan, id: u64) -> (Vec<u64>, Vec<u64>) {
 }
 
 pub(super) fn table(lan: &Lan, id: u64) -> &Table {
-    &lan.nodes[&id].machines().membership.members.table
+    &lan.nodes[&id].subsystems().membership.members.table
 }
 
 /// Builds a datagram from the running member `sender` to `receiver`.
@@ -76,7 +76,7 @@ pub(super) fn traffic_to_victim(
     let mut count = 0;
     let mut total = 0;
     let mut collect = |lan: &mut Lan| {
-        lan.wires.retain(|_, (_, to, bytes)| {
+        lan.in_flight.retain(|_, (_, to, bytes)| {
             if *to == victim {
                 count += 1;
                 total += bytes.len();

@@ -16,7 +16,7 @@ use crate::wire::{self, Kind, Verdict};
 /// Returns the milliseconds until node `id`'s timer for a suspect fires.
 fn due_in(lan: &Lan, id: u64, suspect: u64) -> u64 {
     let node = &lan.nodes[&id];
-    let at = node.machines().membership.members.deadlines.at(Timer::Suspicion(NodeId(suspect)));
+    let at = node.subsystems().membership.members.deadlines.at(Timer::Suspicion(NodeId(suspect)));
     let at = at.expect("the member is suspected");
     at.since(lan.now).as_millis().try_into().expect("the timeout is short")
 }
@@ -55,17 +55,17 @@ fn confirmations_do_not_undo_extension_after_late_wake_up() {
 fn after_isolation(config: &Config) -> (Lan, u64, NodeId, Incarnation) {
     let mut lan = Lan::with(8, config);
     lan.run(5_000);
-    lan.deaf = vec![1];
+    lan.inbound_blocked = vec![1];
     lan.run(7_000);
 
-    let suspicions = &lan.nodes[&1].machines().membership.members.suspicions;
+    let suspicions = &lan.nodes[&1].subsystems().membership.members.suspicions;
     let sender = (2..=8).find(|id| !suspicions.contains_key(&NodeId(*id))).expect("not all are suspected");
     let (suspect, suspicion) = suspicions.first_key_value().expect("at least one member is suspected");
     let suspect = *suspect;
     let incarnation = suspicion.incarnation;
 
-    lan.deaf.clear();
-    lan.wires.clear();
+    lan.inbound_blocked.clear();
+    lan.in_flight.clear();
     (lan, sender, suspect, incarnation)
 }
 
@@ -115,7 +115,7 @@ fn datagram_from_suspect_prevents_accepting_second_hand_down() {
             lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
         };
 
-        lan.deaf = vec![1, 3];
+        lan.inbound_blocked = vec![1, 3];
         deliver(&mut lan, suspect);
         let min_timeout = crate::api::estimate::suspicion_min(&Config::lan("test"), 8);
         lan.run(u64::try_from(min_timeout.as_millis()).expect("the duration fits") * 3 / 4);
@@ -145,7 +145,7 @@ fn long_suspected_member_gets_final_pings_despite_second_hand_down() {
     let bytes = datagram(&lan, 2, 1, &[suspect.into()]);
     lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
 
-    lan.deaf = vec![1];
+    lan.inbound_blocked = vec![1];
     let min_timeout = crate::api::estimate::suspicion_min(&Config::lan("test"), 8);
     for _ in 0..11 {
         lan.run(u64::try_from(min_timeout.as_millis()).expect("the duration fits") / 4);
@@ -159,12 +159,12 @@ fn long_suspected_member_gets_final_pings_despite_second_hand_down() {
     assert_eq!(state(&lan), Some(MemberState::Suspect), "the suspect is pinged first");
 
     let mut silent = lan.nodes.clone();
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(1_000);
     assert_eq!(state(&lan), Some(MemberState::Alive));
 
     core::mem::swap(&mut lan.nodes, &mut silent);
-    lan.deaf = vec![1];
+    lan.inbound_blocked = vec![1];
     lan.run(1_000);
     assert_eq!(state(&lan), Some(MemberState::Down));
 }
@@ -180,11 +180,11 @@ fn suspend_does_not_end_freeze_of_isolated_node() {
         if suspend {
             let one = lan.nodes.remove(&1).expect("the node exists");
             lan.run(3_600_000);
-            lan.wires.clear();
+            lan.in_flight.clear();
             lan.nodes.insert(1, one);
         }
 
-        lan.deaf = vec![1];
+        lan.inbound_blocked = vec![1];
         let before = lan.notices.len();
         lan.event(1, Event::Tick);
         lan.run(8_000);
@@ -212,7 +212,7 @@ fn rejoin_restarts_suspicions() {
         lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
 
         lan.command(1, Command::Leave { within: Duration::ZERO });
-        lan.wires.clear();
+        lan.in_flight.clear();
         lan.run(600_000);
         lan.command(1, Command::Join { seeds: vec![addr(2)] });
         lan.run(60_000);
@@ -247,7 +247,7 @@ fn refutation_changes_neither_record_nor_root_hash() {
     // The next record change supersedes the refutation.
     lan.command(2, Command::SetMeta(vec![1]));
     lan.run(1_000);
-    assert!(lan.nodes[&2].incarnation() > now && lan.agree() && lan.nodes[&1].roots() != roots);
+    assert!(lan.nodes[&2].incarnation() > now && lan.has_converged() && lan.nodes[&1].roots() != roots);
 }
 
 // Rule B1.
@@ -268,7 +268,7 @@ fn sender_of_refuted_verdict_is_sent_the_refutation() {
             deliver(&mut lan, 4, 1, before.refuted(), MemberState::Alive);
             deliver(&mut lan, 4, 2, before, MemberState::Suspect);
 
-            lan.wires.clear();
+            lan.in_flight.clear();
             let sent = lan.sent;
             deliver(&mut lan, 2, 1, before, state);
             assert_eq!(lan.sent - sent, u64::from(responds), "after {state:?}");
@@ -289,8 +289,9 @@ fn received_suspicion_is_confirmed_if_suspect_does_not_respond() {
 
     // Member 2 is the ring predecessor of member 3. No other member happens to probe member 3 within the next
     // second.
-    let suspected =
-        |lan: &Lan, id: u64| lan.nodes[&id].machines().membership.members.suspicions.get(&NodeId(3)).cloned();
+    let suspected = |lan: &Lan, id: u64| {
+        lan.nodes[&id].subsystems().membership.members.suspicions.get(&NodeId(3)).cloned()
+    };
     while suspected(&lan, 2).is_none() {
         lan.run(1);
     }
@@ -308,23 +309,24 @@ fn ping_to_suspect_carries_suspicion() {
     // Lifeguard's buddy system: gossip about the suspicion has ended by the time of the last pings.
     let mut lan = Lan::new(3);
     lan.run(5_000);
-    lan.deaf = vec![3];
+    lan.inbound_blocked = vec![3];
 
-    while !lan.nodes[&1].machines().membership.members.suspicions.contains_key(&NodeId(3)) {
+    while !lan.nodes[&1].subsystems().membership.members.suspicions.contains_key(&NodeId(3)) {
         lan.run(1);
     }
-    while lan.nodes[&1].machines().membership.members.has_updates() {
+    while lan.nodes[&1].subsystems().membership.members.has_updates() {
         lan.run(1);
     }
 
     let mut pings = 0;
-    while lan.nodes[&1].machines().membership.members.suspicions.contains_key(&NodeId(3)) {
-        let gossips = lan.nodes[&1].machines().membership.members.has_updates();
+    while lan.nodes[&1].subsystems().membership.members.suspicions.contains_key(&NodeId(3)) {
+        let gossips = lan.nodes[&1].subsystems().membership.members.has_updates();
         lan.run(1);
         if gossips {
             continue;
         }
-        for (_, _, bytes) in lan.wires.values().filter(|(from, to, _)| (*from, *to) == (addr(1), addr(3))) {
+        for (_, _, bytes) in lan.in_flight.values().filter(|(from, to, _)| (*from, *to) == (addr(1), addr(3)))
+        {
             let described = wire::describe(bytes).expect("the bytes were just encoded");
             let kinds: Vec<Kind> = described.kinds().collect();
             pings += usize::from(kinds.contains(&Kind::Ping));
@@ -343,11 +345,11 @@ fn isolated_node_postpones_verdicts() {
     let mut lan = Lan::with(3, &config);
     lan.run(20_000);
 
-    lan.deaf = vec![1];
+    lan.inbound_blocked = vec![1];
     lan.run(8_000);
     assert!(lan.nodes[&1].stats().verdicts_postponed > 0);
 
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(10_000);
     for id in [2, 3] {
         let changes = lan.changes(1, id);
@@ -431,7 +433,7 @@ fn suspect_that_sends_gets_more_time_than_silent_suspect() {
         let bytes = datagram(&lan, 2, 1, &[suspicion.into()]);
         lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
 
-        lan.deaf = vec![1, 3];
+        lan.inbound_blocked = vec![1, 3];
         let start = lan.now;
         while !lan.changes(1, 3).contains(&MemberChange::Down) {
             lan.run(1_000);
@@ -460,7 +462,7 @@ fn suspect_gets_final_pings_before_verdict() {
         lan.run(1);
         let is_to_suspect =
             |(from, to, _): &(SocketAddr, SocketAddr, Vec<u8>)| (*from, *to) == (addr(1), addr(3));
-        if lan.wires.values().any(is_to_suspect) {
+        if lan.in_flight.values().any(is_to_suspect) {
             ping_times.push(lan.now);
         }
     }
@@ -484,9 +486,9 @@ fn flap_damping_reduces_down_notices() {
         lan.run(5_000 + phase);
 
         for _ in 0..12 {
-            lan.deaf = vec![3];
+            lan.inbound_blocked = vec![3];
             lan.run(8_000);
-            lan.deaf.clear();
+            lan.inbound_blocked.clear();
             lan.run(8_000);
         }
 
@@ -505,11 +507,11 @@ fn flap_damping_reduces_down_notices() {
 
 /// Drops all datagrams to member 3 until node 1 marks it Down, and then runs without loss for `millis`.
 pub(super) fn flap(lan: &mut Lan, millis: u64) {
-    lan.deaf = vec![3];
+    lan.inbound_blocked = vec![3];
     while table(lan, 1).get(NodeId(3)).expect("the member is known").is_live() {
         lan.run(10);
     }
-    lan.deaf.clear();
+    lan.inbound_blocked.clear();
     lan.run(millis);
 }
 
@@ -531,7 +533,7 @@ fn flapping_member_is_shown_as_down_until_stable() {
     let until = node.probation(NodeId(3)).expect("member 3 is on probation");
     assert!(table(&lan, 1).get(NodeId(3)).expect("the member is known").is_live());
     assert_eq!((lan.states(1)[2], node.member_count()), ((3, MemberState::Down), 5));
-    assert!(lan.agree() && node.why_down(NodeId(3)).is_some());
+    assert!(lan.has_converged() && node.why_down(NodeId(3)).is_some());
     assert!(!lan.changes(1, 3).contains(&MemberChange::Up), "{:?}", lan.changes(1, 3));
 
     // A suspicion restarts the timer, and a failure is not reported again.
@@ -595,7 +597,7 @@ fn ping_to_down_member_carries_accusation() {
 
     let kinds_sent_to = |id| {
         let (kinds, _) = with_ctx(lan.now, |cx| {
-            lan.nodes[&1].machines().membership.members.ping_member(NodeId(id), 7, cx);
+            lan.nodes[&1].subsystems().membership.members.ping_member(NodeId(id), 7, cx);
             cx.out.finish();
             let Some(Action::Send { bytes, .. }) = cx.out.iter().next() else { panic!("no ping was sent") };
             wire::describe(&bytes).expect("a valid datagram").kinds().collect::<Vec<_>>()

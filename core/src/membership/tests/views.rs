@@ -34,7 +34,7 @@ fn cluster_after_leave() -> (Config, Lan) {
 fn removing_member_that_has_left_keeps_root_hashes_equal() {
     let (_, mut lan) = cluster_after_leave();
     lan.run(190_000);
-    assert!(lan.agree());
+    assert!(lan.has_converged());
 
     lan.command(1, Command::RemovePeer(NodeId(4)));
     lan.run(20_000);
@@ -44,7 +44,7 @@ fn removing_member_that_has_left_keeps_root_hashes_equal() {
     let mut seconds_diverged = 0;
     for _ in 0..150 {
         lan.run(1_000);
-        seconds_diverged += u64::from(!lan.agree());
+        seconds_diverged += u64::from(!lan.has_converged());
     }
 
     let after = comparisons(&lan);
@@ -57,11 +57,11 @@ fn removing_member_that_has_left_keeps_root_hashes_equal() {
 fn removal_of_member_with_guard_is_rejected() {
     let (config, mut lan) = cluster_after_leave();
     lan.run(250_000);
-    assert!(lan.agree());
+    assert!(lan.has_converged());
 
     lan.start(boot(5, 1), &config);
     lan.run(5_000);
-    assert!(lan.agree());
+    assert!(lan.has_converged());
     let refused = lan.refused(1, Command::RemovePeer(NodeId(4)));
     assert_eq!(refused, crate::Rejected::UnknownMember(NodeId(4)), "the view does not show it any more");
 }
@@ -278,7 +278,7 @@ fn isolate_until_down(lan: &mut Lan, subject: u64, millis: u64) {
     let others: Vec<u64> = lan.nodes.keys().copied().filter(|key| *key != subject).collect();
     lan.set_broken_links(others.iter().map(|key| (subject, *key)));
     let is_live = |lan: &Lan| {
-        let table = &lan.nodes[&1].machines().membership.members.table;
+        let table = &lan.nodes[&1].subsystems().membership.members.table;
         table.get(NodeId(subject)).expect("the member is known").is_live()
     };
     while is_live(lan) {
@@ -317,7 +317,7 @@ fn flap_damping_ends_despite_25_percent_loss() {
 
     std::println!("ended after {ended:?}; {:?} {:?}", lan.member_state(1, 2), lan.changes(1, 2));
     assert!(ended.is_some(), "still on probation after an hour, in state {:?}", {
-        let stored = &lan.nodes[&1].machines().membership.members.table;
+        let stored = &lan.nodes[&1].subsystems().membership.members.table;
         stored.get(NodeId(3)).map(table::Entry::state)
     });
 }
@@ -336,7 +336,7 @@ fn observer_pause_does_not_end_flap_damping() {
     let mut paused = lan.nodes.remove(&1).expect("the node exists");
     lan.nodes.remove(&3);
     lan.run(700_000);
-    lan.wires.clear();
+    lan.in_flight.clear();
 
     let actions = paused.handle(Event::Tick, lan.now);
     let up = actions.iter().any(|action| {

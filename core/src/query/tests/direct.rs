@@ -58,17 +58,17 @@ fn only_named_matching_members_receive_and_answer_query() {
 #[test]
 fn query_runs_once_despite_lost_request_and_response() {
     let mut lan = lan(3);
-    lan.lost = std::vec![Kind::DirectQuery, Kind::Forward];
+    lan.dropped_kinds = std::vec![Kind::DirectQuery, Kind::Forward];
     start_direct_query(&mut lan, 1, &[2]);
     lan.run(1_000);
     assert_eq!(deliveries(&lan), [0_u64; 0]);
 
-    lan.lost = std::vec![Kind::Response, Kind::Forward];
+    lan.dropped_kinds = std::vec![Kind::Response, Kind::Forward];
     respond(&mut lan, 2_100);
     lan.run(12_000);
     assert_eq!(responses(&lan, 1), []);
 
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.run(2_100);
     assert_eq!((deliveries(&lan), responses(&lan, 1).len()), (std::vec![2], 1));
 }
@@ -77,9 +77,9 @@ fn query_runs_once_despite_lost_request_and_response() {
 #[test]
 fn many_copies_of_a_query_cause_one_retransmission_of_the_response() {
     let mut lan = lan(2);
-    lan.lost = std::vec![Kind::Response];
+    lan.dropped_kinds = std::vec![Kind::Response];
     start_direct_query(&mut lan, 1, &[2]);
-    let copies: Vec<_> = lan.wires.values().filter(|(_, to, _)| *to == addr(2)).cloned().collect();
+    let copies: Vec<_> = lan.in_flight.values().filter(|(_, to, _)| *to == addr(2)).cloned().collect();
     respond(&mut lan, 2);
     lan.run(300);
 
@@ -107,7 +107,7 @@ fn duplicates_are_detected_after_many_later_queries() {
     let mut copies = Vec::new();
     for _ in 0..100 {
         let query = start_direct_query(&mut lan, 1, &[2]);
-        copies.extend(lan.wires.values().cloned());
+        copies.extend(lan.in_flight.values().cloned());
         lan.run(1);
         lan.command(2, Command::Respond { query, response: Reply::Nothing });
         lan.run(3);
@@ -120,7 +120,7 @@ fn duplicates_are_detected_after_many_later_queries() {
         lan.event(2, Event::Datagram { from: *from, bytes });
     }
     assert_eq!((deliveries(&lan).len(), responses(&lan, 1).len()), (101, 101));
-    let queries = &lan.nodes[&2].machines().siblings.get().queries;
+    let queries = &lan.nodes[&2].subsystems().upper.get().queries;
     assert_eq!((queries.incoming.len(), queries.slot_tables.len()), (0, 1));
 }
 
@@ -129,7 +129,7 @@ fn duplicates_are_detected_after_many_later_queries() {
 fn restarted_member_does_not_run_query_again() {
     let mut lan = lan(3);
     start_direct_query(&mut lan, 1, &[2]);
-    let copies: Vec<_> = lan.wires.values().filter(|(_, to, _)| *to == addr(2)).cloned().collect();
+    let copies: Vec<_> = lan.in_flight.values().filter(|(_, to, _)| *to == addr(2)).cloned().collect();
     lan.run(5);
 
     lan.start(boot(2, 1 << 40), &Config::lan("test"));

@@ -26,7 +26,7 @@ impl Rosters {
 
         let is_forced = matches!(change, RosterChange::Force(_));
         let empty = Roster::default();
-        let mut roster = self.local.roster.as_ref().unwrap_or(&empty).changed(change, self.local.me)?;
+        let mut roster = self.local.roster.as_ref().unwrap_or(&empty).with_change(change, self.local.me)?;
         roster.leased = cx.config.election.mode == ElectionMode::Lease
             || !is_forced && self.local.roster.as_ref().is_some_and(|current| current.leased);
         if !is_forced && roster.leased {
@@ -45,7 +45,7 @@ impl Rosters {
         if self.local.roster.as_ref() != Some(&roster) {
             let is_first = self.local.roster.is_none();
             let generation =
-                if is_first { Life::drawn(self.rng.next_u64()) } else { self.local.generation() };
+                if is_first { Life::from_random(self.rng.next_u64()) } else { self.local.generation() };
             let raises_force_count = is_forced && !is_first;
             let generation = if raises_force_count {
                 generation.forced().ok_or(Rejected::RosterFinal)?
@@ -75,11 +75,11 @@ impl Rosters {
         self.fetch = None;
         let bytes = roster.bytes();
         let roster_ref = RosterRef {
-            life: Some(generation),
+            generation: Some(generation),
             version: RosterVersion::of(number, &bytes),
             is_verified: true,
         }
-        .in_place_of(self.local.roster_ref);
+        .adopted_by(self.local.roster_ref);
         self.adopt(roster, roster_ref, bytes, RosterEvent::Local, cx);
         Ok(())
     }
@@ -126,11 +126,11 @@ impl Rosters {
 
         let Some(current) = &self.local.roster else { return Ok(()) };
         let token = token.ok_or(Rejected::NotLeader)?;
-        let changed = roster.voters_beside(current).count() + current.voters_beside(roster).count();
+        let changed = roster.voters_not_in(current).count() + current.voters_not_in(roster).count();
         if changed > 1 {
             return Err(Rejected::VotersAtOnce);
         }
-        if let Some(id) = roster.voters_beside(current).find(|id| peers.gives_up_vote(*id)) {
+        if let Some(id) = roster.voters_not_in(current).find(|id| peers.gives_up_vote(*id)) {
             // This leader or its successor would remove the vote again.
             return Err(Rejected::GaveUpVote(id));
         }
@@ -160,9 +160,9 @@ impl Rosters {
 
     /// Whether a majority of the voters has this roster.
     pub(super) fn is_held_by_majority(&self, peers: Peers<'_>) -> bool {
-        let roster_of = |id| if id == self.local.me { self.advertised } else { peers.held(id) };
+        let roster_of = |id| if id == self.local.me { self.advertised } else { peers.roster_ref(id) };
         let has_roster =
-            |(id, _): &(NodeId, &Seat)| roster_of(*id).followed() == self.local.roster_ref.version;
+            |(id, _): &(NodeId, &Seat)| roster_of(*id).verified_version() == self.local.roster_ref.version;
         self.local.voters().filter(has_roster).count() > self.local.voters().count() / 2
     }
 }

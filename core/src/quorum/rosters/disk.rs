@@ -47,7 +47,7 @@ pub(crate) struct Disk {
 impl Disk {
     /// Creates the state for the member `name`, whose disk contains the roster `roster_ref`.
     pub(super) fn new(name: String, roster_ref: RosterRef, has_cluster_name: bool) -> Self {
-        let durable = (roster_ref.version, roster_ref.known_life());
+        let durable = (roster_ref.version, roster_ref.known_generation());
         Self {
             name,
             durable,
@@ -73,7 +73,7 @@ impl Disk {
     /// Treats the disk like a release without generations, which never writes [`Slot::Life`].
     pub(super) fn restore(&mut self, roster_ref: RosterRef) {
         self.has_cluster_name = true;
-        self.durable = (roster_ref.version, roster_ref.known_life());
+        self.durable = (roster_ref.version, roster_ref.known_generation());
     }
 
     /// Whether this version is on the disk.
@@ -103,11 +103,11 @@ impl Disk {
     }
 
     fn has_changed(&self, roster_ref: RosterRef) -> bool {
-        roster_ref.is_some() && (roster_ref.version, roster_ref.known_life()) != self.durable
+        roster_ref.is_some() && (roster_ref.version, roster_ref.known_generation()) != self.durable
     }
 
     fn write_generation(&mut self, roster_ref: RosterRef, bytes: &[u8], cx: &mut Ctx<'_>) {
-        let next = (roster_ref.version, roster_ref.known_life());
+        let next = (roster_ref.version, roster_ref.known_generation());
         let mut rosters = vec![next];
         if self.durable.0 != next.0 && self.durable.0 != RosterVersion::NONE {
             rosters.insert(0, self.durable);
@@ -118,7 +118,7 @@ impl Disk {
         let name = self.name.clone();
         self.step = Step::Life(next);
         self.roster = [&next.0.bits().to_le_bytes(), bytes].concat();
-        if roster_ref.life.is_none() {
+        if roster_ref.generation.is_none() {
             return self.write_roster(cx);
         }
 

@@ -106,13 +106,13 @@ impl Rosters {
     /// Handles a change of the roster that a member advertises.
     pub(crate) fn on_roster_seen(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let local = self.local.roster_ref;
-        let theirs = peers.held(id);
+        let theirs = peers.roster_ref(id);
         // The member may be one of the voters that an unverified roster is waiting for.
         self.has_changed = true;
         if !theirs.supersedes(local) {
             return self.report_foreign_generation(id, theirs, cx);
         }
-        if !local.is_near(theirs.version) {
+        if !local.is_plausible(theirs.version) {
             return cx.stats.count_misbehavior(Misbehavior::Roster);
         }
 
@@ -128,7 +128,7 @@ impl Rosters {
 
     /// Notifies the application, once per generation, that members of another cluster will adopt this roster.
     fn report_foreign_generation(&mut self, id: NodeId, theirs: RosterRef, cx: &mut Ctx<'_>) {
-        let generation = theirs.known_life();
+        let generation = theirs.known_generation();
         if theirs.conflicts_with(self.local.roster_ref) && generation != self.reported_generation {
             self.reported_generation = generation;
             cx.out.notify(Notice::LivesMet { id, life: generation, version: theirs.version });
@@ -139,7 +139,8 @@ impl Rosters {
     /// live, the fetch starts when one returns (rule E12).
     pub(super) fn fetch_newer(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let before = self.fetch.take();
-        let holders = peers.live_held().filter(|(_, theirs)| self.local.roster_ref.gives_way_to(*theirs));
+        let holders =
+            peers.live_roster_refs().filter(|(_, theirs)| self.local.roster_ref.should_adopt(*theirs));
         let mut holders: Vec<(NodeId, RosterRef)> = holders.collect();
         if holders.iter().any(|(id, _)| peers.is_responsive(*id)) {
             holders.retain(|(id, _)| peers.is_responsive(*id));
@@ -159,7 +160,7 @@ impl Rosters {
 
     /// Starts to fetch the roster of another member.
     fn start_fetch(&mut self, fetch: Fetch, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.awaits_first_roster |= self.local.roster.is_none() && !peers.is_settled();
+        self.awaits_first_roster |= self.local.roster.is_none() && !peers.has_converged();
         self.fetch = Some(fetch);
         self.request_parts(peers, cx);
     }
@@ -217,8 +218,8 @@ impl Rosters {
     ) {
         let version = RosterVersion(part.version);
         let local = self.local.roster_ref;
-        let is_near = local.is_near(version);
-        let Some(fetch) = self.fetch.as_mut().filter(|fetch| fetch.from == from.id && is_near) else {
+        let is_plausible = local.is_plausible(version);
+        let Some(fetch) = self.fetch.as_mut().filter(|fetch| fetch.from == from.id && is_plausible) else {
             return;
         };
 
@@ -238,12 +239,12 @@ impl Rosters {
         };
 
         // The sender's record for this version may have arrived during the fetch.
-        let theirs = Some(peers.held(from.id)).filter(|roster_ref| roster_ref.version == version);
+        let theirs = Some(peers.roster_ref(from.id)).filter(|roster_ref| roster_ref.version == version);
         let (from, theirs) = latest_generation((from.id, theirs.unwrap_or(fetch.roster_ref)), peers);
         self.fetch = None;
         self.deadlines.cancel(Timer::Fetch);
 
-        if local.gives_way_to(theirs) {
+        if local.should_adopt(theirs) {
             self.archive_if_foreign(theirs, from, cx);
             let roster_ref = local.replaced_by(theirs, &bytes);
             self.adopt(roster, roster_ref, bytes, RosterEvent::External, cx);
@@ -254,6 +255,7 @@ impl Rosters {
 /// Returns the member with the latest generation among those that have the sender's roster version. The
 /// sender may run a release without generations, and the other members' records may never change again.
 fn latest_generation(sender: (NodeId, RosterRef), peers: Peers<'_>) -> (NodeId, RosterRef) {
-    let same_version = peers.live_held().filter(|(_, roster_ref)| roster_ref.version == sender.1.version);
+    let same_version =
+        peers.live_roster_refs().filter(|(_, roster_ref)| roster_ref.version == sender.1.version);
     same_version.fold(sender, |latest, other| if other.1.supersedes(latest.1) { other } else { latest })
 }

@@ -25,14 +25,14 @@ pub(crate) struct LocalRoster {
 
 impl LocalRoster {
     /// Restores the roster from its slot, if any. The roster starts unverified, because it may be stale.
-    pub(super) fn new(me: NodeId, slot: Option<&[u8]>, lives: &Lives) -> Option<Self> {
+    pub(super) fn new(me: NodeId, slot: Option<&[u8]>, generations: &Lives) -> Option<Self> {
         let Some(slot) = slot else {
             return Some(Self { me, roster: None, roster_ref: RosterRef::NONE, bytes: Vec::new() });
         };
 
         let (version, bytes) = slot.split_first_chunk()?;
         let version = RosterVersion(u32::from_le_bytes(*version));
-        let roster_ref = RosterRef { life: Some(lives.of(version)), version, is_verified: false };
+        let roster_ref = RosterRef { generation: Some(generations.of(version)), version, is_verified: false };
         Some(Self { me, roster: Some(Roster::read(bytes).ok()?), roster_ref, bytes: bytes.to_vec() })
     }
 
@@ -59,7 +59,7 @@ impl LocalRoster {
 
     /// Whether the roster, even if unverified, lists this node as a voter.
     pub(super) fn is_voter(&self) -> bool {
-        self.roster.as_ref().is_some_and(|roster| roster.votes(self.me))
+        self.roster.as_ref().is_some_and(|roster| roster.is_voter(self.me))
     }
 
     /// Whether this node is the only voter that was not removed.
@@ -76,9 +76,9 @@ impl LocalRoster {
 
     /// Returns the roster's generation. An unknown generation is derived from the roster.
     pub(super) fn generation(&self) -> Life {
-        let generation = self.roster_ref.known_life();
+        let generation = self.roster_ref.known_generation();
         if generation.is_unknown() {
-            Life::made_from(self.roster_ref.version, &self.bytes)
+            Life::derived_from(self.roster_ref.version, &self.bytes)
         } else {
             generation
         }
@@ -94,7 +94,8 @@ impl LocalRoster {
         };
 
         // A member with a roster of a different generation would not vote in this cluster.
-        let is_same_generation = |id| is_first || id == self.me || self.roster_ref.counts(peers.held(id));
+        let is_same_generation =
+            |id| is_first || id == self.me || self.roster_ref.counts_voter(peers.roster_ref(id));
         let available = roster.voters().filter(is_available).map(|(id, _)| id);
         let (available, others): (Vec<_>, Vec<_>) = available.partition(|id| is_same_generation(*id));
 
@@ -127,11 +128,12 @@ impl LocalRoster {
     /// different origin, because the latest generation is then ambiguous.
     pub(super) fn has_reconnected(&self, peers: Peers<'_>) -> impl Fn(NodeId) -> bool {
         let is_same_generation =
-            |roster_ref: RosterRef| !roster_ref.is_some() || roster_ref.is_of_one_origin(self.roster_ref);
-        let is_undisputed = peers.live_held().all(|(_, roster_ref)| is_same_generation(roster_ref));
+            |roster_ref: RosterRef| !roster_ref.is_some() || roster_ref.has_same_origin(self.roster_ref);
+        let is_undisputed = peers.live_roster_refs().all(|(_, roster_ref)| is_same_generation(roster_ref));
         move |id| {
-            let roster_ref = peers.held(id);
-            let is_compatible = self.roster_ref.counts(roster_ref) || is_undisputed && !roster_ref.is_some();
+            let roster_ref = peers.roster_ref(id);
+            let is_compatible =
+                self.roster_ref.counts_voter(roster_ref) || is_undisputed && !roster_ref.is_some();
             id == self.me || peers.live_addr(id).is_some() && is_compatible
         }
     }
@@ -140,23 +142,23 @@ impl LocalRoster {
     /// its own roster.
     pub(super) fn has_foreign_non_voter(&self, peers: Peers<'_>) -> bool {
         let is_awaited = |id| self.awaited_nodes().any(|(voter, _)| voter == id);
-        peers.live_held().any(|(id, roster_ref)| {
+        peers.live_roster_refs().any(|(id, roster_ref)| {
             roster_ref.is_verified && !roster_ref.is_same_generation(self.roster_ref) && !is_awaited(id)
         })
     }
 
     /// Whether more members have a roster of a different origin than of the local origin.
     pub(super) fn is_outnumbered(&self, peers: Peers<'_>) -> bool {
-        let rosters = peers.all_held().filter(|roster_ref| roster_ref.is_some());
+        let rosters = peers.all_roster_refs().filter(|roster_ref| roster_ref.is_some());
         let (same_origin, others): (Vec<RosterRef>, Vec<RosterRef>) =
-            rosters.partition(|roster_ref| roster_ref.is_of_one_origin(self.roster_ref));
+            rosters.partition(|roster_ref| roster_ref.has_same_origin(self.roster_ref));
         same_origin.len() < others.len()
     }
 
     pub(crate) fn check(&self) {
         let Some(roster) = &self.roster else { return };
         assert_eq!(roster.bytes(), self.bytes, "the cached bytes encode the current roster");
-        let has_generation = self.roster_ref.life.is_none_or(|generation| !generation.is_unknown());
+        let has_generation = self.roster_ref.generation.is_none_or(|generation| !generation.is_unknown());
         assert!(has_generation || !self.roster_ref.is_verified, "a verified roster has a generation");
     }
 }

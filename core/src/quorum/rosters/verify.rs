@@ -38,7 +38,7 @@ impl Rosters {
 
         let knows_all_rosters = self.knows_all_rosters(peers);
         let has_verified_peer = || {
-            peers.live_held().any(|(_, roster_ref)| {
+            peers.live_roster_refs().any(|(_, roster_ref)| {
                 roster_ref.is_verified && roster_ref.is_same_generation(local.roster_ref)
             })
         };
@@ -56,7 +56,7 @@ impl Rosters {
 
     /// Whether this node has had time to learn the other members' rosters, and no fetch is in progress.
     fn knows_all_rosters(&self, peers: Peers<'_>) -> bool {
-        let knows_all_members = peers.is_settled() || peers.others() == 0;
+        let knows_all_members = peers.has_converged() || peers.others() == 0;
         peers.may_publish().is_ok() && knows_all_members && self.fetch.is_none()
     }
 
@@ -67,13 +67,14 @@ impl Rosters {
         self.deadlines.cancel(Timer::Unverified);
 
         // Prefer the generation that other members advertise for this version to a derived generation.
-        if roster_ref.known_life().is_unknown() {
-            let same_version = peers.live_held().filter(|(_, other)| other.version == roster_ref.version);
+        if roster_ref.known_generation().is_unknown() {
+            let same_version =
+                peers.live_roster_refs().filter(|(_, other)| other.version == roster_ref.version);
             let advertised = same_version
-                .map(|(_, other)| other.known_life())
+                .map(|(_, other)| other.known_generation())
                 .max()
                 .filter(|generation| !generation.is_unknown());
-            self.local.roster_ref.life = Some(advertised.unwrap_or_else(|| self.local.generation()));
+            self.local.roster_ref.generation = Some(advertised.unwrap_or_else(|| self.local.generation()));
         }
     }
 
@@ -82,8 +83,9 @@ impl Rosters {
     pub(super) fn on_verification_timeout(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if !self.trusts_disk && self.local.is_outnumbered(peers) {
             // Only the map is archived. The roster remains unverified.
-            let other =
-                peers.live_held().find(|(_, roster_ref)| roster_ref.is_foreign_to(self.local.roster_ref));
+            let other = peers
+                .live_roster_refs()
+                .find(|(_, roster_ref)| roster_ref.is_foreign_to(self.local.roster_ref));
             if let Some((to, theirs)) = other {
                 self.archive_if_foreign(theirs, to, cx);
             }
@@ -112,7 +114,7 @@ impl Rosters {
     pub(super) fn archive_if_foreign(&mut self, theirs: RosterRef, to: NodeId, cx: &mut Ctx<'_>) {
         if theirs.is_foreign_to(self.local.roster_ref) {
             self.archived = Some((self.local.clone(), to));
-            cx.signals.push(Signal::LifeLeft);
+            cx.signals.push(Signal::GenerationReplaced);
         }
     }
 
@@ -129,7 +131,7 @@ impl Rosters {
             return false;
         }
 
-        let generation = roster_ref.known_life();
+        let generation = roster_ref.known_generation();
         let version = roster_ref.version;
         cx.out.notify(Notice::LeftAside { life: generation, version, roster, keys, to });
         roster_ref.is_unverified()

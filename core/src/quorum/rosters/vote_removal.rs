@@ -216,20 +216,20 @@ mod tests {
     // Rule E18.
     #[test]
     fn leave_message_carries_vote_removal_flag() {
-        for deaf in [Vec::new(), std::vec![1]] {
+        for inbound_blocked in [Vec::new(), std::vec![1]] {
             let mut lan = cluster(6, ElectionMode::Lease);
-            lan.lost = std::vec![Kind::Alive];
+            lan.dropped_kinds = std::vec![Kind::Alive];
             lan.command(5, Command::GiveUpVote);
             lan.run(400);
-            lan.lost.clear();
+            lan.dropped_kinds.clear();
 
             // In the second case, the leader learns of the leave only from other members.
-            lan.deaf = deaf;
+            lan.inbound_blocked = inbound_blocked;
             lan.command(5, LEAVE);
             lan.run(200);
             assert_eq!(lan.nodes[&5].phase(), crate::Phase::Left);
 
-            lan.deaf.clear();
+            lan.inbound_blocked.clear();
             lan.run(CONVERGENCE_MS);
             assert_eq!(lan.voters(), [1, 2, 3, 4, 6]);
         }

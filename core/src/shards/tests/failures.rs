@@ -144,12 +144,12 @@ fn backoff_is_disabled_while_legacy_participant_is_live() {
 #[ignore = "long"]
 fn flap_damping_does_not_affect_the_shares() {
     let mut lan = cluster(&set());
-    let is_damped = |lan: &Lan| lan.nodes[&1].machines.membership.members.probation(NodeId(4)).is_some();
+    let is_damped = |lan: &Lan| lan.nodes[&1].subsystems.membership.members.probation(NodeId(4)).is_some();
     for _ in 0..lan.nodes[&1].config().membership.probation_returns + 1 {
         let paused = lan.nodes.remove(&4).expect("the node is running");
         seconds_until(60, || {
             lan.run(1_000);
-            lan.nodes[&1].machines.membership.members.live_boot(NodeId(4)).is_none()
+            lan.nodes[&1].subsystems.membership.members.live_boot(NodeId(4)).is_none()
         });
         lan.nodes.insert(4, paused);
         lan.event(4, crate::Event::Tick);

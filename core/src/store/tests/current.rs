@@ -38,13 +38,13 @@ fn restarted_member_has_no_current_map_until_it_writes() {
 #[test]
 fn restored_map_becoming_current_triggers_notice() {
     let mut lan = ready();
-    lan.lost = std::vec![Kind::Publish];
+    lan.dropped_kinds = std::vec![Kind::Publish];
     lan.start(crate::Boot { restored: std::vec![saved_map(&lan)], ..boot(2, 1 << 40) }, &config());
     lan.run(1_000);
     assert_eq!(current(&lan), [""; 0]);
 
     let cursor = lan.nodes[&1].store().cursor();
-    lan.lost.clear();
+    lan.dropped_kinds.clear();
     lan.notices.clear();
     lan.run(10_000);
     assert_eq!((current(&lan), lan.nodes[&1].store().cursor()), (std::vec!["ready".into()], cursor));
@@ -55,7 +55,7 @@ fn restored_map_becoming_current_triggers_notice() {
 #[test]
 fn new_epoch_of_same_process_keeps_map_current() {
     let mut lan = ready();
-    lan.lost = std::vec![Kind::Publish];
+    lan.dropped_kinds = std::vec![Kind::Publish];
 
     // A forged version of its own map makes node 2 move to a new epoch.
     let node = &lan.nodes[&1];

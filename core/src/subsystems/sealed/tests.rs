@@ -49,7 +49,9 @@ fn keys_in_use(lan: &mut Lan) -> Vec<KeyId> {
     let mut keys = Vec::new();
     for _ in 0..2_000 {
         lan.run(1);
-        keys.extend(lan.wires.values().map(|(_, _, bytes)| describe(bytes).expect("a valid encoding").key));
+        keys.extend(
+            lan.in_flight.values().map(|(_, _, bytes)| describe(bytes).expect("a valid encoding").key),
+        );
     }
     keys.sort_unstable();
     keys.dedup();
@@ -64,7 +66,7 @@ fn down_notices(lan: &Lan) -> usize {
 #[test]
 fn encrypted_cluster_works_and_sends_no_plaintext() {
     let mut lan = encrypted_cluster(5, &[1]);
-    assert!(lan.agree() && lan.nodes.values().all(|node| node.member_count() == 5));
+    assert!(lan.has_converged() && lan.nodes.values().all(|node| node.member_count() == 5));
 
     lan.command(2, Command::Broadcast(Broadcast::new("news", vec![7; 5_000])));
     assert_eq!(keys_in_use(&mut lan), [key(1).id()]);
@@ -120,7 +122,7 @@ fn roll_out(lan: &mut Lan, lines: &[u8]) -> Vec<KeyId> {
         lan.command(*id, Command::SetKeyring(keyring(lines)));
         lan.run(5_000);
         let has_all_members = lan.nodes.values().all(|node| node.member_count() == ids.len());
-        assert!(lan.agree() && has_all_members, "{lines:?} at {id}");
+        assert!(lan.has_converged() && has_all_members, "{lines:?} at {id}");
     }
     lan.run(10_000);
     keys_in_use(lan)
@@ -307,7 +309,7 @@ fn member_returning_after_forget_after_distributes_its_new_key() {
     // Node 3 stops before it has sent the key, and restarts after `forget_after` with an empty view.
     let node = files.lan.nodes.remove(&3).expect("the node is running");
     let text = files.texts[&3].clone();
-    files.lan.wires.clear();
+    files.lan.in_flight.clear();
     files.run(1_300);
     files.start(3, node.config(), text);
     files.run(30);
