@@ -18,15 +18,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
             (RETRY, "if is_catching_up &&", "if false && is_catching_up &&"),
             (RETRY, "self.window.prolong(offset, now);", "let _ = offset;"),
         ],
-        by: By::Scenario("broadcast::floods::a_member_that_sleeps_through_most_of_a_flood_loses_nothing"),
+        by: By::Scenario("broadcast::floods::frequently_paused_member_loses_nothing_in_flood"),
     },
     Mutant {
         name: "own-forward-tasks-have-no-limit",
         checks: &["CB7"],
         patches: &[(RELAY, "3 * ERRANDS_MAX;", "30 * ERRANDS_MAX;")],
-        by: By::Scenario(
-            "broadcast::floods::a_crash_in_a_flood_of_short_messages_leaves_the_others_within_their_limits",
-        ),
+        by: By::Scenario("broadcast::floods::crash_during_flood_keeps_survivors_within_limits"),
     },
     Mutant {
         name: "last-questions-never-end",
@@ -36,7 +34,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "            schedule.poll = None;\n            let before",
             "            let before",
         )],
-        by: By::Unit("broadcast::tests::polls::requests_are_paced_again_once_the_polled_message_has_arrived"),
+        by: By::Unit("broadcast::tests::polls::requests_are_paced_again_after_polled_message_arrives"),
     },
     Mutant {
         name: "a-repeated-message-is-news",
@@ -59,7 +57,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        epochs.insert(index, opened);\n",
             "        epochs.clear();\n        epochs.insert(0, opened);\n        let _ = index;\n",
         )],
-        by: By::Unit("broadcast::log::tests::by_arrival_two_epochs_are_open_and_a_third_ends_the_oldest"),
+        by: By::Unit("broadcast::log::tests::third_epoch_closes_the_oldest"),
     },
     Mutant {
         name: "an-absent-origin-is-forgotten",
@@ -69,9 +67,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        if self.absent.len() > ABSENT_MAX\n",
             "        if !self.absent.is_empty()\n",
         )],
-        by: By::Scenario(
-            "broadcast::experiments::nothing_is_delivered_twice_after_a_cut_longer_than_members_are_remembered",
-        ),
+        by: By::Scenario("broadcast::experiments::partition_longer_than_forget_after_causes_no_duplicates"),
     },
     Mutant {
         name: "lost-without-a-word",
@@ -101,18 +97,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        if now.since(poll.started_at) > duration_max {\n",
             "        if now.since(poll.started_at) > duration_max * 10_000 {\n",
         )],
-        by: By::Unit(
-            "broadcast::tests::polls::a_member_that_lacked_a_message_early_in_a_long_poll_is_polled_again",
-        ),
+        by: By::Unit("broadcast::tests::polls::long_poll_rechecks_members_that_responded_early"),
     },
     Mutant {
         name: "the-order-of-the-origin-is-ignored",
         checks: &["CB3"],
-        patches: &[(
-            LOG,
-            "let last = epoch.seen.contiguous();",
-            "let last = epoch.seen.top();",
-        )],
+        patches: &[(LOG, "let last = epoch.seen.contiguous();", "let last = epoch.seen.top();")],
         by: By::Sweep,
     },
     Mutant {
@@ -123,7 +113,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        if self.missing.as_slice().len() >= RANGES_MAX && self.missing.contains(seq - 1) {\n            return SeenResult::Full;\n",
             "        if self.missing.as_slice().len() >= 2 && self.missing.contains(seq - 1) {\n            self.missing.remove(1, seq);\n            return SeenResult::New;\n",
         )],
-        by: By::Scenario("broadcast::experiments::nothing_is_lost_at_thousands_of_messages_a_second"),
+        by: By::Scenario("broadcast::experiments::no_message_is_lost_at_thousands_per_second"),
     },
     Mutant {
         name: "marks-are-never-compared",
@@ -173,9 +163,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        while self.cache.bytes() > bytes_max {\n",
             "        while self.cache.bytes() > bytes_max * 4 {\n",
         )],
-        by: By::Scenario(
-            "broadcast::losses::a_cache_smaller_than_what_is_in_flight_loses_the_oldest_and_says_so",
-        ),
+        by: By::Scenario("broadcast::losses::small_cache_loses_oldest_messages_and_reports_them"),
     },
     Mutant {
         name: "the-latest-is-dropped-first",
@@ -185,9 +173,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "epoch.cached.iter().position(|(_, handle)| self.cache.is_evictable(*handle))",
             "epoch.cached.iter().rposition(|(_, handle)| self.cache.is_evictable(*handle))",
         )],
-        by: By::Scenario(
-            "broadcast::losses::a_cache_smaller_than_what_is_in_flight_loses_the_oldest_and_says_so",
-        ),
+        by: By::Scenario("broadcast::losses::small_cache_loses_oldest_messages_and_reports_them"),
     },
     Mutant {
         name: "nothing-is-ever-given-up",
@@ -217,7 +203,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "                Some(_) if peers.receiver(from.id) != Some(from.addr) => {\n",
             "                Some(_) if peers.receiver(from.id).is_none() => {\n",
         )],
-        by: By::Scenario("broadcast::hostile::an_errand_from_another_address_is_declined"),
+        by: By::Scenario("broadcast::hostile::forward_task_from_unvalidated_address_is_ignored"),
     },
     Mutant {
         name: "members-are-served-without-end",
@@ -227,7 +213,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        let is_allowed = link.credit > 0;\n",
             "        let is_allowed = link.credit > 0 || bytes > 0;\n",
         )],
-        by: By::Scenario("broadcast::hostile::a_member_is_served_a_quarter_of_the_rate"),
+        by: By::Scenario("broadcast::hostile::repair_responses_use_at_most_quarter_of_rate_limit"),
     },
     Mutant {
         name: "who-waits-for-its-disk-has-the-message",
@@ -238,22 +224,20 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "let progress = Progress::Held;\n        let task = ",
         )],
         by: By::Scenario(
-            "broadcast::reach::a_member_whose_disk_is_dead_is_not_counted_and_is_asked_ever_more_rarely",
+            "broadcast::reach::member_with_failed_disk_is_reported_missing_and_polled_with_backoff",
         ),
     },
     Mutant {
         name: "who-never-answers-is-waited-for-for-ever",
         checks: &["CB3"],
         patches: &[(REPAIR, "(!is_exhausted || ", "(true || !is_exhausted || ")],
-        by: By::Scenario("broadcast::reach::a_loss_is_told_although_one_link_is_down"),
+        by: By::Scenario("broadcast::reach::loss_is_reported_despite_broken_link"),
     },
     Mutant {
         name: "nobody-is-asked-to-pass-a-message-on",
         checks: &["B17"],
         patches: &[(RELAY, "&& ring.is_on(arc)", "&& !ring.is_on(arc)")],
-        by: By::Scenario(
-            "broadcast::relays::who_reaches_a_member_that_the_sender_does_not_brings_it_the_message",
-        ),
+        by: By::Scenario("broadcast::relays::message_is_forwarded_around_broken_links"),
     },
     Mutant {
         name: "what-is-under-way-never-goes-round",
@@ -263,7 +247,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "peers.bridge_to(silent).or_else(any)",
             "_ = any;\n    peers.bridge_to(silent)",
         )],
-        by: By::Scenario("broadcast::relays::a_write_goes_round_a_cut_that_no_probe_has_found_yet"),
+        by: By::Scenario("broadcast::relays::kv_write_is_forwarded_around_undetected_broken_link"),
     },
     Mutant {
         name: "unfinished-messages-are-asked-for-whole",
@@ -273,7 +257,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "rest.within(seq, seq).next().is_some()",
             "rest.is_empty()",
         )],
-        by: By::Scenario("broadcast::fragments::long_messages_pass_a_narrow_link_with_a_short_queue"),
+        by: By::Scenario("broadcast::fragments::large_messages_cross_slow_link_with_short_queue"),
     },
     Mutant {
         name: "a-retransmitted-query-runs-again",

@@ -11,7 +11,9 @@ const PROPOSER: &str = "core/src/election/proposer.rs";
 const MODEL: By = By::Model("election::model::two_leases_never_overlap");
 const TERMS_MODEL: By =
     By::Model("election::model::renewals_with_different_terms_never_overlap_with_another_lease");
-const TIMING_MODEL: By = By::Model("election::timing_model::terms_lapses_and_ages_hide_no_held_lock");
+const TIMING_MODEL: By = By::Model(
+    "election::timing_model::held_lock_is_inherited_despite_short_terms_lapsed_promises_and_aged_summaries",
+);
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -45,7 +47,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-vote-for-an-earlier-question-counts",
         checks: &["CE1"],
-        patches: &[(PROPOSER, "open.vote_request.ticket == vote.ticket", "open.vote_request.ticket >= vote.ticket")],
+        patches: &[(
+            PROPOSER,
+            "open.vote_request.ticket == vote.ticket",
+            "open.vote_request.ticket >= vote.ticket",
+        )],
         by: MODEL,
     },
     Mutant {
@@ -145,15 +151,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "if !durable || self.disk.has(roster_ref.version) {",
             "if true {",
         )],
-        by: By::Scenario(
-            "election::rosters::a_voter_whose_disk_fails_does_not_count_as_one_that_holds_the_roster",
-        ),
+        by: By::Scenario("election::rosters::voter_with_failing_disk_does_not_count_towards_roster_commit"),
     },
     Mutant {
         name: "voters-answer-a-candidate-with-another-lease",
         checks: &["CE1", "E3"],
         patches: &[(VOTING, "voters == self.electorate.digest", "voters != 0")],
-        by: By::Scenario("election::rosters::voters_with_another_lease_grant_none"),
+        by: By::Scenario("election::rosters::mismatched_lease_durations_do_not_cause_two_leaders"),
     },
     Mutant {
         name: "a-refused-candidate-unseats-the-leader",
@@ -166,9 +170,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "self.prepare(now)",
             ),
         ],
-        by: By::Scenario(
-            "election::a_leader_that_was_found_failed_goes_on_if_it_returns_before_its_lease_ends",
-        ),
+        by: By::Scenario("election::leader_marked_down_keeps_lease_if_it_returns_before_expiry"),
     },
     Mutant {
         name: "a-lower-bully-stays",
@@ -179,8 +181,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "who-lacks-the-quorum-is-waited-for",
         checks: &["CE3"],
-        patches: &[(ELECTION, "stands: self.candidacy.stands && !self.lacks_quorum", "stands: self.candidacy.stands")],
-        by: By::Scenario("sweep::plans_that_failed_once"),
+        patches: &[(
+            ELECTION,
+            "stands: self.candidacy.stands && !self.lacks_quorum",
+            "stands: self.candidacy.stands",
+        )],
+        by: By::Scenario("sweep::regression_plans_pass"),
     },
     Mutant {
         name: "priorities-do-not-count",

@@ -5,7 +5,7 @@ use super::{By, IDENTITY, LOCAL, Mutant};
 const ID_CLAIM: &str = "core/src/membership/id_claim.rs";
 
 const MODEL: By =
-    By::Model("membership::id_claim::identity::model::one_process_of_an_id_goes_on_and_none_stops_alone");
+    By::Model("membership::id_claim::identity::model::exactly_one_duplicate_survives_every_interleaving");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -16,14 +16,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "lowest.map_or(self.incarnation.epoch, |lowest| lowest.saturating_sub(1));",
             "lowest.map_or(self.incarnation.epoch, |_| self.incarnation.epoch);",
         )],
-        by: By::Scenario("identity::halves_that_each_gave_out_one_id_keep_one_process"),
+        by: By::Scenario("identity::id_duplicated_during_partition_has_one_survivor"),
     },
     Mutant {
         name: "time-alone-earns-seniority",
         checks: &["A2b"],
         patches: &[(IDENTITY, ".saturating_add(nanos(alone))", ".saturating_add(nanos(alone).min(1))")],
         by: By::Model(
-            "membership::id_claim::identity::model::a_process_that_was_alone_yields_to_the_serving_one",
+            "membership::id_claim::identity::model::isolated_process_yields_to_serving_process_in_every_interleaving",
         ),
     },
     Mutant {
@@ -54,7 +54,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "cx.link.set_incarnation(Incarnation::NONE);",
             "cx.link.set_incarnation(self.members.own.incarnation());",
         )],
-        by: By::Scenario("identity::an_id_in_use_stays_with_its_process"),
+        by: By::Scenario("identity::duplicate_cannot_take_id_of_running_process"),
     },
     Mutant {
         name: "a-stop-without-a-word",
@@ -64,7 +64,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "                cx.out.notify(Notice::IdentityConflict { other: duplicate, stopped: true });\n",
             "",
         )],
-        by: By::Scenario("identity::of_two_copies_exactly_one_goes_on"),
+        by: By::Scenario("identity::exactly_one_snapshot_copy_survives"),
     },
     Mutant {
         name: "a-question-comes-back-as-a-claim",

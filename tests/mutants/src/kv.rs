@@ -33,7 +33,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "keys-are-compared-while-they-change",
         checks: &["D9"],
         patches: &[(KV, "self.comparison.set(id_of(key), None);", "self.compare(id_of(key));")],
-        by: By::Scenario("kv::a_key_that_changes_all_the_time_starts_no_comparison"),
+        by: By::Scenario("kv::frequently_written_key_triggers_no_reconciliation"),
     },
     Mutant {
         name: "keys-are-never-compared",

@@ -12,15 +12,14 @@ const PROPOSER: &str = "core/src/election/proposer.rs";
 const EXPIRED_LEASE: &str = "if self.table.lease != 0 && Some(self.table.lease) != lease {";
 
 /// The exhaustive searches.
-const MODEL: By = By::Model("locks::model::one_member_at_a_time_holds_a_name_under_tokens_that_rise");
+const MODEL: By = By::Model("locks::model::lock_is_exclusive_and_tokens_rise");
 const COUNTS_MODEL: By =
     By::Model("locks::model::inherited_counts_protect_colliding_names_across_three_leaders");
-const TTL_MODEL: By =
-    By::Model("locks::model::locks_with_different_ttls_exclude_each_other_under_old_and_new_leaders");
+const TTL_MODEL: By = By::Model("locks::model::lock_is_exclusive_with_mixed_ttls_and_legacy_leaders");
 const VOTERS_MODEL: By =
-    By::Model("election::summary_model::a_successor_inherits_a_held_lock_despite_restarts_and_late_requests");
+    By::Model("election::summary_model::successor_inherits_held_lock_despite_restarts_and_late_requests");
 const VERSIONS_MODEL: By =
-    By::Model("election::summary_model::a_held_lock_is_passed_on_by_new_and_old_leaders");
+    By::Model("election::summary_model::held_lock_is_inherited_across_current_and_legacy_leaders");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -212,7 +211,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-renewal-adds-to-the-remaining-time",
         checks: &["CE4"],
         patches: &[(CLIENT, "self.until.max(until)", "self.until + self.ttl")],
-        by: By::Scenario("progress::an_isolated_holder_stops_before_the_next_one_starts"),
+        by: By::Scenario("progress::isolated_lock_holder_stops_before_next_holder_starts"),
     },
     Mutant {
         name: "a-full-lock-table-is-not-served",
@@ -222,7 +221,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.queues.get_mut(name)?",
             "self.queues.get_mut(name).filter(|_| self.len < self.limits.entries)?",
         )],
-        by: By::Scenario("progress::a_full_lock_table_still_serves_its_entries"),
+        by: By::Scenario("progress::full_lock_table_still_serves_its_entries"),
     },
     Mutant {
         name: "a-successor-ignores-the-summary",

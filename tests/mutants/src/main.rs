@@ -103,7 +103,11 @@ const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the-last-record-wins",
         checks: &["CM5"],
-        patches: &[(RULES, "(version(received), received) > (version(stored), stored)", "received != stored")],
+        patches: &[(
+            RULES,
+            "(version(received), received) > (version(stored), stored)",
+            "received != stored",
+        )],
         by: By::Sweep,
     },
     Mutant {
@@ -144,7 +148,7 @@ const MUTANTS: &[Mutant] = &[
             ),
             (LEAVE, "        self.members.table.enqueue(self.members.local.id, Update::Verdict);\n", ""),
         ],
-        by: By::Scenario("membership::five_nodes_start_and_stop"),
+        by: By::Scenario("membership::consecutive_leaves_are_acknowledged"),
     },
     Mutant {
         name: "gossip-without-limit",
@@ -177,7 +181,7 @@ const MUTANTS: &[Mutant] = &[
             ),
             (JOIN, "if join.cluster != cx.config.cluster {", "if join.cluster.is_empty() {"),
         ],
-        by: By::Scenario("membership::two_clusters_with_each_others_addresses_stay_two"),
+        by: By::Scenario("membership::clusters_with_different_names_do_not_merge"),
     },
     Mutant {
         name: "a-cleared-suspect-is-new",

@@ -39,11 +39,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "if !self.prober.bridge.is_some_and(|(bridge, _)| is_live(bridge)) && is_silent() {",
                 "if false && is_silent() {",
             ),
-            (
-                PATHS,
-                "&& after.failed_probes > 0\n",
-                "&& false\n",
-            ),
+            (PATHS, "&& after.failed_probes > 0\n", "&& false\n"),
         ],
         by: By::RoadsSweep,
     },
@@ -55,7 +51,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "filter(|entry| entry.state() == MemberState::Down);",
             "filter(|entry| entry.state() == MemberState::Down && false);",
         )],
-        by: By::Unit("membership::tests::suspicion::a_ping_to_a_member_that_is_down_carries_the_accusation"),
+        by: By::Unit("membership::tests::suspicion::ping_to_down_member_carries_accusation"),
     },
     Mutant {
         name: "joins-keep-their-port",

@@ -15,7 +15,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "Protection::Checksum if self.keyring.reads_unsealed() =>",
             "Protection::Checksum if true =>",
         )],
-        by: By::Scenario("sealed::forged_datagrams_get_no_answer"),
+        by: By::Scenario("sealed::forged_datagrams_get_no_response"),
     },
     Mutant {
         name: "what-leaves-from-a-new-port-is-not-encrypted",
@@ -31,7 +31,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "whom-a-datagram-was-encrypted-for-does-not-matter",
         checks: &["CF5"],
         patches: &[(SEAL, "is_for_process || receiver == NodeId::NOBODY", "true")],
-        by: By::Scenario("rotation::a_recorded_hour_does_nothing_to_a_restarted_member"),
+        by: By::Scenario("rotation::replayed_traffic_does_not_affect_restarted_member"),
     },
     Mutant {
         name: "a-datagram-may-come-again-for-ten-seconds",
@@ -64,7 +64,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "tries: TRIES_MIN.., .. } => { let _ = addr; None }",
             ),
         ],
-        by: By::Scenario("rotation::who_was_away_for_longer_than_a_day_is_told_and_so_are_the_others"),
+        by: By::Scenario("rotation::expired_key_is_reported_on_both_sides"),
     },
     Mutant {
         name: "datagrams-are-authenticated-but-not-encrypted",

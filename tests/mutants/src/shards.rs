@@ -39,7 +39,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "assignment::targets(rules, &set.name, &members, &owners)",
             "assignment::targets(rules, &set.name, &members, &vec![None; owners.len()])",
         )],
-        by: By::Scenario("shards::a_join_and_a_drain_move_the_minimum_with_short_gaps"),
+        by: By::Scenario("shards::join_and_drain_move_minimum_number_of_shards_quickly"),
     },
     Mutant {
         name: "a-shard-token-omits-the-lease",

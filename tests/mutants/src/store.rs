@@ -12,30 +12,26 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "what-is-only-late-is-asked-for-at-once",
         checks: &["D3"],
         patches: &[(PULLS, "lateness.min(LATENESS_MAX) * 2", "lateness.min(LATENESS_MAX) * 0")],
-        by: By::Scenario("store::members_that_write_more_than_they_can_send_catch_up"),
+        by: By::Scenario("store::replicas_catch_up_after_write_overload"),
     },
     Mutant {
         name: "each-question-waits-as-in-the-worst-overload",
         checks: &["D3"],
         patches: &[(PULLS, "lateness.min(LATENESS_MAX) * 2", "lateness.max(LATENESS_MAX) * 2")],
-        by: By::Scenario("store::writes_that_a_cut_has_made_late_are_read_soon_after_it"),
+        by: By::Scenario("store::writes_delayed_by_partition_arrive_soon_after_heal"),
     },
     Mutant {
         name: "members-that-have-dropped-off-slow-down-all-writes",
         checks: &["D3"],
         patches: &[
-            (
-                RELAY,
-                "let sent = self.store_payloads.remove(&index);",
-                "let sent = None::<Time>;",
-            ),
+            (RELAY, "let sent = self.store_payloads.remove(&index);", "let sent = None::<Time>;"),
             (
                 RELAY,
                 "        if let Some(task) = self.tasks.remove(index) {\n",
                 "        if let Some(sent) = self.store_payloads.remove(&index) {\n            self.latency = bcx.cx.now.since(sent);\n        }\n        if let Some(task) = self.tasks.remove(index) {\n",
             ),
         ],
-        by: By::Scenario("kv::members_that_have_dropped_off_hold_up_no_write"),
+        by: By::Scenario("kv::unreachable_members_do_not_delay_replication"),
     },
     Mutant {
         name: "each-copy-forgets-deleted-keys-by-its-own-clock",
