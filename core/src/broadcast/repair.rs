@@ -591,9 +591,9 @@ impl Repairs {
 
         states.retain(|state| {
             let same = remote.iter().find(|known| (known.origin, known.epoch) == (state.origin, state.epoch));
-            let settled = bcx.log.get(state.origin, state.epoch).map(|known| known.ages.top_at(delay, now));
+            let old_top = bcx.log.get(state.origin, state.epoch).map(|known| known.ages.top_at(delay, now));
             same.is_none_or(|known| {
-                let is_old = |first| settled.is_some_and(|top| first <= top);
+                let is_old = |first| old_top.is_some_and(|top| first <= top);
                 is_old(known.top + 1)
                     || known.gaps.iter().any(|(first, _)| is_old(*first) && state.holds(*first))
             })

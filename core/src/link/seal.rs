@@ -182,7 +182,7 @@ impl Seal {
 
     /// Determines whether an authenticated datagram is fresh. `is_for_process` is true if the datagram was
     /// encrypted for this process.
-    fn check_age(
+    fn check_freshness(
         &mut self,
         bytes: &[u8],
         key: KeyId,

@@ -70,7 +70,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             PROPOSER,
             "latest.refused.clear();",
-            "latest.refused.clear(); latest.ask.term = latest.ask.term.and(term);",
+            "latest.refused.clear(); latest.vote_request.term = latest.vote_request.term.and(term);",
         )],
         by: TERMS_MODEL,
     },
@@ -116,7 +116,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-voter-breaks-its-promise",
         checks: &["CE1", "CE2"],
         patches: &[
-            (ACCEPTOR, "is_outbid || round < self.floor", "is_taken"),
+            (ACCEPTOR, "is_outbid || round < self.floor", "is_promised_to_other"),
             (ACCEPTOR, "round < self.promised || is_promised_to_other", "is_promised_to_other"),
         ],
         by: MODEL,
@@ -163,7 +163,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-refused-candidate-unseats-the-leader",
         checks: &["CE3", "E6"],
         patches: &[
-            (ACCEPTOR, "if granted && step != Step::PreVote &&", "if !is_late && step != Step::PreVote &&"),
+            (ACCEPTOR, "if granted && step != Step::PreVote &&", "if !is_stale && step != Step::PreVote &&"),
             (
                 PROPOSER,
                 "if ended.is_none() { Stage::PreVote } else { self.prepare(now) }",

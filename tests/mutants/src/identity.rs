@@ -52,7 +52,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             ID_CLAIM,
             "cx.link.set_incarnation(Incarnation::NONE);",
-            "cx.link.set_incarnation(self.members.own.incarnation());",
+            "cx.link.set_incarnation(self.members.local.incarnation());",
         )],
         by: By::Scenario("identity::duplicate_cannot_take_id_of_running_process"),
     },

@@ -25,14 +25,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             KV,
             "        self.comparison.sync.forget(id);\n",
-            "        self.comparison.sync.forget(id);\n        let last = self.table.range(\"\").max_by_key(|(_, entry)| entry.stamp).map(|(key, _)| key.clone());\n        if let Some(key) = last {\n            self.table.remove(&key);\n            self.compare(id_of(&key));\n        }\n",
+            "        self.comparison.sync.forget(id);\n        let last = self.table.range(\"\").max_by_key(|(_, entry)| entry.stamp).map(|(key, _)| key.clone());\n        if let Some(key) = last {\n            self.table.remove(&key);\n            self.update_fingerprint(id_of(&key));\n        }\n",
         )],
         by: By::StoreSweep,
     },
     Mutant {
         name: "keys-are-compared-while-they-change",
         checks: &["D9"],
-        patches: &[(KV, "self.comparison.set(id_of(key), None);", "self.compare(id_of(key));")],
+        patches: &[(KV, "self.comparison.set(id_of(key), None);", "self.update_fingerprint(id_of(key));")],
         by: By::Scenario("kv::frequently_written_key_triggers_no_reconciliation"),
     },
     Mutant {

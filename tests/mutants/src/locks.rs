@@ -120,7 +120,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             TABLE,
             "_ if entry.says == LockOp::Nothing => {}",
-            "_ if entry.says == LockOp::Nothing => _ = self.counters.on_first_claim(line.counter),",
+            "_ if entry.says == LockOp::Nothing => _ = self.counters.on_first_claim(queue.counter),",
         )],
         by: COUNTS_MODEL,
     },
@@ -151,8 +151,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE4"],
         patches: &[(
             SUMMARY,
-            "        match (&mut self.merged,",
-            "        else { return; }\n        match (&mut self.merged,",
+            "age: Duration::MAX };\n        }",
+            "age: Duration::MAX };\n        } else { return; }",
         )],
         by: VOTERS_MODEL,
     },

@@ -199,7 +199,7 @@ const MUTANTS: &[Mutant] = &[
         patches: &[(
             IDENTITY,
             "return Reaction::Stop { duplicate: rank.boot };",
-            "return asked.map_or(Reaction::Nothing, |doubt| Reaction::Jump(doubt.heard));",
+            "return matched.map_or(Reaction::Nothing, |challenge| Reaction::Jump(challenge.reported));",
         )],
         by: By::Sweep,
     },

@@ -58,8 +58,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CM7", "CM10"],
         patches: &[(
             "core/src/membership/lifecycle/contacts.rs",
-            "may_be_load_balanced && self",
-            "false && may_be_load_balanced && self",
+            "self.uses_new_port = may_be_load_balanced",
+            "self.uses_new_port = false && may_be_load_balanced",
         )],
         by: By::RoadsSweep,
     },
