@@ -9,9 +9,9 @@ use super::table::Table;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::link::DatagramWriter;
-use crate::reconcile::{self, ItemFate};
+use crate::reconcile::{self, PushResult};
 
-/// The fewest bytes that an encoded entry has besides its key and its value.
+/// The minimum size of an encoded entry without its key and value.
 const HEADER_BYTES_MIN: usize = 4;
 
 /// The entries to transfer. They do not fit in datagrams and are sent as store payloads.
@@ -34,9 +34,9 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
         self.entries.into_inner()
     }
 
-    fn push(&self, id: NodeId) -> ItemFate {
+    fn push(&self, id: NodeId) -> PushResult {
         if self.is_full.get() {
-            return ItemFate::TooLong;
+            return PushResult::TooLong;
         }
 
         for (key, entry) in self.table.of_id(id) {
@@ -48,12 +48,12 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
                 self.bytes.set(self.bytes.get() + HEADER_BYTES_MIN + key.as_bytes().len() + value);
             }
         }
-        ItemFate::Empty
+        PushResult::Empty
     }
 }
 
 impl<F: Fn(NodeId) -> bool> reconcile::Table for RequestedKeys<'_, F> {
-    fn push_item(&self, id: NodeId, _: Time, _: &mut DatagramWriter<'_>) -> ItemFate {
+    fn push_item(&self, id: NodeId, _: Time, _: &mut DatagramWriter<'_>) -> PushResult {
         self.push(id)
     }
 }
@@ -68,7 +68,7 @@ mod tests {
     use crate::wire::{KvEntries, KvPurpose};
 
     #[test]
-    fn collecting_stops_at_the_limit_and_the_response_announces_more() {
+    fn collection_stops_at_limit_and_response_is_marked_truncated() {
         let mut table = Table::default();
         for number in 0..100 {
             table.set(
@@ -78,12 +78,16 @@ mod tests {
         }
 
         let requested = RequestedKeys::new(&table, |_| false);
-        let accepted = table.range("").take_while(|(key, _)| requested.push(id_of(key)) != ItemFate::TooLong);
+        let accepted =
+            table.range("").take_while(|(key, _)| requested.push(id_of(key)) != PushResult::TooLong);
         assert_eq!(accepted.count(), 33);
 
         let entries = requested.into_entries().into_iter().map(|(_, entry)| entry);
         let mut payloads = pack(entries, KvPurpose::Repair { has_more: false }, Time::ZERO);
         let last = payloads.pop().expect("entries were collected").finish();
-        assert_eq!(KvEntries::read(&last).map(|it| it.purpose), Ok(KvPurpose::Repair { has_more: true }));
+        assert_eq!(
+            KvEntries::read(&last).map(|entries| entries.purpose),
+            Ok(KvPurpose::Repair { has_more: true })
+        );
     }
 }

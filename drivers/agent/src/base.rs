@@ -1,10 +1,12 @@
-//! What all rooms use: values as texts, names, places and failures.
+//! Utilities that all other modules use: formatting, names, paths, errors and child processes.
 
 pub(crate) mod bytes;
 #[cfg(unix)]
 pub(crate) mod command;
 pub(crate) mod duration;
 pub(crate) mod failure;
+#[cfg(unix)]
+pub(crate) mod format;
 pub(crate) mod input;
 #[cfg(unix)]
 pub(crate) mod interface;
@@ -15,8 +17,6 @@ pub(crate) mod paths;
 #[cfg(unix)]
 pub(crate) mod process;
 pub(crate) mod roster;
-#[cfg(unix)]
-pub(crate) mod seats;
 pub(crate) mod table;
 #[cfg(unix)]
-pub(crate) mod units;
+pub(crate) mod voters;

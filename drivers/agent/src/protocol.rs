@@ -1,5 +1,6 @@
-//! The protocol of the local socket: each request and each response is one line of JSON. A few requests have several
-//! responses. Ids, incarnations and tokens are texts, because many JSON readers round large numbers.
+//! The protocol of the control socket: each request and each response is one line of JSON. Some requests have
+//! several responses. Ids, incarnations and tokens are strings, because many JSON parsers round large
+//! numbers.
 //!
 //! The requests and responses in `docs/control-protocol.md` are stable.
 
@@ -21,10 +22,10 @@ pub(crate) mod refusal;
 pub(crate) mod reload;
 pub(crate) mod rotation;
 pub(crate) mod shards;
+pub(crate) mod tags;
 pub(crate) mod top;
 pub(crate) mod unknown_senders;
 pub(crate) mod warnings;
-pub(crate) mod words;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -45,35 +46,36 @@ use crate::protocol::keyring::KeyView;
 use crate::protocol::line::LineView;
 use crate::protocol::locks::{LockRequest, LockView, LockedView};
 use crate::protocol::maps::{KvView, SnapshotView, ValueView, WriteView};
-use crate::protocol::messages::{LevelView, LostView, MessageView};
-use crate::protocol::probation::ListedView;
-use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, ReplyView};
+use crate::protocol::messages::{LostView, MessageView, QueueUsageView};
+use crate::protocol::probation::MemberEntryView;
+use crate::protocol::queries::{IncomingQueryView, QuerySummaryView, QueryView, ReplyView, ResponseView};
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::refusal::{Refusal, RefusalFormat};
 use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
 use crate::protocol::shards::{ShardOwnerView, ShardSetView};
 use crate::protocol::top::TopView;
-use crate::protocol::unknown_senders::StrangerView;
+use crate::protocol::unknown_senders::UnknownSenderView;
 use crate::protocol::warnings::WarningView;
 
 /// The revision of the stable subset. It increases when requests or request fields are added.
 pub(crate) const REVISION: u32 = 1;
 
-/// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each character.
+/// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each
+/// character.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
 
 /// The refusal of a request that exceeds [`REQUEST_BYTES_MAX`].
 pub(crate) const REQUEST_TOO_LARGE: &str =
     "request too large: the control socket accepts at most 1 MiB per request";
 
-/// A change of the roster waits for so long until the last one has settled.
-pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(60);
+/// How long a roster change waits for the previous change to be committed.
+pub(crate) const ROSTER_COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a member that leaves permanently waits for its vote to be removed.
-pub(crate) const GIVES_UP_WITHIN: Duration = Duration::from_secs(60);
-/// The longest time that a leave waits for acknowledgements.
-pub(crate) const LEAVES_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const VOTE_REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a leave waits for acknowledgements by default.
+pub(crate) const DEFAULT_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -93,9 +95,10 @@ pub(crate) enum Request {
     },
     PeersList {},
     Keyring {},
-    /// Who has lately sent what this agent cannot read.
+    /// Lists the recent senders of datagrams that were unencrypted or used an unknown key.
     Strangers {},
-    /// Makes a key that replaces the others. With `now` these end as soon as all live members have it.
+    /// Generates a key that replaces all others. With `now`, the old keys are retired as soon as all live
+    /// members have the new key.
     RotateKeys {
         now: bool,
         within_ms: u64,
@@ -107,20 +110,21 @@ pub(crate) enum Request {
     Stats {},
     Leave {
         within_ms: u64,
-        /// Whether the member gives up its vote first.
+        /// Whether to remove the member from the voters before it leaves.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         for_good: bool,
     },
     Why {
         member: String,
     },
-    /// Answered by `Sent`. With `report_ms`, `Majority` may follow, and `All` or `TimedOut` is the last.
+    /// Replies with `Sent`. With `report_ms`, an optional `Majority` follows, and finally `All` or
+    /// `TimedOut`.
     Broadcast {
         topic: String,
         payload: Bytes,
         report_ms: Option<u64>,
     },
-    /// Answered by `Listening`, then by every `Delivered`, `Lost` and `Missed`; `Ended` is the last.
+    /// Replies with `Listening`, then a stream of `Delivered`, `Lost` and `Missed`, and finally `Ended`.
     Listen {
         topic: Option<String>,
     },
@@ -130,19 +134,20 @@ pub(crate) enum Request {
     },
     Pending {},
     Top {},
-    /// Measures the round trip for the live table.
+    /// Measures a round-trip time for `bruit top`.
     TopPing {
         id: String,
     },
-    /// Answered by `Asked`, then by every `Answered`; `QueryEnded` is the last.
-    Query(AskView),
-    /// Like `Query`, for these members only. It is a separate request because an older agent would ignore a new
-    /// field of `Query`, and query all members.
+    /// Replies with `Asked`, then one `Answered` per response, and finally `QueryEnded`.
+    Query(QueryView),
+    /// Like `Query`, for these members only. It is a separate request because an older agent would ignore a
+    /// new field of `Query`, and query all members.
     QueryTo {
         members: Vec<String>,
-        query: AskView,
+        query: QueryView,
     },
-    /// Answered by `Listening`, then by every `Queried`, which `Respond` answers; `Ended` is the last.
+    /// Replies with `Listening`, then a stream of `Queried`, and finally `Ended`. The client sends `Respond`
+    /// for each query.
     Queries {
         name: String,
     },
@@ -151,7 +156,7 @@ pub(crate) enum Request {
         reply: ReplyView,
     },
     Write(WriteView),
-    /// The latest value of a key, or that of one member.
+    /// Reads the newest value of a key in any member map, or its value in the map of `owner`.
     Get {
         key: String,
         owner: Option<String>,
@@ -164,7 +169,7 @@ pub(crate) enum Request {
         prefix: String,
     },
     Snapshot {},
-    /// Answered by `Listening`, then by every `Changed` and `MissedChanges`; `Ended` is the last.
+    /// Replies with `Listening`, then a stream of `Changed` and `MissedChanges`, and finally `Ended`.
     Watch {
         prefix: String,
         /// Whether `Initial` and the current values follow `Listening`.
@@ -175,7 +180,7 @@ pub(crate) enum Request {
     KvWrite {
         writes: Vec<WriteView>,
     },
-    /// Writes keys of a backup. Those with an `expect` are left out if they have a value.
+    /// Imports a batch of a backup. A put-if-absent write is skipped if its key has a value.
     KvImport {
         writes: Vec<WriteView>,
     },
@@ -185,7 +190,7 @@ pub(crate) enum Request {
     KvList {
         prefix: String,
     },
-    /// Answered by `Listening`, then by every `KvChanged` and `MissedChanges`; `Ended` is the last.
+    /// Replies with `Listening`, then a stream of `KvChanged` and `MissedChanges`, and finally `Ended`.
     KvWatch {
         prefix: String,
         /// Whether `Initial` and the current values follow `Listening`.
@@ -195,32 +200,32 @@ pub(crate) enum Request {
     Status {},
     Health {},
     Info {},
-    /// Answered by `Listening`, then by every `Line` that the agent prints.
+    /// Replies with `Listening`, and then with a `Line` for each log line.
     Monitor {},
-    /// The settings in force.
+    /// Lists the effective settings.
     Config {},
-    /// Reads the configuration again.
+    /// Reloads the configuration.
     Reload {},
     Domains {},
     Leader {},
-    /// The token, if this member leads.
+    /// Returns the fencing token, if this member is the leader.
     Token {},
     Elect {
         priority: Option<u32>,
     },
     Resign {},
-    /// Answered by any number of `LockWaits`, and then by `LockBusy`, or by `Locked` and every `LockHolds`. The
-    /// lock is held until `ReleaseLock` or `LockLost`.
+    /// Replies with any number of `LockWaits`, and then either with `LockBusy`, or with `Locked` and a stream
+    /// of `LockHolds`. The lock is held until `ReleaseLock` or `LockLost`.
     Lock(LockRequest),
     /// Accepts the grant that `Locked` has offered on this connection.
     AcceptLock {},
-    /// Declares that the job has ended, and releases the lock of this connection. Answered by `Done`.
+    /// Releases this connection's lock after its job has exited. Replies with `Done`.
     ReleaseLock {
         /// Whether the job was never started, so that the minimum hold time does not apply.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         unused: bool,
     },
-    /// The group of processes that must end with the lock of a caller; none if it has ended.
+    /// Registers the process group of the job under the grant `user`. `None` reports that the job has exited.
     GuardLock {
         user: u64,
         group: Option<i32>,
@@ -241,11 +246,11 @@ pub(crate) enum Request {
         domain: String,
         active: bool,
     },
-    /// The tags of a member, or of this one.
+    /// Lists a member's tags. The default is the local member.
     Tags {
         member: Option<String>,
     },
-    /// Sets these own tags, removes those with these keys, and keeps all others.
+    /// Sets and removes tags of the local member. Its other tags are kept.
     ChangeTags {
         set: BTreeMap<String, String>,
         unset: Vec<String>,
@@ -285,10 +290,10 @@ pub(crate) enum Reply {
         protocol: u32,
         version: String,
     },
-    Members(Vec<ListedView>),
+    Members(Vec<MemberEntryView>),
     Peers(Vec<PeerView>),
     Keyring(Vec<KeyView>),
-    Strangers(Vec<StrangerView>),
+    Strangers(Vec<UnknownSenderView>),
     Rotated(RotatedView),
     Pong {
         member: String,
@@ -296,7 +301,7 @@ pub(crate) enum Reply {
         round_trip_us: u64,
     },
     Stats(StatsView),
-    /// `votes` says that the member still counts as a voter, and `vote` what that means.
+    /// `votes` is whether the member is still a voter, and `vote` explains that to the user.
     Left {
         acknowledged: bool,
         alone: bool,
@@ -305,8 +310,8 @@ pub(crate) enum Reply {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         vote: Option<String>,
     },
-    Why(WhyView),
-    /// `alone` says that there was no other member to send it to.
+    Why(DownReasonView),
+    /// `alone` is set if there was no other member to receive the broadcast.
     Sent {
         id: String,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -335,11 +340,11 @@ pub(crate) enum Reply {
     Asked {
         id: String,
     },
-    Answered(AnsweredView),
-    QueryEnded(EndView),
-    Queried(QueriedView),
-    Pending(Vec<LevelView>),
-    /// `shown` is the value that is read from now on, if it is that of another member.
+    Answered(ResponseView),
+    QueryEnded(QuerySummaryView),
+    Queried(IncomingQueryView),
+    Pending(Vec<QueueUsageView>),
+    /// `shown` is another member's value, if reads return that value after a delete.
     Written {
         version: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -350,14 +355,14 @@ pub(crate) enum Reply {
     Keys(Vec<String>),
     Snapshot(SnapshotView),
     Changed(ValueView),
-    /// `replaced` of the keys had a value at this agent, and `without` members do not support the KV store.
+    /// `replaced` counts the keys that had a local value, and `without` the members that have no KV support.
     KvWritten {
         version: String,
         replaced: usize,
         #[serde(default, skip_serializing_if = "is_zero")]
         without: usize,
     },
-    /// `kept` of the keys had a value, and were not written.
+    /// `kept` counts the keys that were skipped because they already had a value.
     KvImported {
         kept: usize,
     },
@@ -368,8 +373,8 @@ pub(crate) enum Reply {
     Initial {
         values: usize,
     },
-    /// A watcher was so slow that not all changes are known any more. So many present values follow, and replace all that it has read
-    /// before.
+    /// The watcher has lagged, and changes were dropped. This many current values follow, and replace the
+    /// watcher's state.
     MissedChanges {
         values: usize,
     },
@@ -391,8 +396,9 @@ pub(crate) enum Reply {
         text: String,
     },
     Locked(LockedView),
-    /// The lock is held for `left_ms`, unless this comes again. `deadline_ms` is the same moment, counted from
-    /// `AcceptLock` on a clock that counts suspend, so it is also valid for a client that reads it late.
+    /// The lock expires in `left_ms` unless it is confirmed again. `deadline_ms` is the same instant,
+    /// measured from `AcceptLock` on a clock that includes suspend, so it stays correct if the client reads
+    /// it late.
     LockHolds {
         left_ms: u64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -405,11 +411,11 @@ pub(crate) enum Reply {
     Shards(Vec<ShardSetView>),
     ShardOwner(ShardOwnerView),
     Roster(RosterFile),
-    /// `absent` are the names of nodes that are no members.
+    /// `absent` lists the roster's nodes that have never been seen as members.
     Adopted {
         roster: String,
         absent: Vec<String>,
-        /// How many members hold it, and how many there are, if it has not reached a majority in time.
+        /// The number of members with the new roster, and the total. Set only if no majority had it in time.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         held_by: Option<(usize, usize)>,
     },
@@ -427,7 +433,7 @@ pub(crate) struct PeerView {
     pub(crate) peer: String,
     pub(crate) from: String,
     pub(crate) addrs: Vec<SocketAddr>,
-    /// Whether all addresses are of the family that this agent is not bound to.
+    /// Whether all addresses belong to an IP family that the agent's socket cannot reach.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unreachable: bool,
     /// The ids of the members that have responded at these addresses. An older agent omits the field.
@@ -441,32 +447,32 @@ pub(crate) struct StatsView {
     pub(crate) name: String,
     pub(crate) id: String,
     pub(crate) cluster: String,
-    /// Numbers that only rise.
-    pub(crate) counters: Vec<NumberView>,
-    /// Numbers that rise and fall.
-    pub(crate) gauges: Vec<NumberView>,
-    /// What an operator should look at.
+    /// Metrics that only increase.
+    pub(crate) counters: Vec<MetricView>,
+    /// Metrics that can increase and decrease.
+    pub(crate) gauges: Vec<MetricView>,
+    /// The active health warnings.
     #[serde(default)]
     pub(crate) concerns: Vec<WarningView>,
 }
 
-/// One number with its meaning.
+/// A metric with its help text.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct NumberView {
+pub(crate) struct MetricView {
     pub(crate) name: String,
     pub(crate) value: u64,
     pub(crate) help: String,
 }
 
-impl NumberView {
+impl MetricView {
     pub(crate) fn new(name: &str, value: u64, help: &str) -> Self {
         Self { name: name.to_owned(), value, help: help.to_owned() }
     }
 }
 
-/// The reason why this node holds a member Down.
+/// The reason why this node considers a member down.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct WhyView {
+pub(crate) struct DownReasonView {
     pub(crate) member: String,
     pub(crate) incarnation: String,
     pub(crate) declared_by: String,
@@ -478,7 +484,7 @@ pub(crate) struct WhyView {
     pub(crate) probation_ms: Option<u64>,
 }
 
-impl WhyView {
+impl DownReasonView {
     pub(crate) fn of(node: &Node, id: NodeId, obituary: &Obituary, now: Time) -> Self {
         let ago = |at: Time| millis(now.since(at));
         Self {
@@ -494,5 +500,5 @@ impl WhyView {
     }
 }
 
-/// An agent that has just started waits for so long until it knows all keys.
-pub(crate) const COMPLETE_WITHIN: Duration = Duration::from_secs(20);
+/// How long a KV request waits for the initial KV sync.
+pub(crate) const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(20);

@@ -11,19 +11,21 @@ const PROPOSER: &str = "core/src/election/proposer.rs";
 const MODEL: By = By::Model("election::model::two_leases_never_overlap");
 const TERMS_MODEL: By =
     By::Model("election::model::renewals_with_different_terms_never_overlap_with_another_lease");
-const TIMING_MODEL: By = By::Model("election::timing_model::terms_lapses_and_ages_hide_no_held_lock");
+const TIMING_MODEL: By = By::Model(
+    "election::timing_model::held_lock_is_inherited_despite_short_terms_lapsed_promises_and_aged_summaries",
+);
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-voter-that-restarts-votes-at-once",
         checks: &["CE1"],
-        patches: &[(ACCEPTOR, "self.votes_from.since(now)", "Duration::ZERO")],
+        patches: &[(ACCEPTOR, "self.abstains_until.since(now)", "Duration::ZERO")],
         by: By::ElectionSweep,
     },
     Mutant {
         name: "a-grant-is-shorter-than-the-lease",
         checks: &["CE1"],
-        patches: &[(VOTING, "term: settings.grant_for(ask.term)", "term: settings.lease / 3")],
+        patches: &[(VOTING, "term: settings.grant_for(vote_request.term)", "term: settings.lease / 3")],
         by: By::ElectionSweep,
     },
     Mutant {
@@ -45,7 +47,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-vote-for-an-earlier-question-counts",
         checks: &["CE1"],
-        patches: &[(PROPOSER, "open.ask.ticket == vote.ticket", "open.ask.ticket >= vote.ticket")],
+        patches: &[(
+            PROPOSER,
+            "open.vote_request.ticket == vote.ticket",
+            "open.vote_request.ticket >= vote.ticket",
+        )],
         by: MODEL,
     },
     Mutant {
@@ -64,7 +70,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             PROPOSER,
             "latest.refused.clear();",
-            "latest.refused.clear(); latest.ask.term = latest.ask.term.and(term);",
+            "latest.refused.clear(); latest.vote_request.term = latest.vote_request.term.and(term);",
         )],
         by: TERMS_MODEL,
     },
@@ -73,7 +79,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE1", "E26"],
         patches: &[(
             ACCEPTOR,
-            "held.map_or(now, |held| held.until).max(now + times.term)",
+            "grant.map_or(now, |grant| grant.until).max(now + times.term)",
             "now + times.term",
         )],
         by: TERMS_MODEL,
@@ -103,15 +109,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "half-of-the-voters-grant-a-lease",
         checks: &["CE1"],
-        patches: &[(ELECTION, "own.voters().count() / 2 + 1", "own.voters().count().div_ceil(2)")],
+        patches: &[(ELECTION, "local.voters().count() / 2 + 1", "local.voters().count().div_ceil(2)")],
         by: By::ElectionSweep,
     },
     Mutant {
         name: "a-voter-breaks-its-promise",
         checks: &["CE1", "CE2"],
         patches: &[
-            (ACCEPTOR, "is_outbid || round < self.floor", "is_taken"),
-            (ACCEPTOR, "round < self.promised || is_taken", "is_taken"),
+            (ACCEPTOR, "is_outbid || round < self.floor", "is_promised_to_other"),
+            (ACCEPTOR, "round < self.promised || is_promised_to_other", "is_promised_to_other"),
         ],
         by: MODEL,
     },
@@ -142,45 +148,45 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE1", "E2"],
         patches: &[(
             "core/src/quorum/rosters.rs",
-            "if !durable || self.disk.has(held.version) {",
+            "if !durable || self.disk.has(roster_ref.version) {",
             "if true {",
         )],
-        by: By::Scenario(
-            "election::rosters::a_voter_whose_disk_fails_does_not_count_as_one_that_holds_the_roster",
-        ),
+        by: By::Scenario("election::rosters::voter_with_failing_disk_does_not_count_towards_roster_commit"),
     },
     Mutant {
         name: "voters-answer-a-candidate-with-another-lease",
         checks: &["CE1", "E3"],
         patches: &[(VOTING, "voters == self.electorate.digest", "voters != 0")],
-        by: By::Scenario("election::rosters::voters_with_another_lease_grant_none"),
+        by: By::Scenario("election::rosters::mismatched_lease_durations_do_not_cause_two_leaders"),
     },
     Mutant {
         name: "a-refused-candidate-unseats-the-leader",
         checks: &["CE3", "E6"],
         patches: &[
-            (ACCEPTOR, "if granted && step != Step::PreVote &&", "if !is_late && step != Step::PreVote &&"),
+            (ACCEPTOR, "if granted && step != Step::PreVote &&", "if !is_stale && step != Step::PreVote &&"),
             (
                 PROPOSER,
                 "if ended.is_none() { Stage::PreVote } else { self.prepare(now) }",
                 "self.prepare(now)",
             ),
         ],
-        by: By::Scenario(
-            "election::a_leader_that_was_found_failed_goes_on_if_it_returns_before_its_lease_ends",
-        ),
+        by: By::Scenario("election::leader_marked_down_keeps_lease_if_it_returns_before_expiry"),
     },
     Mutant {
         name: "a-lower-bully-stays",
         checks: &["CE3"],
-        patches: &[(ELECTION, "if !may_lead || beside > self.own.leads {", "if !may_lead {")],
+        patches: &[(ELECTION, "if !may_lead || rival_token > self.candidacy.leads {", "if !may_lead {")],
         by: By::ElectionSweep,
     },
     Mutant {
         name: "who-lacks-the-quorum-is-waited-for",
         checks: &["CE3"],
-        patches: &[(ELECTION, "stands: self.own.stands && !self.lacks_quorum", "stands: self.own.stands")],
-        by: By::Scenario("sweep::plans_that_failed_once"),
+        patches: &[(
+            ELECTION,
+            "stands: self.candidacy.stands && !self.lacks_quorum",
+            "stands: self.candidacy.stands",
+        )],
+        by: By::Scenario("sweep::regression_plans_pass"),
     },
     Mutant {
         name: "priorities-do-not-count",
@@ -197,8 +203,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE3"],
         patches: &[(
             ELECTION,
-            "if core::mem::replace(&mut self.told, leadership) != leadership {",
-            "if core::mem::replace(&mut self.told, leadership) != leadership && leadership != Leadership::Vacant {",
+            "if core::mem::replace(&mut self.reported, leadership) != leadership {",
+            "if core::mem::replace(&mut self.reported, leadership) != leadership && leadership != Leadership::Vacant {",
         )],
         by: By::ElectionSweep,
     },
@@ -207,8 +213,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE3"],
         patches: &[(
             ELECTION,
-            "core::mem::replace(&mut self.told, leadership) != leadership",
-            "core::mem::replace(&mut self.told, leadership) == leadership",
+            "core::mem::replace(&mut self.reported, leadership) != leadership",
+            "core::mem::replace(&mut self.reported, leadership) == leadership",
         )],
         by: By::ElectionSweep,
     },

@@ -25,15 +25,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             KV,
             "        self.comparison.sync.forget(id);\n",
-            "        self.comparison.sync.forget(id);\n        let last = self.table.range(\"\").max_by_key(|(_, entry)| entry.stamp).map(|(key, _)| key.clone());\n        if let Some(key) = last {\n            self.table.remove(&key);\n            self.compare(id_of(&key));\n        }\n",
+            "        self.comparison.sync.forget(id);\n        let last = self.table.range(\"\").max_by_key(|(_, entry)| entry.stamp).map(|(key, _)| key.clone());\n        if let Some(key) = last {\n            self.table.remove(&key);\n            self.update_fingerprint(id_of(&key));\n        }\n",
         )],
         by: By::StoreSweep,
     },
     Mutant {
         name: "keys-are-compared-while-they-change",
         checks: &["D9"],
-        patches: &[(KV, "self.comparison.set(id_of(key), None);", "self.compare(id_of(key));")],
-        by: By::Scenario("kv::a_key_that_changes_all_the_time_starts_no_comparison"),
+        patches: &[(KV, "self.comparison.set(id_of(key), None);", "self.update_fingerprint(id_of(key));")],
+        by: By::Scenario("kv::frequently_written_key_triggers_no_reconciliation"),
     },
     Mutant {
         name: "keys-are-never-compared",
@@ -46,15 +46,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CK4", "CK5", "CM7"],
         patches: &[(
             TABLE,
-            "|own| entry.rank().cmp(&own.rank()))",
-            "|own| entry.rank().cmp(&own.rank()).reverse())",
+            "|local| entry.rank().cmp(&local.rank()))",
+            "|local| entry.rank().cmp(&local.rank()).reverse())",
         )],
         by: By::WideSweep,
     },
     Mutant {
         name: "a-delete-of-another-member-is-no-news",
         checks: &["CK6"],
-        patches: &[(KV, "MergeResult::Newer => was_shown || is_visible", "MergeResult::Newer => is_visible")],
+        patches: &[(KV, "MergeResult::Newer => had_value || is_visible", "MergeResult::Newer => is_visible")],
         by: By::WideSweep,
     },
     Mutant {
@@ -72,11 +72,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CK7"],
         patches: &[(
             "core/src/kv/disk.rs",
-            "for (key, entry) in values.chain(self.table.remembered()) {",
-            "let mut bytes = 0;
-            for (key, entry) in values.chain(self.table.remembered()) {
-                bytes += entry.bytes(key);
-                if bytes > cx.config.store.quota_bytes as usize { break; }",
+            "for (key, entry) in values.chain(self.table.tombstones()) {",
+            "let mut bytes = 0;\n            for (key, entry) in values.chain(self.table.tombstones()) {\n                bytes += entry.bytes(key);\n                if bytes > cx.config.store.quota_bytes as usize { break; }",
         )],
         by: By::MixedSweep,
     },

@@ -9,18 +9,17 @@ const COUNTERS: &str = "core/src/locks/counters.rs";
 const SUMMARY: &str = "core/src/election/summary.rs";
 const PROPOSER: &str = "core/src/election/proposer.rs";
 
-const EXPIRED_LEASE: &str = "if self.places.lease != 0 && Some(self.places.lease) != lease {";
+const EXPIRED_LEASE: &str = "if self.table.lease != 0 && Some(self.table.lease) != lease {";
 
 /// The exhaustive searches.
-const MODEL: By = By::Model("locks::model::one_member_at_a_time_holds_a_name_under_tokens_that_rise");
+const MODEL: By = By::Model("locks::model::lock_is_exclusive_and_tokens_rise");
 const COUNTS_MODEL: By =
     By::Model("locks::model::inherited_counts_protect_colliding_names_across_three_leaders");
-const TTL_MODEL: By =
-    By::Model("locks::model::locks_with_different_ttls_exclude_each_other_under_old_and_new_leaders");
+const TTL_MODEL: By = By::Model("locks::model::lock_is_exclusive_with_mixed_ttls_and_legacy_leaders");
 const VOTERS_MODEL: By =
-    By::Model("election::summary_model::a_successor_inherits_a_held_lock_despite_restarts_and_late_requests");
+    By::Model("election::summary_model::successor_inherits_held_lock_despite_restarts_and_late_requests");
 const VERSIONS_MODEL: By =
-    By::Model("election::summary_model::a_held_lock_is_passed_on_by_new_and_old_leaders");
+    By::Model("election::summary_model::held_lock_is_inherited_across_current_and_legacy_leaders");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -28,15 +27,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE4", "CE7"],
         patches: &[(
             TABLE,
-            "!self.counters.may_be_held(line.counter, now)",
-            "!self.counters.may_be_held(line.counter, now) || true",
+            "!self.counters.may_be_held(queue.counter, now)",
+            "!self.counters.may_be_held(queue.counter, now) || true",
         )],
         by: By::LocksSweep,
     },
     Mutant {
         name: "a-lock-is-reserved-no-longer-than-a-lease",
         checks: &["CE4"],
-        patches: &[(COUNTERS, "ttl + ttl / 3", "ttl / 3")],
+        patches: &[(COUNTERS, "ttl + stop_grace(ttl)", "stop_grace(ttl)")],
         by: MODEL,
     },
     Mutant {
@@ -48,13 +47,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-lock-lasts-from-the-answer-on",
         checks: &["CE4"],
-        patches: &[(CLIENT, "sent + lasts.min(self.ttl)", "now + lasts.min(self.ttl) * 2")],
+        patches: &[(CLIENT, "sent + granted_ttl.min(self.ttl)", "now + granted_ttl.min(self.ttl) * 2")],
         by: MODEL,
     },
     Mutant {
         name: "a-holder-overestimates-its-ttl",
         checks: &["CE4", "CE7"],
-        patches: &[(CLIENT, "sent + lasts.min(self.ttl)", "sent + lasts.min(self.ttl) * 10")],
+        patches: &[(CLIENT, "sent + granted_ttl.min(self.ttl)", "sent + granted_ttl.min(self.ttl) * 10")],
         by: By::LocksSweep,
     },
     Mutant {
@@ -62,15 +61,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE5"],
         patches: &[(
             PROPOSER,
-            "self.heard = (self.heard / LOCK_TOKENS + 1) * LOCK_TOKENS;",
-            "self.heard += 1;",
+            "self.highest_round = (self.highest_round / LOCK_TOKENS + 1) * LOCK_TOKENS;",
+            "self.highest_round += 1;",
         )],
         by: By::LocksSweep,
     },
     Mutant {
         name: "a-resumed-leader-grants-on-its-expired-lease",
         checks: &["CE4", "CE5", "CE7"],
-        patches: &[(LOCKS, EXPIRED_LEASE, "if Some(self.places.lease) != lease && false {")],
+        patches: &[(LOCKS, EXPIRED_LEASE, "if Some(self.table.lease) != lease && false {")],
         by: By::MixedSweep,
     },
     Mutant {
@@ -79,7 +78,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             LOCKS,
             EXPIRED_LEASE,
-            "if self.places.lease != 0 && Some(self.places.lease) != lease && !self.own.values().any(|own| own.token(cx.now).is_some()) {",
+            "if self.table.lease != 0 && Some(self.table.lease) != lease && !self.requests.values().any(|request| request.token(cx.now).is_some()) {",
         )],
         by: By::MixedSweep,
     },
@@ -88,15 +87,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE8", "CH5"],
         patches: &[(
             LOCKS,
-            "self.deadlines.arm_by(Timer::Ask, own.due(Urgency::Now)",
-            "self.deadlines.arm(Timer::Ask, own.due(Urgency::Now)",
+            "self.deadlines.arm_by(Timer::Send, request.due(Urgency::Now)",
+            "self.deadlines.arm(Timer::Send, request.due(Urgency::Now)",
         )],
         by: By::MixedSweep,
     },
     Mutant {
         name: "a-lock-is-granted-before-the-voters-count-it",
         checks: &["CE4"],
-        patches: &[(TABLE, "!self.counters.is_pending(name)", "true")],
+        patches: &[(TABLE, "if self.counters.is_pending(name) {", "if false {")],
         by: MODEL,
     },
     Mutant {
@@ -110,8 +109,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE4"],
         patches: &[(
             TABLE,
-            "own.renew(asker.sent, token, self.limits, now)",
-            "{ own.renew(asker.sent, token, self.limits, now); _ = token != 0 && self.counters.on_first_claim(line.counter); }",
+            "existing.renew(requester.sent, token, self.limits, now)",
+            "{ existing.renew(requester.sent, token, self.limits, now); _ = token != 0 && self.counters.on_first_claim(queue.counter); }",
         )],
         by: COUNTS_MODEL,
     },
@@ -121,7 +120,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             TABLE,
             "_ if entry.says == LockOp::Nothing => {}",
-            "_ if entry.says == LockOp::Nothing => _ = self.counters.on_first_claim(line.counter),",
+            "_ if entry.says == LockOp::Nothing => _ = self.counters.on_first_claim(queue.counter),",
         )],
         by: COUNTS_MODEL,
     },
@@ -144,7 +143,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the-holder-trusts-the-duration-in-the-response",
         checks: &["CE4"],
-        patches: &[(CLIENT, "lasts.min(self.ttl)", "lasts")],
+        patches: &[(CLIENT, "granted_ttl.min(self.ttl)", "granted_ttl")],
         by: TTL_MODEL,
     },
     Mutant {
@@ -152,8 +151,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE4"],
         patches: &[(
             SUMMARY,
-            "        match (&mut self.merged,",
-            "        else { return; }\n        match (&mut self.merged,",
+            "age: Duration::MAX };\n        }",
+            "age: Duration::MAX };\n        } else { return; }",
         )],
         by: VOTERS_MODEL,
     },
@@ -178,7 +177,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "an-older-renewal-replaces-the-summary",
         checks: &["CE4"],
-        patches: &[(SUMMARY, "ask.ticket <= self.ticket", "false")],
+        patches: &[(SUMMARY, "vote_request.ticket <= self.ticket", "false")],
         by: VOTERS_MODEL,
     },
     Mutant {
@@ -187,13 +186,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[
             (
                 SUMMARY,
-                "self.reset();\n                (self.lease",
-                "self.cookie += 1;\n                (self.lease",
+                "self.reset();\n                self.lease = Some",
+                "self.cookie += 1;\n                self.lease = Some",
             ),
             (
                 SUMMARY,
-                "self.store(ask.ticket, if is_fresh { trailer.summary } else { &[] })",
-                "if is_fresh { self.store(ask.ticket, trailer.summary) }",
+                "self.store(vote_request.ticket, if is_fresh { trailer.summary } else { &[] })",
+                "if is_fresh { self.store(vote_request.ticket, trailer.summary) }",
             ),
         ],
         by: VERSIONS_MODEL,
@@ -203,8 +202,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE8"],
         patches: &[(
             TABLE,
-            "place.survives(self.limits, now)",
-            "{ if place.token != 0 { place.until = now + self.remembers; } place.survives(self.limits, now) }",
+            "queued.refresh(self.limits, now)",
+            "{ if queued.token != 0 { queued.until = now + self.unlock_retention; } queued.refresh(self.limits, now) }",
         )],
         by: By::LocksSweep,
     },
@@ -212,17 +211,17 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-renewal-adds-to-the-remaining-time",
         checks: &["CE4"],
         patches: &[(CLIENT, "self.until.max(until)", "self.until + self.ttl")],
-        by: By::Scenario("progress::an_isolated_holder_stops_before_the_next_one_starts"),
+        by: By::Scenario("progress::isolated_lock_holder_stops_before_next_holder_starts"),
     },
     Mutant {
         name: "a-full-lock-table-is-not-served",
         checks: &["CE6"],
         patches: &[(
             TABLE,
-            "self.lines.get_mut(name)?",
-            "self.lines.get_mut(name).filter(|_| self.len < self.limits.entries)?",
+            "self.queues.get_mut(name)?",
+            "self.queues.get_mut(name).filter(|_| self.len < self.limits.entries)?",
         )],
-        by: By::Scenario("progress::a_full_lock_table_still_serves_its_entries"),
+        by: By::Scenario("progress::full_lock_table_still_serves_its_entries"),
     },
     Mutant {
         name: "a-successor-ignores-the-summary",

@@ -15,14 +15,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "Protection::Checksum if self.keyring.reads_unsealed() =>",
             "Protection::Checksum if true =>",
         )],
-        by: By::Scenario("sealed::forged_datagrams_get_no_answer"),
+        by: By::Scenario("sealed::forged_datagrams_get_no_response"),
     },
     Mutant {
         name: "what-leaves-from-a-new-port-is-not-encrypted",
         checks: &["CF1"],
         patches: &[(
             SUBSYSTEMS,
-            "        self.membership.seal_anew(|datagram| seal.seal_apart(datagram));\n",
+            "        self.membership.seal_new_port_datagrams(|datagram| seal.seal_standalone(datagram));\n",
             "",
         )],
         by: By::WideSweep,
@@ -31,22 +31,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "whom-a-datagram-was-encrypted-for-does-not-matter",
         checks: &["CF5"],
         patches: &[(SEAL, "is_for_process || receiver == NodeId::NOBODY", "true")],
-        by: By::Scenario("rotation::a_recorded_hour_does_nothing_to_a_restarted_member"),
+        by: By::Scenario("rotation::replayed_traffic_does_not_affect_restarted_member"),
     },
     Mutant {
         name: "a-datagram-may-come-again-for-ten-seconds",
         checks: &["CF5"],
         patches: &[(
             "core/src/link/seal/replay.rs",
-            "|| number > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none())",
-            "|| number > oldest",
+            "|| sequence > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none())",
+            "|| sequence > oldest",
         )],
         by: By::WideSweep,
     },
     Mutant {
         name: "a-new-key-is-not-passed-on",
         checks: &["CF3"],
-        patches: &[(SUBSYSTEMS, "const GIVEN: usize = 4;", "const GIVEN: usize = 0;")],
+        patches: &[(SUBSYSTEMS, "const KEY_FANOUT: usize = 4;", "const KEY_FANOUT: usize = 0;")],
         by: By::WideSweep,
     },
     Mutant {
@@ -55,7 +55,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[
             (
                 SEAL,
-                "self.told.may_tell_of(sender, key, now).then_some(notice)",
+                "self.notice_limiter.should_report_rejected(sender, key, now).then_some(notice)",
                 "{ let _ = (now, notice); None }",
             ),
             (
@@ -64,7 +64,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "tries: TRIES_MIN.., .. } => { let _ = addr; None }",
             ),
         ],
-        by: By::Scenario("rotation::who_was_away_for_longer_than_a_day_is_told_and_so_are_the_others"),
+        by: By::Scenario("rotation::expired_key_is_reported_on_both_sides"),
     },
     Mutant {
         name: "datagrams-are-authenticated-but-not-encrypted",
@@ -77,8 +77,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
             ),
             (
                 CIPHER,
-                "let (nonce, tag) =",
-                "let (header, message) = (&[header, message].concat(), &mut [][..]); let (nonce, tag) =",
+                "let tag = Tag::from(tag);",
+                "let tag = Tag::from(tag); let (header, message) = (&[header, message].concat(), &mut [][..]);",
             ),
         ],
         by: By::WideSweep,

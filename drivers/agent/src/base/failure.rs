@@ -3,20 +3,20 @@
 use std::error::Error;
 use std::fmt;
 
-use crate::base::label::{abridged, without_keys};
+use crate::base::label::{abridged, redact_keys};
 
 /// The reason why a command failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The command was understood and refused.
     Refused(String),
-    /// The answer was printed, and it is no.
-    Told,
+    /// The command has already printed a negative result, so only the exit code remains.
+    AlreadyReported,
     /// No agent could be reached.
     NoAgent(String),
     /// The command line or the settings are wrong.
     Usage(String),
-    /// A failure with an exit code of its own, such as that of a command that was run. An empty text is not printed.
+    /// A failure with a specific exit code, such as a child process's. An empty message is not printed.
     Exit(u8, String),
 }
 
@@ -25,7 +25,7 @@ impl Failure {
 
     pub(crate) const fn code(&self) -> u8 {
         match self {
-            Self::Refused(_) | Self::Told => 1,
+            Self::Refused(_) | Self::AlreadyReported => 1,
             Self::NoAgent(_) => 2,
             Self::Usage(_) => Self::USAGE,
             Self::Exit(code, _) => *code,
@@ -33,13 +33,14 @@ impl Failure {
     }
 
     pub(crate) fn refused(error: impl Error) -> Self {
-        Self::Refused(in_full(&error))
+        Self::Refused(error_chain(&error))
     }
 }
 
-/// The text of an error, followed by those of its causes.
-pub(crate) fn in_full(error: &dyn Error) -> String {
-    let (mut text, mut source) = (error.to_string(), error.source());
+/// Formats an error followed by its chain of sources.
+pub(crate) fn error_chain(error: &dyn Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
     while let Some(cause) = source {
         text = format!("{text}: {cause}");
         source = cause.source();
@@ -50,10 +51,10 @@ pub(crate) fn in_full(error: &dyn Error) -> String {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Told => Ok(()),
+            Self::AlreadyReported => Ok(()),
             Self::Refused(text) | Self::NoAgent(text) | Self::Usage(text) | Self::Exit(_, text) => {
                 // Keys are redacted first: abridging could split one.
-                f.write_str(&abridged(&without_keys(text)))
+                f.write_str(&abridged(&redact_keys(text)))
             }
         }
     }

@@ -9,7 +9,7 @@ use tracing::level_filters::LevelFilter;
 use crate::cli::values::Kinds;
 
 use super::HookArgs;
-use super::values::{addr, id, kinds, own_addr, priority, tag, trimmed};
+use super::values::{addr, id, kinds, priority, tag, trimmed, unicast_addr};
 
 #[derive(Debug, Args)]
 pub(crate) struct AgentArgs {
@@ -19,6 +19,8 @@ pub(crate) struct AgentArgs {
     ///
     /// The agent picks a random cluster name, binds a free loopback port, is named `dev`, and is the only
     /// voter. It keeps no state. Options that connect it to another cluster or to an earlier run are refused.
+    ///
+    /// Until another member joins, routine events are logged only with --json or --log-level debug.
     #[arg(long)]
     pub(crate) dev: bool,
     /// The address to bind, as host:port. Port 0 selects a free port. The default is port 7946 on all IPv4
@@ -40,7 +42,7 @@ pub(crate) struct AgentArgs {
     pub(crate) state: Option<PathBuf>,
     /// The address to advertise to other members. The default is the bound address. If the bound address is a
     /// wildcard, this member learns its address from the other members.
-    #[arg(long, value_name = "ADDR", value_parser = own_addr)]
+    #[arg(long, value_name = "ADDR", value_parser = unicast_addr)]
     pub(crate) advertise: Option<SocketAddr>,
     /// A multicast group in which members on the same network discover each other without --join. If the
     /// `broadcast.first` setting selects multicast, the group also carries broadcasts.

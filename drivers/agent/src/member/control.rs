@@ -20,7 +20,7 @@ use crate::base::paths;
 use crate::protocol::locks::LockRequest;
 use crate::protocol::refusal::Refusal;
 use crate::protocol::{Request, Response};
-pub(crate) use caller::{Caller, Connection, DISCONNECTED, IDLE, LOOK_EVERY};
+pub(crate) use caller::{Caller, Connection, DISCONNECTED, IDLE_TIMEOUT, LIVENESS_CHECK_INTERVAL};
 use capacity::Capacity;
 pub(crate) use capacity::{CALLERS_MAX, SUBSCRIPTIONS_MAX};
 pub(crate) use group::SocketGroup;
@@ -31,10 +31,10 @@ pub(crate) type Resume = Box<dyn FnOnce(Connection) + Send>;
 /// Handles the requests of the control socket.
 pub(crate) trait Handler: Send + Sync + 'static {
     /// Returns the last response to a request, and may send others before it.
-    fn answer(&self, request: Request, caller: &Caller<'_>) -> Response;
+    fn handle(&self, request: Request, caller: &Caller<'_>) -> Response;
 
-    /// Called once the last response was sent, or could not be.
-    fn written(&self, response: &Response);
+    /// Called after the attempt to send the final response, even if that attempt failed.
+    fn on_response_sent(&self, response: &Response);
 
     /// Takes over a connection for as long as it waits for a lock or holds it.
     fn lock(&self, request: LockRequest, connection: Connection, resume: Resume);
@@ -48,20 +48,22 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    /// Binds the socket with mode 0600. Call it before threads are started, because it changes the mask of file modes
-    /// of the whole process for a moment.
+    /// Binds the socket with mode 0600. Must be called before any thread starts, because it briefly changes
+    /// the process-wide umask.
     pub(crate) fn bind(path: PathBuf) -> Result<Self, Failure> {
-        paths::must_fit(&path)?;
+        paths::check_socket_path_len(&path)?;
         if UnixStream::connect(&path).is_ok() {
             let path = path.display();
             return Err(Failure::Refused(format!(
                 "an agent is already listening at {path}; choose a different path with --control"
             )));
         }
+
         remove_stale(&path)?;
-        let before = rustix::process::umask(Mode::from_raw_mode(0o177));
+        let previous_umask = rustix::process::umask(Mode::from_raw_mode(0o177));
         let bound = UnixListener::bind(&path);
-        rustix::process::umask(before);
+        rustix::process::umask(previous_umask);
+
         match bound {
             Ok(listener) => Ok(Self { listener, path }),
             Err(error) => {
@@ -77,7 +79,7 @@ impl Control {
         &self.path
     }
 
-    /// Answers callers on threads of their own, until the process ends.
+    /// Serves each connection on its own thread, until the process exits.
     pub(crate) fn serve(&self, handler: impl Handler) -> io::Result<()> {
         let listener = self.listener.try_clone()?;
         let server = Arc::new(Server { handler, capacity: Capacity::default() });
@@ -85,7 +87,7 @@ impl Control {
             for stream in listener.incoming() {
                 match stream {
                     Ok(stream) => server.admit(stream),
-                    // Most likely there are no file descriptors left. That passes when callers go.
+                    // The process is probably out of file descriptors, which are freed as clients disconnect.
                     Err(_) => thread::sleep(Duration::from_millis(100)),
                 }
             }
@@ -104,7 +106,7 @@ impl Drop for Control {
 fn remove_stale(path: &Path) -> Result<(), Failure> {
     use std::os::unix::fs::FileTypeExt;
     match fs::symlink_metadata(path) {
-        Ok(about) if about.file_type().is_socket() => fs::remove_file(path)
+        Ok(metadata) if metadata.file_type().is_socket() => fs::remove_file(path)
             .map_err(|error| Failure::Refused(format!("cannot replace {}: {error}", path.display()))),
         Ok(_) => Err(Failure::Refused(format!("{} exists and is not a socket", path.display()))),
         Err(_) => Ok(()),
@@ -119,12 +121,12 @@ struct Server<H> {
 impl<H: Handler> Server<H> {
     fn admit(self: &Arc<Self>, stream: UnixStream) {
         let connection = Connection::new(stream);
-        if self.capacity.await_room() {
+        if self.capacity.await_free_slot() {
             return self.start(connection);
         }
 
         let text = format!("too many connections: the agent serves at most {CALLERS_MAX} commands at a time");
-        Caller::new(connection, &self.capacity).turn_away(text);
+        Caller::new(connection, &self.capacity).refuse(text);
     }
 
     fn start(self: &Arc<Self>, connection: Connection) {
@@ -133,7 +135,7 @@ impl<H: Handler> Server<H> {
         let server = Arc::clone(self);
         let serve = move || {
             if let Ok(connection) = receiver.recv() {
-                let _ = server.converse(Caller::new(connection, &server.capacity));
+                let _ = server.serve_connection(Caller::new(connection, &server.capacity));
                 server.capacity.remove_connection();
             }
         };
@@ -145,12 +147,12 @@ impl<H: Handler> Server<H> {
             }
             Err(error) => {
                 let text = format!("too many connections: the agent cannot start a thread: {error}");
-                Caller::new(connection, &self.capacity).turn_away(text);
+                Caller::new(connection, &self.capacity).refuse(text);
             }
         }
     }
 
-    fn converse(self: &Arc<Self>, caller: Caller<'_>) -> io::Result<()> {
+    fn serve_connection(self: &Arc<Self>, caller: Caller<'_>) -> io::Result<()> {
         caller.set_timeouts()?;
 
         while let Some(line) = caller.next_request()? {
@@ -161,14 +163,14 @@ impl<H: Handler> Server<H> {
                     self.handler.lock(request, caller.into_connection(), resume);
                     break;
                 }
-                Ok(request) => self.handler.answer(request, &caller),
+                Ok(request) => self.handler.handle(request, &caller),
                 Err(error) => {
                     Response::Refused(Refusal::invalid(format!("cannot read the request: {error}")))
                 }
             };
 
             let result = caller.send(&response);
-            self.handler.written(&response);
+            self.handler.on_response_sent(&response);
             result?;
         }
         Ok(())

@@ -5,6 +5,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,23 +14,27 @@ use bruit_udp::Bruit;
 use crate::base::failure::Failure;
 use crate::cli::{AgentArgs, ConfigArgs, Elect};
 use crate::config::ResolvedOptions;
+use crate::protocol::line::LineView;
 
 /// The default member name, and the start of the cluster name.
 pub(super) const NAME: &str = "dev";
 
-/// The longest time for which requests wait for the first election, which takes milliseconds.
-const LEADS_WITHIN: Duration = Duration::from_secs(1);
+/// The maximum time that requests are delayed for the first election, which normally takes milliseconds.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// It is chosen once, so that a reload finds no change. The operating system seeds `RandomState`.
+/// The cluster name. It is generated once, so that a reload sees no change. The OS seeds `RandomState`.
 static CLUSTER: LazyLock<String> =
     LazyLock::new(|| format!("{NAME}-{:016x}", RandomState::new().hash_one(())));
 
 /// Refuses the options that contradict `--dev`, and returns the arguments for its settings.
-pub(super) fn config_args(args: &AgentArgs, given: &ResolvedOptions) -> Result<ConfigArgs, Failure> {
+pub(super) fn config_args(args: &AgentArgs, options: &ResolvedOptions) -> Result<ConfigArgs, Failure> {
     let has_cluster = args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
     let conflicts = [
         ("--cluster", has_cluster),
-        ("`cluster` in the --config file", given.file.as_ref().is_some_and(|file| file.names("cluster"))),
+        (
+            "`cluster` in the --config file",
+            options.file.as_ref().is_some_and(|file| file.contains("cluster")),
+        ),
         ("--join", !args.join.is_empty()),
         ("--peers-file", args.peers_file.is_some()),
         ("--multicast", args.multicast.is_some()),
@@ -38,6 +43,7 @@ pub(super) fn config_args(args: &AgentArgs, given: &ResolvedOptions) -> Result<C
         ("--voters", !args.voters.is_empty()),
         ("--elect bully", args.elect == Some(Elect::Bully)),
     ];
+
     match conflicts.into_iter().find(|(_, is_given)| *is_given) {
         Some((option, _)) => Err(conflict(option)),
         None => Ok(ConfigArgs { cluster: Some(CLUSTER.clone()), preset: args.config.preset, config: None }),
@@ -52,21 +58,84 @@ pub(super) fn conflict(option: &str) -> Failure {
 }
 
 /// Returns the loopback address to bind.
-pub(super) fn bind(given: &str) -> Result<String, Failure> {
-    let addr =
-        if given.is_empty() { "127.0.0.1:0".to_owned() } else { given.replace("localhost:", "127.0.0.1:") };
+pub(super) fn bind(requested: &str) -> Result<String, Failure> {
+    let addr = if requested.is_empty() {
+        "127.0.0.1:0".to_owned()
+    } else {
+        requested.replace("localhost:", "127.0.0.1:")
+    };
     if addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback()) {
         return Ok(addr);
     }
     Err(Failure::Usage(format!(
-        "--bind is {given:?}, but --dev needs a loopback address with a port, such as 127.0.0.1:7946"
+        "--bind is {requested:?}, but --dev needs a loopback address with a port, such as 127.0.0.1:7946"
     )))
 }
 
 /// Waits until this member leads, so that even the first `bruit lock --try` succeeds.
 pub(super) fn await_leadership(bruit: &Bruit) {
     let started = Instant::now();
-    while bruit.token().is_none() && started.elapsed() < LEADS_WITHIN {
+    while bruit.token().is_none() && started.elapsed() < ELECTION_TIMEOUT {
         thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// Recognises the log lines that are routine in a temporary cluster of one member.
+#[derive(Debug, Default)]
+pub(crate) struct LogFilter {
+    has_seen_peer: AtomicBool,
+}
+
+impl LogFilter {
+    /// Returns whether a line should be hidden. Once another member has appeared, no line is hidden, because
+    /// changes of the quorum and the leader are then no longer predictable.
+    pub(super) fn hides(&self, line: &LineView) -> bool {
+        if line.fields.get("member").is_some_and(|member| member["name"] != line.agent) {
+            self.has_seen_peer.store(true, Ordering::Relaxed);
+        }
+        if self.has_seen_peer.load(Ordering::Relaxed) {
+            return false;
+        }
+
+        match line.event.as_str() {
+            // The member starts, creates the roster, elects itself, and finally leaves.
+            "up" | "updated" | "reincarnated" | "roster" | "status" | "standing" | "leader" | "left" => true,
+            // The `dev` line has already stated that nothing is persisted.
+            "kv-left" => true,
+            // A lost lock is a warning, and stays visible.
+            "lock" => line.level == "info",
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn line(event: &str, level: &str) -> LineView {
+        LineView { agent: NAME.into(), event: event.into(), level: level.into(), ..LineView::default() }
+    }
+
+    #[test]
+    fn lost_locks_and_failures_are_never_hidden() {
+        let filter = LogFilter::default();
+        for event in ["lock", "trouble", "command"] {
+            assert!(!filter.hides(&line(event, "warn")), "{event}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_hidden_after_another_member_joins() {
+        let filter = LogFilter::default();
+        for (member, is_hidden) in [(NAME, true), ("peer", false)] {
+            let mut up = line("up", "info");
+            up.fields.insert("member".to_owned(), json!({ "name": member }));
+
+            assert_eq!(filter.hides(&up), is_hidden);
+            assert_eq!(filter.hides(&line("standing", "warn")), is_hidden);
+        }
     }
 }

@@ -6,23 +6,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bruit_udp::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
 use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, Seat};
-use bruit_udp::core::{Broadcast, Command, MemberState, Node, NodeId, Readiness, Rejected};
+use bruit_udp::core::{Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
 use bruit_udp::{Bruit, ElectionMode, Leadership, Retire};
 
-use crate::base::failure::in_full;
+use crate::base::failure::error_chain;
+use crate::base::format::state_name;
 use crate::base::label::node_label;
 use crate::base::label::quoted;
 use crate::base::roster::RosterFile;
-use crate::base::seats::votes;
-use crate::base::units::state_name;
+use crate::base::voters::is_voter;
 use crate::member::control::Caller;
-use crate::member::hooks::Answered;
-use crate::member::hub::Hub;
+use crate::member::hooks::QueryResponders;
+use crate::member::hub::NoticeHub;
 use crate::member::live_config::LiveConfig;
 use crate::member::locks::Locks;
 use crate::member::metrics::{self, EventCounters};
-use crate::member::recent::Recent;
+use crate::member::recent::RecentActivity;
 use crate::member::unknown_senders::UnknownSenders;
 use crate::member::{errors, rotation, vote};
 use crate::protocol::election::LeaderView;
@@ -30,43 +31,44 @@ use crate::protocol::health::HealthView;
 use crate::protocol::info::InfoView;
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
-use crate::protocol::messages::levels;
-use crate::protocol::probation::ListedView;
+use crate::protocol::messages::queue_usage;
+use crate::protocol::probation::MemberEntryView;
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::shards;
 use crate::protocol::top::TopView;
 use crate::protocol::warnings::WarningView;
 use crate::protocol::{
-    NumberView, PeerView, REVISION, Reply, Request, Response, SETTLES_WITHIN, StatsView, WhyView, probation,
-    warnings,
+    DownReasonView, MetricView, PeerView, REVISION, ROSTER_COMMIT_TIMEOUT, Reply, Request, Response,
+    StatsView, probation, warnings,
 };
 
-/// A change of the roster is answered once all members hold it, or after this time.
-const SPREADS_WITHIN: Duration = Duration::from_secs(5);
-/// The time between two attempts to change the roster, and between two looks at how far it has spread.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The maximum time that the response to a roster change waits for replication to all members.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval for retrying a roster change, and for polling its replication.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Handles the requests for one member.
 #[derive(Debug)]
 pub(crate) struct RequestHandler {
     pub(crate) bruit: Bruit,
-    /// The seeds that were given, for `peers list`.
-    pub(crate) given: Mutex<Vec<String>>,
-    pub(crate) hub: Arc<Hub>,
-    pub(crate) running: Arc<LiveConfig>,
-    pub(crate) answered: Arc<Answered>,
-    pub(crate) recent: Arc<Recent>,
+    /// The seeds from the command line and from requests, for `bruit peers list`.
+    pub(crate) seeds: Mutex<Vec<String>>,
+    pub(crate) hub: Arc<NoticeHub>,
+    pub(crate) live_config: Arc<LiveConfig>,
+    pub(crate) responders: Arc<QueryResponders>,
+    pub(crate) recent: Arc<RecentActivity>,
     pub(crate) counters: Arc<EventCounters>,
-    pub(crate) strangers: Arc<UnknownSenders>,
+    pub(crate) unknown_senders: Arc<UnknownSenders>,
     pub(crate) locks: Arc<Locks>,
     /// The voters of `--voters`.
     pub(crate) voters: Vec<String>,
 }
 
 impl RequestHandler {
-    /// Returns the last response to a request. Responses before it are sent to the caller here.
-    pub(crate) fn answer(&self, request: Request, caller: &Caller<'_>) -> Response {
+    /// Handles a request, and returns its final response. Intermediate responses are sent directly to
+    /// `caller`.
+    pub(crate) fn handle(&self, request: Request, caller: &Caller<'_>) -> Response {
         match self.reply(request, caller) {
             Ok(reply) => Response::Ok(reply),
             Err(reason) => Response::Refused(reason),
@@ -80,22 +82,22 @@ impl RequestHandler {
                 caller.enable_codes();
                 Ok(Reply::Hello { protocol: REVISION, version: env!("CARGO_PKG_VERSION").to_owned() })
             }
-            Request::Members {} => Ok(Reply::Members(self.listed())),
+            Request::Members {} => Ok(Reply::Members(self.member_entries())),
             Request::Join { seeds } => {
-                bruit.join(&seeds).map_err(|error| in_full(&error))?;
-                self.note(seeds);
+                bruit.join(&seeds).map_err(|error| error_chain(&error))?;
+                self.record_seeds(seeds);
                 Ok(Reply::Done {})
             }
             Request::PeersAdd { addr } => {
                 self.command(Command::AddPeer(addr))?;
-                self.note(vec![addr.to_string()]);
+                self.record_seeds(vec![addr.to_string()]);
                 Ok(Reply::Done {})
             }
             Request::ForceLeave { member } => self.command(Command::RemovePeer(self.find(&member)?)),
             Request::PeersList {} => Ok(Reply::Peers(self.peers())),
             Request::Ping { member, addr } => self.ping(&member, addr),
             Request::Keyring {} => Ok(Reply::Keyring(bruit.read(KeyView::all))),
-            Request::Strangers {} => Ok(Reply::Strangers(bruit.read(|node| self.strangers.all(node)))),
+            Request::Strangers {} => Ok(Reply::Strangers(bruit.read(|node| self.unknown_senders.all(node)))),
             Request::RotateKeys { now, within_ms } => {
                 let retire = if now { Retire::Soon } else { Retire::Later };
                 Ok(Reply::Rotated(rotation::rotate(bruit, retire, Duration::from_millis(within_ms))?))
@@ -107,7 +109,7 @@ impl RequestHandler {
                     let left = self.leave_permanently(within);
                     left.map_err(|rejected| bruit.read(|node| vote::refused(node, &rejected)).into())
                 } else {
-                    self.leave(within).map_err(|rejected| self.refused(&rejected))
+                    self.leave(within).map_err(|rejected| self.refusal_for(&rejected))
                 }
             }
             Request::Why { member } => self.why(&member),
@@ -119,26 +121,31 @@ impl RequestHandler {
             }
             Request::TopPing { id } => self.quiet_ping(&id),
             Request::Top {} => Ok(Reply::Top(Box::new(self.top()))),
-            Request::Query(ask) => self.ask_members(None, ask, caller),
-            Request::QueryTo { members, query } => self.ask_members(Some(&members), query, caller),
+            Request::Query(query) => self.send_query(None, query, caller),
+            Request::QueryTo { members, query } => self.send_query(Some(&members), query, caller),
             Request::Queries { name } => self.queries(&name, caller),
             Request::Respond { query, reply } => self.respond(&query, reply),
-            Request::Listen { topic } => self.listen(topic, caller),
+            Request::Listen { topic } => {
+                if let Some(topic) = &topic {
+                    self.check_name_len(Field::Topic, topic, TOPIC_BYTES_MAX, caller)?;
+                }
+                self.listen(topic, caller)
+            }
             Request::Messages { topic, max } => Ok(Reply::Messages(self.messages(topic.as_deref(), max))),
             Request::Tags { member } => self.tags(member.as_deref()),
             Request::ChangeTags { set, unset } => self.change_tags(set, &unset),
             Request::Status {} => {
                 let status = bruit.read(|node| StatusView::of(node, bruit.clock().now()));
-                Ok(Reply::Status(status.with(self.concerns())))
+                Ok(Reply::Status(status.with_warnings(self.health_warnings())))
             }
             Request::Info {} => {
                 let mut info = bruit.read(|node| InfoView::of(node, bruit.clock().now()));
-                info.health = info.health.with(&self.concerns());
+                info.health = info.health.with_warnings(&self.health_warnings());
                 Ok(Reply::Info(Box::new(info)))
             }
             Request::Monitor {} => self.monitor(caller),
-            Request::Config {} => Ok(Reply::Config(self.running.settings(bruit))),
-            Request::Reload {} => Ok(Reply::Reloaded(self.running.reload(bruit)?)),
+            Request::Config {} => Ok(Reply::Config(self.live_config.settings(bruit))),
+            Request::Reload {} => Ok(Reply::Reloaded(self.live_config.reload(bruit)?)),
             Request::Health {} => Ok(Reply::Health(self.health())),
             Request::Domains {} => Ok(Reply::Domains(bruit.read(DomainView::all))),
             Request::Lock(_) => unreachable!("the server passes these connections to the locks"),
@@ -165,16 +172,17 @@ impl RequestHandler {
             }
             Request::Leader {} => Ok(Reply::Leader(self.leader())),
             Request::Token {} => {
-                let nobody = || format!("this member is not the leader; {}", bruit.read(errors::leader));
-                let token = bruit.token().ok_or_else(nobody)?;
+                let not_leader = || format!("this member is not the leader; {}", bruit.read(errors::leader));
+                let token = bruit.token().ok_or_else(not_leader)?;
                 Ok(Reply::Token { token: token.to_string() })
             }
-            Request::Elect { .. } | Request::Resign {} if self.takes_no_part() => {
+            Request::Elect { .. } | Request::Resign {} if self.is_election_disabled() => {
                 Err("leader election is disabled on this agent; start it with --elect".into())
             }
             Request::Elect { priority } => {
-                let priority = priority.map(|priority| self.command(Command::SetPriority(priority)));
-                priority.transpose()?;
+                if let Some(priority) = priority {
+                    self.command(Command::SetPriority(priority))?;
+                }
                 self.command(Command::Stand)
             }
             Request::Resign {} => self.command(Command::Resign),
@@ -189,35 +197,54 @@ impl RequestHandler {
             Request::Watch { prefix, initial } => self.watch(&prefix, initial.into(), caller),
             Request::KvWrite { writes } => self.kv_write(writes),
             Request::KvImport { writes } => self.kv_import(writes),
-            Request::KvGet { key } => self.kv_get(&key),
+            Request::KvGet { key } => {
+                self.check_name_len(Field::Key, &key, KEY_BYTES_MAX, caller)?;
+                self.kv_get(&key)
+            }
             Request::KvList { prefix } => self.kv_list(&prefix),
             Request::KvWatch { prefix, initial } => self.kv_watch(&prefix, initial.into(), caller),
-            Request::Pending {} => Ok(Reply::Pending(bruit.read(levels))),
+            Request::Pending {} => Ok(Reply::Pending(bruit.read(queue_usage))),
         }
     }
 
+    /// Refuses an oversized name in a read request, which the node does not validate. Clients that have not
+    /// sent `hello` keep the behaviour of release 0.1.2, where such a name matches nothing.
+    fn check_name_len(
+        &self,
+        what: Field,
+        name: &str,
+        max: usize,
+        caller: &Caller<'_>,
+    ) -> Result<(), Refusal> {
+        if name.len() > max && caller.has_sent_hello() {
+            return Err(self.refusal_for(&Rejected::Oversized { what, len: name.len(), max }));
+        }
+        Ok(())
+    }
+
     pub(super) fn command(&self, command: Command) -> Result<Reply, Refusal> {
-        self.bruit.command(command).map(|_| Reply::Done {}).map_err(|rejected| self.refused(&rejected))
+        self.bruit.command(command).map(|_| Reply::Done {}).map_err(|rejected| self.refusal_for(&rejected))
     }
 
     /// Explains to the user why a command was rejected.
-    pub(crate) fn refused(&self, rejected: &Rejected) -> Refusal {
-        Refusal::new(Code::of(rejected), self.bruit.read(|node| errors::in_words(node, rejected)))
+    pub(crate) fn refusal_for(&self, rejected: &Rejected) -> Refusal {
+        Refusal::new(Code::of(rejected), self.bruit.read(|node| errors::explain_rejection(node, rejected)))
     }
 
     fn leave(&self, within: Duration) -> Result<Reply, Rejected> {
         self.locks.stop_jobs();
         let alone = self.is_alone();
-        let (votes, vote) = self.bruit.read(|node| (votes(node, node.id()), vote::kept(node)));
+        let (votes, vote) = self.bruit.read(|node| (is_voter(node, node.id()), vote::describe_kept(node)));
         let acknowledged = self.bruit.leave(within).inspect_err(|_| self.locks.resume())?;
         Ok(Reply::Left { acknowledged, alone, votes, vote })
     }
 
     fn leave_permanently(&self, within: Duration) -> Result<Reply, Rejected> {
-        let (alone, voted) = (self.is_alone(), self.bruit.read(|node| votes(node, node.id())));
+        let alone = self.is_alone();
+        let was_voter = self.bruit.read(|node| is_voter(node, node.id()));
         self.locks.stop_jobs();
         let left = self.bruit.leave_permanently(within).inspect_err(|_| self.locks.resume())?;
-        let vote = voted.then(|| self.bruit.read(|node| vote::given_up(node, left)));
+        let vote = was_voter.then(|| self.bruit.read(|node| vote::describe_removal(node, left)));
         Ok(Reply::Left { acknowledged: left.acknowledged, alone, votes: left.votes, vote })
     }
 
@@ -225,49 +252,53 @@ impl RequestHandler {
         self.bruit.live_members().len() <= 1
     }
 
-    fn takes_no_part(&self) -> bool {
+    fn is_election_disabled(&self) -> bool {
         self.bruit.read(|node| node.config().election.mode == ElectionMode::Off)
     }
 
-    /// Changes the roster, with leases once the last change has settled. A new leader lets one settle with the first change it is
-    /// asked for.
+    /// Changes the roster. With leases, retries until the previous change is committed. A new leader starts
+    /// to commit the previous change when it first receives such a request.
     fn change_roster(&self, change: RosterChange) -> Result<Reply, Refusal> {
-        let until = Instant::now() + SETTLES_WITHIN;
+        let deadline = Instant::now() + ROSTER_COMMIT_TIMEOUT;
         let version = loop {
             match self.bruit.change_roster(change.clone()) {
-                Err(Rejected::RosterUnsettled) if Instant::now() < until => thread::sleep(PAUSE),
+                Err(Rejected::RosterUnsettled) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
                 Err(rejected) => {
-                    return Err(self.bruit.read(|node| errors::of_roster(node, &change, &rejected)).into());
+                    return Err(self
+                        .bruit
+                        .read(|node| errors::explain_roster_rejection(node, &change, &rejected))
+                        .into());
                 }
                 Ok(version) => break version,
             }
         };
+
         let is_absent = |listed: &Listed<&Seat>| listed.status == NodeStatus::NeverSeen;
         let absent = self.bruit.read(|node| {
             node.quorum().nodes().filter(is_absent).map(|listed| listed.seat.name.clone()).collect()
         });
-        Ok(Reply::Adopted { roster: version.to_string(), absent, held_by: self.spread() })
+        Ok(Reply::Adopted { roster: version.to_string(), absent, held_by: self.await_roster_replication() })
     }
 
-    /// Waits until all members hold the roster: a change that only this one holds is lost if it stops now. Returns how many hold it if that
-    /// is no majority in time.
-    fn spread(&self) -> Option<(usize, usize)> {
-        let until = Instant::now() + SPREADS_WITHIN;
+    /// Waits until all members have the roster, because an unreplicated change is lost if this member stops.
+    /// If no majority has it in time, returns the number of members that do, and the total.
+    fn await_roster_replication(&self) -> Option<(usize, usize)> {
+        let deadline = Instant::now() + REPLICATION_TIMEOUT;
         loop {
             let (held, members) = self.bruit.read(|node| node.quorum().holders());
-            if held >= members || Instant::now() >= until {
+            if held >= members || Instant::now() >= deadline {
                 return (held <= members / 2).then_some((held, members));
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Remembers seeds for `peers list`.
-    pub(crate) fn note(&self, seeds: Vec<String>) {
-        let mut given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn record_seeds(&self, seeds: Vec<String>) {
+        let mut configured = self.seeds.lock().unwrap_or_else(PoisonError::into_inner);
         for seed in seeds {
-            if !given.contains(&seed) {
-                given.push(seed);
+            if !configured.contains(&seed) {
+                configured.push(seed);
             }
         }
     }
@@ -278,38 +309,45 @@ impl RequestHandler {
     }
 
     pub(crate) fn health(&self) -> HealthView {
-        self.bruit.read(|node| HealthView::of(node, self.bruit.clock().now())).with(&self.concerns())
+        self.bruit
+            .read(|node| HealthView::of(node, self.bruit.clock().now()))
+            .with_warnings(&self.health_warnings())
     }
 
-    /// What an operator should look at: what the member sees, and the troubles of the last minutes.
-    fn concerns(&self) -> Vec<WarningView> {
-        let mut concerns = self.bruit.read(warnings::of);
+    /// Returns the health warnings: the node's current conditions, and recent non-fatal errors.
+    fn health_warnings(&self) -> Vec<WarningView> {
+        let mut health_warnings = self.bruit.read(warnings::of);
         let now = self.bruit.clock().now();
-        concerns.extend(self.bruit.read(|node| warnings::replication(node, now)));
-        concerns.extend(self.bruit.read(|node| warnings::congestion(node, now)));
-        concerns.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
-        concerns.extend(self.recent.troubles());
+        health_warnings.extend(self.bruit.read(|node| warnings::replication(node, now)));
+        health_warnings.extend(self.bruit.read(|node| warnings::congestion(node, now)));
+        health_warnings.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
+
+        health_warnings.extend(self.recent.warnings());
         if let Readiness::Unstored(slot) = self.bruit.read(|node| node.readiness(now)) {
-            concerns.extend(self.recent.overdue_write(slot));
+            health_warnings.extend(self.recent.overdue_write(slot));
         }
-        concerns.extend(self.recent.write_failure().filter(|_| !self.bruit.unwritten_slots().is_empty()));
-        concerns
+        if !self.bruit.unwritten_slots().is_empty() {
+            health_warnings.extend(self.recent.write_failure());
+        }
+        health_warnings
     }
 
     pub(crate) fn leader(&self) -> LeaderView {
         self.bruit.read(|node| LeaderView::of(node, self.bruit.clock().now()))
     }
 
-    /// Pings a member, without a line of the agent.
+    /// Pings a member without logging the result.
     fn quiet_ping(&self, id: &str) -> Result<Reply, Refusal> {
         let id = self.find(id)?;
         let member = self.bruit.member(id).ok_or_else(|| format!("{id} is not a known member"))?;
+
         self.recent.begin_ping(id);
-        let answered = self.bruit.ping(id, member.addr).map_err(|rejected| {
+        let response = self.bruit.ping(id, member.addr).map_err(|rejected| {
             self.recent.end_ping(id);
-            self.refused(&rejected)
+            self.refusal_for(&rejected)
         })?;
-        let round_trip = answered.ok_or_else(|| format!("{id} did not respond"))?;
+
+        let round_trip = response.ok_or_else(|| format!("{id} did not respond"))?;
         let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
         Ok(Reply::Pong { member: id.to_string(), addr: member.addr, round_trip_us })
     }
@@ -322,12 +360,13 @@ impl RequestHandler {
             }
             matches!(leadership, Leadership::Leading { .. }).then(|| node_label(node, node.id()))
         };
+
         TopView {
             name: self.name_of(self.bruit.id()),
             cluster: self.bruit.read(|node| node.config().cluster.clone()),
             health: self.health(),
             leader: self.bruit.read(leader),
-            members: self.listed(),
+            members: self.member_entries(),
             changes: self.recent.changes(),
             events: self.recent.events(),
         }
@@ -338,21 +377,22 @@ impl RequestHandler {
         let view =
             |node: &Node| node.members().map(|member| MemberView::seen_by(node, &member, now)).collect();
         let mut members: Vec<MemberView> = self.bruit.read(view);
-        members.sort_by(|one, other| (&one.name, &one.id).cmp(&(&other.name, &other.id)));
+        members.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         members
     }
 
-    /// The members, each with its probation.
-    pub(crate) fn listed(&self) -> Vec<ListedView> {
+    /// Returns the members, each with its remaining flap damping time.
+    pub(crate) fn member_entries(&self) -> Vec<MemberEntryView> {
         let now = self.bruit.clock().now();
         let on_probation: BTreeMap<String, u64> = self.bruit.read(|node| {
             let left = |id| Some((id, probation::left_ms(node, id, now)?));
             let left = node.members().filter_map(|member| left(member.id));
             left.map(|(id, left)| (id.to_string(), left)).collect()
         });
+
         let listed = |member: MemberView| {
             let probation_ms = on_probation.get(&member.id).copied();
-            ListedView { member, probation_ms }
+            MemberEntryView { member, probation_ms }
         };
         self.members().into_iter().map(listed).collect()
     }
@@ -365,27 +405,29 @@ impl RequestHandler {
 
     /// Changes some of this member's tags. Callers are serialised, so that none undoes another's change.
     fn change_tags(&self, set: BTreeMap<String, String>, unset: &[String]) -> Result<Reply, Refusal> {
-        let mut now = self.running.lock();
+        let mut state = self.live_config.lock();
         let me = self.bruit.me().ok_or("this member has not started yet")?;
         let mut tags = me.tags.to_map();
         if let Some(key) = unset.iter().find(|key| !tags.contains_key(*key)) {
             return Err(format!("this member has no tag {}", quoted(key)).into());
         }
+
         tags.retain(|key, _| !unset.contains(key));
         tags.extend(set);
-        let tags = now.tags.with_tags(tags);
-        match now.set_tags(tags, &self.bruit).map_err(|rejected| self.refused(&rejected))? {
+        let tags = state.tags.with_tags(tags);
+        match state.set_tags(tags, &self.bruit).map_err(|rejected| self.refusal_for(&rejected))? {
             None => Ok(Reply::Done {}),
-            Some(trouble) => Err(format!("the tags were set, but {trouble}").into()),
+            Some(warning) => Err(format!("the tags were set, but {warning}").into()),
         }
     }
 
-    /// The seeds that were given, then the names and the peers file with the addresses found.
+    /// Lists the literal seeds, followed by the DNS names and the peers file with their resolved addresses.
     fn peers(&self) -> Vec<PeerView> {
         let sources = self.bruit.sources();
-        let given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
+        let configured = self.seeds.lock().unwrap_or_else(PoisonError::into_inner);
         let local = self.bruit.local_addr();
-        let reaches = |addr: &SocketAddr| {
+
+        let is_reachable = |addr: &SocketAddr| {
             addr.is_ipv4() == local.is_ipv4() || local.is_ipv6() && local.ip().is_unspecified()
         };
         let responders: Vec<_> = self.bruit.read(|node| node.seed_members().collect());
@@ -395,20 +437,22 @@ impl RequestHandler {
         let view = |peer: &String, from: &str, addrs: Vec<SocketAddr>| PeerView {
             peer: peer.clone(),
             from: from.to_owned(),
-            unreachable: !addrs.is_empty() && !addrs.iter().any(reaches),
+            unreachable: !addrs.is_empty() && !addrs.iter().any(is_reachable),
             members: Some(members(&addrs)),
             addrs,
         };
-        let only_given = given.iter().filter(|seed| sources.iter().all(|source| source.text != **seed));
-        let seeds = only_given.map(|seed| view(seed, "given", seed.parse().into_iter().collect()));
+
+        let literal = configured.iter().filter(|seed| sources.iter().all(|source| source.text != **seed));
+        let seeds = literal.map(|seed| view(seed, "given", seed.parse().into_iter().collect()));
         let sourced = sources.iter().map(|source| {
-            let from = if given.contains(&source.text) { "given" } else { "peers file" };
+            let from = if configured.contains(&source.text) { "given" } else { "peers file" };
             view(&source.text, from, source.addrs.clone())
         });
         seeds.chain(sourced).collect()
     }
 
-    /// Finds a member by its name, or takes any id such as `n42` or `42`.
+    /// Resolves a member name, or parses an id such as `n42` or `42`. The id need not belong to a known
+    /// member.
     pub(crate) fn find(&self, text: &str) -> Result<NodeId, Refusal> {
         let named = self.bruit.read(|node| node.member_by_name(text).map(|member| member.id));
         let number = || text.strip_prefix('n').unwrap_or(text).parse().ok().map(NodeId);
@@ -428,7 +472,8 @@ impl RequestHandler {
         let addr = addr
             .or(known.map(|(addr, _)| addr))
             .ok_or_else(|| format!("{label} is not a known member; pass its address as well"))?;
-        match self.bruit.ping(id, addr).map_err(|rejected| self.refused(&rejected))? {
+
+        match self.bruit.ping(id, addr).map_err(|rejected| self.refusal_for(&rejected))? {
             Some(round_trip) => {
                 let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
                 Ok(Reply::Pong { member: label, addr, round_trip_us })
@@ -443,11 +488,11 @@ impl RequestHandler {
 
     pub(crate) fn stats(&self) -> StatsView {
         let driver = self.bruit.driver_stats();
-        let concerns = self.concerns();
+        let health_warnings = self.health_warnings();
         let now = self.bruit.clock().now();
 
         let stats = self.bruit.read(|node| {
-            let number = |(name, value, help): (&str, u64, &str)| NumberView::new(name, value, help);
+            let number = |(name, value, help): (&str, u64, &str)| MetricView::new(name, value, help);
             StatsView {
                 name: node.member(node.id()).map(|me| me.name.into_owned()).unwrap_or_default(),
                 id: node.id().to_string(),
@@ -459,32 +504,35 @@ impl RequestHandler {
                     .map(number)
                     .chain(self.counters.values())
                     .collect(),
-                gauges: metrics::gauges(node, now, &concerns),
+                gauges: metrics::gauges(node, now, &health_warnings),
                 concerns: Vec::new(),
             }
         });
-        StatsView { concerns, ..stats }
+        StatsView { concerns: health_warnings, ..stats }
     }
 
     fn why(&self, member: &str) -> Result<Reply, Refusal> {
         let id = self.find(member)?;
         let now = self.bruit.clock().now();
-        let concerns = if id == self.bruit.id() { self.concerns() } else { Vec::new() };
+        let health_warnings = if id == self.bruit.id() { self.health_warnings() } else { Vec::new() };
+
         self.bruit.read(|node| match node.why_down(id) {
-            Some(obituary) => Ok(Reply::Why(WhyView::of(node, id, obituary, now))),
+            Some(obituary) => Ok(Reply::Why(DownReasonView::of(node, id, obituary, now))),
             None => {
                 let label = node_label(node, id);
                 if let Some(left) = probation::left_ms(node, id, now) {
-                    return Err(format!("{label} is on probation: {}", probation::meaning(left)).into());
+                    return Err(format!("{label} is on probation: {}", probation::describe(left)).into());
                 }
-                let others = warnings::clock_ahead(node, id).filter(|_| id != node.id());
-                let told = concerns.into_iter().map(|concern| concern.text).chain(others);
-                let told: String = told.map(|text| format!("; {text}")).collect();
+
+                let clock_skew = if id == node.id() { None } else { warnings::clock_ahead(node, id) };
+                let notes = health_warnings.into_iter().map(|concern| concern.text).chain(clock_skew);
+                let notes: String = notes.map(|text| format!("; {text}")).collect();
+
                 let text = match node.member(id).map(|member| member.state) {
                     Some(MemberState::Down) => {
                         format!("{label} is down, but the reason is no longer recorded")
                     }
-                    Some(state) => format!("{label} is not down: its state is {}{told}", state_name(state)),
+                    Some(state) => format!("{label} is not down: its state is {}{notes}", state_name(state)),
                     None => format!("{label} is not a known member"),
                 };
                 Err(text.into())

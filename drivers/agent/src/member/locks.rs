@@ -3,8 +3,8 @@
 //! Each connection that waits for a lock or holds one is a task on one thread. A task never blocks on its
 //! client, and is woken by the notices about its lock.
 //!
-//! Files: `client` (the connection), `wait` (until the grant), `obstacle` (why a client waits), `hold` (from the
-//! grant to the release), `groups` (jobs of clients that have no supervisor).
+//! Files: `client` (the connection), `wait` (until the grant), `obstacle` (why a client waits), `hold` (from
+//! the grant to the release), `groups` (jobs of clients that have no supervisor).
 
 mod client;
 mod groups;
@@ -18,6 +18,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{future, io, thread};
 
+use bruit_udp::core::locks::stop_grace;
 use bruit_udp::core::{MemberState, Notice};
 use bruit_udp::{Bruit, DriverNotice};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -26,7 +27,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::member::control::{CALLERS_MAX, Connection, Resume, SUBSCRIPTIONS_MAX};
-use crate::member::log::Printer;
+use crate::member::log::Logger;
 use crate::member::service;
 use crate::protocol::Response;
 use crate::protocol::locks::LockRequest;
@@ -47,16 +48,16 @@ pub(crate) struct Locks {
     voters: Vec<String>,
     /// When the agent started.
     started: Instant,
-    /// The longest time that a job gets to stop: a third of the longest TTL.
-    time_to_stop_max: Duration,
-    printer: Printer,
+    /// The longest grace period for stopping a job: a third of the maximum TTL.
+    grace_period_max: Duration,
+    logger: Logger,
     runtime: runtime::Handle,
     clients: Arc<Semaphore>,
     clients_max: usize,
     /// Wakes the tasks of each lock name.
     wakers: Mutex<HashMap<String, watch::Sender<()>>>,
     pub(crate) groups: Groups,
-    /// When `--min-hold` ends, for each lock that is kept after its job has ended.
+    /// The expiry of `--min-hold` for each lock whose job has already exited.
     min_holds: Mutex<HashMap<String, Instant>>,
     is_leaving: AtomicBool,
     /// Why the node has stopped, if it did not leave on request.
@@ -73,21 +74,21 @@ struct Task<'a> {
     client: Client,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock_mutex<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Locks {
-    /// Starts the thread of the tasks.
-    pub(crate) fn start(bruit: Bruit, voters: Vec<String>, printer: Printer) -> io::Result<Arc<Self>> {
+    /// Starts the thread that runs the lock tasks.
+    pub(crate) fn start(bruit: Bruit, voters: Vec<String>, logger: Logger) -> io::Result<Arc<Self>> {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let clients_max = reserve_descriptors();
         let locks = Self {
             started: Instant::now(),
-            time_to_stop_max: bruit.read(|node| node.config().election.lease),
+            grace_period_max: stop_grace(bruit.read(|node| node.config().election.lock_ttl())),
             bruit,
             voters,
-            printer,
+            logger,
             runtime: runtime.handle().clone(),
             clients: Arc::new(Semaphore::new(clients_max)),
             clients_max,
@@ -99,21 +100,23 @@ impl Locks {
             grants: Mutex::new(0),
             grant_ended: Condvar::new(),
         };
+
         let run = move || runtime.block_on(future::pending::<()>());
         thread::Builder::new().name("bruit-locks".to_owned()).spawn(run)?;
         Ok(Arc::new(locks))
     }
 
-    /// Serves a request, and then returns the connection through `resume` if it sends another one.
+    /// Serves a lock request. If the client then sends another request, `resume` gets the connection back.
     pub(crate) fn serve(self: &Arc<Self>, request: LockRequest, connection: Connection, resume: Resume) {
         let locks = Arc::clone(self);
         self.runtime.spawn(async move {
             let name = request.name.clone();
-            let changes = locked(&locks.wakers).entry(name.clone()).or_default().subscribe();
+            let changes = lock_mutex(&locks.wakers).entry(name.clone()).or_default().subscribe();
             if let Ok(client) = Client::new(connection, changes, resume) {
                 Task { locks: &locks, request, client }.run().await;
             }
-            let mut wakers = locked(&locks.wakers);
+
+            let mut wakers = lock_mutex(&locks.wakers);
             if wakers.get(&name).is_some_and(watch::Sender::is_closed) {
                 wakers.remove(&name);
             }
@@ -132,25 +135,29 @@ impl Locks {
     }
 
     fn wake(&self, name: &str) {
-        locked(&self.wakers).get(name).into_iter().for_each(|waker| waker.send_replace(()));
+        if let Some(waker) = lock_mutex(&self.wakers).get(name) {
+            waker.send_replace(());
+        }
     }
 
     fn wake_all(&self) {
-        locked(&self.wakers).values().for_each(|waker| waker.send_replace(()));
+        for waker in lock_mutex(&self.wakers).values() {
+            waker.send_replace(());
+        }
     }
 
-    /// Grants nothing from now on, tells all holders to stop, and waits until their jobs have ended or their
-    /// time to stop has passed. The node keeps renewing their locks in the meantime.
+    /// Stops granting locks, notifies all holders, and waits until their jobs have exited or their grace
+    /// periods have expired. The node keeps renewing their locks in the meantime.
     pub(crate) fn stop_jobs(&self) {
         self.is_leaving.store(true, Ordering::SeqCst);
         self.wake_all();
 
-        let has_jobs = *locked(&self.grants) > 0;
+        let has_jobs = *lock_mutex(&self.grants) > 0;
         if has_jobs {
-            service::delay_stop(self.time_to_stop_max);
+            service::delay_stop(self.grace_period_max);
         }
 
-        let grants = locked(&self.grants);
+        let grants = lock_mutex(&self.grants);
         drop(self.grant_ended.wait_while(grants, |grants| *grants > 0));
     }
 
@@ -160,7 +167,7 @@ impl Locks {
         self.stop_jobs();
     }
 
-    /// Why nothing is granted after [`Self::stop_jobs`].
+    /// Returns the reason for refusing locks after [`Self::stop_jobs`].
     fn stop_reason(&self) -> &str {
         self.failure.get().map_or("the agent is leaving the cluster", String::as_str)
     }
@@ -174,13 +181,15 @@ impl Locks {
         self.is_leaving.load(Ordering::SeqCst)
     }
 
-    /// Counts a grant for as long as the result lives. Returns `None` if the agent is leaving.
+    /// Counts a grant until the returned guard is dropped. Returns `None` if the agent is leaving.
     fn count_grant(&self) -> Option<CountedGrant<'_>> {
-        let mut grants = locked(&self.grants);
-        (!self.is_leaving()).then(|| {
-            *grants += 1;
-            CountedGrant(self)
-        })
+        let mut grants = lock_mutex(&self.grants);
+        if self.is_leaving() {
+            return None;
+        }
+
+        *grants += 1;
+        Some(CountedGrant(self))
     }
 }
 
@@ -188,7 +197,7 @@ struct CountedGrant<'a>(&'a Locks);
 
 impl Drop for CountedGrant<'_> {
     fn drop(&mut self) {
-        *locked(&self.0.grants) -= 1;
+        *lock_mutex(&self.0.grants) -= 1;
         self.0.grant_ended.notify_all();
     }
 }
@@ -201,6 +210,7 @@ impl Task<'_> {
             let text = format!("too many lock clients: this agent serves at most {max} holders and waiters");
             return self.client.send(&Response::Refused(Refusal::new(Code::Overloaded, text)));
         }
+
         match self.acquire().await {
             Ok(grant) => self.hold(grant).await,
             Err(response) => self.client.send(&response),
@@ -218,6 +228,7 @@ fn reserve_descriptors() -> usize {
         // If the system refuses, fewer clients fit.
         let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
     }
+
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(needed).min(needed);
     usize::try_from(limit.saturating_sub(SPARE_DESCRIPTORS).max(limit / 4)).unwrap_or(usize::MAX)
 }

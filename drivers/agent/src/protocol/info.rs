@@ -1,4 +1,4 @@
-//! `bruit info`: an agent and its member at a glance.
+//! `bruit info`: a summary of an agent and its member.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use bruit_udp::core::{Node, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::harmless;
 use crate::protocol::election::LeaderView;
 use crate::protocol::health::HealthView;
 use crate::protocol::probation::state_of;
-use crate::protocol::words::tags_text;
+use crate::protocol::tags::tags_text;
 
 /// The most important facts about an agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -19,14 +19,14 @@ pub(crate) struct InfoView {
     name: String,
     id: String,
     cluster: String,
-    /// The version of the agent. That of the command that asks may be another one.
+    /// The agent's version, which may differ from the client's.
     version: String,
-    /// The address that the others send to.
+    /// The advertised address.
     addr: SocketAddr,
     zone: String,
     tags: BTreeMap<String, String>,
     up_ms: u64,
-    /// How many members there are in each state. Those on probation are counted apart.
+    /// The number of members in each state. Members on probation are counted separately.
     members: BTreeMap<String, usize>,
     pub(crate) health: HealthView,
     leader: LeaderView,
@@ -40,6 +40,7 @@ impl InfoView {
         for member in node.members() {
             *members.entry(state_of(node, &member).replace(' ', "_")).or_default() += 1;
         }
+
         Self {
             name: me.as_ref().map(|me| me.name.clone().into_owned()).unwrap_or_default(),
             id: node.id().to_string(),
@@ -61,6 +62,7 @@ impl InfoView {
         let counts = states
             .iter()
             .filter_map(|state| Some(format!("{} {}", self.members.get(*state)?, state.replace('_', " "))));
+
         let rows = [
             ("member", format!("{} ({})", harmless(&self.name), self.id)),
             ("cluster", harmless(&self.cluster)),
@@ -68,13 +70,14 @@ impl InfoView {
             ("zone", harmless(&self.zone)),
             ("tags", tags_text(&self.tags)),
             ("version", self.version.clone()),
-            ("running for", span(self.up_ms)),
+            ("running for", format_ms(self.up_ms)),
             ("health", self.health.text().trim_end().to_owned()),
             ("members", counts.collect::<Vec<_>>().join(", ")),
             ("leader", self.leader.text().trim_end().to_owned()),
             ("encrypted", if self.encrypted { "yes" } else { "no" }.to_owned()),
         ];
-        let shown = rows.iter().filter(|(_, value)| !value.is_empty());
-        shown.map(|(what, value)| format!("{what:<12} {value}\n")).collect()
+
+        let non_empty = rows.iter().filter(|(_, value)| !value.is_empty());
+        non_empty.map(|(label, value)| format!("{label:<12} {value}\n")).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Why a client waits for a lock, and for how long at most.
+//! Explains why a client is waiting for a lock, and estimates the remaining wait.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use bruit_udp::core::quorum::Reason;
 use bruit_udp::core::{MemberState, Node, NodeId, Rejected, Time};
 use bruit_udp::{Leadership, LockState};
 
-use crate::base::duration::{millis, span};
+use crate::base::duration::{format_ms, millis};
 use crate::base::label::node_label;
-use crate::base::seats::votes;
+use crate::base::voters::is_voter;
 use crate::member::errors;
 use crate::protocol::warnings;
 
@@ -24,7 +24,7 @@ pub(super) enum Kind {
     Held,
     /// It is not known whether the lock has a holder.
     Unknown,
-    /// The cluster has no locks yet, or the node does not take the request yet.
+    /// The cluster cannot grant locks yet, or the node has rejected the request temporarily.
     Rejected,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct Obstacle {
     pub(super) kind: Kind,
     /// Contains no countdown, so that each reason is reported once.
     pub(super) reason: String,
-    /// Continues the reason with the remaining time, if that is known.
+    /// A suffix for `reason` that states the remaining time. Empty if that time is unknown.
     remaining: String,
 }
 
@@ -43,37 +43,40 @@ impl Obstacle {
         Self { kind, reason: reason.into(), remaining: String::new() }
     }
 
-    fn with_time(self, words: &str, time: Duration) -> Self {
-        Self { remaining: format!("{words} {}", span(millis(time))), ..self }
+    fn with_time(self, prefix: &str, time: Duration) -> Self {
+        Self { remaining: format!("{prefix} {}", format_ms(millis(time))), ..self }
     }
 
     pub(super) fn text(&self) -> String {
         format!("{}{}", self.reason, self.remaining)
     }
 
-    /// This agent keeps the lock for `--min-hold`.
-    pub(super) fn min_hold(left: Duration) -> Self {
-        Self::new(Kind::Held, "the --min-hold of an earlier command keeps it").with_time(" for another", left)
+    /// Returns the obstacle for a lock that this agent keeps because of `--min-hold`.
+    pub(super) fn min_hold(remaining: Duration) -> Self {
+        Self::new(Kind::Held, "the --min-hold of an earlier command keeps it")
+            .with_time(" for another", remaining)
     }
 
     /// Why this member's request is not granted. `state` is `None` if another local client is ahead.
     pub(super) fn of(node: &Node, name: &str, state: Option<LockState>, now: Time, uptime: Duration) -> Self {
         let locks = node.locks();
         let member_state = locks.state(name);
-        // Without a request of the member, the client ahead has lost the lock and its job is stopping.
+        // If the node has no request for the lock, the client ahead has lost it and is stopping its job.
         if state.is_none() && !matches!(member_state, Some(LockState::Waiting { .. })) {
             return Self::new(Kind::Held, "another client of this agent holds it");
         }
+
         let leader = match node.election().leadership() {
             Leadership::Leading { .. } => node_label(node, node.id()),
             Leadership::Following { leader, .. } => node_label(node, leader),
             Leadership::Vacant => return Self::no_leader(node, uptime),
-            nobody @ (Leadership::NoQuorum | _) => return Self::new(Kind::Unknown, nobody.to_string()),
+            other @ (Leadership::NoQuorum | _) => return Self::new(Kind::Unknown, other.to_string()),
         };
+
         match member_state {
             Some(LockState::Waiting { holder: Some(holder) }) => Self::held(node, holder),
             Some(LockState::Waiting { holder: None }) if locks.is_answered(name) => {
-                Self::held_back(&leader, locks.failover_wait(now))
+                Self::delayed_by_leader(&leader, locks.failover_wait(now))
             }
             _ => {
                 let reason = format!(
@@ -95,19 +98,19 @@ impl Obstacle {
             .with_time("; unless it returns, its lock expires within", node.config().election.lease * 17 / 4)
     }
 
-    fn held_back(leader: &str, left: Duration) -> Self {
-        if left.is_zero() {
+    fn delayed_by_leader(leader: &str, remaining: Duration) -> Self {
+        if remaining.is_zero() {
             return Self::new(Kind::Unknown, format!("the leader {leader} has not granted it yet"));
         }
         Self::new(Kind::Unknown, format!("the new leader {leader} waits for earlier locks to expire"))
-            .with_time(", for at most", left)
+            .with_time(", for at most", remaining)
     }
 
     fn no_leader(node: &Node, uptime: Duration) -> Self {
         let lease = node.config().election.lease;
         if !node.election().has_candidate() {
             Self::new(Kind::Unknown, "no leader, and no running voter stands for election")
-        } else if uptime < lease && votes(node, node.id()) {
+        } else if uptime < lease && is_voter(node, node.id()) {
             Self::new(Kind::Unknown, "no leader yet: voters abstain after their start")
                 .with_time(", this one for another", lease - uptime)
         } else {
@@ -118,11 +121,11 @@ impl Obstacle {
 }
 
 /// Why the cluster cannot grant any lock yet, although the node has queued the request.
-pub(super) fn unavailable(node: &Node, voters: &[String]) -> Option<String> {
+pub(super) fn unavailability_reason(node: &Node, voters: &[String]) -> Option<String> {
     let quorum = node.quorum();
     match quorum.roster() {
         _ if node.me().is_none() || quorum.reason() == Reason::NotJoined => {
-            Some(errors::in_words(node, &Rejected::NotJoined))
+            Some(errors::explain_rejection(node, &Rejected::NotJoined))
         }
         Some(roster) => (!roster.leased).then(|| NO_LEASES.to_owned()),
         None if voters.is_empty() => None,
@@ -133,7 +136,7 @@ pub(super) fn unavailable(node: &Node, voters: &[String]) -> Option<String> {
     }
 }
 
-pub(super) fn no_voters(node: &Node) -> String {
+pub(super) fn no_voters_message(node: &Node) -> String {
     let name = node_label(node, node.id());
     format!(
         "locks need voters; start all agents with the same --voters list, or a single agent with --voters {name} \
