@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use bruit_core::quorum::RosterChange;
-use bruit_core::{Action, Boot, Command, Config, Event, Slot, Time};
+use bruit_core::{Action, Boot, Command, Config, Discovery, Event, Slot, Time};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
@@ -140,7 +140,9 @@ fn scopes(command: &Command) -> Vec<u32> {
 #[expect(clippy::wildcard_enum_match_arm, reason = "all others have no address")]
 fn addrs(command: &mut Command) -> Vec<&mut SocketAddr> {
     match command {
-        Command::Join { seeds } | Command::SetPeers(seeds) => seeds.iter_mut().collect(),
+        Command::Join { seeds } | Command::SetPeers(seeds) | Command::Discovery(Discovery::Found(seeds)) => {
+            seeds.iter_mut().collect()
+        }
         Command::SetAddr(addr) | Command::AddPeer(addr) | Command::Ping { addr, .. } => vec![addr],
         Command::ChangeRoster(RosterChange::Replace(roster) | RosterChange::Force(roster)) => {
             roster.nodes.values_mut().filter_map(|seat| seat.addr.as_mut()).collect()
@@ -200,5 +202,20 @@ impl fmt::Write for ActionHasher {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0.write(text.as_bytes());
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn discovered_link_local_address_keeps_its_scope() {
+        let addr = "[fe80::1%3]:7569".parse().expect("the address is valid");
+        let event = Event::Command(Command::Discovery(Discovery::Found(vec![addr])));
+
+        let bytes = postcard::to_allocvec(&EventRecord::of(&event)).expect("the record can be encoded");
+        let record: EventRecord<'_> = postcard::from_bytes(&bytes).expect("the record can be decoded");
+        assert_eq!(record.into_event(), event);
     }
 }
