@@ -32,7 +32,8 @@ impl Members {
         others.map(Entry::key_ids)
     }
 
-    /// Picks up to `count` random responsive members whose key ids satisfy `is_missing_key`, with their addresses.
+    /// Picks up to `count` random responsive members whose key ids satisfy `is_missing_key`, with their
+    /// addresses.
     pub(crate) fn choose_lacking(
         &mut self,
         count: usize,
