@@ -94,8 +94,10 @@ fn batching_is_suspended_for_a_member_that_misses_retransmissions() {
     lan.run(100);
     assert_eq!(lan.nodes[&1].batch_receivers().count(), 0, "only the last call counts");
 
+    // The outage must exceed `LATE_GRACE`, because a shorter silence is attributed to a busy host.
     lan.dropped_kinds.push(Kind::Publish);
     broadcast(&mut lan, 3, 8_000);
+    lan.run(500);
     lan.dropped_kinds.clear();
     lan.run(1_000);
     assert!(!may_batch(&mut lan));
