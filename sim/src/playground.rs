@@ -1,5 +1,5 @@
-//! Runs that people click together in a browser, on the page `docs/playground.html`. The page asks in words, and the same words
-//! give the same answers on every machine:
+//! Interactive runs for the page `docs/playground.html`. The page sends text requests, and the same requests
+//! produce the same responses on every platform:
 //!
 //! ```
 //! use bruit_sim::playground::Playground;
@@ -33,10 +33,10 @@ use member::Member;
 pub use run::Run;
 use run::{Action, UNTIL_MAX};
 
-/// How long after the page's present time a click has its effect. Everything until the present time has happened.
-const MOMENT: Duration = Duration::from_millis(1);
+/// The delay before a click takes effect. All events up to the current time have already run.
+const CLICK_DELAY: Duration = Duration::from_millis(1);
 
-/// A run that goes on as long as somebody looks at it.
+/// An interactive run, which advances at the page's request.
 #[derive(Debug)]
 pub struct Playground {
     run: Run,
@@ -52,55 +52,56 @@ impl Default for Playground {
 
 /// The response to an invalid request.
 #[derive(Serialize)]
-struct Refusal {
+struct ErrorResponse {
     error: String,
 }
 
-/// What only a check could cause.
-const QUIET: &str = "no check objects";
+/// The `expect` message for simulator calls, which can fail only if a check is installed.
+const NO_CHECKS: &str = "the playground installs no checks";
 
-/// Starts the members of a run.
-fn begin(plan: &Plan) -> Sim<Member> {
+/// Creates the simulation and starts its members.
+fn new_sim(plan: &Plan) -> Sim<Member> {
     let config = plan.base_config();
     let mut sim =
         Sim::with_applier(plan.seed, Arc::new(move |boot| Member::new(boot, &config)), Sim::apply_basic);
-    trial::begin(&mut sim, plan).expect(QUIET);
+    trial::begin(&mut sim, plan).expect(NO_CHECKS);
     sim
 }
 
 impl Playground {
-    /// The run of an address, at time zero.
+    /// Opens the run that `address` describes, at time zero.
     #[must_use]
     pub fn open(address: Address) -> Self {
         Self::start(address.into())
     }
 
     fn start(run: Run) -> Self {
-        Self { sim: begin(&run.plan()), run }
+        Self { sim: new_sim(&run.plan()), run }
     }
 
-    /// Carries out a request of the page. The answer is JSON: what is to be seen then, or an `error` in words.
+    /// Handles a request from the page. Returns JSON with either the new frame or an `error` message.
     ///
-    /// | request | what happens |
+    /// | request | effect |
     /// |---|---|
-    /// | `open ADDRESS` | another run begins |
-    /// | `run MILLISECONDS` | the run goes on until that time, or back to it |
-    /// | `click CLICK` | somebody does something now; see [`Click`]. `join` adds a member, and `weight:n4:0` drains one |
+    /// | `open ADDRESS` | starts a new run |
+    /// | `run MILLISECONDS` | advances or rewinds the run to that time |
+    /// | `click CLICK` | applies a [`Click`] now; `join` adds a member, and `weight:n4:0` drains `n4` |
     pub fn ask(&mut self, request: &str) -> String {
-        let (word, rest) = request.split_once(' ').unwrap_or((request, ""));
-        let done = match word {
+        let (verb, rest) = request.split_once(' ').unwrap_or((request, ""));
+        let result = match verb {
             "open" => rest.parse().map(|run| *self = Self::start(run)),
             "run" => {
-                rest.parse().map_err(|_| wrong(request)).and_then(|at| self.run(Duration::from_millis(at)))
+                rest.parse().map_err(|_| invalid_request(request)).and_then(|at| self.run(Duration::from_millis(at)))
             }
             "click" => rest.parse().and_then(|action| self.click(&action)),
-            _ => Err(wrong(request)),
+            _ => Err(invalid_request(request)),
         };
-        let answer = match done {
+
+        let response = match result {
             Ok(()) => serde_json::to_string(&Frame::of(&self.sim, &self.run)),
-            Err(error) => serde_json::to_string(&Refusal { error }),
+            Err(error) => serde_json::to_string(&ErrorResponse { error }),
         };
-        answer.expect("numbers and texts can be serialized")
+        response.expect("numbers and strings can be serialized")
     }
 
     fn now(&self) -> Duration {
@@ -111,34 +112,38 @@ impl Playground {
         if until > UNTIL_MAX {
             return Err(format!("a run is limited to {} minutes", UNTIL_MAX.as_secs() / 60));
         }
+
+        // Rewinding replays the run from the start.
         if until < self.now() {
-            self.sim = begin(&self.run.plan());
+            self.sim = new_sim(&self.run.plan());
         }
+
         let rest = until - self.now();
-        self.sim.run_for(rest).expect(QUIET);
+        self.sim.run_for(rest).expect(NO_CHECKS);
         Ok(())
     }
 
-    /// Somebody clicks. What the address says of later times does not happen any more.
+    /// Applies a user action, and discards all actions that were scheduled after the current time.
     fn click(&mut self, action: &Action) -> Result<(), String> {
-        let (now, at) = (self.now(), self.now() + MOMENT);
+        let (now, at) = (self.now(), self.now() + CLICK_DELAY);
         let mut run = self.run.clone();
         run.actions.retain(|(at, _)| *at <= now);
         let was_last = run.actions.len() == self.run.actions.len();
         run.actions.push((at, action.clone()));
         run.validate()?;
         self.run = run;
+
         // The simulator numbers its own shard releases after the actions of the URL, and these numbers order
         // simultaneous events. With shards, only a run from the start has the trace that the URL reproduces.
         if was_last && self.run.shards == 0 {
             self.sim.schedule(Time::ZERO + at, self.run.op(action));
         } else {
-            self.sim = begin(&self.run.plan());
+            self.sim = new_sim(&self.run.plan());
         }
         self.run(at)
     }
 }
 
-fn wrong(request: impl fmt::Display) -> String {
+fn invalid_request(request: impl fmt::Display) -> String {
     format!("`{request}` is not a request")
 }

@@ -65,14 +65,14 @@ pub const MEMBERS_MAX: usize = 1_000;
 
 /// A recording of one run, which can be rendered as an HTML report. Clones share the recording.
 #[derive(Clone, Default)]
-pub struct Report(Rc<RefCell<Record>>);
+pub struct Report(Rc<RefCell<Recording>>);
 
-/// What was seen so far.
+/// The data recorded so far.
 #[derive(Default)]
-struct Record {
+struct Recording {
     names: Vec<String>,
-    /// The processes that have the id of an earlier one.
-    twins: Vec<u32>,
+    /// The processes that reuse the id of an earlier process.
+    duplicates: Vec<u32>,
     views: Views,
     opinions: Opinions,
     datagrams: Datagrams,
@@ -81,12 +81,13 @@ struct Record {
     leases: Leases,
     holders: Holders,
     reach: Reach,
-    /// How it came to a failure, of a run with at most [`TOLD_MAX`] processes.
+    /// The causal history that explains a failure. Recorded only up to [`EXPLAINED_MAX`] processes.
     story: Story,
 }
 
-/// The most processes of which a report tells how it came to a failure. The story of more would be long, and slow to record.
-const TOLD_MAX: usize = 60;
+/// The maximum number of processes for which a report explains a failure. With more, the explanation would be
+/// long and slow to record.
+const EXPLAINED_MAX: usize = 60;
 
 /// The summary of a run, which is shown at the top of a report.
 #[derive(Clone, Debug)]
@@ -155,23 +156,24 @@ impl Report {
 
 impl<P: Process> Check<Cluster<P>> for Report {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
-        let record = &mut *self.0.borrow_mut();
-        for index in (record.names.len()..cluster.len()).map(crate::Index::new) {
-            record.names.push(cluster.name(index).to_owned());
+        let recording = &mut *self.0.borrow_mut();
+        for index in (recording.names.len()..cluster.len()).map(crate::Index::new) {
+            recording.names.push(cluster.name(index).to_owned());
             if cluster.find(cluster.id(index)) != Some(index) {
-                record.twins.push(index.0);
+                recording.duplicates.push(index.0);
             }
         }
-        record.views.observe(happening, cluster)?;
-        record.opinions.observe(happening, cluster);
-        record.datagrams.observe(happening, cluster);
-        record.events.observe(happening, cluster.now());
-        record.faults.observe(happening, cluster.now());
-        record.leases.observe(happening, cluster);
-        record.holders.observe(happening, cluster);
-        record.reach.observe(happening, cluster);
-        if cluster.len() <= TOLD_MAX {
-            record.story.observe(happening, cluster)?;
+
+        recording.views.observe(happening, cluster)?;
+        recording.opinions.observe(happening, cluster);
+        recording.datagrams.observe(happening, cluster);
+        recording.events.observe(happening, cluster.now());
+        recording.faults.observe(happening, cluster.now());
+        recording.leases.observe(happening, cluster);
+        recording.holders.observe(happening, cluster);
+        recording.reach.observe(happening, cluster);
+        if cluster.len() <= EXPLAINED_MAX {
+            recording.story.observe(happening, cluster)?;
         }
         Ok(())
     }

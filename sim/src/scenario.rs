@@ -77,7 +77,7 @@ pub const SCENARIOS: &[(&str, &str)] = &[
 #[cfg(feature = "toml")]
 #[deprecated = "use SCENARIOS, which lists all built-in scenarios"]
 pub const BUILT_IN: [(&str, &str); 8] = {
-    let [first @ .., _] = SCENARIOS.first_chunk::<9>().expect("there are more");
+    let [first @ .., _] = SCENARIOS.first_chunk::<9>().expect("there are at least nine scenarios");
     *first
 };
 
@@ -92,7 +92,7 @@ pub struct Scenario {
     /// The number of initial members, from 1 to 100,000. All join through the first member.
     pub nodes: u32,
     /// The seed, unless the command line overrides it.
-    #[serde(default = "first_seed")]
+    #[serde(default = "default_seed")]
     pub seed: u64,
     /// The configuration of the members.
     #[serde(default)]
@@ -128,14 +128,15 @@ pub struct Scenario {
     pub expectations: Vec<Expectation>,
 }
 
-/// The text of an error in TOML. Of a step it only knows the first line, so this adds the line that has the word
-/// it complains of.
+/// Formats a TOML error. The parser reports only the header line of a step, so this appends the number of the
+/// line with the offending word.
 #[cfg(feature = "toml")]
-fn with_line(text: &str, error: &toml::de::Error) -> String {
-    let told = bruit_core::text::abridged(&error.to_string());
-    let told = told
+fn format_toml_error(text: &str, error: &toml::de::Error) -> String {
+    let message = bruit_core::text::abridged(&error.to_string());
+    let message = message
         .replace("expected u32", "expected a whole number from 0 to 4294967295")
         .replace("expected u64", "expected a whole number from 0");
+
     let line = || {
         let start = error.span()?.start;
         let word = error.message().split(['`', '"']).nth(1).filter(|word| !word.is_empty())?;
@@ -148,10 +149,11 @@ fn with_line(text: &str, error: &toml::de::Error) -> String {
             .find(|(line, _)| line.contains(word))?;
         is_header.then_some(line)
     };
-    line().map_or_else(|| told.clone(), |line| format!("{} (line {line})", told.trim_end()))
+
+    line().map_or_else(|| message.clone(), |line| format!("{} (line {line})", message.trim_end()))
 }
 
-const fn first_seed() -> u64 {
+const fn default_seed() -> u64 {
     1
 }
 
@@ -213,7 +215,7 @@ impl Condition {
 }
 
 impl Condition {
-    /// The group of members that the condition names, to change it; `None` if it names nobody.
+    /// Returns the members that the condition names, or `None` if it applies to all members.
     pub(crate) const fn subjects_mut(&mut self) -> Option<&mut Vec<Index>> {
         match self {
             Self::NotAlive(nodes)
@@ -262,7 +264,7 @@ impl Scenario {
     /// Fails if a key is unknown or missing, or if a value is out of range.
     #[cfg(feature = "toml")]
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
-        let scenario: Self = toml::from_str(text).map_err(|error| ScenarioError(with_line(text, &error)))?;
+        let scenario: Self = toml::from_str(text).map_err(|error| ScenarioError(format_toml_error(text, &error)))?;
         scenario.validate()?;
         Ok(scenario)
     }
@@ -310,8 +312,8 @@ impl Scenario {
         }
     }
 
-    /// The name of the cluster: that of the scenario, as far as a cluster may have it.
-    fn cluster(&self) -> &str {
+    /// Returns the cluster name, which is the scenario's name truncated to the length limit.
+    fn cluster_name(&self) -> &str {
         let ends = self.name.char_indices().map(|(start, c)| start + c.len_utf8());
         match ends.take_while(|end| *end <= CLUSTER_BYTES_MAX).last() {
             Some(end) => &self.name[..end],
@@ -331,17 +333,17 @@ mod tests {
     const HEAD: &str = "name = 'x'\nabout = 'y'\nfor = '10s'\n";
 
     #[track_caller]
-    fn refused(text: &str, part: &str) {
+    fn assert_invalid(text: &str, part: &str) {
         let error =
             Scenario::parse(&format!("{HEAD}{text}")).expect_err("the scenario is invalid").to_string();
         assert!(error.contains(part), "{error}");
     }
 
     #[test]
-    fn a_step_can_name_members_of_a_former_version() {
-        /// All have the roster, and know its life if it is said so.
-        struct Knows(bool);
-        impl Check<Cluster<Node>> for Knows {
+    fn former_step_simulates_members_without_generations() {
+        /// Asserts that every member has the roster, and knows its generation exactly if the flag is set.
+        struct KnowsGeneration(bool);
+        impl Check<Cluster<Node>> for KnowsGeneration {
             fn conclude(&mut self, cluster: &Cluster<Node>) -> Result<(), Violation> {
                 let knows = |node: &Node| {
                     node.quorum().roster().is_some() && node.quorum().life().is_unknown() != self.0
@@ -350,17 +352,18 @@ mod tests {
                 Ok(())
             }
         }
+
         let roster = "[[step]]\nat = '2s'\nop = 'roster'\nnode = 'n1'\nvoters = 3\n";
         let former = "[[step]]\nat = '0s'\nop = 'former'\nnodes = 'n1..n3'\n";
         for (steps, knows) in [(roster.to_owned(), true), (format!("{former}{roster}"), false)] {
             let scenario = Scenario::parse(&format!("{HEAD}nodes = 3\n{steps}")).expect("it is valid");
-            let outcome = run(&scenario, 1, vec![Box::new(Knows(knows))]);
+            let outcome = run(&scenario, 1, vec![Box::new(KnowsGeneration(knows))]);
             assert_eq!(outcome.verdict, Verdict::Passed);
         }
     }
 
     #[test]
-    fn a_direct_query_takes_a_set_or_a_list() {
+    fn direct_query_accepts_set_or_list() {
         for to in ["'n2'", "'n2..n3'", "['n2', 'n3']"] {
             let step = format!("at = '1s'\nop = 'query-to'\nnode = 'n1'\nwithin = '1s'\nto = {to}");
             let scenario = Scenario::parse(&format!("{HEAD}nodes = 3\n[[step]]\n{step}"));
@@ -369,49 +372,49 @@ mod tests {
     }
 
     #[test]
-    fn an_error_in_a_step_names_its_line() {
-        refused("nodes = 3\n[[step]]\nat = '1s'\nop = 'crash'\nnoode = 'n2'\n", "(line 8)");
-        refused("nodes = 3\n[[step]]\nat = '1s'\nop = 'crsh'\nnode = 'n2'\n", "(line 7)");
+    fn step_error_reports_line_number() {
+        assert_invalid("nodes = 3\n[[step]]\nat = '1s'\nop = 'crash'\nnoode = 'n2'\n", "(line 8)");
+        assert_invalid("nodes = 3\n[[step]]\nat = '1s'\nop = 'crsh'\nnode = 'n2'\n", "(line 7)");
     }
 
     #[test]
     fn errors_name_the_key_the_value_and_the_limit() {
-        refused("nodes = 0", "`nodes` is 0, and must be 1 to 100000");
-        refused("nodes = 3\ncolour = 1", "unknown field `colour`");
-        refused(
+        assert_invalid("nodes = 0", "`nodes` is 0, and must be 1 to 100000");
+        assert_invalid("nodes = 3\ncolour = 1", "unknown field `colour`");
+        assert_invalid(
             "nodes = 3\n[[step]]\nat = '11s'\nop = 'heal-all'",
             "step 1 (heal-all): `at` is 11s, and must be at most 10s",
         );
-        refused(
+        assert_invalid(
             "nodes = 3\n[[step]]\nat = '1s'\nop = 'crash'\nnode = 'n4'",
             "step 1 (crash): names n4, and must name n1 to n3",
         );
-        refused(
+        assert_invalid(
             "nodes = 16\n[[step]]\nat = '1s'\nop = 'cut'\ncut = { isolate = { nodes = 'n2, n999' } }",
             "step 1 (cut): names n999, and must name n1 to n16",
         );
-        refused(
+        assert_invalid(
             "nodes = 3\n[[step]]\nat = '1s'\nop = 'face'\nnodes = 'n1'\nnetwork = 81",
             "step 1 (face): `network` is 81, and must be at most 80",
         );
-        refused("nodes = 3\nharmed = 'n4'", "`harmed` is n4, and must be n1 to n3");
-        refused(
+        assert_invalid("nodes = 3\nharmed = 'n4'", "`harmed` is n4, and must be n1 to n3");
+        assert_invalid(
             "nodes = 3\n[[expect]]\nafter = '1s'\nwithin = '1s'\nthat = { not-alive = 'n7' }",
             "`expect 1` is n7, and must be n1 to n3",
         );
-        refused("nodes = 3\n[network.link]\nduplicate_ppm = 2000000", "`link.duplicate_ppm` is 2000000");
-        refused(
+        assert_invalid("nodes = 3\n[network.link]\nduplicate_ppm = 2000000", "`link.duplicate_ppm` is 2000000");
+        assert_invalid(
             "nodes = 3\n[network.link]\ndelay = { uniform = { min = '2ms', max = '1ms' } }",
             "`link.delay.uniform.min` is 2ms, and must be at most max, 1ms",
         );
-        refused(
+        assert_invalid(
             "nodes = 3\n[network.link]\ndelay = { constant = '5 parsec' }",
             "\"5 parsec\" is not a duration",
         );
     }
 
     #[test]
-    fn a_scenario_runs_whatever_its_name_is() {
+    fn any_scenario_name_is_accepted() {
         for name in ["", "one crash", &"a sentence is a name, too; ".repeat(9), &"ü".repeat(40)] {
             let text = format!("name = '{name}'\nabout = ''\nfor = '1s'\nnodes = 2");
             let scenario = Scenario::parse(&text).expect("valid");
@@ -420,12 +423,12 @@ mod tests {
     }
 
     #[test]
-    fn every_preset_goes_with_every_one_for_broadcasts() {
+    fn all_preset_combinations_are_valid() {
         for preset in ["local", "lan", "wan", "memberlist-lan", "memberlist-wan"] {
             for broadcast in ["as-configured", "bimodal", "push-ack", "pull", "collected"] {
                 let text = format!("{HEAD}nodes = 2\npreset = '{preset}'\nbroadcast = '{broadcast}'");
                 let scenario = Scenario::parse(&text).expect("valid");
-                let config = &mut scenario.preset.config(scenario.cluster());
+                let config = &mut scenario.preset.config(scenario.cluster_name());
                 scenario.broadcast.apply(config);
                 assert_eq!(config.validate(), Ok(()), "{preset}, {broadcast}");
             }
@@ -433,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn the_built_in_scenarios_are_valid() {
+    fn built_in_scenarios_are_valid() {
         for (name, text) in SCENARIOS {
             let scenario = Scenario::parse(text);
             assert!(scenario.is_ok(), "{name}: {scenario:?}");

@@ -38,8 +38,10 @@ pub(crate) use subject::Subject;
 pub fn plan(plan: &Plan, limit: Duration, progress: &mut dyn FnMut(&Progress)) -> Option<Shrunk<Plan>> {
     let mut shrunk = Search::run(plan.clone(), limit, progress, &mut |plan, until| {
         let (outcome, lost) = trial::run_listed(plan, vec![Box::new(Deadline(until))]);
-        Some(Failed { violation: violated(outcome.verdict)?, lost })
+        Some(Failed { violation: violation_of(outcome.verdict)?, lost })
     })?;
+
+    // Remove the fault kinds and `stay_down` entries that no longer have an effect.
     let outcome = trial::run(&shrunk.smallest, Vec::new());
     let idle = shrunk.smallest.idle_kinds(&outcome.applied);
     let Plan { kinds, stay_down, acts, .. } = &mut shrunk.smallest;
@@ -58,9 +60,9 @@ pub fn scenario(
     limit: Duration,
     progress: &mut dyn FnMut(&Progress),
 ) -> Option<Shrunk<Scenario>> {
-    let first = Scenario { seed, ..scenario.clone() };
-    let was_valid = first.validate_settings().is_ok();
-    Search::run(first, limit, progress, &mut |scenario, until| {
+    let original = Scenario { seed, ..scenario.clone() };
+    let was_valid = original.validate_settings().is_ok();
+    Search::run(original, limit, progress, &mut |scenario, until| {
         // The result must still load, so a setting stays while a step needs it.
         if was_valid && scenario.validate_settings().is_err() {
             return None;
@@ -68,11 +70,11 @@ pub fn scenario(
 
         let checks: Vec<Box<dyn Check<Cluster<Node>>>> = vec![Box::new(Deadline(until))];
         let (outcome, lost) = scenario::run_listed(scenario, scenario.seed, checks);
-        Some(Failed { violation: violated(outcome.verdict)?, lost })
+        Some(Failed { violation: violation_of(outcome.verdict)?, lost })
     })
 }
 
-fn violated(verdict: Verdict) -> Option<Violation> {
+fn violation_of(verdict: Verdict) -> Option<Violation> {
     match verdict {
         Verdict::Violated(violation) if violation.check != DEADLINE => Some(violation),
         Verdict::Violated(_) | Verdict::Passed | Verdict::Inconclusive(_) => None,
@@ -82,7 +84,7 @@ fn violated(verdict: Verdict) -> Option<Violation> {
 /// The id of [`Deadline`].
 pub(crate) const DEADLINE: &str = "deadline";
 
-/// Ends a run that goes on for longer than the one that is to be shrunk: it does not fail, or not soon enough.
+/// Aborts a candidate run that has not failed by this time.
 pub(crate) struct Deadline(pub(crate) Time);
 
 impl<P: Process> Check<Cluster<P>> for Deadline {

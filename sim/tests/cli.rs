@@ -1,4 +1,4 @@
-//! The command `bruit-sim`: its exit codes, and that its output depends on the seed alone.
+//! Tests of the `bruit-sim` command: exit codes, error messages and deterministic output.
 
 use std::process::{Command, Output};
 
@@ -12,19 +12,19 @@ fn bruit_sim(arguments: &[&str]) -> Output {
     command(arguments).output().expect("the binary runs")
 }
 
-/// What the tour of a seed prints into a pipe.
+/// Runs the tour with `seed` and returns its piped output.
 fn tour(seed: &str) -> String {
     String::from_utf8(bruit_sim(&["--seed", seed]).stdout).expect("it is text")
 }
 
-/// A path of the test's own.
-fn temporary(name: &str) -> String {
+/// Returns a temporary path that is unique to this test process.
+fn temp_path(name: &str) -> String {
     let path = std::env::temp_dir().join(format!("bruit-sim-{}-{name}", std::process::id()));
     path.into_os_string().into_string().expect("it is text")
 }
 
 #[track_caller]
-fn refuses(arguments: &[&str], part: &str) {
+fn assert_usage_error(arguments: &[&str], part: &str) {
     let output = bruit_sim(arguments);
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(3), "{text}");
@@ -32,9 +32,9 @@ fn refuses(arguments: &[&str], part: &str) {
 }
 
 #[test]
-fn a_rejected_step_is_reported_by_run_and_sweep() {
+fn run_and_sweep_report_rejected_step() {
     // Locks need leases, which this scenario does not enable.
-    let path = temporary("rejected.toml");
+    let path = temp_path("rejected.toml");
     let step = "[[step]]\nat = '1s'\nop = 'toggle-lock'\nnode = 'n2'\nname = 'job'\n";
     std::fs::write(&path, format!("name = 'x'\nabout = 'y'\nnodes = 2\nfor = '2s'\n{step}{step}"))
         .expect("written");
@@ -52,26 +52,26 @@ fn a_rejected_step_is_reported_by_run_and_sweep() {
 }
 
 #[test]
-fn a_usage_error_names_the_mistake() {
-    refuses(&["fly"], "unrecognized subcommand");
-    refuses(&["sweep", "--seeds", "5..5"], "not a range of seeds");
-    refuses(&["run", "nowhere.toml"], "nowhere.toml");
-    refuses(&["--checks", "run", "tour"], "only to the tour");
-    refuses(&["run", "tour", "--nodes", "0"], "`nodes` is 0");
-    refuses(&["run", "--nodes", "5"], "SCENARIO");
-    refuses(&["run", "playground.html#nodes=8&9s=fly:n1"], "use crash:n4");
-    refuses(&["run", "nodes=8&9s=crash:n8", "--nodes", "7"], "there is no n8, only n1 to n7");
-    refuses(&["sweep", "--plans", "deep"], "use mixed, basic, wide, elections, generations");
-    refuses(&["bench", "--nodes", "0"], "0 is not in 1..");
-    refuses(&["replay"], "SEED");
-    refuses(&["replay", "--from", "nowhere.json"], "nowhere.json");
+fn usage_errors_state_the_cause() {
+    assert_usage_error(&["fly"], "unrecognized subcommand");
+    assert_usage_error(&["sweep", "--seeds", "5..5"], "not a range of seeds");
+    assert_usage_error(&["run", "nowhere.toml"], "nowhere.toml");
+    assert_usage_error(&["--checks", "run", "tour"], "only to the tour");
+    assert_usage_error(&["run", "tour", "--nodes", "0"], "`nodes` is 0");
+    assert_usage_error(&["run", "--nodes", "5"], "SCENARIO");
+    assert_usage_error(&["run", "playground.html#nodes=8&9s=fly:n1"], "use crash:n4");
+    assert_usage_error(&["run", "nodes=8&9s=crash:n8", "--nodes", "7"], "there is no n8, only n1 to n7");
+    assert_usage_error(&["sweep", "--plans", "deep"], "use mixed, basic, wide, elections, generations");
+    assert_usage_error(&["bench", "--nodes", "0"], "0 is not in 1..");
+    assert_usage_error(&["replay"], "SEED");
+    assert_usage_error(&["replay", "--from", "nowhere.json"], "nowhere.json");
 }
 
 #[test]
 #[ignore = "long"]
-fn what_many_members_do_alike_is_three_lines_of_text_and_all_in_json() {
-    let starts = |more: &[&str]| {
-        let output = bruit_sim(&[&["run", "many", "--nodes", "150", "--no-checks"], more].concat());
+fn similar_lines_are_collapsed_in_text_but_not_in_json() {
+    let starts = |extra_args: &[&str]| {
+        let output = bruit_sim(&[&["run", "many", "--nodes", "150", "--no-checks"], extra_args].concat());
         let text = String::from_utf8(output.stdout).expect("it is text");
         let starts = text
             .split(|letter: char| !letter.is_alphabetic() && letter != '_')
@@ -90,19 +90,19 @@ fn help_is_not_an_error() {
 
 #[test]
 #[ignore = "long"]
-fn the_tour_is_the_same_each_time() {
+fn tour_is_deterministic() {
     assert_eq!(tour("5"), tour("5"));
 }
 
 #[test]
 #[ignore = "long"]
-fn the_tour_lists_its_checks_only_on_request() {
+fn tour_lists_checks_only_on_request() {
     assert_eq!(tour("1").matches('✓').count(), 1);
     let listed = String::from_utf8(bruit_sim(&["--checks"]).stdout).expect("it is text");
     assert!(bruit_sim::checks::promises().all(|(_, promise)| listed.contains(promise)), "{listed}");
 }
 
-/// Removes the codes of colours: `ESC [ ... m`.
+/// Removes ANSI colour codes (`ESC [ ... m`).
 fn without_colours(text: &str) -> String {
     let mut parts = text.split("\u{1b}[");
     let first = parts.next().unwrap_or_default().to_owned();
@@ -111,13 +111,14 @@ fn without_colours(text: &str) -> String {
 
 #[test]
 #[ignore = "long"]
-fn the_tour_fits_80_columns_and_50_lines_with_colours_and_without() {
+fn tour_fits_80_by_50_terminal() {
     for seed in ["1", "2", "18446744073709551614"] {
         let plain = tour(seed);
         let wide: Vec<&str> = plain.lines().filter(|line| line.chars().count() > 80).collect();
         assert!(wide.is_empty(), "seed {seed}: {wide:#?}");
         assert!(plain.lines().count() <= 50, "{plain}");
         assert!(!plain.contains('\u{1b}'), "a pipe gets no colours");
+
         let coloured =
             command(&["--seed", seed]).env("CLICOLOR_FORCE", "1").output().expect("the binary runs");
         let coloured = String::from_utf8(coloured.stdout).expect("it is text");
@@ -128,7 +129,7 @@ fn the_tour_fits_80_columns_and_50_lines_with_colours_and_without() {
 
 #[test]
 #[ignore = "long"]
-fn a_broadcast_of_the_tour_reaches_all_and_after_a_cut_the_other_half() {
+fn tour_broadcasts_reach_all_members() {
     for seed in ["1", "2", "3", "4", "5"] {
         let text = tour(seed);
         for part in
@@ -159,14 +160,16 @@ fn assert_well_formed(svg: &str) {
 
 #[test]
 #[ignore = "long"]
-fn the_picture_of_a_seed_is_deterministic_and_self_contained() {
-    let file = temporary("cut.svg");
+fn svg_is_deterministic_and_self_contained() {
+    let file = temp_path("cut.svg");
     let draw = || {
         assert_eq!(bruit_sim(&["--svg", &file]).status.code(), Some(0));
         std::fs::read_to_string(&file).expect("the picture was written")
     };
+
     let (one, two) = (draw(), draw());
     std::fs::remove_file(&file).expect("it was there");
+
     assert_eq!(one, two);
     assert_well_formed(&one);
     assert!(one.len() < 60_000 && !one.contains("<script") && !one.contains("href"), "{} bytes", one.len());
@@ -174,8 +177,8 @@ fn the_picture_of_a_seed_is_deterministic_and_self_contained() {
 
 #[test]
 #[ignore = "long"]
-fn a_scenario_can_be_drawn() {
-    let file = temporary("scenario.svg");
+fn scenario_renders_as_svg() {
+    let file = temp_path("scenario.svg");
     let output = bruit_sim(&["run", "partition-heals", "--svg", &file]);
     assert_eq!(output.status.code(), Some(0));
     let svg = std::fs::read_to_string(&file).expect("the picture was written");
@@ -185,27 +188,27 @@ fn a_scenario_can_be_drawn() {
 }
 
 #[test]
-fn a_run_without_checks_is_the_same_run_and_says_that_they_are_left_out() {
-    let run = |more: &[&str]| {
-        let output = bruit_sim(&[&["run", "many", "--nodes", "5"], more].concat());
+fn no_checks_flag_changes_only_the_verdict_line() {
+    let run = |extra_args: &[&str]| {
+        let output = bruit_sim(&[&["run", "many", "--nodes", "5"], extra_args].concat());
         assert_eq!(output.status.code(), Some(0));
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let unchecked = run(&[]).replace("all checks passed", "all expectations met; checks were skipped");
     assert_eq!(run(&["--no-checks"]), unchecked);
-    refuses(&["run", "nodes=8", "--no-checks"], "is for a scenario");
+    assert_usage_error(&["run", "nodes=8", "--no-checks"], "is for a scenario");
 }
 
 #[test]
-fn a_picture_that_cannot_be_written_is_an_error_with_its_name() {
-    refuses(&["--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");
-    refuses(&["run", "tour", "--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");
-    refuses(&["--svg", "cut.svg", "run", "tour"], "after the command");
+fn svg_write_error_names_the_file() {
+    assert_usage_error(&["--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");
+    assert_usage_error(&["run", "tour", "--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");
+    assert_usage_error(&["--svg", "cut.svg", "run", "tour"], "after the command");
 }
 
 #[test]
 #[ignore = "long"]
-fn a_sweep_prints_the_same_on_any_number_of_threads() {
+fn sweep_output_is_independent_of_thread_count() {
     let sweep = |jobs| bruit_sim(&["sweep", "--plans", "wide", "--seeds", "0..30", "-j", jobs]);
     let (one, three) = (sweep("1"), sweep("3"));
     assert_eq!(String::from_utf8_lossy(&one.stdout), String::from_utf8_lossy(&three.stdout));
@@ -214,7 +217,7 @@ fn a_sweep_prints_the_same_on_any_number_of_threads() {
 
 #[test]
 #[ignore = "long"]
-fn a_replay_gives_the_same_trace() {
+fn replay_reproduces_trace() {
     let output = bruit_sim(&["replay", "5"]);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(text.contains("second run: identical trace"), "{text}");
@@ -223,45 +226,50 @@ fn a_replay_gives_the_same_trace() {
 
 #[test]
 #[ignore = "long"]
-fn a_printed_plan_is_run_as_its_seed_is() {
+fn saved_plan_replays_like_its_seed() {
     let printed = bruit_sim(&["replay", "11", "--plan"]);
     let file = std::env::temp_dir().join(format!("bruit-sim-plan-{}.json", std::process::id()));
     std::fs::write(&file, &printed.stdout).expect("the file is written");
-    let path = file.to_str().expect("a path of the test's own");
-    let (drawn, read) = (bruit_sim(&["replay", "11"]), bruit_sim(&["replay", "--from", path]));
-    assert_eq!(String::from_utf8_lossy(&drawn.stdout), String::from_utf8_lossy(&read.stdout));
-    assert_eq!(drawn.status.code(), read.status.code());
+    let path = file.to_str().expect("the path is UTF-8");
+
+    let (generated, read) = (bruit_sim(&["replay", "11"]), bruit_sim(&["replay", "--from", path]));
+    assert_eq!(String::from_utf8_lossy(&generated.stdout), String::from_utf8_lossy(&read.stdout));
+    assert_eq!(generated.status.code(), read.status.code());
+
     let text = String::from_utf8(printed.stdout).expect("it is text");
     let mut plan: serde_json::Value = serde_json::from_str(&text).expect("a plan");
     plan["stay_down"] = "n999".into();
     std::fs::write(&file, plan.to_string()).expect("the file is written");
-    refuses(&["replay", "--from", path], "`stay_down` is n999, and must be n1 to n");
+    assert_usage_error(&["replay", "--from", path], "`stay_down` is n999, and must be n1 to n");
     std::fs::remove_file(&file).expect("it was there");
 }
 
 #[test]
-fn a_scenario_is_read_as_editors_and_powershell_save_it() {
-    let file = temporary("saved.toml");
+fn scenario_file_may_use_bom_crlf_or_utf16() {
+    let file = temp_path("saved.toml");
     let text = "name = \"saved\"\nabout = \"Three members.\"\nnodes = 3\nfor = \"5s\"\n";
     let run = |bytes: &[u8]| {
         std::fs::write(&file, bytes).expect("the file is written");
         let output = bruit_sim(&["run", &file]);
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
+
     let expected = run(text.as_bytes());
     assert_eq!(expected.0, Some(0), "{}", expected.1);
-    let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert_eq!(run(marked.as_bytes()), expected);
+
+    let with_bom = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(run(with_bom.as_bytes()), expected);
     assert_eq!(run(&utf16), expected);
+
     std::fs::write(&file, &utf16[2..]).expect("the file is written");
-    refuses(&["run", &file], "save it as UTF-8");
+    assert_usage_error(&["run", &file], "save it as UTF-8");
     std::fs::remove_file(&file).expect("it was there");
 }
 
 #[test]
 #[ignore = "long"]
-fn a_sweep_ends_with_its_coverage_and_may_have_no_limit_of_failures() {
+fn sweep_prints_coverage_and_accepts_unlimited_failures() {
     let output = bruit_sim(&["sweep", "--seeds", "0..6", "--failures", "0"]);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(text.contains("6 seeds, "), "{text}");
@@ -270,6 +278,7 @@ fn a_sweep_ends_with_its_coverage_and_may_have_no_limit_of_failures() {
     {
         assert!(text.contains(part), "{part}: {text}");
     }
+
     let output = bruit_sim(&["sweep", "--seeds", "0..2", "--plans", "basic", "--json"]);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let parsed = text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
@@ -277,8 +286,8 @@ fn a_sweep_ends_with_its_coverage_and_may_have_no_limit_of_failures() {
     assert!(rows.is_some_and(|rows| rows > 100), "{text}");
 }
 
-/// Expects that a member that leaves is held alive, among faults that have no part in that.
-const WRONG: &str = r#"
+/// A scenario that fails because it expects a departed member to be alive. Its other faults are irrelevant.
+const FAILING_SCENARIO: &str = r#"
 name = "wrong"
 about = "It expects a member that has left."
 nodes = 9
@@ -310,64 +319,73 @@ that = { held-alive = "n3" }
 
 #[test]
 #[ignore = "long"]
-fn a_scenario_that_fails_is_shrunk_to_what_it_needs_and_explained() {
-    let (file, small) = (temporary("wrong.toml"), temporary("small.toml"));
-    std::fs::write(&file, WRONG).expect("the file is written");
+fn failing_scenario_is_shrunk_and_explained() {
+    let (file, small) = (temp_path("wrong.toml"), temp_path("small.toml"));
+    std::fs::write(&file, FAILING_SCENARIO).expect("the file is written");
+
     let output = bruit_sim(&["shrink", &file, "--out", &small]);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("\nbefore: 9 members, 3 operations, 1 setting, "), "{text}");
     assert!(text.contains("\nafter:  2 members, 1 operation, "), "{text}");
     assert!(text.contains("nothing more can be removed"), "{text}");
+
     let written = std::fs::read_to_string(&small).expect("it was written");
     assert!(written.contains("op = \"leave\"") && !written.contains("[network"), "{written}");
     assert_eq!(bruit_sim(&["run", &small]).status.code(), Some(1), "it still fails");
+
     let output = bruit_sim(&["explain", &small]);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("  n1    sees n2 leave: n2 reported at "), "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
-    [file, small].iter().for_each(|file| std::fs::remove_file(file).expect("it was there"));
+
+    for path in [file, small] {
+    std::fs::remove_file(path).expect("it was there");
+    }
 }
 
 #[test]
-fn a_run_that_holds_is_not_shrunk() {
+fn passing_run_is_not_shrunk() {
     for command in ["shrink", "explain"] {
         let output = bruit_sim(&[command, "pair"]);
         assert_eq!(output.status.code(), Some(0));
         assert!(String::from_utf8_lossy(&output.stdout).starts_with("all checks passed"));
     }
-    refuses(&["shrink", "nowhere"], "there is no file nowhere");
-    refuses(&["shrink", "nowhere.json"], "nowhere.json");
-    refuses(&["explain", "5", "--limit", "long"], "is not a duration: give a number and");
+    assert_usage_error(&["shrink", "nowhere"], "there is no file nowhere");
+    assert_usage_error(&["shrink", "nowhere.json"], "nowhere.json");
+    assert_usage_error(&["explain", "5", "--limit", "long"], "is not a duration: give a number and");
 }
 
 #[test]
 #[ignore = "long"]
-fn the_parts_of_a_sweep_are_together_what_one_machine_prints() {
+fn merged_shards_equal_unsharded_sweep() {
     let sweep = ["sweep", "--plans", "basic", "--seeds", "0..23", "--failures", "0", "--json"];
     let whole = bruit_sim(&sweep);
-    let parts: Vec<String> = (1..=3).map(|part| temporary(&format!("part-{part}"))).collect();
+    let parts: Vec<String> = (1..=3).map(|part| temp_path(&format!("part-{part}"))).collect();
     for (number, file) in (1..).zip(&parts) {
         let output = bruit_sim(&[&sweep[..], &["--shard", &format!("{number}/3")]].concat());
         std::fs::write(file, output.stdout).expect("the file is written");
     }
-    // In any order.
+
+    // The order of the files must not matter.
     let merged = bruit_sim(&["merge", "--json", &parts[2], &parts[0], &parts[1]]);
     assert_eq!(String::from_utf8_lossy(&merged.stderr), "");
     assert_eq!(String::from_utf8_lossy(&merged.stdout), String::from_utf8_lossy(&whole.stdout));
     assert_eq!(merged.status.code(), whole.status.code());
+
     let text = bruit_sim(&["merge", "--plans", "basic", &parts[0], &parts[1], &parts[2]]);
     assert!(String::from_utf8_lossy(&text.stdout).contains("\n23 seeds, "));
-    refuses(&["merge", &parts[0], &parts[2]], "the seeds 7..15 are missing");
-    refuses(&["merge", &parts[0], &parts[0]], "appears twice");
-    refuses(&["sweep", "--shard", "4/3"], "use for example 1/8");
+
+    assert_usage_error(&["merge", &parts[0], &parts[2]], "the seeds 7..15 are missing");
+    assert_usage_error(&["merge", &parts[0], &parts[0]], "appears twice");
+    assert_usage_error(&["sweep", "--shard", "4/3"], "use for example 1/8");
     parts.iter().for_each(|file| std::fs::remove_file(file).expect("it was there"));
 }
 
 #[test]
 #[ignore = "long"]
-fn json_is_one_object_a_line() {
+fn json_output_has_one_object_per_line() {
     let output = bruit_sim(&["run", "one-way", "--json"]);
     let text = String::from_utf8(output.stdout).expect("it is text");
     let objects = text.lines().map(serde_json::from_str::<serde_json::Value>);
@@ -377,33 +395,37 @@ fn json_is_one_object_a_line() {
 
 #[test]
 #[ignore = "long"]
-fn a_paper_prints_a_table_or_numbers_and_draws_its_figure() {
+fn paper_command_outputs_table_json_and_svg() {
     let figure = std::env::temp_dir().join(format!("bruit-sim-{}.svg", std::process::id()));
-    let path = figure.to_str().expect("a path of the test's own");
+    let path = figure.to_str().expect("the path is UTF-8");
     let small = ["paper", "bimodal", "--members", "8", "--broadcasts", "16", "--svg", path];
     let table = bruit_sim(&small);
     assert!(String::from_utf8_lossy(&table.stdout).contains("3 rounds alone"));
+
     let svg = std::fs::read_to_string(&figure).expect("the figure was written");
     std::fs::remove_file(&figure).expect("it was there");
     assert!(svg.contains("recurrence"));
+
     let output = bruit_sim(&["paper", "bimodal", "--members", "8", "--broadcasts", "16", "--json"]);
     let numbers: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one object");
     assert_eq!(numbers["rows"].as_array().map(Vec::len), Some(3));
-    refuses(&["paper", "rapid", "--json"], "no numbers");
-    refuses(&["paper", "broadcast", "--svg", "nowhere.svg"], "no figure");
-    refuses(&["paper", "nothing"], "there are lifeguard");
+
+    assert_usage_error(&["paper", "rapid", "--json"], "no numbers");
+    assert_usage_error(&["paper", "broadcast", "--svg", "nowhere.svg"], "no figure");
+    assert_usage_error(&["paper", "nothing"], "there are lifeguard");
 }
 
 #[test]
 #[ignore = "long"]
 fn data_crosses_a_healed_partition_within_three_seconds() {
-    let (text, file) = (include_str!("../scenarios/heal.toml"), temporary("heal.toml"));
+    let (text, file) = (include_str!("../scenarios/heal.toml"), temp_path("heal.toml"));
     for nodes in [32, 128] {
         // Each member marks the other half down.
         let text = text.replace("false_downs_max = 1000", &format!("false_downs_max = {}", nodes * nodes));
         let text = text.replace("nodes = 32", &format!("nodes = {nodes}"));
         std::fs::write(&file, text.replace("n1..n16", &format!("n1..n{}", nodes / 2)))
             .expect("it is written");
+
         let output = bruit_sim(&["run", &file]);
         assert!(output.status.success(), "{nodes} members: {}", String::from_utf8_lossy(&output.stdout));
     }

@@ -1,4 +1,4 @@
-//! The report as a user meets it: the command writes a page, and a browser shows it.
+//! End-to-end tests of the HTML report: the command writes a page, and a headless browser renders it.
 
 // The test that the playground page shows.
 #[rustfmt::skip]
@@ -28,21 +28,23 @@ that = { not-alive = "n3" }
 "#;
 
 fn bruit_sim(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_bruit-sim")).args(arguments).output().expect("it is built")
+    Command::new(env!("CARGO_BIN_EXE_bruit-sim")).args(arguments).output().expect("the binary runs")
 }
 
-fn temporary(name: &str) -> PathBuf {
+fn temp_path(name: &str) -> PathBuf {
     std::env::temp_dir().join(format!("bruit-{}-{name}", std::process::id()))
 }
 
 /// Runs a scenario, which must exit with `code`, and returns its page.
 fn page(name: &str, text: &str, code: i32) -> String {
-    let scenario = temporary(&format!("{name}.toml"));
-    let file = temporary(&format!("{name}.html"));
+    let scenario = temp_path(&format!("{name}.toml"));
+    let file = temp_path(&format!("{name}.html"));
     std::fs::write(&scenario, text).expect("written");
+
     let path = |path: &PathBuf| path.to_str().expect("it is text").to_owned();
     let output = bruit_sim(&["run", &path(&scenario), "--report", &path(&file)]);
     assert_eq!(output.status.code(), Some(code), "{output:?}");
+
     let page = std::fs::read_to_string(&file).expect("the page was written");
     [scenario, file].iter().for_each(|path| std::fs::remove_file(path).expect("it was there"));
     page
@@ -50,8 +52,8 @@ fn page(name: &str, text: &str, code: i32) -> String {
 
 #[test]
 #[ignore = "long"]
-fn a_seed_that_is_run_again_has_a_report_too() {
-    let file = temporary("replay.html");
+fn replay_writes_report() {
+    let file = temp_path("replay.html");
     let output = bruit_sim(&["replay", "5", "--report", file.to_str().expect("it is text")]);
     assert!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");
     let page = std::fs::read_to_string(&file).expect("the page was written");
@@ -60,30 +62,33 @@ fn a_seed_that_is_run_again_has_a_report_too() {
 }
 
 #[test]
-fn a_run_that_the_page_cannot_show_is_refused_at_once() {
-    let file = temporary("large.html");
+fn oversized_or_unwritable_report_is_rejected() {
+    let file = temp_path("large.html");
     let path = file.to_str().expect("it is text");
     let output = bruit_sim(&["run", "tour", "--nodes", "1001", "--report", path]);
     assert_eq!(output.status.code(), Some(3));
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(text.contains("at most 1000 members, and 1001 start"), "{text}");
     assert!(!file.exists(), "no empty file is left");
+
     let output = bruit_sim(&["run", "tour", "--report", "nowhere/run.html"]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write nowhere/run.html: "));
 }
 
-/// What a browser makes of a page; `None` if there is no browser.
-fn shown(name: &str, page: &str) -> Option<String> {
-    let file = temporary(&format!("{name}-shown.html"));
-    let profile = temporary(&format!("{name}-profile"));
+/// Returns the DOM of a page after its scripts have run, or `None` if no browser is installed.
+fn render_in_browser(name: &str, page: &str) -> Option<String> {
+    let file = temp_path(&format!("{name}-shown.html"));
+    let profile = temp_path(&format!("{name}-profile"));
     std::fs::write(&file, page).expect("written");
+
     let mut arguments = vec!["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"];
     arguments.extend(["--disable-background-networking", "--disable-component-update", "--disable-sync"]);
     #[cfg(target_os = "linux")]
-    if std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").expect("it runs")) == 0 {
-        // Chromium does not start for root otherwise.
+    if std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").expect("procfs is mounted")) == 0 {
+        // Chromium refuses to run as root without this flag.
         arguments.push("--no-sandbox");
     }
+
     let run = |browser: &&str| {
         let mut command = Command::new(browser);
         command.args(&arguments).arg(format!("--user-data-dir={}", profile.display()));
@@ -93,16 +98,20 @@ fn shown(name: &str, page: &str) -> Option<String> {
             output => Some(output.expect("the browser starts")),
         }
     };
+
     let output = ["chromium", "chromium-browser", "google-chrome", "chrome"].iter().find_map(run);
     std::fs::remove_file(&file).expect("it was there");
     let _ = std::fs::remove_dir_all(&profile);
+
+    let may_skip = std::env::var_os("BRUIT_NO_SKIP").is_none();
+    assert!(output.is_some() || may_skip, "BRUIT_NO_SKIP is set, but no browser is on the PATH");
     output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[test]
-fn a_browser_shows_the_failure_and_answers_keys_and_clicks() {
-    // The last element tells what happens when a user does something.
-    let user = r##"<script>
+fn report_shows_failure_and_handles_keys_and_clicks() {
+    // This script simulates user input and writes each result to an `<output>` element.
+    let script = r##"<script>
         const tell = (id) => { const text = detail.textContent; html(document.body, "output", text, { id }); };
         window.onerror = (error) => html(document.body, "output", error, { id: "error" });
         tell("first");
@@ -110,20 +119,22 @@ fn a_browser_shows_the_failure_and_answers_keys_and_clicks() {
         press("f"); press("ArrowDown"); tell("moved");
         detail.querySelector("[data-datagram]").click(); tell("datagram");
     </script></body>"##;
-    let Some(shown) = shown("late", &page("late", SCENARIO, 1).replace("</body>", user)) else {
+    let Some(dom) = render_in_browser("late", &page("late", SCENARIO, 1).replace("</body>", script)) else {
         return eprintln!("skipped: neither chromium nor google-chrome is on the PATH");
     };
-    let told = |id: &str| {
+
+    let output_of = |id: &str| {
         let (_, rest) =
-            shown.split_once(&format!("<output id=\"{id}\">")).unwrap_or_else(|| panic!("{id}: {shown}"));
-        rest.split_once("</output>").expect("it ends").0
+            dom.split_once(&format!("<output id=\"{id}\">")).unwrap_or_else(|| panic!("{id}: {dom}"));
+        rest.split_once("</output>").expect("the element is closed").0
     };
-    assert!(!shown.contains("<output id=\"error\""), "{}", told("error"));
-    assert!(shown.contains("✗ expect failed at 11.0"), "the verdict stands at the top");
-    assert!(told("first").starts_with("n1 at 11.0"), "{}", told("first"));
-    assert!(told("moved").starts_with("n2 at 11.0"), "{}", told("moved"));
-    assert!(told("moved").contains("Gone, but still seen as alive: n3"), "{}", told("moved"));
-    assert!(told("datagram").contains("Its past") && told("datagram").contains("Its future"));
+
+    assert!(!dom.contains("<output id=\"error\""), "{}", output_of("error"));
+    assert!(dom.contains("✗ expect failed at 11.0"), "the verdict is at the top");
+    assert!(output_of("first").starts_with("n1 at 11.0"), "{}", output_of("first"));
+    assert!(output_of("moved").starts_with("n2 at 11.0"), "{}", output_of("moved"));
+    assert!(output_of("moved").contains("Gone, but still seen as alive: n3"), "{}", output_of("moved"));
+    assert!(output_of("datagram").contains("Its past") && output_of("datagram").contains("Its future"));
 }
 
 /// The holder of a lock and of some shards is isolated, and the others take over.
@@ -145,8 +156,8 @@ step = [
 "#;
 
 #[test]
-fn a_browser_shows_holders_and_a_detected_partition() {
-    let user = r#"<script>
+fn report_shows_holders_and_detected_partition() {
+    let script = r#"<script>
         const tell = (text) => html(document.body, "output", text);
         const box = map.getBoundingClientRect();
         const place = { clientX: box.left + x(18e6), clientY: box.top + tracks[0].y + 5 };
@@ -156,11 +167,11 @@ fn a_browser_shows_holders_and_a_detected_partition() {
         tell(detail.textContent);
         tell(`${document.images.length} images, ${overlaps.length} overlaps, ${run.wrong.at(-1)} outdated`);
     </script></body>"#;
-    let Some(shown) = shown("takeover", &page("takeover", TAKEOVER, 0).replace("</body>", user)) else {
+    let Some(dom) = render_in_browser("takeover", &page("takeover", TAKEOVER, 0).replace("</body>", script)) else {
         return eprintln!("skipped: neither chromium nor google-chrome is on the PATH");
     };
 
-    let outputs: Vec<&str> = shown.split("<output>").skip(1).collect();
+    let outputs: Vec<&str> = dom.split("<output>").skip(1).collect();
     let [lock, member, counts] = outputs[..] else { panic!("the script failed after {outputs:?}") };
     assert!(lock.starts_with("lock \"&lt;/script&gt;") && lock.contains("Held by n1."), "{lock}");
     assert!(lock.contains("to 45.000 s: n2, token"), "{lock}");

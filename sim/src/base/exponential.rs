@@ -1,5 +1,5 @@
-//! Exponential random numbers, drawn with an integer table of the logarithm, so that they are the same on machines whose `ln`
-//! differs.
+//! Samples the exponential distribution with an integer table of the logarithm, because the floating-point
+//! `ln` differs between platforms.
 
 const STEPS: usize = 256;
 /// 2³² · ln 2.
@@ -12,6 +12,7 @@ const fn minus_ln(step: usize) -> u64 {
     if step == STEPS {
         return 0;
     }
+
     let mut x = ((STEPS + step) as u64) << 22;
     let mut log2 = 0_u64;
     let mut bit = 1_u64 << 31;
@@ -23,13 +24,14 @@ const fn minus_ln(step: usize) -> u64 {
         }
         bit >>= 1;
     }
-    let missing = (1_u64 << 32) - log2;
-    fixed(missing, LN_2)
+
+    let minus_log2 = (1_u64 << 32) - log2;
+    mul_fixed(minus_log2, LN_2)
 }
 
-/// `a · b / 2³²`, for results of 64 bits.
+/// Returns the fixed-point product `a · b / 2³²`, which must fit in 64 bits.
 #[expect(clippy::cast_possible_truncation, reason = "the result fits for every caller")]
-const fn fixed(a: u64, b: u64) -> u64 {
+const fn mul_fixed(a: u64, b: u64) -> u64 {
     ((a as u128 * b as u128) >> 32) as u64
 }
 
@@ -43,17 +45,19 @@ const fn table() -> [u64; STEPS + 1] {
     table
 }
 
-/// `mean · −ln(u)`, u the draw as a number in (0, 1].
-pub(super) fn exponential(draw: u64, mean: u64) -> u64 {
-    let halvings = draw.leading_zeros().min(63);
-    let mantissa = draw << halvings;
+/// Returns `mean · −ln(u)`, where `u` is `bits` scaled to the interval (0, 1].
+pub(super) fn exponential(bits: u64, mean: u64) -> u64 {
+    let halvings = bits.leading_zeros().min(63);
+    let mantissa = bits << halvings;
     let position = (mantissa << 1) >> 1;
     let step = usize::try_from((position >> 55) & 0xff).expect("eight bits");
-    let part = (position >> 23) & 0xffff_ffff;
+    let fraction = (position >> 23) & 0xffff_ffff;
+
+    // Interpolate linearly between two table entries.
     let (high, low) = (TABLE[step], TABLE[step + 1]);
-    let within = high - fixed(high - low, part);
-    let minus_ln = u64::from(halvings) * LN_2 + within;
-    fixed(minus_ln, mean)
+    let interpolated = high - mul_fixed(high - low, fraction);
+    let minus_ln = u64::from(halvings) * LN_2 + interpolated;
+    mul_fixed(minus_ln, mean)
 }
 
 #[cfg(test)]
@@ -62,7 +66,7 @@ mod tests {
     use crate::base::Random;
 
     #[test]
-    fn the_table_matches_the_logarithm() {
+    fn table_matches_floating_point_logarithm() {
         for (step, &value) in TABLE.iter().enumerate() {
             let exact = -(0.5 + step as f64 / 512.0).ln() * 4_294_967_296.0;
             assert!((value as f64 - exact).abs() < 16.0, "step {step}: {value} for {exact}");
@@ -70,14 +74,16 @@ mod tests {
     }
 
     #[test]
-    fn exponential_draws_have_the_right_mean_and_quantiles() {
+    fn samples_have_expected_mean_and_quantiles() {
         let (mut random, mean, n) = (Random::new(3, 100, 0), 1_000_000_u64, 200_000_u32);
-        let draws: Vec<u64> = (0..n).map(|_| exponential(random.next_u64(), mean)).collect();
-        let average = draws.iter().sum::<u64>() as f64 / f64::from(n);
+        let samples: Vec<u64> = (0..n).map(|_| exponential(random.next_u64(), mean)).collect();
+
+        let average = samples.iter().sum::<u64>() as f64 / f64::from(n);
         let sigma = mean as f64 / f64::from(n).sqrt();
         assert!((average - mean as f64).abs() < 4.0 * sigma, "mean {average}");
+
         for (quantile, factor) in [0.5, 0.9, 0.99].map(|q: f64| (q, -(1.0 - q).ln())) {
-            let below = draws.iter().filter(|&&draw| (draw as f64) < mean as f64 * factor).count() as f64;
+            let below = samples.iter().filter(|&&sample| (sample as f64) < mean as f64 * factor).count() as f64;
             let expected = f64::from(n) * quantile;
             let sigma = (expected * (1.0 - quantile)).sqrt();
             assert!((below - expected).abs() < 4.0 * sigma, "quantile {quantile}: {below} of {expected}");

@@ -1,8 +1,8 @@
 //! The trace hash: a fast hash over 64-bit words (multiply and fold) that is chained over all events of a run and
 //! recorded at the end of each simulated second.
 //!
-//! The hash tells traces apart; it is not cryptographic. Bytes are read as little-endian and lengths as 64 bits, so the
-//! value is the same on every machine.
+//! The hash is not cryptographic. Bytes are read as little-endian and lengths as 64 bits, so the value is the
+//! same on every platform.
 
 use bruit_core::Time;
 
@@ -30,6 +30,7 @@ pub(crate) fn of_bytes(bytes: &[u8]) -> u64 {
         let (low, high) = pair.split_at(8);
         state = fold(word(low) ^ state, word(high) ^ K1);
     }
+
     if !rest.is_empty() {
         let mut last = [0; 16];
         last[..rest.len()].copy_from_slice(rest);
@@ -49,19 +50,19 @@ const SECOND: u64 = 1_000_000_000;
 pub struct TraceHash {
     state: u64,
     seconds: Vec<u64>,
-    boundary: u64,
+    next_checkpoint: u64,
 }
 
 impl TraceHash {
     pub(crate) const fn new(seed: u64) -> Self {
-        Self { state: mix(seed, K1), seconds: Vec::new(), boundary: SECOND }
+        Self { state: mix(seed, K1), seconds: Vec::new(), next_checkpoint: SECOND }
     }
 
     /// Records the hash for every second that has ended by `now`.
     pub(crate) fn advance(&mut self, now: Time) {
-        while now.as_nanos() >= self.boundary {
+        while now.as_nanos() >= self.next_checkpoint {
             self.seconds.push(self.state);
-            self.boundary += SECOND;
+            self.next_checkpoint += SECOND;
         }
     }
 
@@ -94,12 +95,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_depends_on_every_byte_and_on_the_length() {
+    fn hash_depends_on_every_byte_and_on_length() {
         let bytes = [3; 40];
         let whole = of_bytes(&bytes);
         assert_eq!(whole, of_bytes(&bytes));
         assert_ne!(whole, of_bytes(&bytes[..39]));
         assert_ne!(of_bytes(&[0; 3]), of_bytes(&[0; 4]));
+
         for i in 0..bytes.len() {
             let mut other = bytes;
             other[i] ^= 1;
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_differing_second_is_found() {
+    fn diverges_returns_first_differing_second() {
         let (mut a, mut b) = (TraceHash::new(1), TraceHash::new(1));
         for second in 1..=5 {
             a.add(second);
@@ -116,6 +118,7 @@ mod tests {
             a.advance(Time::from_secs(second));
             b.advance(Time::from_secs(second));
         }
+
         assert_eq!(a.diverges(&b), Some(2));
         assert_eq!(a.diverges(&a.clone()), None);
     }

@@ -1,4 +1,4 @@
-//! A hash map without iteration, so that the order of a hash table can never reach a trace.
+//! A hash map without iteration, so that its internal order cannot affect a trace.
 
 use core::hash::{BuildHasherDefault, Hash, Hasher};
 use std::collections::HashMap;
@@ -24,7 +24,7 @@ impl<K: Eq + Hash, V> Lookup<K, V> {
         self.0.insert(key, value);
     }
 
-    /// The value of the key. A key that is missing is inserted with `value` first.
+    /// Returns the value for `key`, after inserting `value` if the key is absent.
     pub(crate) fn entry(&mut self, key: K, value: V) -> &mut V {
         self.0.entry(key).or_insert(value)
     }
@@ -34,7 +34,7 @@ impl<K: Eq + Hash, V> Lookup<K, V> {
     }
 }
 
-/// The hasher of [`Lookup`], made for keys of a few words.
+/// The hasher of [`Lookup`], optimised for keys of a few machine words.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WordHasher(u64);
 

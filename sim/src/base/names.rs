@@ -1,5 +1,5 @@
-//! The numbers of processes, and how scenarios and plans write them: `"n5"` for one process, `"n1..n16, n20"` for a
-//! group, where both ends of a range belong to it.
+//! Process indices and their syntax in scenarios and plans: `"n5"` for one process, and `"n1..n16, n20"` for
+//! a group. Ranges are inclusive.
 
 use core::fmt;
 
@@ -36,16 +36,16 @@ impl fmt::Display for Index {
     }
 }
 
-/// Reads the name of one process, such as `n5`.
+/// Parses a process name such as `n5`.
 pub(crate) fn parse(text: &str) -> Option<Index> {
     let number: u32 = text.trim().strip_prefix('n')?.parse().ok()?;
     number.checked_sub(1).map(Index)
 }
 
-/// The highest number that a group may name, so that a typing error cannot fill the memory.
+/// The highest process number in a group, so that a typo in a range cannot exhaust memory.
 const GROUP_MAX: u32 = 1 << 20;
 
-/// Reads a group such as `n1..n16, n20`. An empty text is an empty group; `None` if the text is not a group.
+/// Parses a group such as `n1..n16, n20`. An empty string is an empty group.
 pub(crate) fn parse_group(text: &str) -> Option<Vec<Index>> {
     let mut group = Vec::new();
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
@@ -59,7 +59,7 @@ pub(crate) fn parse_group(text: &str) -> Option<Vec<Index>> {
     Some(group)
 }
 
-/// Writes a group, consecutive numbers as a range.
+/// Formats a group, and abbreviates consecutive indices as ranges.
 pub(crate) fn print_group(group: &[Index]) -> String {
     let mut parts = Vec::new();
     let mut rest = group;
@@ -87,23 +87,23 @@ impl<'de> Deserialize<'de> for Index {
     }
 }
 
-fn group_of<E: Error>(text: &str) -> Result<Vec<Index>, E> {
-    let limit = format!(
+fn parse_group_or_error<E: Error>(text: &str) -> Result<Vec<Index>, E> {
+    let message = format!(
         "`{text}` is not a group; use processes and ranges such as `n1..n16, n20`, up to n{GROUP_MAX}"
     );
-    parse_group(text).ok_or_else(|| E::custom(limit))
+    parse_group(text).ok_or_else(|| E::custom(message))
 }
 
-/// Serializes a group as one text.
+/// Serializes a group as one string.
 pub(crate) mod group {
-    use super::{Deserialize, Deserializer, Index, Serializer, group_of, print_group};
+    use super::{Deserialize, Deserializer, Index, Serializer, parse_group_or_error, print_group};
 
     pub(crate) fn serialize<S: Serializer>(group: &[Index], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&print_group(group))
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Index>, D::Error> {
-        group_of(&String::deserialize(deserializer)?)
+        parse_group_or_error(&String::deserialize(deserializer)?)
     }
 }
 
@@ -117,14 +117,14 @@ pub(crate) fn set_or_list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     }
 
     match Members::deserialize(deserializer)? {
-        Members::Set(text) => group_of(&text),
+        Members::Set(text) => parse_group_or_error(&text),
         Members::List(members) => Ok(members),
     }
 }
 
-/// Serializes several groups as a list of texts.
+/// Serializes several groups as a list of strings.
 pub(crate) mod groups {
-    use super::{Deserialize, Deserializer, Index, Serializer, group_of, print_group};
+    use super::{Deserialize, Deserializer, Index, Serializer, parse_group_or_error, print_group};
 
     pub(crate) fn serialize<S: Serializer>(groups: &[Vec<Index>], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(groups.iter().map(|group| print_group(group)))
@@ -133,7 +133,7 @@ pub(crate) mod groups {
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Vec<Vec<Index>>, D::Error> {
-        Vec::<String>::deserialize(deserializer)?.iter().map(|text| group_of(text)).collect()
+        Vec::<String>::deserialize(deserializer)?.iter().map(|text| parse_group_or_error(text)).collect()
     }
 }
 
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_printed_group_parses_to_itself() {
+    fn group_syntax_round_trips() {
         for text in ["n1", "n1..n3", "n1..n3, n7", ""] {
             assert_eq!(parse_group(text).map(|group| print_group(&group)).as_deref(), Some(text));
         }

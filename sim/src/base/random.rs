@@ -1,7 +1,7 @@
 //! Seeded randomness: ChaCha8, of which only `next_u64` is used, with a separate stream for each purpose and node. The
 //! key of a stream is the hash of the seed, the purpose and a number.
 //!
-//! Streams share no draws. One more node, check or trace line therefore does not change what the others draw.
+//! Streams are independent, so adding a node, a check or a trace line does not change any other stream.
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng};
@@ -74,7 +74,7 @@ impl Random {
 
     /// Returns a position in a sequence of `len` items, or zero if the sequence is empty.
     pub fn position(&mut self, len: usize) -> usize {
-        usize::try_from(self.below(len as u64)).expect("below a length")
+        usize::try_from(self.below(len as u64)).expect("the value is less than a usize")
     }
 
     /// Returns true with a probability of `ppm` parts per million.
@@ -109,12 +109,12 @@ impl Random {
     }
 }
 
-/// Scales a 64-bit draw to a number below `bound`: `draw / 2^64 * bound`, rounded down.
-pub(crate) const fn scale(draw: u64, bound: u64) -> u64 {
-    ((draw as u128 * bound as u128) >> 64) as u64
+/// Scales 64 random bits to a number below `bound`: `bits / 2^64 * bound`, rounded down.
+pub(crate) const fn scale(bits: u64, bound: u64) -> u64 {
+    ((bits as u128 * bound as u128) >> 64) as u64
 }
 
-/// The streams of all nodes for one purpose. Each is created when it is first used.
+/// One lazily created stream per node, all for the same purpose.
 #[derive(Clone, Debug)]
 pub(crate) struct Streams {
     seed: u64,
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_repeat_and_differ_by_purpose_and_number() {
+    fn streams_are_deterministic_and_differ_by_purpose_and_number() {
         let draw = |purpose, number| Random::of(1, purpose, number).next_u64();
         assert_eq!(draw(Purpose::Delay, 0), draw(Purpose::Delay, 0));
         assert_ne!(draw(Purpose::Delay, 0), draw(Purpose::Delay, 1));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn draws_stay_within_their_bounds() {
+    fn random_numbers_stay_within_bounds() {
         let mut random = Random::new(7, 100, 0);
         assert!((0..1_000).all(|_| (5..=7).contains(&random.between(5, 7))));
         assert!((0..1_000).all(|_| random.below(3) < 3));

@@ -34,7 +34,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     duration(&String::deserialize(deserializer)?).map_err(D::Error::custom)
 }
 
-/// Serializes a duration that may be missing.
+/// Serializes an optional duration.
 pub(crate) mod option {
     use core::time::Duration;
 
@@ -44,7 +44,7 @@ pub(crate) mod option {
     #[serde(transparent)]
     struct Span(#[serde(with = "crate::base::span")] Duration);
 
-    #[expect(clippy::ref_option, reason = "the shape that serde asks for")]
+    #[expect(clippy::ref_option, reason = "serde requires this signature")]
     pub(crate) fn serialize<S: Serializer>(
         span: &Option<Duration>,
         serializer: S,
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_printed_duration_parses_to_itself() {
+    fn duration_syntax_round_trips() {
         for (text, nanos) in
             [("1.5s", 1_500_000_000), ("200ms", 200_000_000), ("2m", 120_000_000_000), ("0s", 0)]
         {

@@ -31,7 +31,7 @@ fn sources() -> Vec<(PathBuf, String)> {
 /// detected.
 fn has_bad_history(source: &str, id: &str) -> bool {
     let tests = source.find("#[cfg(test)]\nmod tests").map_or(source, |start| &source[start..]);
-    let found = ["_is_detected", "_are_detected", "_is_found"].iter().any(|marker| tests.contains(marker));
+    let found = ["_is_detected", "_are_detected"].iter().any(|marker| tests.contains(marker));
     found && tests.contains(&format!("\"{id}\""))
 }
 

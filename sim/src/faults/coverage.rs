@@ -11,7 +11,7 @@ use super::{Field, Kind, Plan};
 use crate::kernel::Op;
 use crate::network::DropReason;
 
-/// The operations of `check`, the shrinker and scenarios. Their rows would look like gaps in a sweep.
+/// Operations that only `check`, the shrinker and scenarios use. Their rows would look like coverage gaps.
 const OPS_WITHOUT_ROW: [&str; 3] = ["request", "lose", "expect"];
 
 /// Coverage counts, summed over all seeds.
@@ -128,9 +128,10 @@ impl Coverage {
         let ops = Op::ALL_NAMES.iter().copied().filter(|name| !OPS_WITHOUT_ROW.contains(name));
         let ops = ops.map(|name| (Section::Op, name.to_owned()));
         let settings = Field::ALL.into_iter().map(|field| (Section::Setting, field.name().to_owned()));
-        let none = crate::kernel::Applied::default();
-        let effects: Vec<_> = none.counters().map(|(name, _)| (Section::Effect, name.to_owned())).collect();
+        let zero = crate::kernel::Applied::default();
+        let effects: Vec<_> = zero.counters().map(|(name, _)| (Section::Effect, name.to_owned())).collect();
         let drops = DropReason::ALL.into_iter().map(|reason| (Section::Drop, reason.to_string()));
+
         kinds.chain(ops).chain(settings).chain(effects).chain(drops).map(|key| {
             let Count { plans, seeds, total } = self.counts.get(&key).copied().unwrap_or_default();
             let (section, name) = key;
@@ -146,20 +147,22 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn a_table_has_every_row_and_counts_what_a_run_did() {
+    fn table_has_all_rows_and_sums_merged_runs() {
         let plan = Plan::draw(5);
         let mut coverage = Coverage::default();
         let empty: Vec<Row> = coverage.rows().collect();
+
         coverage.add(&plan, &trial::run(&plan, Vec::new()));
         let twice = coverage.clone();
         coverage.merge(&twice);
+
         let rows: Vec<Row> = coverage.rows().collect();
         assert_eq!(coverage.seeds(), 2);
         assert_eq!(rows.len(), empty.len());
         assert!(empty.iter().all(|row| row.total == 0));
         for row in rows.iter().filter(|row| row.section == Section::Kind) {
-            let has = plan.kinds.iter().any(|kind| kind.name() == row.name);
-            assert_eq!(row.plans, if has { 2 } else { 0 }, "{}", row.name);
+            let is_planned = plan.kinds.iter().any(|kind| kind.name() == row.name);
+            assert_eq!(row.plans, if is_planned { 2 } else { 0 }, "{}", row.name);
         }
     }
 

@@ -1,6 +1,6 @@
-//! Drawing the faults of a basic plan. The basic plan of a seed is frozen, so that seeds that failed once can be run again.
+//! Generates basic plans. A seed's basic plan is frozen, so that a failing seed stays reproducible.
 
-#![expect(clippy::wildcard_enum_match_arm, reason = "basic plans know a few of the kinds")]
+#![expect(clippy::wildcard_enum_match_arm, reason = "basic plans use only some fault kinds")]
 
 use core::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::network::{Flap, Gray, InFlight, Link, Loss, NetworkConfig, Partition,
 use crate::process::{Epochs, WallClock};
 
 /// The time before the first fault, in which the cluster can form.
-pub(super) const QUIET: Duration = Duration::from_secs(3);
+pub(super) const WARM_UP: Duration = Duration::from_secs(3);
 
-/// The number of draws of a process and a time, until one is found at which the process is idle.
-const TRIES: u32 = 32;
-/// The number of cuts of each kind in a plan that has the kind.
-const CUTS: u32 = 4;
+/// The number of attempts to find a process and a time without another fault.
+const ATTEMPTS: u32 = 32;
+/// The number of partitions that a plan has for each of its partition kinds.
+const PARTITIONS_PER_KIND: u32 = 4;
 
 /// A plan that is being generated.
 pub(super) struct PlanBuilder {
@@ -27,42 +27,47 @@ pub(super) struct PlanBuilder {
     pub(super) safety: Duration,
     pub(super) stay_down: Vec<Index>,
     pub(super) acts: Vec<Act>,
-    /// The times at which a process is down or paused. Other faults of the process would have no effect then (check CS9).
-    pub(super) busy: Vec<(Index, Duration, Duration)>,
+    /// The intervals in which a process is down or paused, so that another fault would have no effect on it
+    /// (check CS9).
+    pub(super) reserved: Vec<(Index, Duration, Duration)>,
 }
 
-/// Draws the basic plan of a seed.
+/// Generates the basic plan of a seed.
 pub(super) fn basic(seed: u64) -> Plan {
     let (mut plan, _) = plan(seed, |_| true);
     plan.acts.sort_by_key(|act| act.at);
     plan
 }
 
-/// Draws the basic plan of a seed with those of its kinds of fault that `keeps` accepts. Its acts are not in order yet, and
-/// more can be drawn.
-pub(super) fn plan(seed: u64, mut keeps: impl FnMut(Kind) -> bool) -> (Plan, PlanBuilder) {
+/// Generates the basic plan of a seed, with only the fault kinds that `is_allowed` accepts. The acts are not yet
+/// sorted, and the returned builder can add more.
+pub(super) fn plan(seed: u64, mut is_allowed: impl FnMut(Kind) -> bool) -> (Plan, PlanBuilder) {
     let mut random = Random::of(seed, Purpose::Plan, 0);
     let preset = if random.chance(300_000) { Preset::Local } else { Preset::Lan };
     let nodes = if random.chance(100_000) { random.between(17, 32) } else { random.between(3, 12) };
     let safety = Duration::from_secs(random.between(20, 60));
+
     let density = random.between(100_000, 600_000);
-    let chance = u32::try_from(density).expect("below a million");
+    let chance = u32::try_from(density).expect("the value is small");
     let mut kinds: Vec<Kind> =
         Kind::BASIC.into_iter().filter(|kind| random.chance(likelihood(*kind, chance))).collect();
     if kinds.contains(&Kind::Bursts) {
         kinds.retain(|kind| *kind != Kind::Loss);
     }
-    kinds.retain(|kind| keeps(*kind));
-    let nodes = u32::try_from(nodes).expect("a few");
-    let mut drawing =
-        PlanBuilder { random, nodes, safety, stay_down: Vec::new(), acts: Vec::new(), busy: Vec::new() };
-    let network = NetworkConfig::uniform(drawing.link(&kinds));
-    // Crashes are drawn last, because other faults have no effect on a member that stays down.
+    kinds.retain(|kind| is_allowed(*kind));
+
+    let nodes = u32::try_from(nodes).expect("the value is small");
+    let mut builder =
+        PlanBuilder { random, nodes, safety, stay_down: Vec::new(), acts: Vec::new(), reserved: Vec::new() };
+    let network = NetworkConfig::uniform(builder.link(&kinds));
+    // Generate crashes last, because other faults have no effect on a member that stays down.
     let (crashes, others): (Vec<Kind>, Vec<Kind>) = kinds.iter().partition(|kind| **kind == Kind::Crashes);
-    others.into_iter().chain(crashes).for_each(|kind| drawing.acts_of(kind));
-    let Workload { settings: broadcast, zones, acts: broadcasts } = workload::draw(seed, nodes, safety);
-    let (stay_down, mut acts) = (drawing.stay_down.clone(), drawing.acts.clone());
+    others.into_iter().chain(crashes).for_each(|kind| builder.add_acts(kind));
+
+    let Workload { settings: broadcast, zones, acts: broadcasts } = workload::generate(seed, nodes, safety);
+    let (stay_down, mut acts) = (builder.stay_down.clone(), builder.acts.clone());
     acts.extend(broadcasts);
+
     let (settings, epochs) = (Vec::new(), Epochs::Boots);
     let plan = Plan {
         seed,
@@ -78,7 +83,7 @@ pub(super) fn plan(seed: u64, mut keeps: impl FnMut(Kind) -> bool) -> (Plan, Pla
         stay_down,
         acts,
     };
-    (plan, drawing)
+    (plan, builder)
 }
 
 pub(super) const fn likelihood(kind: Kind, chance: u32) -> u32 {
@@ -91,7 +96,7 @@ pub(super) const fn likelihood(kind: Kind, chance: u32) -> u32 {
 
 impl PlanBuilder {
     pub(super) fn ppm(&mut self, low: u64, high: u64) -> u32 {
-        u32::try_from(self.random.between(low, high)).expect("at most a million")
+        u32::try_from(self.random.between(low, high)).expect("the value is small")
     }
 
     pub(super) fn link(&mut self, kinds: &[Kind]) -> Link {
@@ -100,7 +105,7 @@ impl PlanBuilder {
             match kind {
                 Kind::Loss => link.loss = Loss::Independent { ppm: self.ppm(20_000, 250_000) },
                 Kind::Bursts => {
-                    let mean_burst = u32::try_from(self.random.between(2, 6)).expect("a few");
+                    let mean_burst = u32::try_from(self.random.between(2, 6)).expect("the value is small");
                     link.loss = Loss::Bursts { ppm: self.ppm(100_000, 180_000), mean_burst };
                 }
                 Kind::Duplicates => link.duplicate_ppm = self.ppm(50_000, 300_000),
@@ -119,8 +124,8 @@ impl PlanBuilder {
         Index::new(self.random.position(self.nodes as usize))
     }
 
-    /// A random group of processes: at least one, and not all.
-    pub(super) fn some(&mut self) -> Vec<Index> {
+    /// Picks a non-empty proper subset of the processes.
+    pub(super) fn random_group(&mut self) -> Vec<Index> {
         let mut nodes: Vec<Index> = (0..self.nodes).map(Index).collect();
         self.random.shuffle(&mut nodes);
         nodes.truncate(1 + self.random.position(self.nodes as usize - 1));
@@ -128,40 +133,40 @@ impl PlanBuilder {
         nodes
     }
 
-    /// A time for something that lasts this long, so that it begins and ends within the safety phase.
-    pub(super) fn moment(&mut self, lasts: Duration) -> Duration {
-        let room = self.safety.saturating_sub(QUIET + lasts).max(Duration::from_millis(1));
-        let millis = u64::try_from(room.as_millis()).expect("a minute");
-        QUIET + Duration::from_millis(self.random.below(millis))
+    /// Picks a start time such that a fault of duration `lasts` fits into the safety phase.
+    pub(super) fn random_start(&mut self, lasts: Duration) -> Duration {
+        let window = self.safety.saturating_sub(WARM_UP + lasts).max(Duration::from_millis(1));
+        let millis = u64::try_from(window.as_millis()).expect("a plan lasts minutes");
+        WARM_UP + Duration::from_millis(self.random.below(millis))
     }
 
-    pub(super) fn lasting(&mut self) -> Duration {
+    pub(super) fn random_duration(&mut self) -> Duration {
         Duration::from_millis(self.random.between(500, 15_000))
     }
 
-    /// A process and a time at which it is idle; `None` if none was found.
-    pub(super) fn idle(&mut self, lasts: Duration) -> Option<(Index, Duration)> {
-        for _ in 0..TRIES {
+    /// Picks a process and a start time without another fault, and reserves the interval.
+    pub(super) fn reserve_any(&mut self, lasts: Duration) -> Option<(Index, Duration)> {
+        for _ in 0..ATTEMPTS {
             let node = self.node();
-            if let Some(at) = self.idle_moment(node, lasts) {
+            if let Some(at) = self.try_reserve(node, lasts) {
                 return Some((node, at));
             }
         }
         None
     }
 
-    /// A time at which this process is idle; `None` if the one that was drawn is not.
-    pub(super) fn idle_moment(&mut self, node: Index, lasts: Duration) -> Option<Duration> {
-        let at = self.moment(lasts);
+    /// Picks one start time and reserves the interval for `node`. Returns `None` if the interval is taken.
+    pub(super) fn try_reserve(&mut self, node: Index, lasts: Duration) -> Option<Duration> {
+        let at = self.random_start(lasts);
         self.reserve(node, at, at + lasts).then_some(at)
     }
 
-    /// Reserves a process for this time, if nothing else is drawn for it then.
+    /// Reserves an interval for a process. Returns false if it overlaps an earlier reservation.
     pub(super) fn reserve(&mut self, node: Index, at: Duration, end: Duration) -> bool {
-        let overlaps = |busy: &(Index, Duration, Duration)| busy.0 == node && busy.1 <= end && at <= busy.2;
-        let free = !self.busy.iter().any(overlaps);
+        let overlaps = |reserved: &(Index, Duration, Duration)| reserved.0 == node && reserved.1 <= end && at <= reserved.2;
+        let free = !self.reserved.iter().any(overlaps);
         if free {
-            self.busy.push((node, at, end));
+            self.reserved.push((node, at, end));
         }
         free
     }
@@ -170,32 +175,33 @@ impl PlanBuilder {
         self.acts.push(Act { at, op });
     }
 
-    pub(super) fn acts_of(&mut self, kind: Kind) {
+    pub(super) fn add_acts(&mut self, kind: Kind) {
         match kind {
             Kind::Split | Kind::Isolation | Kind::OneWay | Kind::Bridge | Kind::Flapping | Kind::Gray => {
-                for _ in 0..CUTS {
-                    self.cut(kind);
+                for _ in 0..PARTITIONS_PER_KIND {
+                    self.add_partition(kind);
                 }
             }
             Kind::Crashes => self.crashes(),
             Kind::Amnesia => self.amnesia(),
             Kind::Pauses => self.pauses(),
-            Kind::Clocks => self.each_of_some(|drawing, node| {
-                let ppm = i32::try_from(drawing.random.below(40_000)).expect("small") - 20_000;
+            Kind::Clocks => self.apply_to_random_group(|builder, node| {
+                let ppm = i32::try_from(builder.random.below(40_000)).expect("the value is small") - 20_000;
                 Op::ClockRate { node, ppm }
             }),
-            Kind::LateTicks => self.each_of_some(|drawing, node| {
-                let by = Duration::from_millis(drawing.random.between(5, 400));
+            Kind::LateTicks => self.apply_to_random_group(|builder, node| {
+                let by = Duration::from_millis(builder.random.between(5, 400));
                 Op::LateTicks { node, by }
             }),
             Kind::Moves => {
-                if let Some((node, at)) = self.idle(Duration::from_secs(1)) {
+                if let Some((node, at)) = self.reserve_any(Duration::from_secs(1)) {
                     self.act(at, Op::Move { node });
                 }
             }
             Kind::Twins => {
-                let found = self.idle(Duration::from_secs(1));
-                // The twin of the first process, which all join through, would know no other member once the first one stops.
+                let found = self.reserve_any(Duration::from_secs(1));
+                // Never duplicate the first process. It is the seed, so its duplicate would know no other
+                // member after the original stops.
                 if let Some((node, at)) = found.map(|(node, at)| (Index(node.0.max(1)), at)) {
                     self.act(at, Op::Clone { node, clock: WallClock::Right });
                 }
@@ -204,22 +210,23 @@ impl PlanBuilder {
         }
     }
 
-    fn each_of_some(&mut self, mut op: impl FnMut(&mut Self, Index) -> Op) {
-        for node in self.some() {
-            // Early in the run, so that it has time to have an effect.
-            let at = QUIET / 2 + Duration::from_millis(self.random.below(1_000));
+    fn apply_to_random_group(&mut self, mut op: impl FnMut(&mut Self, Index) -> Op) {
+        for node in self.random_group() {
+            // Apply the fault early, so that it has time to take effect.
+            let at = WARM_UP / 2 + Duration::from_millis(self.random.below(1_000));
             let op = op(self, node);
             self.act(at, op);
         }
     }
 
-    fn cut(&mut self, kind: Kind) {
-        // At least two processes stay on the other side, because a bridge needs them. The cut lasts long enough to block
-        // some datagram.
-        let (mut some, lasts) = (self.some(), Duration::from_millis(self.random.between(4_000, 15_000)));
-        some.truncate(self.nodes as usize - 2);
-        let others: Vec<Index> = (0..self.nodes).map(Index).filter(|node| !some.contains(node)).collect();
-        let cut = self.shape(kind, some, &others);
+    fn add_partition(&mut self, kind: Kind) {
+        // Leave at least two processes on the other side, because a bridge needs them. The partition lasts
+        // long enough to block at least one datagram.
+        let (mut group, lasts) = (self.random_group(), Duration::from_millis(self.random.between(4_000, 15_000)));
+        group.truncate(self.nodes as usize - 2);
+        let others: Vec<Index> = (0..self.nodes).map(Index).filter(|node| !group.contains(node)).collect();
+        let cut = self.shape(kind, group, &others);
+
         let in_flight = match self.random.below(3) {
             0 => InFlight::Drop,
             1 => InFlight::Hold,
@@ -233,51 +240,57 @@ impl PlanBuilder {
             loss_ppm: self.ppm(100_000, 800_000),
             delay: Duration::from_millis(self.random.between(0, 300)),
         });
-        let at = self.moment(lasts);
+
+        let at = self.random_start(lasts);
         self.act(at, Op::Cut { cut, in_flight, flap, lasts: Some(lasts), gray });
     }
 
-    fn shape(&mut self, kind: Kind, some: Vec<Index>, others: &[Index]) -> Partition {
+    fn shape(&mut self, kind: Kind, group: Vec<Index>, others: &[Index]) -> Partition {
         if kind == Kind::Isolation {
-            return Partition::Isolate { nodes: some };
+            return Partition::Isolate { nodes: group };
         }
         if kind == Kind::Bridge {
-            return Partition::Bridge { left: some, right: others.get(1..).unwrap_or_default().to_vec() };
+            return Partition::Bridge { left: group, right: others.get(1..).unwrap_or_default().to_vec() };
         }
         if kind != Kind::OneWay {
-            return Partition::Split { groups: vec![some] };
+            return Partition::Split { groups: vec![group] };
         }
+
         match self.random.below(3) {
-            0 => Partition::OneWay { from: some, to: others.to_vec() },
-            1 => Partition::Egress { nodes: some },
-            _ => Partition::Ingress { nodes: some },
+            0 => Partition::OneWay { from: group, to: others.to_vec() },
+            1 => Partition::Egress { nodes: group },
+            _ => Partition::Ingress { nodes: group },
         }
     }
 
-    /// Some members crash. Half of them restart with their disk, a quarter when everything heals, and a quarter never.
+    /// Crashes some members. Half restart with their disk, a quarter restart at the final heal, and a quarter
+    /// stay down.
     fn crashes(&mut self) {
-        let mut victims = self.some();
+        let mut victims = self.random_group();
         victims.truncate(1 + self.nodes as usize / 3);
         let first = victims[0];
+
         for node in victims {
-            let lasts = self.lasting();
-            // The first process always returns, because others join through it.
-            let returns = self.random.below(4).min(if node == Index(0) { 2 } else { 3 });
-            let found = (0..TRIES).find_map(|_| self.idle_moment(node, lasts));
-            // There is at least one crash if a short one fits.
-            let short = || self.idle(Duration::from_millis(200));
+            let lasts = self.random_duration();
+            // The first process always restarts, because the others join through it.
+            let restart_choice = self.random.below(4).min(if node == Index(0) { 2 } else { 3 });
+
+            let found = (0..ATTEMPTS).find_map(|_| self.try_reserve(node, lasts));
+            // Fall back to a short interval for the first victim, so that the plan has a crash if one fits.
+            let short = || self.reserve_any(Duration::from_millis(200));
             let Some((node, at)) =
                 found.map(|at| (node, at)).or_else(|| (node == first).then(short).flatten())
             else {
                 continue;
             };
             self.act(at, Op::Crash { node });
-            // A process that does not return soon must not have a later fault.
-            let later = self.busy.iter().any(|busy| busy.0 == node && busy.1 > at);
-            match returns {
-                2 | 3 if !later => {
-                    self.busy.push((node, at, self.safety));
-                    if returns == 3 {
+
+            // A process may stay down only if it has no later fault.
+            let has_later_fault = self.reserved.iter().any(|reserved| reserved.0 == node && reserved.1 > at);
+            match restart_choice {
+                2 | 3 if !has_later_fault => {
+                    self.reserved.push((node, at, self.safety));
+                    if restart_choice == 3 {
                         self.stay_down.push(node);
                     }
                 }
@@ -287,13 +300,13 @@ impl PlanBuilder {
     }
 
     fn amnesia(&mut self) {
-        let lasts = self.lasting();
+        let lasts = self.random_duration();
         let memory = match self.random.below(3) {
             0 => Memory::StaleDisk,
             1 => Memory::Amnesia,
             _ => Memory::AmnesiaClockBack,
         };
-        if let Some((node, at)) = self.idle(lasts) {
+        if let Some((node, at)) = self.reserve_any(lasts) {
             self.act(at, Op::Crash { node });
             self.act(at + lasts, Op::Restart { node, memory });
         }
@@ -301,13 +314,13 @@ impl PlanBuilder {
 
     fn pauses(&mut self) {
         for _ in 0..self.random.between(1, 3) {
-            let lasts = self.lasting();
+            let lasts = self.random_duration();
             let release = match self.random.below(3) {
                 0 => Release::InboxFirst,
                 1 => Release::TimersFirst,
                 _ => Release::Random,
             };
-            if let Some((node, at)) = self.idle(lasts) {
+            if let Some((node, at)) = self.reserve_any(lasts) {
                 self.act(at, Op::Pause { node });
                 self.act(at + lasts, Op::Resume { node, release });
             }

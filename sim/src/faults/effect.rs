@@ -58,7 +58,7 @@ impl Plan {
             Kind::LateNames => applied.peers_added,
             Kind::Renewals => applied.leaves,
             Kind::Locks => applied.locks,
-            // Every datagram has a delay, and every member a version.
+            // These always apply, because every datagram has a delay and every member has a version.
             Kind::Delays | Kind::FormerMembers => 1,
             Kind::Split
             | Kind::Isolation
@@ -66,19 +66,19 @@ impl Plan {
             | Kind::Bridge
             | Kind::Flapping
             | Kind::Gray
-            | Kind::ManySplits => self.cut_hits(kind, applied),
+            | Kind::ManySplits => self.partition_hits(kind, applied),
         };
         count > 0
     }
 
-    /// The number of datagrams that the cuts of one kind have affected. Cuts are numbered in the order in which they are made.
-    fn cut_hits(&self, kind: Kind, applied: &Applied) -> u64 {
-        let cuts = self.acts.iter().filter_map(|act| cut_kind(&act.op));
-        cuts.zip(&applied.cuts).filter(|(of, _)| *of == kind).map(|(_, (_, hits))| hits).sum()
+    /// Counts the datagrams that partitions of one kind affected. `applied.cuts` is in the order of the acts.
+    fn partition_hits(&self, kind: Kind, applied: &Applied) -> u64 {
+        let cuts = self.acts.iter().filter_map(|act| partition_kind(&act.op));
+        cuts.zip(&applied.cuts).filter(|(other, _)| *other == kind).map(|(_, (_, hits))| hits).sum()
     }
 }
 
-const fn cut_kind(op: &Op) -> Option<Kind> {
+const fn partition_kind(op: &Op) -> Option<Kind> {
     let Op::Cut { cut, flap, gray, .. } = op else { return None };
     Some(match cut {
         _ if flap.is_some() => Kind::Flapping,

@@ -1,5 +1,5 @@
-//! Members that leave a plan permanently: they give up their votes, and leave a few seconds later. These
-//! choices have their own random stream, so that a change here affects nothing else.
+//! Generates permanent departures: a member gives up its vote and leaves a few seconds later. A separate
+//! random stream keeps the rest of the plan unchanged.
 
 use core::time::Duration;
 
@@ -9,24 +9,25 @@ use super::Act;
 use crate::base::{Purpose, Random};
 use crate::kernel::Op;
 
-/// The longest time between the two steps, in milliseconds: the leader needs about a lease for each vote.
-const WAIT: u64 = 20_000;
+/// The maximum time between the two steps. The leader needs about one lease to remove each vote.
+const WAIT_MS_MAX: u64 = 20_000;
 
-/// Lets half of the members that leave give up their votes before. Those that start later are left out: they might not run yet.
-pub(super) fn draw(seed: u64, nodes: u32, acts: &[Act]) -> Vec<Act> {
+/// Makes half of the leaving members give up their vote first. Skips late joiners, which may not be running
+/// yet.
+pub(super) fn generate(seed: u64, nodes: u32, acts: &[Act]) -> Vec<Act> {
     let mut random = Random::of(seed, Purpose::Workload, 4);
-    let mut before = |act: &Act| {
+    let mut vote_removal_for = |act: &Act| {
         let Op::Leave { node, .. } = act.op else { return None };
-        let wait = Duration::from_millis(random.below(WAIT));
+        let wait = Duration::from_millis(random.below(WAIT_MS_MAX));
         let gives_up = random.chance(500_000) && node.0 < nodes;
 
-        // The plain leave that follows shortens a permanent one.
-        let (wait, command) = if wait < Duration::from_millis(WAIT / 4) {
+        // The ordinary leave that follows cuts the permanent leave short.
+        let (wait, command) = if wait < Duration::from_millis(WAIT_MS_MAX / 4) {
             (wait / 5, Command::LeavePermanently { within: wait })
         } else {
             (wait, Command::GiveUpVote)
         };
         gives_up.then_some(Act { at: act.at.saturating_sub(wait), op: Op::Command { node, command } })
     };
-    acts.iter().filter_map(&mut before).collect()
+    acts.iter().filter_map(&mut vote_removal_for).collect()
 }

@@ -7,36 +7,39 @@ use super::Act;
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
-/// The number of keys: few, so that members write the same ones.
+/// The key space is small, so that members write the same keys.
 const KEYS: u64 = 10;
 
-/// Draws the writes. A third of the plans has none.
-pub(super) fn draw(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
+/// Generates the writes. A third of the plans has none.
+pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
     let mut random = Random::of(seed, Purpose::Workload, 5);
     if random.chance(333_000) {
         return Vec::new();
     }
+
     let mut acts = Vec::new();
-    let last = u64::try_from(safety.as_millis()).expect("a few minutes");
+    let end_ms = u64::try_from(safety.as_millis()).expect("a plan lasts minutes");
     // In some plans most writes come in bursts, so that members write one key at the same time.
-    let pause = if random.chance(500_000) { 40 } else { last / 20 };
-    let mut at = random.below(last);
+    let gap_ms_max = if random.chance(500_000) { 40 } else { end_ms / 20 };
+    let mut at = random.below(end_ms);
+
     for _ in 0..random.between(5, 90) {
-        at = if random.chance(100_000) { random.below(last) } else { (at + random.below(pause)) % last };
+        at = if random.chance(100_000) { random.below(end_ms) } else { (at + random.below(gap_ms_max)) % end_ms };
         let number =
-            |random: &mut Random, low, high| u32::try_from(random.between(low, high)).expect("small");
+            |random: &mut Random, low, high| u32::try_from(random.between(low, high)).expect("the value is small");
         let bytes = match random.below(10) {
             0..3 => 0,
             3..9 => number(&mut random, 24, 200),
             _ => number(&mut random, 1_200, 20_000),
         };
         let ttl = random.chance(200_000).then(|| Duration::from_millis(random.between(200, 30_000)));
+
         let op = Op::Kv {
             node: Index::new(random.position(nodes as usize)),
             key: number(&mut random, 0, KEYS),
             count: number(&mut random, 1, 3),
             bytes,
-            ttl: ttl.filter(|_| bytes > 0),
+            ttl: if bytes > 0 { ttl } else { None },
             if_absent: random.chance(150_000),
         };
         acts.push(Act { at: Duration::from_millis(at), op });

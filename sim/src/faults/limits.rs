@@ -13,7 +13,7 @@ use crate::kernel::{Applied, Check, Cluster, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(super) struct LimitProbe(Rc<RefCell<Applied>>);
 
-/// The tokens of one lease with [`Op::TinyLimits`](crate::Op::TinyLimits).
+/// The number of fencing tokens per lease with [`Op::TinyLimits`](crate::Op::TinyLimits).
 const TINY_TOKENS: u64 = 100;
 
 impl LimitProbe {

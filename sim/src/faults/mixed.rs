@@ -13,24 +13,24 @@ use core::time::Duration;
 use bruit_core::{Config, ElectionMode};
 use serde_json::json;
 
-use super::draw::QUIET;
+use super::draw::WARM_UP;
 use super::{Act, DELAY, Field, Kind, Plan, Setting, wide};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::{Op, Release, lock_command};
 use crate::network::{Link, NetworkConfig};
 
-/// The faults that give two processes one id. Locks guarantee nothing if it is a voter's, so few plans have
-/// them.
+/// The faults that give two processes the same id. Few lock plans have them, because a duplicated voter voids
+/// the lock guarantees.
 const DUPLICATES: [Kind; 5] =
     [Kind::Twins, Kind::SeveralTwins, Kind::Newcomers, Kind::Copies, Kind::Snapshots];
 
 /// The smallest cache that a member accepts with the default payload limit.
 const CACHE_BYTES: u64 = 256 << 10;
 
-/// The operations of one load, times the number of members. This bounds the CPU time of a run.
+/// Bounds a run's CPU time: the maximum product of one load's operations and the number of members.
 const LOAD_BUDGET: u32 = 6_000;
 
-/// The number of the first KV key of each use. The wide plan writes keys below these.
+/// The first KV key numbers of the load and of the quota writes. The wide plan uses lower numbers.
 const LOAD_KEYS: u32 = 20;
 const OVER_QUOTA_KEYS: u32 = 40;
 
@@ -43,21 +43,25 @@ pub(super) fn plan(seed: u64) -> Plan {
         6 => always.push(Kind::Elections),
         _ => {}
     }
+
     let never = match has_faults {
         false => Kind::all().collect(),
         true if always.contains(&Kind::Locks) && random.chance(800_000) => DUPLICATES.to_vec(),
         true => Vec::new(),
     };
+
     let mut plan = wide::plan_without(seed, &always, &never);
     if !has_faults {
         remove_faults(&mut plan);
     }
+
     let mut builder = Builder { config: plan.config(), plan, random };
     builder.add_stress(has_faults);
     builder.name_voters();
     if has_faults {
         builder.overload();
     }
+
     builder.plan.acts.sort_by_key(|act| act.at);
     builder.plan
 }
@@ -74,6 +78,7 @@ fn remove_faults(plan: &mut Plan) {
             || at.is_zero()
                 && (matches!(op, Op::Roster { .. }) || matches!(op, Op::KeyFile { .. }) && !is_migrated)
     });
+
     plan.settings.retain(|setting| setting.field != Field::Admission);
     plan.kinds.retain(|kind| *kind == Kind::Locks);
     plan.network = NetworkConfig::uniform(Link::with_delay(DELAY));
@@ -102,11 +107,12 @@ struct Builder {
 impl Builder {
     fn add_stress(&mut self, has_faults: bool) {
         if self.random.chance(400_000) {
-            let (setting, act) = full_cache(self.node(), "", QUIET, Duration::from_millis(150));
+            let (setting, act) = full_cache(self.node(), "", WARM_UP, Duration::from_millis(150));
             self.plan.settings.retain(|other| other.field != setting.field);
             self.plan.settings.insert(0, setting);
             self.plan.acts.push(act);
         }
+
         if self.random.chance(200_000) {
             self.act(Duration::ZERO, Op::TinyLimits);
         }
@@ -117,6 +123,7 @@ impl Builder {
         if self.random.chance(150_000) {
             self.small_quota();
         }
+
         if has_faults && self.random.chance(if self.has_leases() { 800_000 } else { 500_000 }) {
             self.long_pause();
         }
@@ -126,10 +133,12 @@ impl Builder {
         if self.has_leases() && self.random.chance(350_000) {
             self.lease_terms();
         }
+
         if has_faults {
             self.await_leaders();
             self.final_phases();
         }
+
         // A new leader grants locks after four leases, and the progress checks wait for eight.
         let end =
             self.plan.safety + if self.has_leases() { self.lease() * 13 } else { Duration::from_secs(25) };
@@ -185,7 +194,7 @@ impl Builder {
     }
 
     fn number(&mut self, low: u32, high: u32) -> u32 {
-        u32::try_from(self.random.between(low.into(), high.into())).expect("it is at most `high`")
+        u32::try_from(self.random.between(low.into(), high.into())).expect("the value is small")
     }
 
     fn duration(&mut self, low: Duration, high: Duration) -> Duration {
@@ -204,8 +213,8 @@ impl Builder {
         }
     }
 
-    /// Extends the safety phase by a pause that can outlast every timer. With leases it hits a leader that has
-    /// had the time to grant locks.
+    /// Appends a pause that can exceed every timeout. With leases, it targets a leader that has had time to
+    /// grant locks.
     fn long_pause(&mut self) {
         let (start, release) = (self.plan.safety, release(&mut self.random));
         if !self.has_leases() {
@@ -216,13 +225,15 @@ impl Builder {
             self.plan.safety += lasts + Duration::from_secs(1);
             return;
         }
+
         let lease = self.lease();
         let at = start + self.duration(lease * 6, lease * 7);
-        // The pause outlasts the lease, and in half of the plans also the leader's locks.
+        // The pause is longer than the lease, and in half of the plans also longer than the leader's locks.
         let longest = if self.random.chance(500_000) { lease * 3 } else { lease * 6 };
         let lasts = self.duration(longest / 2, longest);
         // An isolation lasts until the next leader has granted the locks again.
         let isolated = self.random.chance(600_000).then(|| self.duration(lease * 6, lease * 7));
+
         if self.plan.kinds.contains(&Kind::Locks) {
             self.lock_ring("ring", at - lease);
         }
@@ -230,8 +241,8 @@ impl Builder {
         self.plan.safety = at + isolated.unwrap_or(lasts) + lease;
     }
 
-    /// Lets each possible voter take a lock for which its neighbour then waits, so that a fault of any of them
-    /// hits the holder of a contended lock.
+    /// Makes each potential voter take a lock that its neighbour then requests, so that any voter fault
+    /// affects the holder of a contended lock.
     fn lock_ring(&mut self, prefix: &str, at: Duration) {
         let count = self.plan.nodes.min(7);
         for number in 0..count {
@@ -245,28 +256,34 @@ impl Builder {
     /// Breaks the link between two members until the end of the load. With leases, one end is usually the
     /// voter with the highest id, which is the first leader.
     fn broken_link(&mut self, until: Duration) {
-        let first_roster = self.plan.acts.iter().find_map(|act| {
+        let first_leader = self.plan.acts.iter().find_map(|act| {
             if let Op::Roster { voters, .. } = act.op { voters.checked_sub(1).map(Index) } else { None }
         });
         let random = self.node();
-        let one = first_roster.filter(|_| self.random.chance(700_000)).unwrap_or(random);
-        let other = Index((one.0 + self.number(1, self.plan.nodes - 1)) % self.plan.nodes);
-        let (from, to) = if self.random.chance(500_000) { (one, other) } else { (other, one) };
-        let (at, one_way) = (self.duration(QUIET, self.plan.safety - QUIET), self.random.chance(500_000));
+        let endpoint = match first_leader {
+        Some(leader) if self.random.chance(700_000) => leader,
+        _ => random,
+        };
+        let other = Index((endpoint.0 + self.number(1, self.plan.nodes - 1)) % self.plan.nodes);
+
+        let (from, to) = if self.random.chance(500_000) { (endpoint, other) } else { (other, endpoint) };
+        let (at, one_way) = (self.duration(WARM_UP, self.plan.safety - WARM_UP), self.random.chance(500_000));
         self.act(at, Op::BreakLink { from, to, one_way, until });
     }
 
-    /// Turns each kind of load on with this probability.
+    /// Adds a KV load, a lock load if the plan has locks, and each other load with probability `ppm`.
     fn loads(&mut self, end: Duration, ppm: u32) {
         if self.plan.kinds.contains(&Kind::Locks) {
             self.lock_load(end);
         }
+
         let kinds: [fn(&mut Self) -> Op; 5] =
             [Self::kv_write, Self::kv_write, Self::map_write, Self::broadcast, Self::query];
         for (position, kind) in kinds.into_iter().enumerate() {
             if position == 0 || self.random.chance(ppm) {
                 let ops = (0..self.number(1, 3)).map(|_| kind(self)).collect();
-                // Every query is answered by every member, and every broadcast is tracked by several checks.
+                // Queries and broadcasts get a smaller budget: every member responds to a query, and several
+                // checks track each broadcast.
                 self.load(
                     ops,
                     end,
@@ -281,11 +298,12 @@ impl Builder {
         let first = self.node();
         if self.random.chance(600_000) {
             let op = Op::Command { node: first, command: lock_command("kept".to_owned(), self.ttl()) };
-            let at = self.duration(QUIET, self.plan.safety - QUIET);
+            let at = self.duration(WARM_UP, self.plan.safety - WARM_UP);
             self.act(at, op);
             let op = self.toggle(first, "private");
             self.load(vec![op], end, LOAD_BUDGET / 4);
         }
+
         let count = if self.random.chance(500_000) { self.plan.nodes.min(8) } else { self.number(2, 3) };
         for offset in 0..count {
             let node = Index((first.0 + offset) % self.plan.nodes);
@@ -299,7 +317,8 @@ impl Builder {
     fn load(&mut self, ops: Vec<Op>, end: Duration, count_max: u32) {
         let shortest = Duration::from_millis(2 << self.random.below(12));
         let mut period = self.duration(shortest, shortest * 2);
-        let (mut at, mut until) = (QUIET + self.duration(Duration::ZERO, period.min(QUIET)), end);
+        let (mut at, mut until) = (WARM_UP + self.duration(Duration::ZERO, period.min(WARM_UP)), end);
+
         if period * count_max < end - at {
             if self.random.chance(700_000) {
                 period = self.duration((end - at) / count_max, (end - at) * 3 / count_max);
@@ -308,6 +327,7 @@ impl Builder {
                 until = end.min(at + period * count_max);
             }
         }
+
         self.act(at, Op::Every { period, until, ops });
     }
 

@@ -16,7 +16,7 @@ pub(crate) fn apply(acts: &[Act], config: &mut Config) -> Result<(), String> {
         if let Op::Set { setting, value } = &act.op
             && !is_extended(setting)
         {
-            *config = with(config, setting, value)?;
+            *config = with_setting(config, setting, value)?;
         }
     }
     config.validate().map_err(|error| error.to_string())?;
@@ -42,7 +42,7 @@ impl ExtendedConfigs {
             if let Op::Set { setting, value } = op
                 && is_extended(setting)
             {
-                common = with(&common, setting, value)?;
+                common = with_setting(&common, setting, value)?;
             }
         }
 
@@ -56,14 +56,14 @@ impl ExtendedConfigs {
                 ));
             }
             for node in nodes {
-                let own = by_member.entry(NodeId(u64::from(node.0) + 1)).or_insert_with(|| common.clone());
-                *own = with(own, setting, value)?;
+                let extended = by_member.entry(NodeId(u64::from(node.0) + 1)).or_insert_with(|| common.clone());
+                *extended = with_setting(extended, setting, value)?;
             }
         }
         Ok(Self { common, by_member })
     }
 
-    pub(crate) fn of(&self, id: NodeId) -> ExtendedConfig {
+    pub(crate) fn for_member(&self, id: NodeId) -> ExtendedConfig {
         self.by_member.get(&id).unwrap_or(&self.common).clone()
     }
 }
@@ -78,7 +78,7 @@ fn pointer(setting: &str) -> String {
 }
 
 /// Returns a copy of `config` with one setting changed.
-fn with<T: Serialize + DeserializeOwned>(config: &T, setting: &str, value: &Value) -> Result<T, String> {
+fn with_setting<T: Serialize + DeserializeOwned>(config: &T, setting: &str, value: &Value) -> Result<T, String> {
     let tree = serde_json::to_value(config).map_err(|error| error.to_string())?;
     let read = |value: Value| {
         let mut tree = tree.clone();
@@ -91,8 +91,8 @@ fn with<T: Serialize + DeserializeOwned>(config: &T, setting: &str, value: &Valu
         serde_json::from_value::<T>(tree).map_err(|error| error.to_string())
     };
 
-    // The forms of serde come first, because saved plans use them. TOML has no null, so `off` also stands
-    // for `None`.
+    // Try serde's representations first, because saved plans use them. TOML has no null, so `off` also means
+    // `None`.
     read(value.clone())
         .or_else(|_| read(in_serde_form(value)))
         .or_else(|error| if value == "off" { read(Value::Null) } else { Err(error) })
@@ -174,8 +174,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_syntax_of_the_agent_is_accepted() {
-        let set = |setting, value| with(&Config::lan("x"), setting, &value).map(|config| config.broadcast);
+    fn agent_config_syntax_is_accepted() {
+        let set = |setting, value| with_setting(&Config::lan("x"), setting, &value).map(|config| config.broadcast);
         let first = |setting, value| set(setting, value).map(|broadcast| broadcast.first);
         let every = Duration::from_secs(2);
 
@@ -184,7 +184,7 @@ mod tests {
         let section = json!({ "first": { "collect": { "every": "2s" } } });
         assert_eq!(first("broadcast", section), Ok(FirstPhase::Collect { every }));
         let persisted = set("broadcast.persist_seen", json!({ "every": "2s" }));
-        assert_eq!(persisted.map(|it| it.persist_seen), Ok(PersistSeen::Every(every)));
+        assert_eq!(persisted.map(|config| config.persist_seen), Ok(PersistSeen::Every(every)));
 
         let misspelled = first("broadcast.first", json!({ "push": { "fanuot": 7 } }));
         assert!(misspelled.is_err_and(|error| error.contains("broadcast.first.push.fanuot")));
@@ -192,13 +192,13 @@ mod tests {
 
     #[test]
     fn numbers_durations_and_variants_can_be_set() {
-        let set = |setting, value| with(&Config::lan("x"), setting, &value);
+        let set = |setting, value| with_setting(&Config::lan("x"), setting, &value);
         assert_eq!(set("mtu", json!(1_300)).map(|config| config.mtu), Ok(1_300));
         assert_eq!(
-            set("election.lease", json!("3s")).map(|it| it.election.lease),
+            set("election.lease", json!("3s")).map(|config| config.election.lease),
             Ok(Duration::from_secs(3))
         );
-        assert_eq!(set("election.mode", json!("lease")).map(|it| it.election.mode), Ok(ElectionMode::Lease));
+        assert_eq!(set("election.mode", json!("lease")).map(|config| config.election.mode), Ok(ElectionMode::Lease));
         assert!(set("election.mode", json!("king")).is_err_and(|error| error.contains("king")));
         assert!(set("election.leese", json!("3s")).is_err_and(|error| error.contains("unknown setting")));
     }

@@ -1,4 +1,4 @@
-//! The presets of the core by name, as scenarios and plans write them.
+//! The names of the core's presets in scenarios and plans.
 
 use bruit_core::{BroadcastConfig, Config};
 use serde::{Deserialize, Serialize};

@@ -3,15 +3,16 @@ use bruit_core::broadcast::{FirstPhase, Order, PersistSeen, Repair};
 
 #[test]
 #[ignore = "long"]
-fn a_serialized_plan_parses_to_itself_and_is_valid() {
-    let lives = (0..200).map(|seed| Plans::Lives.draw(seed));
-    let roads = (0..200).map(|seed| Plans::Roads.draw(seed));
+fn generated_plans_are_valid_and_round_trip_through_json() {
+    let generations = (0..200).map(|seed| Plans::Lives.draw(seed));
+    let topology = (0..200).map(|seed| Plans::Roads.draw(seed));
     let wide = (0..600).map(|seed| Plans::Wide.draw(seed));
     let mixed = (0..400).map(|seed| Generator::Mixed.plan(seed));
-    for plan in (0..200).map(Plan::draw).chain(wide).chain(lives).chain(roads).chain(mixed) {
+
+    for plan in (0..200).map(Plan::draw).chain(wide).chain(generations).chain(topology).chain(mixed) {
         let seed = plan.seed;
         let text = serde_json::to_string(&plan).expect("a plan can be serialized");
-        assert_eq!(serde_json::from_str::<Plan>(&text).expect("and parsed"), plan);
+        assert_eq!(serde_json::from_str::<Plan>(&text).expect("a serialized plan can be parsed"), plan);
         assert!(plan.acts.is_sorted_by_key(|act| act.at));
         assert!(plan.acts.iter().all(|act| act.at < plan.safety), "seed {seed}");
         assert_eq!(plan.validate(), Ok(()), "seed {seed}");
@@ -19,25 +20,25 @@ fn a_serialized_plan_parses_to_itself_and_is_valid() {
 }
 
 #[test]
-fn no_two_processes_of_a_plan_start_at_the_same_time() {
+fn spawn_times_in_a_plan_are_distinct() {
     for seed in 0..2_000 {
         let plan = Plans::Wide.draw(seed);
-        let births = plan.acts.iter().filter(|act| act.op.births() > 0).map(|act| act.at);
-        let births: Vec<Duration> = births.collect();
-        assert!(births.is_sorted_by(|one, next| one < next), "seed {seed}: {births:?}");
+        let spawn_times = plan.acts.iter().filter(|act| act.op.births() > 0).map(|act| act.at);
+        let spawn_times: Vec<Duration> = spawn_times.collect();
+        assert!(spawn_times.is_sorted_by(|previous, next| previous < next), "seed {seed}: {spawn_times:?}");
     }
 }
 
-/// If this changes, the seeds in issues and in tests mean other plans than before.
+/// If this hash changes, recorded seeds no longer produce the same plans.
 #[test]
 fn basic_plans_are_frozen() {
     let text: String =
-        (0..50).map(|seed| serde_json::to_string(&Plan::draw(seed).acts).expect("text")).collect();
+        (0..50).map(|seed| serde_json::to_string(&Plan::draw(seed).acts).expect("acts can be serialized")).collect();
     assert_eq!(crate::base::of_bytes(text.as_bytes()), 10_276_267_491_905_709_512);
 }
 
 #[test]
-fn a_plan_that_names_a_process_that_is_never_started_is_refused() {
+fn plan_with_unknown_process_is_rejected() {
     let mut plan = Plan::draw(1);
     plan.nodes = 16;
     plan.acts = vec![Act { at: Duration::ZERO, op: Op::Crash { node: Index(998) } }];
@@ -53,24 +54,26 @@ fn broadcasts(plan: &Plan) -> impl Iterator<Item = (u32, u32)> {
 type Feature = (&'static str, fn(&Plan) -> bool);
 
 #[test]
-fn plans_differ_in_kind() {
+fn generators_cover_all_fault_kinds_and_settings() {
     let basic: Vec<Plan> = (0..400).map(Plan::draw).collect();
     let wide: Vec<Plan> = (0..400).map(|seed| Plans::Wide.draw(seed)).collect();
-    let lives: Vec<Plan> = (0..400).map(|seed| Plans::Lives.draw(seed)).collect();
-    let roads: Vec<Plan> = (0..400).map(|seed| Plans::Roads.draw(seed)).collect();
+    let generations: Vec<Plan> = (0..400).map(|seed| Plans::Lives.draw(seed)).collect();
+    let topology: Vec<Plan> = (0..400).map(|seed| Plans::Roads.draw(seed)).collect();
+
     let all = [
         (&basic, &Kind::BASIC[..]),
         (&wide, &Kind::WIDE[..]),
-        (&lives, &Kind::LIVES[..]),
-        (&roads, &Kind::ROADS[..]),
+        (&generations, &Kind::LIVES[..]),
+        (&topology, &Kind::ROADS[..]),
     ];
     for (plans, kinds) in all {
         for kind in kinds {
-            let with = plans.iter().filter(|plan| plan.kinds.contains(kind)).count();
-            assert!((10..350).contains(&with), "{} of 400 plans have {}", with, kind.name());
+            let matching = plans.iter().filter(|plan| plan.kinds.contains(kind)).count();
+            assert!((10..350).contains(&matching), "{} of 400 plans have {}", matching, kind.name());
         }
     }
-    let counted: [Feature; 8] = [
+
+    let features: [Feature; 8] = [
         ("no broadcast", |plan| broadcasts(plan).count() == 0),
         ("a relay", |plan| matches!(plan.broadcast.first, FirstPhase::Relay { .. })),
         ("a group", |plan| matches!(plan.broadcast.first, FirstPhase::Multicast { group: Some(_) })),
@@ -80,16 +83,18 @@ fn plans_differ_in_kind() {
         ("a burst", |plan| broadcasts(plan).any(|(_, count)| count > 10)),
         ("fragments", |plan| broadcasts(plan).any(|(bytes, _)| bytes > 10_000)),
     ];
-    for (what, has) in counted {
-        let with = basic.iter().filter(|plan| has(plan)).count();
-        assert!((20..350).contains(&with), "{with} of 400 plans have {what}");
+    for (feature, has) in features {
+        let matching = basic.iter().filter(|plan| has(plan)).count();
+        assert!((20..350).contains(&matching), "{matching} of 400 plans have {feature}");
     }
+
     for plans in [&basic, &wide] {
         assert!(plans.iter().any(|plan| plan.kinds.len() <= 2));
         assert!(plans.iter().any(|plan| plan.kinds.len() >= 9));
     }
+
     for field in Field::ALL {
-        let with = wide.iter().filter(|plan| plan.settings.iter().any(|setting| setting.field == field));
-        assert!((8..200).contains(&with.count()), "{}", field.name());
+        let matching = wide.iter().filter(|plan| plan.settings.iter().any(|setting| setting.field == field));
+        assert!((8..200).contains(&matching.count()), "{}", field.name());
     }
 }

@@ -118,7 +118,7 @@ pub fn nodes(seed: u64, config: Config) -> Sim<Node> {
     nodes_for(seed, config, core::iter::empty())
 }
 
-/// The same for these operations: some may name members of a former version.
+/// Like [`nodes`], but also applies the operations that affect node construction, such as [`Op::Former`].
 pub(crate) fn nodes_for<'a>(
     seed: u64,
     config: Config,
@@ -129,13 +129,15 @@ pub(crate) fn nodes_for<'a>(
     let has_downgrades = ops.clone().any(|op| *op == Op::Downgrades);
     let named = ops.flat_map(|op| if let Op::Former { nodes } = op { &nodes[..] } else { &[] });
     let former: Vec<NodeId> = named.map(|index| NodeId(u64::from(index.0) + 1)).collect();
+
     Sim::new(seed, move |boot: Boot| {
         let is_former = former.contains(&boot.id);
         let is_downgraded = is_former || has_downgrades && boot.seed[0] & 1 == 1;
         // Earlier releases have none of the extended settings.
-        let extended = if is_downgraded { ExtendedConfig::default() } else { extended.of(boot.id) };
+        let extended = if is_downgraded { ExtendedConfig::default() } else { extended.for_member(boot.id) };
         let node = Node::new_extended(boot, config.clone(), extended, Time::ZERO)
             .expect("the configuration was validated");
+
         let node = if is_downgraded { node.without_lock_summaries() } else { node };
         let node = if is_tiny { node.with_tiny_limits() } else { node };
         if is_former { node.without_lives().without_kv() } else { node }
@@ -145,17 +147,17 @@ pub(crate) fn nodes_for<'a>(
 /// The maximum round-trip time on links with [`DELAY`](crate::faults::DELAY).
 pub const ROUND_TRIP: Duration = Duration::from_millis(20);
 
-/// The time for which a trial runs on after all traffic for broadcasts should have ended.
-const SILENCE: Duration = Duration::from_secs(10);
+/// How long a trial continues after all broadcast traffic should have stopped.
+const IDLE_TIME: Duration = Duration::from_secs(10);
 
-/// One trial in so many waits for the bounds of all checks, in which late traffic and the expiry of old entries would show. The
-/// others go on as soon as no member waits for anything, and cost a third of the time.
-const PATIENT_ONE_IN: u64 = 4;
+/// One in this many trials waits for the full bounds of all checks, which exposes late traffic and the expiry
+/// of old entries. The others continue as soon as the cluster is quiescent, and take a third of the time.
+const FULL_WAIT_ONE_IN: u64 = 4;
 
-/// The members that broadcast at the end, and the bytes of their messages: one sends several fragments.
-const SPEAKERS: usize = 3;
-const SPEECH_LONG: u32 = 3_000;
-const SPEECH_SHORT: u32 = 64;
+/// The number of members that broadcast at the end, and the payload sizes. The large payload is fragmented.
+const FINAL_SENDERS: usize = 3;
+const LARGE_PAYLOAD_BYTES: u32 = 3_000;
+const SMALL_PAYLOAD_BYTES: u32 = 64;
 
 /// The number of processes that each node of a trial joins through.
 const SEEDS: usize = 3;
@@ -164,33 +166,35 @@ const SEEDS: usize = 3;
 ///
 /// A panic in a node or a check is reported as a violation with the id `panic`.
 #[must_use]
-pub fn run(plan: &Plan, more: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
-    run_in(&mut simulation(plan), plan, more)
+pub fn run(plan: &Plan, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
+    run_in(&mut simulation(plan), plan, extra_checks)
 }
 
-/// The same, with the datagrams that were lost at random.
-pub(crate) fn run_listed(plan: &Plan, more: Vec<Box<dyn Check<Cluster<Node>>>>) -> (Outcome, Vec<Lost>) {
+/// Like [`run`], but also returns the datagrams that were lost at random.
+pub(crate) fn run_listed(plan: &Plan, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> (Outcome, Vec<Lost>) {
     let mut sim = simulation(plan);
     sim.list_losses();
-    (run_in(&mut sim, plan, more), sim.losses())
+    (run_in(&mut sim, plan, extra_checks), sim.losses())
 }
 
 fn simulation(plan: &Plan) -> Sim<Node> {
     nodes_for(plan.seed, plan.config(), plan.acts.iter().map(|act| &act.op))
 }
 
-fn run_in(sim: &mut Sim<Node>, plan: &Plan, more: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
+fn run_in(sim: &mut Sim<Node>, plan: &Plan, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
     let config = plan.config();
-    more.into_iter().for_each(|check| sim.check(check));
+    extra_checks.into_iter().for_each(|check| sim.check(check));
     let checks = Checks::new(&config, ROUND_TRIP, 0);
     let audit = checks.audit();
     sim.check(checks);
     let limits = LimitProbe::default();
     sim.check(limits.clone());
     sim.check_purity(499);
-    // A panic of a node is the failure of this plan, and must not end the runs of others.
-    let result = panics::catch(|| phases(sim, plan, &config));
+
+    // A panic fails only this plan, and must not abort the rest of a sweep.
+    let result = panics::catch(|| run_phases(sim, plan, &config));
     let result = result.unwrap_or_else(|text| Err(Violation::new("panic", sim.now(), text)));
+
     let applied = limits.add_to(sim.applied());
     let (healed_in, verdict) = match result {
         Err(violation) => (None, Verdict::Violated(violation)),
@@ -199,6 +203,7 @@ fn run_in(sim: &mut Sim<Node>, plan: &Plan, more: Vec<Box<dyn Check<Cluster<Node
             idle => (Some(healed_in), Verdict::Inconclusive(idle)),
         },
     };
+
     let (trace, simulated) = (sim.trace().clone(), sim.now().since(Time::ZERO));
     let (counters, judged) = (*sim.cluster().counters(), audit.counts().collect());
     let bounds = Bounds::new(&config, plan.nodes, ROUND_TRIP, 0);
@@ -211,10 +216,12 @@ pub(crate) fn begin<P: Process>(sim: &mut Sim<P>, plan: &Plan) -> Result<(), Vio
     sim.set_network(plan.network.clone())?;
     sim.set_epochs(plan.epochs);
     sim.schedule_all(&plan.acts)?;
+
     // With a single seed that has crashed, a node that restarts at a new address could not be found.
     for node in (0..plan.nodes).map(Index) {
         sim.spawn(Spawn::new().zone(plan.zone(node)).join(Join::First(SEEDS)))?;
     }
+
     // The first nodes did not know the addresses of those that started after them.
     let first: Vec<Index> = sim.cluster().indices().take(SEEDS).collect();
     for node in &first {
@@ -224,34 +231,39 @@ pub(crate) fn begin<P: Process>(sim: &mut Sim<P>, plan: &Plan) -> Result<(), Vio
     Ok(())
 }
 
-fn phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Duration, Violation> {
+fn run_phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Duration, Violation> {
     begin(sim, plan)?;
     sim.run_for(plan.safety)?;
+
     plan.healing().into_iter().try_for_each(|op| sim.apply(op))?;
     // Members cannot agree while writes continue.
     sim.run_for(plan.load_after_healing())?;
-    let members = u32::try_from(sim.cluster().len()).expect("a few");
+
+    let members = u32::try_from(sim.cluster().len()).expect("the value is small");
     let bounds = Bounds::new(config, members, ROUND_TRIP, 0);
     let within = bounds.agreement;
     let healed_in = sim.run_until(within, Cluster::agree)?;
     let Some(healed_in) = healed_in else { return Err(disagreement(sim, within)) };
+
     // Broadcasts must reach all members, and then their traffic must end.
     let transfer = bounds.broadcast.transfer(plan.bytes(), members);
     let quiet = bounds.broadcast.quiet + transfer;
-    if plan.seed.is_multiple_of(PATIENT_ONE_IN) {
+    if plan.seed.is_multiple_of(FULL_WAIT_ONE_IN) {
         sim.run_for(quiet)?;
     } else {
         sim.run_until(quiet, |cluster| rests(cluster))?;
     }
-    sim.run_for(SILENCE)?;
+    sim.run_for(IDLE_TIME)?;
+
     if plan.kinds.contains(&Kind::Renewals) {
         renewal::replace_all(sim)?;
     }
     if plan.bytes() > 0 {
-        speak(sim)?;
-        sim.run_for(bounds.broadcast.everywhere + transfer * 2 + SILENCE)?;
+        send_final_broadcasts(sim)?;
+        sim.run_for(bounds.broadcast.everywhere + transfer * 2 + IDLE_TIME)?;
     }
-    // A replaced key is dropped ten minutes later, which changes all records. That may have been a moment ago.
+
+    // A replaced key is dropped after ten minutes, which changes all records and may have just happened.
     if plan.acts.iter().any(|act| matches!(act.op, Op::Rotate { .. })) {
         sim.run_until(within, Cluster::agree)?;
     }
@@ -259,11 +271,11 @@ fn phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Duration,
     Ok(healed_in)
 }
 
-/// Lets some members broadcast in the calm after all faults, when only the first phase decides how long that takes.
-fn speak(sim: &mut Sim<Node>) -> Result<(), Violation> {
-    let speakers: Vec<Index> = sim.cluster().running().take(SPEAKERS).collect();
-    for (place, node) in speakers.into_iter().enumerate() {
-        let bytes = if place == 0 { SPEECH_LONG } else { SPEECH_SHORT };
+/// Sends broadcasts in the healed cluster, where their latency depends only on the first phase.
+fn send_final_broadcasts(sim: &mut Sim<Node>) -> Result<(), Violation> {
+    let senders: Vec<Index> = sim.cluster().running().take(FINAL_SENDERS).collect();
+    for (position, node) in senders.into_iter().enumerate() {
+        let bytes = if position == 0 { LARGE_PAYLOAD_BYTES } else { SMALL_PAYLOAD_BYTES };
         let report = Some(Duration::from_secs(2));
         let (topic, text, count) = (String::new(), None, 2);
         sim.apply(Op::Broadcast { node, topic, text, bytes, count, report })?;
@@ -271,69 +283,73 @@ fn speak(sim: &mut Sim<Node>) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Two running members between which no chain of members passes anything on.
-fn parted(cluster: &Cluster<Node>) -> Option<(Index, Index)> {
-    let mut beyond: Vec<Index> = cluster.running().collect();
-    let first = beyond.pop()?;
+/// Finds two running members that have no path between them, even through other members.
+fn find_disconnected_pair(cluster: &Cluster<Node>) -> Option<(Index, Index)> {
+    let mut unreached: Vec<Index> = cluster.running().collect();
+    let first = unreached.pop()?;
     let mut reached = vec![first];
     while let Some(node) = reached.pop() {
-        reached.extend(beyond.extract_if(.., |other| cluster.network.untouched(node, *other)));
+        reached.extend(unreached.extract_if(.., |other| cluster.network.untouched(node, *other)));
     }
-    beyond.first().map(|other| (first, *other))
+    unreached.first().map(|other| (first, *other))
 }
 
-/// The violation that describes why the members do not agree.
+/// Returns a violation that describes why the members have not converged.
 fn disagreement(sim: &Sim<Node>, within: Duration) -> Violation {
     let cluster = sim.cluster();
-    if let Some((one, other)) = parted(cluster) {
-        // Not what a plan that is drawn can come to: shrinking has left out the member that connected them.
+    if let Some((one, other)) = find_disconnected_pair(cluster) {
+        // No generated plan ends like this, but shrinking can remove the member that connected the two.
         let text = format!("no route from {one} to {other}, not even through other members");
         return Violation::new("CM7", sim.now(), text);
     }
+
     let running = cluster.members_running();
-    let odd = cluster.running().find_map(|index| {
+    let outlier = cluster.running().find_map(|index| {
         let node = cluster.node(index).filter(|node| node.phase() == Phase::Running)?;
         let alive = held_alive(node);
         (alive != running)
             .then(|| (index, format!("{index} considers {alive} members alive, but {running} are running")))
     });
-    let (node, text) = odd.map_or_else(
+    let (node, text) = outlier.map_or_else(
         || {
             (
                 None,
                 format!(
                     "all members know each other, but their root hashes differ: {}",
-                    unequal_roots(cluster)
+                    describe_root_mismatch(cluster)
                 ),
             )
         },
         |(index, text)| (Some(index), text),
     );
+
     let text = format!("not converged {} after healing: {text}", crate::base::span::print(within));
     Violation { node, ..Violation::new("CM7", sim.now(), text) }
 }
 
-/// Describes how two members with unequal tables differ.
-fn unequal_roots(cluster: &Cluster<Node>) -> String {
+/// Describes the difference between two members whose root hashes differ.
+fn describe_root_mismatch(cluster: &Cluster<Node>) -> String {
     let nodes = cluster.running().filter_map(|index| Some((index, cluster.node(index)?)));
     let mut nodes = nodes.filter(|(_, node)| node.phase() == Phase::Running);
     let Some((first, one)) = nodes.next() else { return "no member is running".into() };
     let Some((second, other)) = nodes.find(|(_, node)| node.roots() != one.roots()) else {
         return "the KV root hashes, or those of two stopped members".into();
     };
-    let place = (0..3).find(|place| one.roots()[*place] != other.roots()[*place]).expect("they differ");
-    let (what, tell): (_, fn(&Node) -> Vec<String>) = match place {
+
+    let position = (0..3).find(|position| one.roots()[*position] != other.roots()[*position]).expect("the roots differ");
+    let (table, describe): (_, fn(&Node) -> Vec<String>) = match position {
         0 => ("members", members),
         1 => ("maps", maps),
         _ => ("marks", marks),
     };
-    let (ours, theirs) = (tell(one), tell(other));
-    let only = |own: &[String], others: &[String]| {
-        let own = own.iter().filter(|text| !others.contains(text)).map(String::as_str);
-        own.collect::<Vec<_>>().join(", ")
+    let (ours, theirs) = (describe(one), describe(other));
+
+    let difference = |entries: &[String], others: &[String]| {
+        let entries = entries.iter().filter(|text| !others.contains(text)).map(String::as_str);
+        entries.collect::<Vec<_>>().join(", ")
     };
-    let (ours, theirs) = (only(&ours, &theirs), only(&theirs, &ours));
-    format!("{what}: only {first} has {ours}; only {second} has {theirs}")
+    let (ours, theirs) = (difference(&ours, &theirs), difference(&theirs, &ours));
+    format!("{table}: only {first} has {ours}; only {second} has {theirs}")
 }
 
 fn maps(node: &Node) -> Vec<String> {
@@ -359,28 +375,28 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn a_plan_gives_the_same_trace_twice_and_with_a_timeline() {
+    fn timeline_observer_does_not_change_trace() {
         for seed in 0..6 {
             let plan = Plan::draw(seed);
             let bare = run(&plan, Vec::new());
-            let told = run(&plan, vec![Box::new(Timeline::new(Detail::Datagrams, drop))]);
-            assert_eq!(bare.trace.value(), told.trace.value(), "seed {seed}");
-            assert_eq!(bare.verdict, told.verdict);
+            let observed = run(&plan, vec![Box::new(Timeline::new(Detail::Datagrams, drop))]);
+            assert_eq!(bare.trace.value(), observed.trace.value(), "seed {seed}");
+            assert_eq!(bare.verdict, observed.verdict);
         }
     }
 
     #[test]
     #[ignore = "long"]
-    fn a_serialized_plan_gives_the_same_trace() {
+    fn deserialized_plan_produces_same_trace() {
         let plan = Plan::draw(3);
         let text = serde_json::to_string(&plan).expect("a plan can be serialized");
-        let again: Plan = serde_json::from_str(&text).expect("and parsed");
-        assert_eq!(run(&plan, Vec::new()).trace.value(), run(&again, Vec::new()).trace.value());
+        let parsed: Plan = serde_json::from_str(&text).expect("a serialized plan can be parsed");
+        assert_eq!(run(&plan, Vec::new()).trace.value(), run(&parsed, Vec::new()).trace.value());
     }
 
     #[test]
     #[ignore = "long"]
-    fn without_faults_everything_holds() {
+    fn plan_without_faults_passes() {
         let mut plan = Plan::draw(1);
         plan.kinds.clear();
         plan.acts.clear();

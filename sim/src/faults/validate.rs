@@ -1,7 +1,7 @@
 //! The validation that fault plans and scenarios share.
 //!
-//! It refuses what cannot work in any run: a number beyond a limit, or a process that never starts. A command
-//! that a member rejects because of its state can only be reported during the run.
+//! Validation rejects input that cannot work in any run, such as a number beyond a limit or a process that
+//! never starts. A command that a member rejects because of its state can only be reported during the run.
 
 mod network;
 mod operation;
@@ -23,7 +23,7 @@ pub(crate) struct Schedule<'a> {
     pub(crate) nodes: u32,
     pub(crate) network: &'a NetworkConfig,
     pub(crate) acts: &'a [Act],
-    /// What the file format calls an act.
+    /// The file format's name for an act, used in error messages.
     pub(crate) act_noun: &'static str,
     /// The latest time of an act.
     pub(crate) end: Duration,

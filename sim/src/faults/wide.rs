@@ -1,18 +1,18 @@
-//! Drawing the faults of a wide plan: a part of the basic plan of the same seed, and the other kinds of fault. They have a
-//! random stream of their own.
+//! Generates wide plans: a subset of the same seed's basic plan, plus the other fault kinds, which use a
+//! separate random stream.
 //!
-//! Processes are numbered in the order of their start. So the starts of a plan are drawn first, which gives each new process
-//! its number; what is done with it afterwards is drawn next.
+//! Processes are numbered in spawn order. The generator therefore picks all spawn times first, and only then
+//! generates the operations on the new processes.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
-    reason = "kinds are drawn in two steps, and each has some of them"
+    reason = "each generation step handles only some fault kinds"
 )]
 
 mod election;
 mod identity;
-mod lives;
-mod machine;
+mod generations;
+mod host;
 mod membership;
 mod store;
 mod topology;
@@ -28,7 +28,7 @@ use crate::kernel::Op;
 use crate::network::{Delay, Loss};
 use crate::process::{Epochs, WallClock};
 
-/// The time before the end of the safety phase at which operators begin to admit everybody.
+/// Operators admit every member during this last part of the safety phase.
 const ADMIT_BEFORE_END: Duration = Duration::from_secs(6);
 
 /// The first processes, which all others join through. A plan removes none of them permanently, if there are
@@ -36,12 +36,12 @@ const ADMIT_BEFORE_END: Duration = Duration::from_secs(6);
 const SEEDS: u32 = 3;
 
 /// The kinds of fault that start further processes.
-const BIRTHS: [Kind; 6] =
+const SPAWNING_KINDS: [Kind; 6] =
     [Kind::LateJoins, Kind::Peers, Kind::Replacements, Kind::Newcomers, Kind::SeveralTwins, Kind::Copies];
 
-/// The kinds of fault that can leave members without a roster, or permanently without a majority of its
-/// voters. Only its name protects such a cluster from the disk of another cluster (rule E17).
-const FORGETFUL: [Kind; 11] = [
+/// The fault kinds that can leave members without a roster, or permanently without a majority of its voters.
+/// Only the cluster name then protects against a disk from another cluster (rule E17).
+const ROSTER_LOSS_KINDS: [Kind; 11] = [
     Kind::NarrowLinks,
     Kind::Leaves,
     Kind::Removals,
@@ -55,50 +55,49 @@ const FORGETFUL: [Kind; 11] = [
     Kind::SeveralTwins,
 ];
 
-/// The start of a process that joins through the seeds, as every process of a plan does.
+/// Spawns a process that joins through the seeds.
 const SPAWN: Op = Op::Spawn { count: 1, through: None, seeds: SEEDS };
 
-struct Wide {
-    drawing: PlanBuilder,
+struct WideBuilder {
+    builder: PlanBuilder,
     plan: Plan,
-    /// The starts of further processes, by their times.
-    births: Vec<Birth>,
-    /// The kinds of fault of the lives of the cluster.
-    lives: Vec<Kind>,
+    /// The spawns that have no process index yet.
+    spawns: Vec<PendingSpawn>,
+    /// The plan's fault kinds that concern cluster generations.
+    generations: Vec<Kind>,
     /// Whether members hold locks, which need leases.
     has_locks: bool,
 }
 
-/// A start of a further process, and what is done with it or with the one that it stands for.
+/// An operation that spawns a process, and the follow-up for the new process.
 #[derive(Clone, Debug)]
-struct Birth {
+struct PendingSpawn {
     at: Duration,
     op: Op,
-    then: Then,
+    then: FollowUp,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Then {
+enum FollowUp {
     Nothing,
     /// The process starts alone and is introduced to this member.
     Introduce(Index),
-    /// The process waits for others, writes its defaults, and is told of this member later.
-    Meet(Index),
+    /// The process starts without seeds, writes a default value, and gets this member's address later.
+    IntroduceLate(Index),
     /// The process crashes, and restarts after this time.
     Restart(Duration),
     /// The process leaves.
     Leave,
 }
 
-/// Draws a wide plan with several lives of the cluster.
-pub(super) fn lives(seed: u64) -> Plan {
-    plan(seed, &lives::kinds(&mut Random::of(seed, Purpose::Wide, 2)))
+/// Generates a wide plan with several cluster generations.
+pub(super) fn generations(seed: u64) -> Plan {
+    plan(seed, &generations::kinds(&mut Random::of(seed, Purpose::Wide, 2)))
 }
 
-/// Draws a part of the wide plan, with members that do not all reach each other, or not at the addresses that
-/// they know.
-pub(super) fn roads(seed: u64) -> Plan {
-    plan(seed, &topology::kinds(&mut Random::of(seed, Purpose::Wide, topology::KINDS)))
+/// Generates a reduced wide plan with partial connectivity or changing addresses.
+pub(super) fn topology(seed: u64) -> Plan {
+    plan(seed, &topology::kinds(&mut Random::of(seed, Purpose::Wide, topology::KINDS_STREAM)))
 }
 
 /// Generates part of the wide plan, with faults that put KV data at risk.
@@ -106,188 +105,198 @@ pub(super) fn store(seed: u64) -> Plan {
     plan(seed, &store::kinds(seed))
 }
 
-/// Draws the wide plan of a seed, which has at least these kinds of fault.
+/// Generates a wide plan that has at least the fault kinds in `always`.
 pub(super) fn plan(seed: u64, always: &[Kind]) -> Plan {
     plan_without(seed, always, &[])
 }
 
-/// Turns each group of faults that needs a plan of its own on or off independently.
+/// Independently enables the generation, topology and store faults, which wide plans otherwise omit.
 pub(super) fn optional_kinds(seed: u64, random: &mut Random) -> Vec<Kind> {
     let groups =
-        [(150_000, lives::kinds(random)), (150_000, topology::kinds(random)), (150_000, store::kinds(seed))];
+        [(150_000, generations::kinds(random)), (150_000, topology::kinds(random)), (150_000, store::kinds(seed))];
     groups.into_iter().filter(|(ppm, _)| random.chance(*ppm)).flat_map(|(_, kinds)| kinds).collect()
 }
 
 /// Generates a wide plan that has the kinds of fault in `always`, and none of those in `never`.
 pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     let mut random = Random::of(seed, Purpose::Wide, 0);
-    // A third of the plans has no other faults, so that what happens is easy to understand.
-    let keep = [0, 350_000, 700_000][random.position(3)];
-    let chance = u32::try_from(random.between(40_000, 300_000)).expect("below a million");
-    let lives: Vec<Kind> = always.iter().copied().filter(|kind| Kind::LIVES.contains(kind)).collect();
-    // Those that only some other kinds may be beside.
-    let is_alone = |kind: &Kind| Kind::ROADS.contains(kind) || Kind::STORE.contains(kind);
-    let alone: Vec<Kind> = always.iter().copied().filter(is_alone).collect();
+    // A third of the plans has no basic faults, which makes their failures easier to understand.
+    let basic_ppm = [0, 350_000, 700_000][random.position(3)];
+    let chance = u32::try_from(random.between(40_000, 300_000)).expect("the value is small");
+
+    let generations: Vec<Kind> = always.iter().copied().filter(|kind| Kind::LIVES.contains(kind)).collect();
+    // Topology and store faults are compatible with only some of the other kinds.
+    let is_restricted = |kind: &Kind| Kind::ROADS.contains(kind) || Kind::STORE.contains(kind);
+    let restricted: Vec<Kind> = always.iter().copied().filter(is_restricted).collect();
     let fits = |kind: Kind| {
         always.contains(&kind)
             || !never.contains(&kind)
-                && (lives.is_empty() || !FORGETFUL.contains(&kind))
-                && (alone.is_empty() || topology::keeps(seed, kind))
+                && (generations.is_empty() || !ROSTER_LOSS_KINDS.contains(&kind))
+                && (restricted.is_empty() || topology::is_compatible(seed, kind))
     };
-    let (plan, drawing) = draw::plan(seed, |kind| random.chance(keep) && fits(kind));
+
+    let (plan, builder) = draw::plan(seed, |kind| random.chance(basic_ppm) && fits(kind));
     let mut kinds = Kind::WIDE.to_vec();
     kinds.retain(|kind| (random.chance(chance) || always.contains(kind)) && fits(*kind));
-    if kinds.is_empty() && plan.kinds.is_empty() && alone.is_empty() {
+    if kinds.is_empty() && plan.kinds.is_empty() && restricted.is_empty() {
         kinds.push(Kind::WIDE[random.position(Kind::WIDE.len())]);
     }
     if plan.network.link.loss != Loss::None {
         kinds.retain(|kind| *kind != Kind::RareLoss);
     }
+
     let has_locks = always.contains(&Kind::Locks);
     let mut wide =
-        Wide { drawing: PlanBuilder { random, ..drawing }, plan, births: Vec::new(), lives, has_locks };
-    kinds.retain(|kind| wide.draws(|wide| wide.births_of(*kind)) || !BIRTHS.contains(kind));
-    if alone.contains(&Kind::LateNames) {
-        wide.late_names();
+        WideBuilder { builder: PlanBuilder { random, ..builder }, plan, spawns: Vec::new(), generations, has_locks };
+    kinds.retain(|kind| wide.changes_plan(|wide| wide.add_spawns(*kind)) || !SPAWNING_KINDS.contains(kind));
+    if restricted.contains(&Kind::LateNames) {
+        wide.delayed_seeds();
     }
-    wide.number_births();
-    kinds.retain(|kind| BIRTHS.contains(kind) || wide.draws(|wide| wide.acts_of(*kind)));
-    // It has a random stream of its own, so that the rest of each plan stays as it is.
+    wide.assign_indices();
+    kinds.retain(|kind| SPAWNING_KINDS.contains(kind) || wide.changes_plan(|wide| wide.add_acts(*kind)));
+
+    // Generation faults use a separate random stream, to keep the rest of the plan unchanged.
     let mut random = Random::of(seed, Purpose::Wide, 1);
-    let forgets = |kind: &Kind| FORGETFUL.contains(kind);
-    let is_plain = wide.lives.is_empty() && alone.is_empty() && !never.contains(&Kind::ForeignDisks);
-    if is_plain && random.chance(150_000) && !kinds.iter().chain(&wide.plan.kinds).any(forgets) {
-        wide.lives.push(Kind::ForeignDisks);
+    let loses_roster = |kind: &Kind| ROSTER_LOSS_KINDS.contains(kind);
+    let is_plain = wide.generations.is_empty() && restricted.is_empty() && !never.contains(&Kind::ForeignDisks);
+    if is_plain && random.chance(150_000) && !kinds.iter().chain(&wide.plan.kinds).any(loses_roster) {
+        wide.generations.push(Kind::ForeignDisks);
     }
-    wide.drawing.random = random;
-    let mut lives = wide.lives.clone();
-    lives.retain(|kind| wide.draws(|wide| wide.lives_of(*kind)));
-    kinds.extend(lives);
-    wide.drawing.random = Random::of(seed, Purpose::Wide, topology::ACTS);
-    kinds.extend(alone.into_iter().filter(|kind| {
+
+    wide.builder.random = random;
+    let mut generations = wide.generations.clone();
+    generations.retain(|kind| wide.changes_plan(|wide| wide.add_generation_acts(*kind)));
+    kinds.extend(generations);
+
+    wide.builder.random = Random::of(seed, Purpose::Wide, topology::ACTS_STREAM);
+    kinds.extend(restricted.into_iter().filter(|kind| {
         match kind {
-            // The first are drawn with the other starts, and the others come after the plan.
+            // `LateNames` was generated with the other spawns, and `Renewals` runs after the plan.
             Kind::LateNames | Kind::Renewals => true,
-            Kind::LastWrites => wide.draws(Wide::last_writes),
-            kind => wide.draws(|wide| wide.roads_of(*kind)),
+            Kind::LastWrites => wide.changes_plan(WideBuilder::last_writes),
+            kind => wide.changes_plan(|wide| wide.add_topology_acts(*kind)),
         }
     }));
+
     wide.plan.kinds.extend(&kinds);
     wide.finish()
 }
 
-impl Wide {
+impl WideBuilder {
     fn random(&mut self) -> &mut Random {
-        &mut self.drawing.random
+        &mut self.builder.random
     }
 
     fn act(&mut self, at: Duration, op: Op) {
-        self.drawing.act(at, op);
+        self.builder.act(at, op);
     }
 
     fn millis(&mut self, low: u64, high: u64) -> Duration {
         Duration::from_millis(self.random().between(low, high))
     }
 
-    /// Draws a number from `low..=high`.
+    /// Picks a number in `low..=high`.
     fn number(&mut self, low: u32, high: u32) -> u32 {
-        u32::try_from(self.random().between(low.into(), high.into())).expect("it is between two such numbers")
+        u32::try_from(self.random().between(low.into(), high.into())).expect("the value fits in u32")
     }
 
-    /// A process that may be removed permanently: not one of the seeds, if there are others.
-    fn dispensable(&mut self) -> Index {
+    /// Picks a process that may be removed permanently. Avoids the seeds if there are other processes.
+    fn removable_node(&mut self) -> Index {
         let (nodes, seeds) = (self.plan.nodes, SEEDS.min(self.plan.nodes - 1));
         Index(self.number(seeds, nodes - 1))
     }
 
-    /// A dispensable process and a time from which on nothing else is drawn for it. `lasts` is the least time until the end of
-    /// the safety phase.
-    fn victim(&mut self, lasts: Duration) -> Option<(Index, Duration)> {
+    /// Picks a removable process and a time at least `lasts` before the end of the safety phase, and reserves
+    /// the process from then on.
+    fn reserve_victim(&mut self, lasts: Duration) -> Option<(Index, Duration)> {
         for _ in 0..8 {
-            let node = self.dispensable();
-            let at = self.drawing.moment(lasts);
-            if self.drawing.reserve(node, at, self.plan.safety) {
+            let node = self.removable_node();
+            let at = self.builder.random_start(lasts);
+            if self.builder.reserve(node, at, self.plan.safety) {
                 return Some((node, at));
             }
         }
         None
     }
 
-    /// Whether `f` draws anything. A kind of fault that finds no room in a plan is not part of it.
-    fn draws(&mut self, f: impl FnOnce(&mut Self)) -> bool {
-        let drawn = |wide: &Self| (wide.births.len(), wide.drawing.acts.len(), wide.plan.network.clone());
-        let before = drawn(self);
+    /// Runs `f` and returns whether it changed the plan. Callers drop a fault kind that did not fit.
+    fn changes_plan(&mut self, f: impl FnOnce(&mut Self)) -> bool {
+        let snapshot = |wide: &Self| (wide.spawns.len(), wide.builder.acts.len(), wide.plan.network.clone());
+        let before = snapshot(self);
         f(self);
-        before != drawn(self)
+        before != snapshot(self)
     }
 
-    fn births_of(&mut self, kind: Kind) {
+    fn add_spawns(&mut self, kind: Kind) {
         match kind {
             Kind::LateJoins => self.late_joins(),
             Kind::Peers => self.peers(),
             Kind::Replacements => self.replacements(),
-            Kind::Newcomers => self.newcomers(),
-            Kind::SeveralTwins => self.several_twins(),
+            Kind::Newcomers => self.name_conflicts(),
+            Kind::SeveralTwins => self.several_duplicates(),
             Kind::Copies => self.copies(),
             _ => {}
         }
     }
 
-    fn birth(&mut self, at: Duration, op: Op, then: Then) {
-        self.births.push(Birth { at, op, then });
+    fn spawn(&mut self, at: Duration, op: Op, then: FollowUp) {
+        self.spawns.push(PendingSpawn { at, op, then });
     }
 
-    /// Gives each further process its number, and draws what is done with it. No two start at the same time, because the order
-    /// of operations of one time is drawn by the run.
-    fn number_births(&mut self) {
+    /// Assigns each new process its index and generates its follow-up. Spawn times are made distinct, because
+    /// simultaneous operations run in random order.
+    fn assign_indices(&mut self) {
         let mut times: Vec<Duration> =
-            self.drawing.acts.iter().filter(|act| act.op.births() > 0).map(|act| act.at).collect();
-        let mut births = core::mem::take(&mut self.births);
-        births.sort_by_key(|birth| birth.at);
-        for birth in &mut births {
-            while times.contains(&birth.at) {
-                birth.at += Duration::from_millis(1);
+            self.builder.acts.iter().filter(|act| act.op.births() > 0).map(|act| act.at).collect();
+        let mut spawns = core::mem::take(&mut self.spawns);
+        spawns.sort_by_key(|spawn| spawn.at);
+
+        for spawn in &mut spawns {
+            while times.contains(&spawn.at) {
+                spawn.at += Duration::from_millis(1);
             }
-            times.push(birth.at);
+            times.push(spawn.at);
         }
+
         times.sort_unstable();
-        for birth in births {
-            let rank = times.iter().position(|at| *at == birth.at).expect("it is one of them");
-            self.follow_up(Index::new(self.plan.nodes as usize + rank), birth);
+        for spawn in spawns {
+            let rank = times.iter().position(|at| *at == spawn.at).expect("every spawn time was recorded");
+            self.follow_up(Index::new(self.plan.nodes as usize + rank), spawn);
         }
     }
 
-    fn follow_up(&mut self, node: Index, birth: Birth) {
-        let Birth { at, mut op, then } = birth;
+    fn follow_up(&mut self, node: Index, spawn: PendingSpawn) {
+        let PendingSpawn { at, mut op, then } = spawn;
         match then {
-            Then::Nothing => {}
-            Then::Introduce(member) => {
+            FollowUp::Nothing => {}
+            FollowUp::Introduce(member) => {
                 op = Op::Spawn { count: 1, through: Some(node), seeds: 1 };
-                let told = at + self.millis(100, 3_000);
+                let introduced_at = at + self.millis(100, 3_000);
                 let (node, peer) =
                     if self.random().chance(500_000) { (node, member) } else { (member, node) };
-                self.act(told, Op::AddPeer { node, peer });
+                self.act(introduced_at, Op::AddPeer { node, peer });
             }
-            Then::Meet(peer) => {
-                let (told, write) = (at + self.millis(500, 15_000), at + self.millis(1, 15_000));
+            FollowUp::IntroduceLate(peer) => {
+                let (introduced_at, write) = (at + self.millis(500, 15_000), at + self.millis(1, 15_000));
                 let key = self.number(0, 9);
                 self.act(write, Op::Kv { node, key, count: 1, bytes: 30, ttl: None, if_absent: true });
-                self.act(told, Op::AddPeer { node, peer });
+                self.act(introduced_at, Op::AddPeer { node, peer });
             }
-            Then::Restart(lasts) => {
+            FollowUp::Restart(lasts) => {
                 let crash = at + self.millis(100, 2_000);
                 self.act(crash, Op::Crash { node });
                 self.act(crash + lasts, Op::Restart { node, memory: crate::kernel::Memory::Disk });
             }
-            Then::Leave => {
+            FollowUp::Leave => {
                 let (leave, within) = (at + self.millis(100, 2_000), self.millis(0, 2_000));
                 self.act(leave, Op::Leave { node, within });
             }
         }
+
         self.act(at, op);
     }
 
-    fn acts_of(&mut self, kind: Kind) {
+    fn add_acts(&mut self, kind: Kind) {
         match kind {
             Kind::Leaves => self.leaves(),
             Kind::Rejoins => self.rejoins(),
@@ -302,7 +311,7 @@ impl Wide {
             Kind::ShortPause => self.short_pause(),
             Kind::EarlyFaults => self.early_faults(),
             Kind::LongLateTicks => self.long_late_ticks(),
-            Kind::NarrowLinks => self.narrow_links(),
+            Kind::NarrowLinks => self.small_mtus(),
             Kind::FullInboxes => self.full_inboxes(),
             Kind::RepeatedAmnesia => self.repeated_amnesia(),
             Kind::ManySplits => self.many_splits(),
@@ -321,7 +330,7 @@ impl Wide {
     fn delays(&mut self) {
         let Delay::Uniform { max, .. } = DELAY else { return };
         let link = &mut self.plan.network.link;
-        let random = &mut self.drawing.random;
+        let random = &mut self.builder.random;
         match random.below(4) {
             0 => link.delay = Delay::Constant(Duration::from_millis(random.between(1, 10))),
             1 => link.fifo = true,
@@ -338,40 +347,44 @@ impl Wide {
     }
 
     fn finish(self) -> Plan {
-        let Self { drawing, mut plan, has_locks, .. } = self;
-        // With leases the voters are drawn with the election.
+        let Self { builder, mut plan, has_locks, .. } = self;
+        // With leases, the election generator has already added the rosters.
         let is_leased = plan.config().election.mode == ElectionMode::Lease;
         let broadcasts = plan.acts.into_iter().filter(|act| matches!(act.op, Op::Broadcast { .. }));
-        let writes = writes::draw(plan.seed, plan.nodes, plan.safety);
-        let has_own = is_leased || plan.kinds.contains(&Kind::FirstRosters);
+        let writes = writes::generate(plan.seed, plan.nodes, plan.safety);
+
+        let has_rosters = is_leased || plan.kinds.contains(&Kind::FirstRosters);
         let mut rosters =
-            if has_own { Vec::new() } else { rosters::draw(plan.seed, plan.nodes, plan.safety) };
-        if !has_own && rosters.is_empty() && plan.kinds.iter().any(|kind| Kind::LIVES.contains(kind)) {
-            // Only its name protects a cluster without a roster.
+            if has_rosters { Vec::new() } else { rosters::generate(plan.seed, plan.nodes, plan.safety) };
+        if !has_rosters && rosters.is_empty() && plan.kinds.iter().any(|kind| Kind::LIVES.contains(kind)) {
+            // Without a roster, only the cluster name would protect against a foreign disk.
             rosters.push(rosters::first(plan.nodes));
         }
+
         let mut acts: Vec<Act> =
-            drawing.acts.into_iter().chain(broadcasts).chain(writes).chain(rosters).collect();
-        acts.extend(given_up::draw(plan.seed, plan.nodes, &acts));
-        acts.extend(kv::draw(plan.seed, plan.nodes, plan.safety));
-        acts.extend(queries::draw(plan.seed, plan.nodes, plan.safety));
+            builder.acts.into_iter().chain(broadcasts).chain(writes).chain(rosters).collect();
+        acts.extend(given_up::generate(plan.seed, plan.nodes, &acts));
+        acts.extend(kv::generate(plan.seed, plan.nodes, plan.safety));
+        acts.extend(queries::generate(plan.seed, plan.nodes, plan.safety));
         if has_locks {
             plan.kinds.push(Kind::Locks);
-            acts.extend(locks::draw(plan.seed, plan.nodes, plan.safety));
+            acts.extend(locks::generate(plan.seed, plan.nodes, plan.safety));
         }
-        acts.extend(keys::draw(plan.seed, plan.nodes, plan.safety, &plan.kinds));
+        acts.extend(keys::generate(plan.seed, plan.nodes, plan.safety, &plan.kinds));
+
         let last = plan.safety - Duration::from_millis(10);
         acts.iter_mut().for_each(|act| act.at = act.at.min(last));
         acts.sort_by_key(|act| act.at);
-        let births: u32 = acts.iter().map(|act| act.op.births()).sum();
-        plan.settings.extend(settings::draw(plan.seed, plan.nodes + births));
-        plan.stay_down = drawing.stay_down;
+
+        let spawns: u32 = acts.iter().map(|act| act.op.births()).sum();
+        plan.settings.extend(settings::generate(plan.seed, plan.nodes + spawns));
+        plan.stay_down = builder.stay_down;
         plan.stay_down.sort_unstable();
         plan.stay_down.dedup();
         Plan { acts, ..plan }
     }
 
-    /// Lets the members take their epochs from wall clocks, some of which are wrong.
+    /// Makes members derive their epochs from their wall clocks, which may be wrong.
     fn with_wall_clocks(&mut self) {
         self.plan.epochs = Epochs::Clock;
     }

@@ -1,5 +1,4 @@
-//! Drawing the broadcasts of a plan and their settings. They have a random stream of their own, so that a change here changes
-//! no fault.
+//! Generates the broadcasts of a plan and their settings. Separate random streams keep the faults unchanged.
 
 use core::time::Duration;
 
@@ -17,7 +16,7 @@ const GROUP: core::net::SocketAddr =
     core::net::SocketAddr::new(core::net::IpAddr::V4(core::net::Ipv4Addr::new(239, 7, 5, 69)), 7_569);
 
 /// The time before the first broadcast, in which most of the cluster can form.
-const QUIET: Duration = Duration::from_secs(2);
+const WARM_UP: Duration = Duration::from_secs(2);
 
 /// The broadcasts of a plan.
 pub(super) struct Workload {
@@ -27,24 +26,25 @@ pub(super) struct Workload {
     pub(super) acts: Vec<Act>,
 }
 
-struct Drawing {
+struct WorkloadBuilder {
     random: Random,
     nodes: u32,
     safety: Duration,
     acts: Vec<Act>,
 }
 
-pub(super) fn draw(seed: u64, nodes: u32, safety: Duration) -> Workload {
-    // The settings have numbers of their own, so that a new setting changes no plan's acts.
+pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Workload {
+    // The settings use a separate stream, so that a new setting does not change any plan's acts.
     let settings = settings(&mut Random::of(seed, Purpose::Workload, 1));
     let mut random = Random::of(seed, Purpose::Workload, 0);
-    let zones = if settings.prefer_zone { small(&mut random, 2, 3) } else { 1 };
-    let mut drawing = Drawing { random, nodes, safety, acts: Vec::new() };
+    let zones = if settings.prefer_zone { random_u32(&mut random, 2, 3) } else { 1 };
+
+    let mut builder = WorkloadBuilder { random, nodes, safety, acts: Vec::new() };
     // Some plans have no broadcasts, so that membership is also tested alone.
-    if !drawing.random.chance(100_000) {
-        drawing.fill();
+    if !builder.random.chance(100_000) {
+        builder.fill();
     }
-    Workload { settings, zones, acts: drawing.acts }
+    Workload { settings, zones, acts: builder.acts }
 }
 
 fn settings(random: &mut Random) -> BroadcastConfig {
@@ -55,13 +55,15 @@ fn settings(random: &mut Random) -> BroadcastConfig {
         3 => BroadcastConfig::collected(),
         _ => BroadcastConfig::relay(),
     };
+
     match &mut settings.first {
         FirstPhase::Multicast { group } => *group = random.chance(500_000).then_some(GROUP),
-        // With few parts the relay takes several steps in small groups, too.
+        // A low fan-out makes the relay take several hops even in a small cluster.
         FirstPhase::Relay { fanout } => *fanout = [2, 3, 12][random.position(3)],
         FirstPhase::None | FirstPhase::Push { .. } | FirstPhase::Collect { .. } => {}
     }
-    // Without repair, the comparison of marks must find what is missing.
+
+    // Without repair, only the comparison of high-water marks detects missing messages.
     if random.chance(80_000) {
         settings.repair = Repair::None;
     }
@@ -69,6 +71,7 @@ fn settings(random: &mut Random) -> BroadcastConfig {
         let period = millis(random, 50, 600);
         settings.repair = Repair::Tell(Rounds { period, ..rounds });
     }
+
     settings.order = if random.chance(500_000) { Order::Origin } else { Order::Arrival };
     settings.history = if random.chance(500_000) { History::SinceJoin } else { History::Cached };
     settings.persist_seen = match random.below(4) {
@@ -78,6 +81,7 @@ fn settings(random: &mut Random) -> BroadcastConfig {
     };
     settings.prefer_zone = random.chance(200_000);
     settings.quiet_after = millis(random, 300, 2_500);
+
     if random.chance(300_000) {
         settings.lost_after = millis(random, 1_000, 10_000);
     }
@@ -98,14 +102,14 @@ fn millis(random: &mut Random, low: u64, high: u64) -> Duration {
     Duration::from_millis(random.between(low, high))
 }
 
-fn small(random: &mut Random, low: u64, high: u64) -> u32 {
-    u32::try_from(random.between(low, high)).expect("small")
+fn random_u32(random: &mut Random, low: u64, high: u64) -> u32 {
+    u32::try_from(random.between(low, high)).expect("the value is small")
 }
 
-impl Drawing {
+impl WorkloadBuilder {
     fn fill(&mut self) {
         let mut patterns =
-            [Self::trickle, Self::bursts, Self::large, Self::all_at_once, Self::last_broadcasts];
+            [Self::trickle, Self::bursts, Self::large, Self::simultaneous, Self::last_broadcasts];
         self.random.shuffle(&mut patterns);
         let count = 1 + self.random.position(patterns.len());
         patterns[..count].iter().for_each(|pattern| pattern(self));
@@ -115,9 +119,9 @@ impl Drawing {
         Index::new(self.random.position(self.nodes as usize))
     }
 
-    fn moment(&mut self) -> Duration {
-        let room = u64::try_from(self.safety.saturating_sub(QUIET).as_millis()).expect("a minute");
-        QUIET + Duration::from_millis(self.random.below(room))
+    fn random_start(&mut self) -> Duration {
+        let window = u64::try_from(self.safety.saturating_sub(WARM_UP).as_millis()).expect("a plan lasts minutes");
+        WARM_UP + Duration::from_millis(self.random.below(window))
     }
 
     fn broadcast(&mut self, at: Duration, node: Index, bytes: u32, count: u32) {
@@ -127,58 +131,59 @@ impl Drawing {
         self.acts.push(Act { at, op: Op::Broadcast { node, topic, text, bytes, count, report } });
     }
 
-    /// Single broadcasts of random members, with pauses between them.
+    /// Adds single broadcasts from random members, with pauses between them.
     fn trickle(&mut self) {
-        let mut at = self.moment();
+        let mut at = self.random_start();
         for _ in 0..self.random.between(5, 40) {
-            let (node, bytes) = (self.node(), small(&mut self.random, 24, 400));
+            let (node, bytes) = (self.node(), random_u32(&mut self.random, 24, 400));
             self.broadcast(at, node, bytes, 1);
             at += millis(&mut self.random, 10, 2_000);
             if at >= self.safety {
-                at = self.moment();
+                at = self.random_start();
             }
         }
     }
 
-    /// Many broadcasts of one member at once.
+    /// Adds bursts of broadcasts, each from one member.
     fn bursts(&mut self) {
         for _ in 0..self.random.between(1, 3) {
-            let (at, node) = (self.moment(), self.node());
-            let (bytes, count) = (small(&mut self.random, 24, 300), small(&mut self.random, 5, 80));
+            let (at, node) = (self.random_start(), self.node());
+            let (bytes, count) = (random_u32(&mut self.random, 24, 300), random_u32(&mut self.random, 5, 80));
             self.broadcast(at, node, bytes, count);
         }
     }
 
-    /// Large payloads: of about one datagram, of several, and of up to the greatest length.
+    /// Adds payloads of about one datagram, of several datagrams, and of up to the maximum size.
     fn large(&mut self) {
         for _ in 0..self.random.between(1, 6) {
-            let (at, node) = (self.moment(), self.node());
+            let (at, node) = (self.random_start(), self.node());
             let bytes = match self.random.below(8) {
-                0..=3 => small(&mut self.random, 900, 1_500),
-                4..=6 => small(&mut self.random, 1_500, 12_000),
-                _ => small(&mut self.random, 30_000, 65_536),
+                0..=3 => random_u32(&mut self.random, 900, 1_500),
+                4..=6 => random_u32(&mut self.random, 1_500, 12_000),
+                _ => random_u32(&mut self.random, 30_000, 65_536),
             };
             self.broadcast(at, node, bytes, 1);
         }
     }
 
-    /// Two broadcasts of every member at the same time.
-    fn all_at_once(&mut self) {
-        let at = self.moment();
+    /// Adds two simultaneous broadcasts from every member.
+    fn simultaneous(&mut self) {
+        let at = self.random_start();
         for node in (0..self.nodes).map(Index) {
             self.broadcast(at, node, 64, 2);
         }
     }
 
-    /// Last broadcasts of members that broadcast nothing afterwards, and one broadcast shortly before everything heals.
+    /// Adds broadcasts after which their origins stay silent, and one broadcast just before the final heal.
     fn last_broadcasts(&mut self) {
         for _ in 0..self.random.between(1, 4) {
-            let (at, node) = (self.moment(), self.node());
+            let (at, node) = (self.random_start(), self.node());
             self.broadcast(at, node, 100, 1);
             self.acts.retain(|act| {
-                act.at <= at || !matches!(act.op, Op::Broadcast { node: by, .. } if by == node)
+                act.at <= at || !matches!(act.op, Op::Broadcast { node: origin, .. } if origin == node)
             });
         }
+
         let node = self.node();
         self.broadcast(self.safety - Duration::from_millis(50), node, 100, 1);
     }

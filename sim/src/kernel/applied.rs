@@ -1,4 +1,4 @@
-//! How often each kind of fault had an effect (check CS9). A run in which a fault had none proves nothing about it.
+//! Counts the effects of each fault kind (check CS9). A fault that had no effect was not tested.
 
 use serde::{Deserialize, Serialize};
 

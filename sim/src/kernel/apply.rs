@@ -1,4 +1,4 @@
-//! Carrying out the operations of plans and scenarios.
+//! Applies the operations of plans and scenarios.
 
 use core::time::Duration;
 
@@ -61,7 +61,7 @@ impl<P: Process> Sim<P> {
             }
             Op::Join { node } => self.join_after_start(node),
             Op::SetMeta { node, bytes } => {
-                let meta = self.made_up(node, bytes as usize);
+                let meta = self.generate_payload(node, bytes as usize);
                 self.command(node, Command::SetMeta(meta))
             }
             Op::RemovePeer { node, peer } => {
@@ -80,20 +80,20 @@ impl<P: Process> Sim<P> {
             Op::Network { network } => self.set_network(network),
             Op::Broadcast { node, topic, text, bytes, count, report } => (0..count).try_for_each(|_| {
                 let payload = text.as_ref().map(|text| text.clone().into_bytes());
-                let payload = payload.unwrap_or_else(|| self.made_up(node, bytes as usize));
+                let payload = payload.unwrap_or_else(|| self.generate_payload(node, bytes as usize));
                 let first = None;
                 let broadcast = Broadcast { topic: topic.clone(), payload, report, first };
                 self.command(node, Command::Broadcast(broadcast))
             }),
             Op::Write { node, key, count, bytes, ttl } => {
                 let keys = (key..key + count).map(|number| format!("k{number}"));
-                let writes = self.made_up_writes(node, keys, bytes, ttl, Expect::Anything);
+                let writes = self.generate_writes(node, keys, bytes, ttl, Expect::Anything);
                 self.command(node, Command::Write(writes))
             }
             Op::Kv { node, key, count, bytes, ttl, if_absent } => {
                 let expect = if if_absent { Expect::Nothing } else { Expect::Anything };
                 let keys = (key..key + count).map(|number| format!("c{number}"));
-                let writes = self.made_up_writes(node, keys, bytes, ttl, expect);
+                let writes = self.generate_writes(node, keys, bytes, ttl, expect);
                 self.command(node, Command::Kv(writes))
             }
             // A member of an earlier version has no such command.
@@ -103,12 +103,12 @@ impl<P: Process> Sim<P> {
                 Ok(())
             }
             Op::Query { node, bytes, within } => {
-                let payload = self.made_up(node, bytes as usize);
+                let payload = self.generate_payload(node, bytes as usize);
                 self.command(node, Command::Query(Query::new("load", payload).within(within)))
             }
             Op::QueryTo { node, to, bytes, within } => {
                 let members = to.into_iter().map(|member| self.cluster.id(member)).collect();
-                let query = Query::new("load", self.made_up(node, bytes as usize)).within(within);
+                let query = Query::new("load", self.generate_payload(node, bytes as usize)).within(within);
                 self.command(node, Command::QueryTo { members, query })
             }
             Op::Roster { node, voters, others, domains } => {
@@ -123,7 +123,7 @@ impl<P: Process> Sim<P> {
             Op::KeyFile { node, keys, unsealed } => self.set_key_file(node, &keys, unsealed),
             Op::Rotate { node, now } => self.rotate_keys(node, now),
             Op::Replay { count } => self.replay(count),
-            Op::Leader { fault, lasts } => self.hit_leader(fault, lasts),
+            Op::Leader { fault, lasts } => self.inject_leader_fault(fault, lasts),
             Op::AwaitLeader { within, then } => self.await_leader(within, then),
             Op::CrashLoop { node, count, down, up } => self.crash_loop(node, count, down, up),
             Op::AddPeer { node, peer } => self.add_peer(node, peer),
@@ -150,13 +150,14 @@ impl<P: Process> Sim<P> {
                 } else {
                     Partition::Pair { a: from, b: to }
                 };
-                self.cut_for(cut, (Time::ZERO + until).since(self.cluster.now))
+                self.partition_for(cut, (Time::ZERO + until).since(self.cluster.now))
             }
             Op::Expect { that, within } => self.expect(that, within),
         }
     }
 
-    /// Applies one of the operations that the playground uses. Its page then needs no code for the others.
+    /// Applies an operation that the playground uses. This separate method keeps the other operations out of
+    /// the page's code.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`apply` lists all operations")]
     pub(crate) fn apply_basic(&mut self, op: Op) -> Result<(), Violation> {
         match op {
@@ -198,7 +199,7 @@ impl<P: Process> Sim<P> {
         }
     }
 
-    fn cut_for(&mut self, cut: Partition, lasts: Duration) -> Result<(), Violation> {
+    fn partition_for(&mut self, cut: Partition, lasts: Duration) -> Result<(), Violation> {
         self.apply(Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None })
     }
 
@@ -228,7 +229,7 @@ impl<P: Process> Sim<P> {
     ) -> Result<(), Violation> {
         let Some(count) = count.checked_sub(1) else { return Ok(()) };
         let node = node.unwrap_or_else(|| self.target_leader());
-        // Another fault has stopped the process, and decides whether it returns.
+        // Another fault has crashed the process, and is responsible for restarting it.
         if self.cluster.node(node).is_none() {
             return Ok(());
         }
@@ -248,7 +249,10 @@ impl<P: Process> Sim<P> {
         isolated: Option<Duration>,
     ) -> Result<(), Violation> {
         let node = self.target_leader();
-        isolated.map_or(Ok(()), |lasts| self.cut_for(Partition::Isolate { nodes: vec![node] }, lasts))?;
+        if let Some(isolated) = isolated {
+        self.partition_for(Partition::Isolate { nodes: vec![node] }, isolated)?;
+        }
+
         self.schedule(self.cluster.now + lasts, Op::Resume { node, release });
         self.pause(node)
     }
@@ -259,12 +263,13 @@ impl<P: Process> Sim<P> {
             self.schedule(now + lasts, Op::Command { node, command: Command::Stand });
             return self.command(node, Command::Resign);
         }
+
         self.schedule(now + lasts * 3 / 4, Op::Crash { node });
         self.schedule(now + lasts, Op::Restart { node, memory: Memory::Disk });
         self.command(node, Command::Leave { within: lasts / 2 })
     }
 
-    fn hit_leader(&mut self, fault: LeaderFault, lasts: Duration) -> Result<(), Violation> {
+    fn inject_leader_fault(&mut self, fault: LeaderFault, lasts: Duration) -> Result<(), Violation> {
         let node = self.target_leader();
         if fault == LeaderFault::RestartOthers {
             let others: Vec<Index> = self.cluster.running().filter(|other| *other != node).collect();
@@ -273,32 +278,34 @@ impl<P: Process> Sim<P> {
                 self.restart(other, Memory::Disk)?;
             }
         }
-        let (now, then) = match fault {
+
+        let (inject, recover) = match fault {
             LeaderFault::Isolate | LeaderFault::RestartOthers => {
-                return self.cut_for(Partition::Isolate { nodes: vec![node] }, lasts);
+                return self.partition_for(Partition::Isolate { nodes: vec![node] }, lasts);
             }
             LeaderFault::Pause => (Op::Pause { node }, Op::Resume { node, release: Release::InboxFirst }),
             LeaderFault::Crash => (Op::Crash { node }, Op::Restart { node, memory: Memory::Disk }),
         };
-        self.schedule(self.cluster.now + lasts, then);
-        self.apply(now)
+        self.schedule(self.cluster.now + lasts, recover);
+        self.apply(inject)
     }
 
     fn roster(&self, Index(first): Index, voters: u32, others: u32, domains: u32) -> Roster {
-        let seat = |place: u32| {
-            let domain = if domains > 0 { format!("d{}", place % domains) } else { String::new() };
-            let (id, addr) = (self.cluster.id(Index(place)), self.cluster.addr(Index(place)));
-            let (name, voter) = (id.to_string(), place < first + voters);
+        let seat = |index: u32| {
+            let domain = if domains > 0 { format!("d{}", index % domains) } else { String::new() };
+            let (id, addr) = (self.cluster.id(Index(index)), self.cluster.addr(Index(index)));
+            let (name, voter) = (id.to_string(), index < first + voters);
             (id, Seat { voter, ..Seat::new(name).domain(domain).addr(addr) })
         };
-        let places = (first..first + voters + others).filter(|place| (*place as usize) < self.cluster.len());
-        let nodes = places.map(seat).collect();
+
+        let indices = (first..first + voters + others).filter(|index| (*index as usize) < self.cluster.len());
+        let nodes = indices.map(seat).collect();
         let rule = if domains > 0 { Rule::ActiveDomains } else { Rule::Majority };
         Roster { rule, nodes, ..Roster::default() }
     }
 
-    /// Makes up a payload that is unique in this run.
-    fn made_up_writes(
+    /// Generates one write with a unique value for each key, or a deletion if `bytes` is zero.
+    fn generate_writes(
         &mut self,
         node: Index,
         keys: impl Iterator<Item = String>,
@@ -307,13 +314,14 @@ impl<P: Process> Sim<P> {
         expect: Expect,
     ) -> Vec<Write> {
         let write = |key| {
-            let value = (bytes > 0).then(|| self.made_up(node, bytes as usize));
+            let value = (bytes > 0).then(|| self.generate_payload(node, bytes as usize));
             Write { key, value, ttl, expect }
         };
         keys.map(write).collect()
     }
 
-    fn made_up(&mut self, node: Index, bytes: usize) -> Vec<u8> {
+    /// Generates a payload that is unique in this run.
+    fn generate_payload(&mut self, node: Index, bytes: usize) -> Vec<u8> {
         self.serial += 1;
         payload(self.cluster.id(node), self.serial, bytes)
     }
@@ -324,7 +332,7 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn broadcast(&mut self, node: Index, bytes: usize) -> Result<(), Violation> {
-        let payload = self.made_up(node, bytes);
+        let payload = self.generate_payload(node, bytes);
         self.command(node, Command::Broadcast(Broadcast::new("", payload)))
     }
 }

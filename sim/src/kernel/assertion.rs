@@ -52,6 +52,7 @@ impl Assertion {
                 .node(index)
                 .is_some_and(|node| node.locks().token(name, cluster.local_now(index)).is_some())
         };
+
         match self {
             Self::KvPresent(key) => {
                 let first = versions(*key).next().flatten();

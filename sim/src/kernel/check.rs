@@ -1,4 +1,4 @@
-//! Checks: they observe everything that happens and may object.
+//! The interface of invariant checks, which observe all trace events and report violations.
 
 use core::error::Error;
 use core::fmt;

@@ -1,4 +1,4 @@
-//! An encrypted cluster in a run: who has which key file, and who sends again what was recorded.
+//! Operations on an encrypted cluster: key files, key rotation and replay attacks.
 
 use core::time::Duration;
 
@@ -7,7 +7,7 @@ use bruit_core::{Command, KeyChange, KeyId, Keyring};
 
 use super::check::Violation;
 use super::happening::Happening;
-use super::keys::calendar;
+use super::keys::unix_secs;
 use super::recorder::{Recorded, Recorder};
 use super::sim::Sim;
 use crate::base::{Index, mix};
@@ -33,12 +33,13 @@ impl<P: Process> Sim<P> {
         keys: &[u8],
         unsealed: bool,
     ) -> Result<(), Violation> {
-        self.keys.begin(self.seed);
-        let file = self.keys.text(keys, unsealed);
+        self.keys.init(self.seed);
+        let file = self.keys.format_file(keys, unsealed);
         match node {
-            Some(node) => drop(self.keys.own.insert(node, file)),
+            Some(node) => drop(self.keys.by_process.insert(node, file)),
             None => self.keys.common = Some(file),
         }
+
         let nodes: Vec<Index> = self.cluster.indices().collect();
         nodes.into_iter().try_for_each(|node| self.read_key_file(node))
     }
@@ -52,21 +53,22 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn rotate_keys(&mut self, node: Index, now: bool) -> Result<(), Violation> {
-        let Some(held) = self.keys.of(node, self.cluster.now).filter(Keyring::has_keys) else {
+        let Some(current) = self.keys.keyring(node, self.cluster.now).filter(Keyring::has_keys) else {
             return Ok(());
         };
-        if held.ids().count() + 1 >= Keyring::LINES_MAX {
+        if current.ids().count() + 1 >= Keyring::LINES_MAX {
             return Ok(());
         }
+
         self.applied.rotations += 1;
-        let replaces = KeyIds::new(held.ids().filter(|id| *id != KeyId::UNSEALED));
-        // Longer than any setting of `forget_after`.
+        let replaces = KeyIds::new(current.ids().filter(|id| *id != KeyId::UNSEALED));
+        // To expire the old keys early, make the new key older than any `forget_after` setting.
         let age = Duration::from_secs(if now { 1_000 * 86_400 } else { 0 });
-        let key = self.keys.make(self.seed);
+        let key = self.keys.generate(self.seed);
         self.change_key_file(node, &[KeyChange::Add { key, replaces, age }])
     }
 
-    /// Changes the key file of a process as its node wants.
+    /// Applies the key changes that a node has requested to its key file.
     pub(super) fn keep_key_file(&mut self, index: Index) -> Result<(), Violation> {
         if self.keys.all.is_none() {
             return Ok(());
@@ -78,47 +80,49 @@ impl<P: Process> Sim<P> {
 
     fn change_key_file(&mut self, index: Index, changes: &[KeyChange]) -> Result<(), Violation> {
         let file = self.keys.file(index).cloned().unwrap_or_default();
-        let now = calendar(self.cluster.now);
+        let now = unix_secs(self.cluster.now);
         let file = changes.iter().fold(file, |file, change| change.apply_to(&file, now));
-        // A driver says so, and leaves the file as it is.
+
+        // Like a driver, keep the old file if the new one would be invalid.
         if file.parse::<Keyring>().is_err() {
             return Ok(());
         }
-        self.keys.own.insert(index, file);
+        self.keys.by_process.insert(index, file);
         self.read_key_file(index)
     }
 
-    /// Gives a process its keys before it does anything else.
+    /// Passes the keyring to a starting process, before any other input.
     pub(super) fn begin_with_keys(&mut self, index: Index) {
-        if let Some(keyring) = self.keys.of(index, self.cluster.now) {
+        if let Some(keyring) = self.keys.keyring(index, self.cluster.now) {
             let digest = mix(5, keyring.ids().count() as u64);
             let command = Input::Command(Command::SetKeyring(keyring));
             self.with(index, digest, |process, now, io| process.handle(command, now, io));
-            // Nobody has observed the start yet.
+            // Discard the outputs, because the checks have not yet seen the process start.
             self.engine.outputs.entries.clear();
         }
     }
 
-    /// Gives the keys back to a process that goes on from a snapshot, which contains only their ids.
+    /// Restores the keys of a process that resumes from a snapshot, which contains only key ids.
     pub(super) fn unlock(&self, process: &mut P) {
         if let Some(all) = &self.keys.all {
             process.unlock(all);
         }
     }
 
-    /// Lets a running process read its key file, if that differs from what it has.
+    /// Reloads the key file of a running process, if the file differs from the process's keyring.
     pub(super) fn read_key_file(&mut self, index: Index) -> Result<(), Violation> {
-        let Some(keyring) = self.keys.of(index, self.cluster.now) else { return Ok(()) };
-        let held = self.cluster.node(index).and_then(|node| node.keyring());
-        let is_new = held.map_or(keyring.has_keys(), |held| *held != keyring);
+        let Some(keyring) = self.keys.keyring(index, self.cluster.now) else { return Ok(()) };
+        let current = self.cluster.node(index).and_then(|node| node.keyring());
+        let is_new = current.map_or(keyring.has_keys(), |current| *current != keyring);
         if !is_new || self.cluster.status(index) != Status::Running {
             return Ok(());
         }
+
         let command = Command::SetKeyring(keyring);
         self.command(index, command)
     }
 
-    /// Shows the checks a datagram of an encrypted cluster as it leaves its process.
+    /// Reports an outgoing datagram of an encrypted cluster to the checks, in its wire form.
     pub(super) fn observe_encrypted(&mut self, from: Index, bytes: &[u8]) -> Result<(), Violation> {
         if self.keys.all.is_none() {
             return Ok(());
@@ -136,13 +140,15 @@ impl<P: Process> Sim<P> {
 
     pub(super) fn note_for_replay(&mut self, datagram: &Datagram, to: Index) {
         let Some(recorder) = &mut self.recorder else { return };
-        // A copy under a key that the process lacks is not read, and only late when it comes again.
+
+        // Record only datagrams that the receiver can decrypt. Replaying any other would be a late first
+        // delivery.
         let key = describe(&datagram.bytes).map_or(KeyId::UNSEALED, |datagram| datagram.key);
         let keyring = self.cluster.node(to).and_then(|node| node.keyring());
-        let is_read =
+        let is_readable =
             key != KeyId::UNSEALED && keyring.is_some_and(|keyring| keyring.ids().any(|id| id == key));
-        if is_read && !datagram.damaged {
-            recorder.take(datagram);
+        if is_readable && !datagram.damaged {
+            recorder.sample(datagram);
         }
     }
 
@@ -154,16 +160,18 @@ impl<P: Process> Sim<P> {
     pub fn replay(&mut self, count: u32) -> Result<(), Violation> {
         for _ in 0..count {
             let Some(recorder) = &mut self.recorder else { return Ok(()) };
-            let place = recorder.random.below(recorder.kept.len() as u64);
-            let place = usize::try_from(place).expect("a few thousand are kept");
-            let Some(Recorded { from, target, port, digest, bytes }) = recorder.kept.get(place).cloned()
+            let position = recorder.random.below(recorder.samples.len() as u64);
+            let position = usize::try_from(position).expect("the position is less than a usize");
+            let Some(Recorded { from, target, port, digest, bytes }) = recorder.samples.get(position).cloned()
             else {
                 return Ok(());
             };
+
             let Some(to) = self.cluster.addresses.owner(target) else { continue };
             if self.cluster.status(to) != Status::Running {
                 continue;
             }
+
             self.applied.replayed += 1;
             let readable = self.keys.readable(&bytes);
             self.observe(&Happening::Replayed { to, bytes: &readable })?;

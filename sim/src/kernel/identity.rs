@@ -1,5 +1,4 @@
-//! The operations by which an id or an address gets another process: clones, snapshots and their copies, and addresses that
-//! are taken over.
+//! Operations that give an id or an address to another process: duplicates, snapshots and address reuse.
 
 use core::net::SocketAddr;
 
@@ -28,6 +27,7 @@ impl<P: Process> Sim<P> {
             Status::Crashed,
             "only the address of a crashed process can be taken over"
         );
+
         let addr = self.swap_address(index, former);
         self.applied.addresses_taken += 1;
         self.mark(10, index);
@@ -51,26 +51,30 @@ impl<P: Process> Sim<P> {
     pub fn clone_with_clock(&mut self, index: Index, clock: WallClock) -> Result<Index, Violation> {
         let host = &self.cluster.places[index.get()].host;
         let (id, name, zone) = (host.id, host.name.clone(), host.zone.clone());
-        let twin = self.place(Spawn::new().id(id).name(name).zone(zone).join(Join::First(3)));
-        self.cluster.places[twin.get()].host.wall = clock;
+        let duplicate = self.place(Spawn::new().id(id).name(name).zone(zone).join(Join::First(3)));
+        self.cluster.places[duplicate.get()].host.wall = clock;
+
         self.applied.clones += 1;
         self.cluster.has_twins = true;
-        self.start(twin, Vec::new(), Memory::Amnesia)?;
-        self.observe(&Happening::Cloned { node: twin, id })?;
-        self.join_after_start(twin)?;
-        Ok(twin)
+
+        self.start(duplicate, Vec::new(), Memory::Amnesia)?;
+        self.observe(&Happening::Cloned { node: duplicate, id })?;
+        self.join_after_start(duplicate)?;
+        Ok(duplicate)
     }
 
-    /// Moves a process to the address of another one if that is crashed.
+    /// Moves a process to the address of `former`, provided that `former` is crashed.
     pub(super) fn take_over_if_crashed(&mut self, index: Index, former: Index) -> Result<(), Violation> {
         let possible = index != former && self.cluster.status(former) == Status::Crashed;
         if possible { self.take_over_address(index, former) } else { Ok(()) }
     }
 
-    /// Gives a process the address of another one, which gets a new one. Returns the address.
+    /// Gives the address of `former` to `index`, and assigns `former` a new address. Returns the moved
+    /// address.
     fn swap_address(&mut self, index: Index, former: Index) -> SocketAddr {
         let address = self.cluster.places[former.get()].host.address;
         self.cluster.places[former.get()].host.address = self.cluster.addresses.assign(former);
+
         let host = &mut self.cluster.places[index.get()].host;
         self.cluster.addresses.release(host.address);
         host.address = address;
@@ -90,6 +94,7 @@ impl<P: Process> Sim<P> {
             self.swap_address(index, former);
             self.applied.replacements += 1;
         }
+
         self.mark(11, index);
         self.start(index, Vec::new(), Memory::Amnesia)?;
         self.observe(&Happening::Started { node: index })?;
@@ -108,6 +113,7 @@ impl<P: Process> Sim<P> {
         let writes = writes.map(|write| (write.slot, write.serial, write.bytes.clone())).collect();
         place.host.saved =
             Some(Saved { process, boots: place.host.boots, disk: place.host.disk.clone(), writes });
+
         self.mark(12, index);
         self.observe(&Happening::Saved { node: index })
     }
@@ -122,13 +128,16 @@ impl<P: Process> Sim<P> {
     pub fn copy(&mut self, original: Index) -> Result<Index, Violation> {
         let host = &self.cluster.places[original.get()].host;
         let Some(saved) = host.saved.clone() else { return self.clone_process(original) };
+
         let (id, name, zone, clock) = (host.id, host.name.clone(), host.zone.clone(), host.clock);
         let copy = self.place(Spawn::new().id(id).name(name).zone(zone).join(Join::First(3)));
         self.cluster.places[copy.get()].host.clock = clock;
+
         self.applied.copies += 1;
         self.cluster.has_twins = true;
         self.mark(13, copy);
-        self.go_on(copy, &saved);
+
+        self.restore(copy, &saved);
         self.observe(&Happening::Cloned { node: copy, id })?;
         self.reschedule(copy, self.cluster.now);
         self.read_key_file(copy)?;
@@ -136,12 +145,13 @@ impl<P: Process> Sim<P> {
         Ok(copy)
     }
 
-    /// Lets a crashed process go on from its latest snapshot. Without one it stays as it is.
+    /// Restores a crashed process from its latest snapshot. Does nothing if there is no snapshot.
     pub(super) fn resume_snapshot(&mut self, index: Index) -> Result<(), Violation> {
         let Some(saved) = self.cluster.places[index.get()].host.saved.clone() else { return Ok(()) };
         self.applied.snapshots += 1;
         self.mark(14, index);
-        self.go_on(index, &saved);
+
+        self.restore(index, &saved);
         self.observe(&Happening::Restarted { node: index, memory: Memory::Snapshot })?;
         self.reschedule(index, self.cluster.now);
         self.read_key_file(index)?;
@@ -149,23 +159,25 @@ impl<P: Process> Sim<P> {
     }
 
     /// Installs a saved process. Its pending writes start again.
-    fn go_on(&mut self, index: Index, saved: &Saved) {
+    fn restore(&mut self, index: Index, saved: &Saved) {
         let now = self.cluster.now;
         let mut process = P::resume(&saved.process).expect("a process resumes from what it saved");
         self.unlock(&mut process);
+
         let place = &mut self.cluster.places[index.get()];
         place.process = Some(process);
         let host = &mut place.host;
         host.disk = saved.disk.clone();
         (host.status, host.started) = (Status::Running, now);
-        // Its disk knows the boots of the original, and takes no write of an earlier one.
+        // The disk ignores writes from earlier boots, so the boot count must exceed the original's.
         host.boots = host.boots.max(saved.boots) + 1;
         host.unschedule();
+
         let writes = saved.writes.iter().cloned();
         self.write_all(index, writes.collect());
     }
 
-    /// Adds writes of the present boot of a process to those under way.
+    /// Submits writes on behalf of the current boot of a process.
     pub(super) fn write_all(&mut self, node: Index, writes: Vec<(bruit_core::Slot, u64, Vec<u8>)>) {
         for (slot, serial, bytes) in writes {
             let host = &mut self.cluster.places[node.get()].host;

@@ -1,4 +1,4 @@
-//! The key files of processes. In an encrypted cluster the checks see what the members say: each datagram is opened for them.
+//! The key files of processes. The simulator knows all keys, so that it can decrypt datagrams for the checks.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,22 +7,22 @@ use bruit_core::{Key, Keyring, Time};
 
 use crate::base::{Index, Purpose, Random};
 
-/// The number of keys that a run begins with. Each rotation makes another one.
-const KEYS: u64 = 4;
+/// The number of keys at the start of a run. Each rotation adds a key.
+const INITIAL_KEYS: u64 = 4;
 /// The wall clock at the start of each run, in seconds since 1970.
-const START: u64 = 1_772_649_000;
+const START_UNIX_SECS: u64 = 1_772_649_000;
 
-/// The wall clock of all processes.
-pub(crate) fn calendar(now: Time) -> u64 {
-    START + now.since(Time::ZERO).as_secs()
+/// Returns the wall-clock time for key files, which is the same for all processes.
+pub(crate) fn unix_secs(now: Time) -> u64 {
+    START_UNIX_SECS + now.since(Time::ZERO).as_secs()
 }
 
 /// The key files of a run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keys {
-    /// The key files that were written for one process, or that it has changed.
-    pub(super) own: BTreeMap<Index, String>,
-    /// The key file of all others, if they have one.
+    /// The key files of individual processes, which take precedence over `common`.
+    pub(super) by_process: BTreeMap<Index, String>,
+    /// The key file of all other processes, if there is one.
     pub(super) common: Option<String>,
     /// Every key of the run, once there is a key file.
     pub(super) all: Option<Keyring>,
@@ -32,42 +32,48 @@ pub(super) struct Keys {
 
 impl Keys {
     pub(super) fn file(&self, node: Index) -> Option<&String> {
-        self.own.get(&node).or(self.common.as_ref())
+        self.by_process.get(&node).or(self.common.as_ref())
     }
 
-    pub(super) fn of(&self, node: Index, now: Time) -> Option<Keyring> {
+    pub(super) fn keyring(&self, node: Index, now: Time) -> Option<Keyring> {
         let keyring: Keyring = self.file(node)?.parse().expect("a key file has one to five lines");
-        Some(keyring.read_at(calendar(now)))
+        Some(keyring.read_at(unix_secs(now)))
     }
 
-    /// Makes the keys of the run, which follow from its seed.
-    pub(super) fn begin(&mut self, seed: u64) {
+    /// Derives the initial keys from the seed, unless they already exist.
+    pub(super) fn init(&mut self, seed: u64) {
         if self.all.is_none() {
-            (0..KEYS).for_each(|_| drop(self.make(seed)));
+            for _ in 0..INITIAL_KEYS {
+            self.generate(seed);
+            }
         }
     }
 
-    /// Makes the next key of the run.
-    pub(super) fn make(&mut self, seed: u64) -> Key {
-        // The streams from 100 on draw the key files of plans.
+    /// Derives the next key from the seed.
+    pub(super) fn generate(&mut self, seed: u64) -> Key {
+        // Rotated keys use higher stream numbers, because the plan generator uses stream 100.
         let number = self.secrets.len() as u64;
-        let secret = Random::of(seed, Purpose::Keys, number + if number < KEYS { 0 } else { 1_000 }).seed();
-        let key = Key::new(secret).expect("it has an id");
+        let secret = Random::of(seed, Purpose::Keys, number + if number < INITIAL_KEYS { 0 } else { 1_000 }).seed();
+        let key = Key::new(secret).expect("a random secret has a valid key id");
+
         self.secrets.push(secret);
-        let (made, all) = (Keyring::of(key.clone()), self.all.take());
-        self.all = Some(all.map_or_else(|| made.clone(), |all| all.and(&made)));
+        let (added, all) = (Keyring::of(key.clone()), self.all.take());
+        self.all = Some(all.map_or_else(|| added.clone(), |all| all.and(&added)));
         key
     }
 
-    /// A key file with these keys of the run.
-    pub(super) fn text(&self, numbers: &[u8], unsealed: bool) -> String {
-        let key = |number: &u8| Key::new(self.secrets[usize::from(*number)]).expect("it has an id");
+    /// Formats a key file that contains the keys with these numbers.
+    pub(super) fn format_file(&self, numbers: &[u8], unsealed: bool) -> String {
+        let key = |number: &u8| Key::new(self.secrets[usize::from(*number)]).expect("a random secret has a valid key id");
         let mut lines: Vec<String> = numbers.iter().map(|number| key(number).reveal()).collect();
-        lines.extend(unsealed.then(|| "unsealed".to_owned()));
+        if unsealed {
+        lines.push("unsealed".to_owned());
+        }
         lines.join("\n")
     }
 
-    /// A datagram as an unencrypted cluster would have sent it. One that was damaged stays as it is.
+    /// Decrypts a datagram. Returns the input unchanged if it cannot be decrypted, for example after
+    /// corruption.
     pub(super) fn readable<'a>(&self, datagram: &'a [u8]) -> Cow<'a, [u8]> {
         let opened = self.all.as_ref().and_then(|all| all.open(datagram).ok());
         opened.map_or(Cow::Borrowed(datagram), Cow::Owned)

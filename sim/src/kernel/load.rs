@@ -10,7 +10,7 @@ use crate::base::Index;
 use crate::process::Process;
 
 /// The time between two evaluations of an assertion that is not true yet.
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Op {
     /// The shortest period of [`Op::Every`].
@@ -47,7 +47,7 @@ impl<P: Process> Sim<P> {
         name: String,
         ttl: Option<Duration>,
     ) -> Result<(), Violation> {
-        match self.cluster.node(node).and_then(|inside| inside.locks().state(&name)) {
+        match self.cluster.node(node).and_then(|member| member.locks().state(&name)) {
             Some(LockState::Waiting { .. }) => Ok(()),
             Some(_) => self.command(node, Command::Unlock(name)),
             None => self.command(node, lock_command(name, ttl)),
@@ -65,7 +65,8 @@ impl<P: Process> Sim<P> {
                 format!("expectation not met in time: {that}"),
             ));
         }
-        let wait = within.min(POLL);
+
+        let wait = within.min(POLL_INTERVAL);
         self.schedule(self.cluster.now + wait, Op::Expect { that, within: within - wait });
         Ok(())
     }

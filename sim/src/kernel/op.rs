@@ -557,8 +557,8 @@ pub enum Op {
     /// Makes about half of all process starts vote and lead like version 0.1.1, which has no lock summaries and
     /// ignores the TTL of a lock. It applies to the whole run.
     Downgrades,
-    /// Makes every process open a shard set, now and at each later start. The simulator acts as the application:
-    /// it releases a shard within 100 ms of the request, and a lost one within its time to stop.
+    /// Makes every process open a shard set, now and at each later start. The simulator acts as the
+    /// application: it releases a shard within 100 ms of a request, and a lost shard within the grace period.
     OpenShards {
         /// The name of the set.
         name: String,
@@ -598,9 +598,9 @@ pub enum Op {
         /// The value. A duration is a string such as `2s`, or `off` if it is optional.
         value: Value,
     },
-    /// Applies an operation as soon as there is a leader, so that a fault that targets the leader hits one.
+    /// Delays a leader fault until there is a leader.
     AwaitLeader {
-        /// The longest wait. After it, the operation is applied without a leader.
+        /// The maximum wait, after which the operation is applied even without a leader.
         #[serde(with = "crate::base::span")]
         within: Duration,
         /// The operation: `leader`, `pause-leader`, `hand-over` or `crash-loop`.
@@ -696,12 +696,13 @@ impl Serialize for Op {
 
 impl<'de> Deserialize<'de> for Op {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        read(Value::deserialize(deserializer)?).map_err(D::Error::custom)
+        from_value(Value::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }
 
-/// The one reader of operations, for files of every format: it is large, and compiled once.
-fn read(value: Value) -> Result<Op, serde_json::Error> {
+/// Deserializes an operation. All formats go through `Value`, so that the large derived code is compiled
+/// once.
+fn from_value(value: Value) -> Result<Op, serde_json::Error> {
     Op::deserialize(value)
 }
 
@@ -710,8 +711,8 @@ mod tests {
     use super::Op;
 
     #[test]
-    fn an_alias_is_read_as_the_released_spelling() {
-        let parse = |text: &str| serde_json::from_str::<Op>(text).expect("it is an operation");
+    fn alias_parses_and_serializes_as_released_name() {
+        let parse = |text: &str| serde_json::from_str::<Op>(text).expect("the operation is valid");
         let partition = r#"{"op": "cut", "cut": {"isolate": {"nodes": "n1"}}}"#;
         for (released, alias, text) in [
             ("cut", "partition", partition),

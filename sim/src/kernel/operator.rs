@@ -1,5 +1,4 @@
-//! The operations that stand for the machine room and for people: disks, wall clocks, and answers to questions of
-//! admission.
+//! Operations on the environment of a process: disks, wall clocks and the operator's admission decisions.
 
 use core::time::Duration;
 
@@ -14,7 +13,7 @@ use super::sim::Sim;
 use crate::base::Index;
 use crate::process::{Answers, Epochs, Process, WallClock};
 
-/// The counter of a command that was accepted.
+/// Selects the counter to increment when a command is accepted.
 pub(super) type Counter = fn(&mut Applied) -> &mut u64;
 
 impl<P: Process> Sim<P> {
@@ -48,9 +47,9 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn set_disk_fails(&mut self, index: Index, fails: bool) -> Result<(), Violation> {
-        let again = self.cluster.places[index.get()].host.disk.set_fails(fails);
+        let retries = self.cluster.places[index.get()].host.disk.set_fails(fails);
         self.mark(16, index);
-        self.write_all(index, again);
+        self.write_all(index, retries);
         self.observe(&Happening::DiskChanged { node: index, fails })
     }
 
@@ -74,11 +73,12 @@ impl<P: Process> Sim<P> {
         self.cluster.places[index.get()].host.answers = Some((answers, after));
     }
 
-    /// Schedules the answers of the operator to what the node has asked in the present input.
+    /// Schedules the operator's responses to the admission requests of the current input.
     pub(super) fn answer_questions(&mut self, index: Index) {
         for id in core::mem::take(&mut self.engine.asked) {
             self.applied.admissions_asked += 1;
             let Some((answers, after)) = self.cluster.places[index.get()].host.answers else { continue };
+
             let admission = match answers {
                 Answers::Silence => None,
                 Answers::Accept => Some(Admission::Accept),
@@ -89,13 +89,14 @@ impl<P: Process> Sim<P> {
                     _ => None,
                 },
             };
+
             let Some(admission) = admission else { continue };
             let command = Command::Admit { id, admission };
             self.schedule(self.cluster.now + after, Op::Command { node: index, command });
         }
     }
 
-    /// The counter of a command, if it is counted.
+    /// Returns the counter for a command, or `None` if the command is not counted.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other commands are not counted")]
     pub(super) fn counted(&self, index: Index, command: &Command) -> Option<Counter> {
         let node = self.cluster.node(index)?;

@@ -1,4 +1,5 @@
-//! The applications of simulated members respond to queries: most at once, some late, some not at all. Some responses fail.
+//! Simulates how applications respond to queries: mostly immediately, but sometimes late, with an error or
+//! not at all.
 
 use core::time::Duration;
 
@@ -22,18 +23,18 @@ pub(crate) fn reply(from: NodeId, query: MessageId) -> Reply {
     }
 }
 
-/// How long after it was shown a query a member responds; `None` if it never does.
+/// Returns the delay of a member's response to a query, or `None` if the member never responds.
 pub(crate) fn responds_after(id: NodeId, query: MessageId) -> Option<Duration> {
-    let word = mix(id.0, query.seq);
-    match word % 8 {
+    let hash = mix(id.0, query.seq);
+    match hash % 8 {
         0 => None,
-        1 => Some(Duration::from_millis(word >> 32 & 0x1fff)),
+        1 => Some(Duration::from_millis(hash >> 32 & 0x1fff)),
         _ => Some(Duration::ZERO),
     }
 }
 
 impl<P: Process> Sim<P> {
-    /// Lets a process respond to the queries that it was shown in the present input.
+    /// Schedules the responses to the queries that the current input delivered.
     pub(super) fn respond(&mut self, index: Index) {
         let id = self.cluster.id(index);
         for query in core::mem::take(&mut self.engine.queried) {

@@ -1,23 +1,23 @@
-//! Somebody who records the datagrams of an encrypted cluster, and sends them again.
+//! Records the datagrams of an encrypted cluster for replay attacks.
 
 use core::net::SocketAddr;
 
 use crate::base::{Purpose, Random};
 use crate::network::{AddressNumber, Datagram, Port};
 
-/// The most datagrams that are kept. Each of a run has the same chance to be among them.
-const KEPT: usize = 4_096;
+/// The maximum number of recorded datagrams.
+const SAMPLES_MAX: usize = 4_096;
 
-/// What was recorded.
+/// A uniform sample of all delivered datagrams (reservoir sampling).
 #[derive(Clone, Debug)]
 pub(super) struct Recorder {
     pub(super) random: Random,
     /// The number of datagrams so far.
     count: u64,
-    pub(super) kept: Vec<Recorded>,
+    pub(super) samples: Vec<Recorded>,
 }
 
-/// A datagram as it came to a process.
+/// A datagram as it was delivered.
 #[derive(Clone, Debug)]
 pub(super) struct Recorded {
     pub(super) from: SocketAddr,
@@ -29,24 +29,25 @@ pub(super) struct Recorded {
 
 impl Recorder {
     pub(super) fn new(seed: u64) -> Self {
-        Self { random: Random::of(seed, Purpose::Recorder, 0), count: 0, kept: Vec::new() }
+        Self { random: Random::of(seed, Purpose::Recorder, 0), count: 0, samples: Vec::new() }
     }
 
-    pub(super) fn take(&mut self, datagram: &Datagram) {
+    pub(super) fn sample(&mut self, datagram: &Datagram) {
         self.count += 1;
-        let place =
-            if self.kept.len() < KEPT { self.kept.len() as u64 } else { self.random.below(self.count) };
-        let Ok(place) = usize::try_from(place) else { return };
-        if place >= KEPT {
+        let position =
+            if self.samples.len() < SAMPLES_MAX { self.samples.len() as u64 } else { self.random.below(self.count) };
+        let Ok(position) = usize::try_from(position) else { return };
+        if position >= SAMPLES_MAX {
             return;
         }
+
         let (from, bytes) = (datagram.source.addr(), datagram.bytes.clone());
         let Datagram { target, port, digest, .. } = *datagram;
-        self.kept.truncate(KEPT);
+        self.samples.truncate(SAMPLES_MAX);
         let recorded = Recorded { from, target, port, digest, bytes };
-        match self.kept.get_mut(place) {
-            Some(kept) => *kept = recorded,
-            None => self.kept.push(recorded),
+        match self.samples.get_mut(position) {
+            Some(replaced) => *replaced = recorded,
+            None => self.samples.push(recorded),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The application of the shard sets that a plan or a scenario opens.
+//! Simulates the application that uses the shard sets of a plan or scenario.
 
 use core::time::Duration;
 
@@ -9,8 +9,8 @@ use super::{Op, Sim, Violation};
 use crate::base::{Index, mix};
 use crate::process::Process;
 
-/// The longest time that the application needs to finish its work on a shard that must move.
-const RELEASES_WITHIN: Duration = Duration::from_millis(100);
+/// The maximum time that the application takes to release a shard on request.
+const RELEASE_DELAY_MAX: Duration = Duration::from_millis(100);
 
 impl<P: Process> Sim<P> {
     pub(super) fn open_shards(&mut self, set: ShardSet) -> Result<(), Violation> {
@@ -25,20 +25,23 @@ impl<P: Process> Sim<P> {
         sets.try_for_each(|set| self.command(index, Command::OpenShards(set.weight(weight))))
     }
 
-    /// Schedules the release of the shards that the node has asked for, or has lost, in the present input.
+    /// Schedules the release of the shards that the node reported as to be released or lost in the current
+    /// input.
     pub(super) fn finish_shards(&mut self, node: Index) {
         for (set, shard, change) in core::mem::take(&mut self.engine.shard_changes) {
             let options = self.shard_sets.iter().find(|options| options.name == set);
-            let Some((options, inside)) = options.zip(self.cluster.node(node)) else { continue };
-            let ttl = options.ttl.unwrap_or_else(|| inside.config().election.lock_ttl());
-            let (token, longest) = match change {
-                ShardChange::Release { token } => (token, RELEASES_WITHIN),
+            let Some((options, member)) = options.zip(self.cluster.node(node)) else { continue };
+
+            let ttl = options.ttl.unwrap_or_else(|| member.config().election.lock_ttl());
+            let (token, delay_max) = match change {
+                ShardChange::Release { token } => (token, RELEASE_DELAY_MAX),
                 ShardChange::Lost { token } => (token, ttl / 4),
                 ShardChange::Gained { .. } | _ => continue,
             };
+
             let thousandths = u32::try_from(mix(self.seed, token) % 1_000).expect("it is below 1,000");
             let command = Command::ReleaseShard { set, shard, token };
-            self.schedule(self.cluster.now + longest / 1_000 * thousandths, Op::Command { node, command });
+            self.schedule(self.cluster.now + delay_max / 1_000 * thousandths, Op::Command { node, command });
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::network::{
 };
 use crate::process::{Input, Io, Join, Process, Spawn};
 
-const TOY: Port = Port(9);
+const TOY_PORT: Port = Port(9);
 const MS: Duration = Duration::from_millis(1);
 
 /// A process that sends a numbered datagram to a random peer at each interval, and records the datagrams that it receives.
@@ -34,7 +34,7 @@ struct Toy {
     next: Time,
     interval: Duration,
     sent: u64,
-    heard: Vec<(SocketAddr, u64, Time)>,
+    received: Vec<(SocketAddr, u64, Time)>,
     ticks: Vec<Time>,
 }
 
@@ -49,11 +49,11 @@ impl Process for Toy {
                 let peer = self.peers[self.random.position(self.peers.len())];
                 let mut payload = [0; 64];
                 payload[..8].copy_from_slice(&self.sent.to_le_bytes());
-                io.send(TOY, peer, &payload);
+                io.send(TOY_PORT, peer, &payload);
             }
             Input::Datagram { from, bytes, .. } => {
                 let number = bytes.first_chunk().map_or(u64::MAX, |word| u64::from_le_bytes(*word));
-                self.heard.push((from, number, now));
+                self.received.push((from, number, now));
             }
             Input::Tick | Input::Command(_) | Input::Stored { .. } => {}
         }
@@ -69,7 +69,7 @@ fn address(index: u32) -> SocketAddr {
     SocketAddr::from(([10, a, b, c], 7_569))
 }
 
-/// A simulation of `nodes` toys that send every 10 ms. The first `peers` of them are the peers of all.
+/// Creates `nodes` toy processes, each of which sends to one of the first `peers` processes every 10 ms.
 fn toys(seed: u64, nodes: u32, peers: u32) -> Sim<Toy> {
     let peers: Vec<SocketAddr> = (0..peers).map(address).collect();
     let mut sim = Sim::new(seed, move |boot: Boot| Toy {
@@ -78,9 +78,10 @@ fn toys(seed: u64, nodes: u32, peers: u32) -> Sim<Toy> {
         next: Time::MAX,
         interval: 10 * MS,
         sent: 0,
-        heard: Vec::new(),
+        received: Vec::new(),
         ticks: Vec::new(),
     });
+
     sim.check(Checks::of_the_simulator());
     for _ in 0..nodes {
         sim.spawn(Spawn::new().join(Join::Never)).expect("no check objects");
@@ -104,16 +105,16 @@ fn run(sim: &mut Sim<Toy>, seconds: u64) {
 }
 
 #[track_caller]
-fn within_4_sigma(hits: u64, draws: u64, ppm: u32) {
-    let (n, p) = (draws as f64, f64::from(ppm) / 1e6);
+fn assert_within_4_sigma(hits: u64, trials: u64, ppm: u32) {
+    let (n, p) = (trials as f64, f64::from(ppm) / 1e6);
     let (expected, sigma) = (n * p, (n * p * (1.0 - p)).sqrt());
     assert!(
         (hits as f64 - expected).abs() <= 4.0 * sigma,
-        "{hits} of {draws}, expected {expected:.0} ± {sigma:.1}"
+        "{hits} of {trials}, expected {expected:.0} ± {sigma:.1}"
     );
 }
 
-fn wild() -> Link {
+fn faulty_link() -> Link {
     Link {
         delay: Delay::Exponential { floor: MS, mean: 5 * MS },
         pair_offset: 3 * MS,
@@ -127,12 +128,13 @@ fn wild() -> Link {
 }
 
 /// A run with every kind of fault.
-fn wild_run(seed: u64, checks: bool) -> Sim<Toy> {
-    let mut sim = with_link(seed, 6, wild());
+fn run_with_all_faults(seed: u64, checks: bool) -> Sim<Toy> {
+    let mut sim = with_link(seed, 6, faulty_link());
     if !checks {
         sim.checks.clear();
         sim.engine.outputs.on = false;
     }
+
     let at = Time::from_millis;
     let cut = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
     sim.schedule(at(500), Op::Cut { cut, in_flight: InFlight::Hold, flap: None, lasts: None, gray: None });
@@ -145,30 +147,31 @@ fn wild_run(seed: u64, checks: bool) -> Sim<Toy> {
     sim.schedule(at(1_900), Op::LateTicks { node: Index(5), by: 7 * MS });
     sim.schedule(at(2_000), Op::Move { node: Index(0) });
     sim.schedule(at(2_100), Op::Spawn { count: 1, through: None, seeds: 1 });
+
     run(&mut sim, 4);
     sim
 }
 
 #[test]
-fn the_same_seed_gives_the_same_trace_with_and_without_checks() {
-    let one = wild_run(7, true);
-    let two = wild_run(7, true);
-    let bare = wild_run(7, false);
+fn trace_depends_on_seed_but_not_on_checks() {
+    let one = run_with_all_faults(7, true);
+    let two = run_with_all_faults(7, true);
+    let unchecked = run_with_all_faults(7, false);
     assert_eq!(one.trace_hash(), two.trace_hash());
-    assert_eq!(one.trace().diverges(bare.trace()), None);
-    assert_eq!(one.trace_hash(), bare.trace_hash());
-    assert_ne!(one.trace_hash(), wild_run(8, true).trace_hash());
+    assert_eq!(one.trace().diverges(unchecked.trace()), None);
+    assert_eq!(one.trace_hash(), unchecked.trace_hash());
+    assert_ne!(one.trace_hash(), run_with_all_faults(8, true).trace_hash());
 }
 
 #[test]
-fn the_trace_is_frozen() {
-    // The same on any machine, in debug and in release.
-    assert_eq!(wild_run(1, false).trace_hash(), 500195081760260899);
+fn trace_hash_is_frozen() {
+    // The hash must be the same on every platform and in every build profile.
+    assert_eq!(run_with_all_faults(1, false).trace_hash(), 500195081760260899);
 }
 
 #[test]
-fn a_fork_goes_on_as_the_original_does() {
-    let mut sim = wild_run(3, false);
+fn cloned_simulation_produces_same_trace() {
+    let mut sim = run_with_all_faults(3, false);
     let mut fork = sim.clone();
     run(&mut sim, 2);
     run(&mut fork, 2);
@@ -176,19 +179,19 @@ fn a_fork_goes_on_as_the_original_does() {
 }
 
 #[test]
-fn one_more_node_does_not_change_what_the_others_draw() {
+fn extra_node_does_not_change_other_random_streams() {
     let sent_by_first = |nodes| {
         let mut sim = toys(5, nodes, 3);
         run(&mut sim, 1);
         let toy = sim.cluster().process(Index(0)).expect("it runs").clone();
-        (toy.ticks, toy.heard.into_iter().filter(|(from, ..)| *from != address(3)).collect::<Vec<_>>())
+        (toy.ticks, toy.received.into_iter().filter(|(from, ..)| *from != address(3)).collect::<Vec<_>>())
     };
     assert_eq!(sent_by_first(3), sent_by_first(4));
 }
 
 #[test]
-fn every_kind_of_fault_is_counted_when_it_has_an_effect() {
-    let applied = wild_run(7, true).applied();
+fn fault_effects_are_counted() {
+    let applied = run_with_all_faults(7, true).applied();
     let counts = [
         applied.crashes,
         applied.restarts_without_memory,
@@ -207,19 +210,20 @@ fn every_kind_of_fault_is_counted_when_it_has_an_effect() {
 }
 
 #[test]
-fn losses_and_copies_have_their_nominal_rates() {
+fn loss_duplication_and_corruption_match_configured_rates() {
     let link = Link { duplicate_ppm: 70_000, corrupt_ppm: 20_000, ..constant(1).with_loss(250_000) };
     let mut sim = with_link(11, 10, link);
     run(&mut sim, 60);
+
     let counters = *sim.cluster().counters();
-    within_4_sigma(counters.dropped(DropReason::Loss), counters.sent, 250_000);
+    assert_within_4_sigma(counters.dropped(DropReason::Loss), counters.sent, 250_000);
     let survivors = counters.sent - counters.dropped_all();
-    within_4_sigma(counters.duplicated, survivors, 70_000);
-    within_4_sigma(counters.damaged, survivors, 20_000);
+    assert_within_4_sigma(counters.duplicated, survivors, 70_000);
+    assert_within_4_sigma(counters.damaged, survivors, 20_000);
 }
 
 #[test]
-fn bursts_have_their_mean_loss_and_length() {
+fn burst_loss_matches_configured_rate_and_length() {
     let link = Link { loss: Loss::Bursts { ppm: 100_000, mean_burst: 5 }, ..constant(1) };
     let (mut sim, n) = (with_link(12, 1, link), 400_000_u64);
     let network = &mut sim.cluster.network;
@@ -229,9 +233,11 @@ fn bursts_have_their_mean_loss_and_length() {
             matches!(verdict, Verdict::Drop(DropReason::Loss))
         })
         .collect();
+
     let total = lost.iter().filter(|lost| **lost).count() as f64;
     let bursts = lost.windows(2).filter(|pair| !pair[0] && pair[1]).count() as f64;
     let (length, rate) = (total / bursts, total / n as f64);
+
     // The variance of a two-state chain is that of single draws times (1 + c)/(1 − c), c = 1 − p − r.
     let correlation = 1.0 - 0.2 - 0.2 * 0.1 / 0.9;
     let sigma = (0.09 / n as f64 * (1.0 + correlation) / (1.0 - correlation)).sqrt();
@@ -240,7 +246,7 @@ fn bursts_have_their_mean_loss_and_length() {
 }
 
 #[test]
-fn delays_stay_in_their_bounds_and_spread_evenly() {
+fn uniform_delay_is_bounded_and_evenly_distributed() {
     let (min, max) = (10 * MS, 50 * MS);
     let mut sim = with_link(13, 1, Link::with_delay(Delay::Uniform { min, max }));
     let network = &mut sim.cluster.network;
@@ -249,67 +255,72 @@ fn delays_stay_in_their_bounds_and_spread_evenly() {
         Verdict::Carry { delay, .. } => delay,
         Verdict::Drop(reason) => panic!("lost by {reason}"),
     });
+
     let mut below_quarter = 0;
     for delay in delays {
         assert!((10_000_000..=50_000_000).contains(&delay));
         below_quarter += u64::from(delay < 20_000_000);
     }
-    within_4_sigma(below_quarter, n, 250_000);
+    assert_within_4_sigma(below_quarter, n, 250_000);
 }
 
 #[test]
-fn a_fifo_link_keeps_the_order() {
+fn fifo_link_preserves_order() {
     let delay = Delay::Uniform { min: MS, max: 100 * MS };
-    let heard = |fifo| {
+    let received = |fifo| {
         let mut sim = toys(2, 2, 1);
-        sim.set_network(NetworkConfig::uniform(Link { delay, fifo, ..Link::default() })).expect("no check");
+        sim.set_network(NetworkConfig::uniform(Link { delay, fifo, ..Link::default() })).expect("no check objects");
         run(&mut sim, 5);
         let toy = sim.cluster().process(Index(0)).expect("it runs");
-        toy.heard
+        toy.received
             .iter()
             .filter(|(from, ..)| *from == address(1))
             .map(|(_, number, _)| *number)
             .collect::<Vec<_>>()
     };
-    assert!(heard(true).is_sorted());
-    assert!(!heard(false).is_sorted());
+
+    assert!(received(true).is_sorted());
+    assert!(!received(false).is_sorted());
 }
 
-/// The number of datagrams between the two halves of four nodes that arrived in [from, to) milliseconds.
+/// Counts the datagrams that crossed between the halves of a four-node cluster in `from..to` milliseconds.
 fn crossings(sim: &Sim<Toy>, from: u64, to: u64) -> usize {
     let is_left = |addr: SocketAddr| addr == address(0) || addr == address(1);
     let window = Time::from_millis(from)..Time::from_millis(to);
-    let heard = sim.cluster().indices().flat_map(|index| {
+    let received = sim.cluster().indices().flat_map(|index| {
         let toy = sim.cluster().process(index).expect("it runs");
-        toy.heard.iter().map(move |(peer, _, at)| (index, *peer, *at))
+        toy.received.iter().map(move |(peer, _, at)| (index, *peer, *at))
     });
-    heard
+    received
         .filter(|(index, peer, at)| is_left(address(index.0)) != is_left(*peer) && window.contains(at))
         .count()
 }
 
 #[test]
-fn a_cut_blocks_everything_and_its_setting_decides_about_datagrams_in_flight() {
+fn partition_blocks_traffic_and_applies_in_flight_policy() {
     let split = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
     let run_with = |in_flight| {
         let mut sim = with_link(4, 4, constant(30));
         run(&mut sim, 1);
+
         let id = sim.partition_with(&split, in_flight, None, None).expect("no check objects");
         assert!(!sim.cluster().connected(Index(0), Index(2)));
         assert!(sim.cluster().connected(Index(2), Index(3)));
         run(&mut sim, 1);
+
         sim.heal(id).expect("no check objects");
         run(&mut sim, 1);
         [(1_001, 1_031), (1_031, 2_000), (2_000, 2_030), (2_030, 3_000)]
             .map(|(a, b)| crossings(&sim, a, b) > 0)
     };
+
     assert_eq!(run_with(InFlight::Drop), [false, false, false, true]);
     assert_eq!(run_with(InFlight::Deliver), [true, false, false, true]);
     assert_eq!(run_with(InFlight::Hold), [false, false, true, true]);
 }
 
 #[test]
-fn a_flapping_cut_is_open_in_between() {
+fn flapping_partition_passes_traffic_while_up() {
     let mut sim = with_link(4, 4, constant(1));
     let split = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
     let flap = Flap { down: 500 * MS, up: 500 * MS };
@@ -321,29 +332,32 @@ fn a_flapping_cut_is_open_in_between() {
 }
 
 #[test]
-fn a_resumed_process_gets_its_inbox_and_one_tick() {
+fn resumed_process_receives_inbox_and_one_tick() {
     let mut sim = with_link(6, 2, constant(1));
     run(&mut sim, 1);
     let index = Index(1);
     let before = sim.cluster().process(index).expect("it runs").clone();
+
     sim.set_inbox(index, 64 * 10);
     sim.pause(index).expect("no check objects");
     run(&mut sim, 1);
-    assert_eq!(sim.cluster().process(index).expect("it is there").heard.len(), before.heard.len());
+    assert_eq!(sim.cluster().process(index).expect("a paused process exists").received.len(), before.received.len());
+
     sim.resume(index, Release::InboxFirst).expect("no check objects");
     let after = sim.cluster().process(index).expect("it runs");
-    assert_eq!(after.heard.len(), before.heard.len() + 10);
+    assert_eq!(after.received.len(), before.received.len() + 10);
     assert_eq!(after.ticks.len(), before.ticks.len() + 1);
     assert!(sim.applied().inbox_full > 0);
 }
 
 #[test]
-fn a_crashed_process_gets_nothing_and_a_moved_one_only_at_its_new_address() {
+fn datagrams_to_crashed_process_or_old_address_are_dropped() {
     let mut sim = with_link(9, 2, constant(1));
     sim.crash(Index(0)).expect("no check objects");
     run(&mut sim, 1);
     assert!(sim.cluster().process(Index(0)).is_none());
     assert!(sim.cluster().counters().dropped(DropReason::Crashed) > 0);
+
     sim.move_to_new_address(Index(1)).expect("no check objects");
     assert_eq!(sim.cluster().addr(Index(1)), address(2));
     run(&mut sim, 1);
@@ -351,14 +365,14 @@ fn a_crashed_process_gets_nothing_and_a_moved_one_only_at_its_new_address() {
 }
 
 #[test]
-fn a_datagram_to_an_unknown_address_is_counted() {
+fn datagram_to_unknown_address_counts_as_unreachable() {
     let mut sim = toys(1, 1, 1);
-    sim.at(Index(0), |_, _, io| io.send(TOY, virtual_addr(5), b"?")).expect("no check objects");
+    sim.at(Index(0), |_, _, io| io.send(TOY_PORT, virtual_addr(5), b"?")).expect("no check objects");
     assert_eq!(sim.cluster().counters().dropped(DropReason::Unreachable), 1);
 }
 
 #[test]
-fn a_fast_clock_ticks_more_often_and_late_ticks_are_late() {
+fn clock_drift_and_late_ticks_change_tick_rate() {
     let mut sim = with_link(1, 3, constant(1));
     sim.set_clock_rate(Index(1), 100_000).expect("no check objects");
     sim.set_late_ticks(Index(2), 10 * MS);
@@ -369,21 +383,21 @@ fn a_fast_clock_ticks_more_often_and_late_ticks_are_late() {
 }
 
 #[test]
-fn run_until_returns_the_time_it_took() {
+fn run_until_returns_elapsed_time() {
     let mut sim = with_link(1, 2, constant(1));
-    let heard = |cluster: &Cluster<Toy>| cluster.process(Index(0)).is_some_and(|toy| !toy.heard.is_empty());
-    let took = sim.run_until(Duration::from_secs(1), heard).expect("no check objects");
+    let received = |cluster: &Cluster<Toy>| cluster.process(Index(0)).is_some_and(|toy| !toy.received.is_empty());
+    let took = sim.run_until(Duration::from_secs(1), received).expect("no check objects");
     assert!(took.is_some_and(|took| took <= Duration::from_millis(200)));
     assert_eq!(sim.run_until(50 * MS, |_| false).expect("no check objects"), None);
 }
 
-/// A check that counts happenings, and objects to the one with the number `at`.
-struct Objector {
+/// A check that fails at trace event number `at`.
+struct FailingCheck {
     seen: Rc<RefCell<usize>>,
     at: usize,
 }
 
-impl Check<Cluster<Toy>> for Objector {
+impl Check<Cluster<Toy>> for FailingCheck {
     fn observe(&mut self, _: &Happening<'_>, cluster: &Cluster<Toy>) -> Result<(), Violation> {
         *self.seen.borrow_mut() += 1;
         if *self.seen.borrow() < self.at {
@@ -394,11 +408,11 @@ impl Check<Cluster<Toy>> for Objector {
 }
 
 #[test]
-fn an_objection_stops_the_run() {
+fn violation_stops_the_run() {
     let seen = Rc::new(RefCell::new(0));
     let mut sim = toys(1, 3, 3);
-    sim.check(Objector { seen: Rc::clone(&seen), at: 20 });
-    let violation = sim.run_for(Duration::from_secs(1)).expect_err("the check objects");
+    sim.check(FailingCheck { seen: Rc::clone(&seen), at: 20 });
+    let violation = sim.run_for(Duration::from_secs(1)).expect_err("the check fails");
     assert_eq!((violation.check, *seen.borrow()), ("T1", 20));
     assert_eq!(violation.to_string(), format!("T1 at {}: enough", sim.now()));
 }

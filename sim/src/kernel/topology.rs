@@ -18,8 +18,8 @@ use crate::network::{
 use crate::process::queue::Due;
 use crate::process::{Process, Status};
 
-/// The time between two datagrams in the name of a process.
-const SPEAKS_EVERY: Duration = Duration::from_secs(1);
+/// The interval between a spoofer's pings.
+const SPOOF_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<P: Process> Sim<P> {
     /// Adds a network interface to processes, with an address in a network numbered 0 to 80.
@@ -41,12 +41,13 @@ impl<P: Process> Sim<P> {
         only: bool,
     ) -> Result<(), Violation> {
         assert!(network <= NETWORKS_MAX, "the maximum network number is {NETWORKS_MAX}");
+
         let lan = Lan { number: network, family };
         for node in nodes {
             let roads = self.cluster.network.roads_mut();
             roads.add(*node, lan, only);
             if only {
-                roads.slip(*node);
+                roads.move_silently(*node);
             }
             self.applied.addresses_added += 1;
             self.mark(17, *node);
@@ -64,7 +65,8 @@ impl<P: Process> Sim<P> {
         let host = &mut self.cluster.places[index.get()].host;
         self.cluster.addresses.release(host.address);
         host.address = address;
-        self.cluster.network.roads_mut().slip(index);
+        self.cluster.network.roads_mut().move_silently(index);
+
         self.applied.slips += 1;
         self.mark(18, index);
         let addr = self.cluster.addr(index);
@@ -78,8 +80,8 @@ impl<P: Process> Sim<P> {
     #[doc(alias = "nat")]
     pub fn translate(&mut self, index: Index, kind: Translation) -> Result<(), Violation> {
         let roads = self.cluster.network.roads_mut();
-        roads.translate(index, kind);
-        roads.slip(index);
+        roads.add_nat(index, kind);
+        roads.move_silently(index);
         self.applied.translators += 1;
         self.mark(19, index);
         self.observe(&Happening::NetworkChanged)
@@ -92,7 +94,7 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn serve(&mut self, nodes: Vec<Index>) -> Result<(), Violation> {
         self.mark(20, nodes.first().copied().unwrap_or(Index(0)));
-        self.cluster.network.roads_mut().serve(nodes);
+        self.cluster.network.roads_mut().add_service(nodes);
         self.applied.services += 1;
         self.observe(&Happening::NetworkChanged)
     }
@@ -106,14 +108,15 @@ impl<P: Process> Sim<P> {
         }
     }
 
-    /// The address that a process is given when it starts.
+    /// Returns the address that a starting process is configured with.
     pub(super) fn named_addr(&mut self, index: Index) -> SocketAddr {
         let addr = self.cluster.addr(index);
         if !self.cluster.network.has_roads() {
             return addr;
         }
+
         let roads = self.cluster.network.roads_mut();
-        roads.told(index);
+        roads.mark_address_known(index);
         if roads.learns(index) { (Ipv4Addr::UNSPECIFIED, addr.port()).into() } else { addr }
     }
 
@@ -124,73 +127,82 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     #[doc(alias = "spoof")]
     pub fn steal(&mut self, victim: Index, lasts: Duration, answers: bool) -> Result<(), Violation> {
-        let goes_on = lasts > SPEAKS_EVERY;
-        self.cluster.network.roads_mut().set_thief(victim, answers && goes_on);
-        if !goes_on {
+        let continues = lasts > SPOOF_INTERVAL;
+        self.cluster.network.roads_mut().set_thief(victim, answers && continues);
+        if !continues {
             return Ok(());
         }
+
         self.mark(22, victim);
-        self.speak_for(victim)?;
-        let op = Op::Thief { node: victim, lasts: lasts - SPEAKS_EVERY, answers };
-        self.schedule(self.cluster.now + SPEAKS_EVERY, op);
+        self.send_spoofed_pings(victim)?;
+        let op = Op::Thief { node: victim, lasts: lasts - SPOOF_INTERVAL, answers };
+        self.schedule(self.cluster.now + SPOOF_INTERVAL, op);
         Ok(())
     }
 
-    /// Pings all others in the name of a process.
-    fn speak_for(&mut self, victim: Index) -> Result<(), Violation> {
+    /// Sends a spoofed ping from `victim` to every other running process.
+    fn send_spoofed_pings(&mut self, victim: Index) -> Result<(), Violation> {
         let Some(node) = self.cluster.node(victim) else { return Ok(()) };
         let (id, incarnation, boot) = (node.id(), node.incarnation(), node.boot());
         let (cluster, roots) = (cluster_tag(&node.config().cluster), node.roots());
         let seq = u32::MAX - victim.0;
+
         let others: Vec<Index> = self.cluster.running().filter(|other| *other != victim).collect();
         for other in others {
             let receiver = self.cluster.id(other);
             let header = Header { cluster, sender: id, incarnation, boot, receiver, sequence: 0 };
             let bytes = forge::datagram(&header, &[Ping { seq, roots, kv: None }.into()]);
-            self.send_for(victim, self.cluster.addr(other), &bytes)?;
+            self.send_spoofed(victim, self.cluster.addr(other), &bytes)?;
         }
         Ok(())
     }
 
-    /// Answers what was sent to those who speak in the name of others: a copy of the node says what it would
-    /// answer.
+    /// Responds to the datagrams that spoofers received. A copy of the victim's node computes each response.
     pub(super) fn answer_for_victims(&mut self) -> Result<(), Violation> {
         for stolen in core::mem::take(&mut self.engine.stolen) {
-            let answers = self.cluster.network.roads().is_some_and(|roads| roads.answers(stolen.victim));
-            let runs = self.cluster.status(stolen.victim) == Status::Running;
-            let process = self.cluster.process(stolen.victim).filter(|_| answers && runs);
-            let Some(mut node) = process.and_then(P::copy_of_node) else { continue };
+            let answers = self.cluster.network.roads().is_some_and(|roads| roads.spoofer_responds(stolen.victim));
+            let is_running = self.cluster.status(stolen.victim) == Status::Running;
+            if !(answers && is_running) {
+            continue;
+            }
+
+            let Some(mut node) = self.cluster.process(stolen.victim).and_then(P::copy_of_node) else { continue };
             let event = Event::Datagram { from: stolen.source, bytes: &stolen.bytes };
             let incarnation = node.incarnation();
             let actions = node.handle(event, self.cluster.local_now(stolen.victim));
-            // They know what the process has published, and publish nothing themselves.
-            let repeats = node.incarnation() == incarnation;
-            for action in actions.into_iter().filter(|_| repeats) {
+
+            // A spoofer can only repeat the victim's published record, and cannot create a new incarnation.
+            if node.incarnation() != incarnation {
+            continue;
+            }
+
+            for action in actions {
                 if let Action::Send { to, bytes } = action
                     && to == stolen.source
                 {
-                    self.send_for(stolen.victim, to, &bytes)?;
+                    self.send_spoofed(stolen.victim, to, &bytes)?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Sends a datagram in the name of a process, over its links.
-    fn send_for(&mut self, victim: Index, to: SocketAddr, bytes: &[u8]) -> Result<(), Violation> {
+    /// Sends a spoofed datagram over the victim's links.
+    fn send_spoofed(&mut self, victim: Index, to: SocketAddr, bytes: &[u8]) -> Result<(), Violation> {
         let now = self.cluster.now;
         let source = Endpoint::thief(self.cluster.places[victim.get()].host.address);
-        let end = self.cluster.network.roads_mut().arrive(now, source, to, &self.cluster.addresses);
-        let (owner, target) = match end {
+        let recipient = self.cluster.network.roads_mut().arrive(now, source, to, &self.cluster.addresses);
+        let (owner, target) = match recipient {
             Some(End::Process(owner, target)) => (Some(owner), Some(target)),
             Some(End::Spoofer(_)) | None => (None, None),
         };
+
         self.applied.forged += 1;
         let fate = match (self.cluster.network.send(now, victim, owner, bytes.len()), target) {
             (Verdict::Drop(reason), _) => Fate::Dropped(reason),
             (Verdict::Carry { .. }, None) => Fate::Dropped(DropReason::Unreachable),
-            (Verdict::Carry { delay, again, .. }, Some(target)) => {
-                for delay in [Some(delay), again].into_iter().flatten() {
+            (Verdict::Carry { delay, duplicate_delay, .. }, Some(target)) => {
+                for delay in [Some(delay), duplicate_delay].into_iter().flatten() {
                     let datagram = Datagram {
                         from: victim,
                         source,
@@ -206,9 +218,10 @@ impl<P: Process> Sim<P> {
                     self.engine.push(now + Duration::from_nanos(delay), victim, host, Due::Deliver(id));
                 }
                 let arrives = now + Duration::from_nanos(delay);
-                Fate::Carried { arrives, copies: 1 + u8::from(again.is_some()), damaged: false }
+                Fate::Carried { arrives, copies: 1 + u8::from(duplicate_delay.is_some()), damaged: false }
             }
         };
+
         self.observe(&Happening::Forged { name: victim, from: source.addr(), to, bytes, fate })
     }
 }

@@ -1,4 +1,4 @@
-//! The address of a run: the part behind `#`, such as `nodes=32&seed=7&12s=crash:n4&30s=heal&until=1m`.
+//! The URL fragment that describes a run, such as `nodes=32&seed=7&12s=crash:n4&30s=heal&until=1m`.
 
 use core::fmt::{self, Write as _};
 use core::str::FromStr;
@@ -11,7 +11,7 @@ use crate::base::names::{parse, parse_group, print_group};
 use crate::kernel::{Memory, Op};
 use crate::network::{InFlight, Partition};
 
-/// The most bytes of a message, of a value and of a name.
+/// The maximum length of a message, a value or a name, in bytes.
 const TEXT_MAX: usize = 100;
 
 /// A run with a fixed number of members and no shards. [`Run`](crate::playground::Run) reads every URL of the playground.
@@ -21,9 +21,9 @@ pub struct Address {
     pub nodes: u32,
     /// The seed.
     pub seed: u64,
-    /// What was clicked when, in the order of time.
+    /// The user's actions, in time order.
     pub clicks: Vec<(Duration, Click)>,
-    /// The time at which the run is looked at.
+    /// The time at which the page pauses.
     pub until: Option<Duration>,
 }
 
@@ -33,29 +33,29 @@ impl Default for Address {
     }
 }
 
-/// What somebody does to a cluster, written as a word and what belongs to it.
+/// A user action. Its text form is a verb followed by colon-separated arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Click {
     /// `crash:n4`: a member crashes.
     Crash(Index),
-    /// `start:n4`: it starts again, with its disk.
+    /// `start:n4`: a member restarts with its persisted state.
     Start(Index),
-    /// `cut:n1..n4,n7`: the network is cut between these members and all others.
+    /// `cut:n1..n4,n7`: these members are partitioned from all others.
     Cut(Vec<Index>),
-    /// `heal`: all cuts heal.
+    /// `heal`: all partitions heal.
     Heal,
     /// `say:n4:hello`: a member broadcasts a message.
     Say(Index, String),
     /// `write:n4:colour:blue`: the member writes a KV key.
     Write(Index, String, String),
-    /// `lock:n4:printer`: it wants a lock, and waits for it.
+    /// `lock:n4:printer`: a member requests a lock and waits for the grant.
     Lock(Index, String),
-    /// `unlock:n4:printer`: it gives the lock up.
+    /// `unlock:n4:printer`: a member releases a lock.
     Unlock(Index, String),
 }
 
 impl Click {
-    /// The operation of the simulator.
+    /// Returns the equivalent simulator operation.
     #[must_use]
     pub fn op(&self) -> Op {
         let command = |node: &Index, command| Op::Command { node: *node, command };
@@ -116,16 +116,17 @@ impl FromStr for Click {
             let group = parse_group(text).filter(|group| !group.is_empty());
             group.ok_or_else(|| format!("`{text}` is not a group such as `n1..n4,n7`"))
         };
+
         let parts: Vec<&str> = text.split(':').collect();
         Ok(match parts[..] {
-            ["crash", of] => Self::Crash(node(of)?),
-            ["start", of] => Self::Start(node(of)?),
-            ["cut" | "partition", of] => Self::Cut(group(of)?),
+            ["crash", target] => Self::Crash(node(target)?),
+            ["start", target] => Self::Start(node(target)?),
+            ["cut" | "partition", target] => Self::Cut(group(target)?),
             ["heal"] => Self::Heal,
-            ["say", of, text] => Self::Say(node(of)?, unescape(text)?),
-            ["write", of, key, value] => Self::Write(node(of)?, unescape(key)?, unescape(value)?),
-            ["lock", of, name] => Self::Lock(node(of)?, unescape(name)?),
-            ["unlock", of, name] => Self::Unlock(node(of)?, unescape(name)?),
+            ["say", target, text] => Self::Say(node(target)?, unescape(text)?),
+            ["write", target, key, value] => Self::Write(node(target)?, unescape(key)?, unescape(value)?),
+            ["lock", target, name] => Self::Lock(node(target)?, unescape(name)?),
+            ["unlock", target, name] => Self::Unlock(node(target)?, unescape(name)?),
             _ => {
                 return Err(format!(
                     "`{text}` is not an action; use crash:n4, start:n4, cut:n1..n4, heal, \
@@ -136,7 +137,7 @@ impl FromStr for Click {
     }
 }
 
-/// A text in an address: what could end it there stands as `%` and two digits for each byte.
+/// Percent-encodes a string for use in a URL.
 struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {
@@ -157,6 +158,7 @@ fn unescape(text: &str) -> Result<String, String> {
         bytes.push(byte.ok_or_else(|| format!("`{text}` has a % without two hexadecimal digits"))?);
         bytes.extend_from_slice(&part.as_bytes()[2..]);
     }
+
     if bytes.is_empty() || bytes.len() > TEXT_MAX {
         return Err(format!(
             "a message, key or name has {} bytes, but must have 1 to {TEXT_MAX}",

@@ -1,4 +1,4 @@
-//! What is to be seen at one time of a run, for the page.
+//! A snapshot of the run, which the page renders.
 
 use core::time::Duration;
 
@@ -15,14 +15,14 @@ use crate::faults::trial::hash_text;
 use crate::kernel::{Cluster, Sim};
 use crate::report::Opinion;
 
-/// The latest messages, keys and locks that are shown.
-const NEWS_MAX: usize = 4;
+/// The maximum number of recent messages, keys and locks on the page.
+const ITEMS_MAX: usize = 4;
 
-/// Everything that the page shows. A text about all members has a character for each, `-` for one that is down.
+/// Everything that the page shows. Per-member strings have one character for each member.
 #[derive(Debug, Serialize)]
 pub(super) struct Frame {
     address: String,
-    /// What was clicked, and at which millisecond.
+    /// The user's actions, with their times in milliseconds.
     clicks: Vec<(u64, String)>,
     until: Option<u64>,
     /// The time in milliseconds.
@@ -30,15 +30,15 @@ pub(super) struct Frame {
     /// The trace hash at the end of the last whole second.
     trace: String,
     datagrams: u64,
-    /// What each member holds of each one, as a digit (see [`Opinion`]); empty if it is down.
+    /// Each member's view, with one [`Opinion`] digit per member. The view of a crashed member is empty.
     views: Vec<String>,
-    /// The number of the member that leads, as each one sees it; 0 if it sees none.
+    /// The id of the leader in each member's view, or 0 if there is no leader.
     leaders: Vec<u64>,
-    /// The members that lead by their own clocks.
+    /// The members that hold a valid lease according to their own clocks.
     leads: Vec<u64>,
-    /// Each group of members that reach each other, if the network is cut.
+    /// Each member's side of the partition; see [`sides`].
     sides: String,
-    news: Vec<News>,
+    news: Vec<Item>,
     /// The size of the shard set.
     shards: u16,
     shares: Vec<Share>,
@@ -54,23 +54,24 @@ struct Share {
 
 /// A message, a key or a lock.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct News {
+struct Item {
     kind: &'static str,
     text: String,
-    /// `1` who has it, `2` who waits for it, `0` who does neither.
+    /// Per member: `1` if it has the item, `2` if it waits for the lock, `-` if it crashed, otherwise `0`.
     has: String,
 }
 
 impl Frame {
     pub(super) fn of(sim: &Sim<Member>, run: &Run) -> Self {
         let cluster = sim.cluster();
-        let millis = |time: Duration| u64::try_from(time.as_millis()).expect("an hour at most");
+        let millis = |time: Duration| u64::try_from(time.as_millis()).expect("a run lasts at most an hour");
         let leader = |node: &Node| match node.election().leadership() {
             Leadership::Leading { .. } => node.id().0,
             Leadership::Following { leader, .. } => leader.0,
             Leadership::Vacant | Leadership::NoQuorum | _ => 0,
         };
         let now = sim.now().since(Time::ZERO);
+
         Self {
             address: Run { until: None, ..run.clone() }.to_string(),
             clicks: run.actions.iter().map(|(at, click)| (millis(*at), click.to_string())).collect(),
@@ -82,20 +83,20 @@ impl Frame {
             leaders: cluster.indices().map(|index| cluster.node(index).map_or(0, leader)).collect(),
             leads: cluster.leaders().map(|index| cluster.id(index).0).collect(),
             sides: sides(cluster),
-            news: news(cluster, run, now),
+            news: recent_items(cluster, run, now),
             shards: run.shards,
             shares: cluster.indices().map(|index| share(cluster, index).unwrap_or_default()).collect(),
         }
     }
 }
 
-/// What a member holds of each one.
+/// Encodes a member's view with one digit per member.
 fn view(cluster: &Cluster<Member>, index: Index) -> String {
     let Some(node) = cluster.node(index) else { return String::new() };
     let mut row = vec![Opinion::Unknown; cluster.len()];
     for member in node.members() {
-        let of = cluster.find(member.id).expect("nobody else takes part");
-        row[of.get()] = member.state.into();
+        let subject = cluster.find(member.id).expect("every member is a simulated process");
+        row[subject.get()] = member.state.into();
     }
     row.into_iter().map(|opinion| char::from(b'0' + opinion as u8)).collect()
 }
@@ -106,39 +107,39 @@ fn share(cluster: &Cluster<Member>, index: Index) -> Option<Share> {
     Some(Share { weight: set.options().weight, owns: owns.collect() })
 }
 
-/// For each member a letter, which those have in common that the network connects; empty if it connects all.
+/// Returns one letter per member, equal for connected members. The string is empty without a partition.
 fn sides(cluster: &Cluster<Member>) -> String {
-    let mut first: Vec<Index> = Vec::new();
+    let mut representatives: Vec<Index> = Vec::new();
     let mut letters = String::new();
     for index in cluster.indices() {
-        let side = first.iter().position(|other| cluster.connected(*other, index));
+        let side = representatives.iter().position(|other| cluster.connected(*other, index));
         let side = side.unwrap_or_else(|| {
-            first.push(index);
-            first.len() - 1
+            representatives.push(index);
+            representatives.len() - 1
         });
-        letters.push(char::from(b'A' + u8::try_from(side.min(25)).expect("a letter")));
+        letters.push(char::from(b'A' + u8::try_from(side.min(25)).expect("the value is at most 25")));
     }
-    if first.len() > 1 { letters } else { String::new() }
+    if representatives.len() > 1 { letters } else { String::new() }
 }
 
-/// The latest messages, keys and locks, the last one first, and who has them.
-fn news(cluster: &Cluster<Member>, run: &Run, now: Duration) -> Vec<News> {
-    let mut all: Vec<News> = Vec::new();
+/// Returns the latest messages, keys and locks, newest first, with their state on each member.
+fn recent_items(cluster: &Cluster<Member>, run: &Run, now: Duration) -> Vec<Item> {
+    let mut items: Vec<Item> = Vec::new();
     for click in
         run.actions.iter().rev().filter(|(at, _)| *at <= now).filter_map(|(_, action)| action.click())
     {
-        let Some((kind, text)) = thing(click) else { continue };
-        if all.len() == NEWS_MAX || all.iter().any(|news| (news.kind, &news.text) == (kind, &text)) {
+        let Some((kind, text)) = describe_item(click) else { continue };
+        if items.len() == ITEMS_MAX || items.iter().any(|item| (item.kind, &item.text) == (kind, &text)) {
             continue;
         }
-        let digit = |index| cluster.node(index).map_or('-', |node| char::from(b'0' + has(node, click)));
-        all.push(News { kind, text, has: cluster.indices().map(digit).collect() });
+        let digit = |index| cluster.node(index).map_or('-', |node| char::from(b'0' + item_state(node, click)));
+        items.push(Item { kind, text, has: cluster.indices().map(digit).collect() });
     }
-    all
+    items
 }
 
-/// What a click has made, if that is something to know or to have.
-fn thing(click: &Click) -> Option<(&'static str, String)> {
+/// Returns the kind and label of the message, key or lock that a click refers to.
+fn describe_item(click: &Click) -> Option<(&'static str, String)> {
     match click {
         Click::Say(_, text) => Some(("message", text.clone())),
         Click::Write(_, key, value) => Some(("key", format!("{key} = {value}"))),
@@ -147,8 +148,8 @@ fn thing(click: &Click) -> Option<(&'static str, String)> {
     }
 }
 
-/// Whether a member has it: 1 if it does, 2 if it waits for it.
-fn has(node: &Node, click: &Click) -> u8 {
+/// Returns 1 if `node` has the click's item, 2 if it waits for the lock, and otherwise 0.
+fn item_state(node: &Node, click: &Click) -> u8 {
     match click {
         Click::Say(_, text) => node.recent("").any(|(_, payload)| payload == text.as_bytes()).into(),
         Click::Write(_, key, value) => (node.kv().get(key) == Some(value.as_bytes())).into(),

@@ -1,5 +1,5 @@
-//! The process of a member: a node that does the same as a bare one, and can be neither saved nor copied. So the code for that is
-//! no part of the page.
+//! The playground's process type. It behaves like a bare node but cannot be saved or copied, which keeps the
+//! code for those features out of the page.
 
 use bruit_core::{Action, Boot, Config, Event, Node, Outbox, Time};
 
@@ -23,7 +23,8 @@ impl Member {
         io.perform(BRUIT_PORT, &self.out).for_each(drop);
         let wants_seed = self.out.iter().any(|action| matches!(action, Action::Reseed));
         self.out.clear();
-        self.node.sends_anew().for_each(|(to, bytes, again)| io.send_anew(to, bytes, again));
+
+        self.node.sends_anew().for_each(|(to, bytes, resend)| io.send_anew(to, bytes, resend));
         if wants_seed {
             let seed = io.seed();
             self.drive(Event::Seed(seed), now, io);

@@ -4,7 +4,7 @@ use core::fmt;
 use core::str::FromStr;
 use core::time::Duration;
 
-use super::MOMENT;
+use super::CLICK_DELAY;
 use super::address::{Address, Click};
 use crate::base::names::parse;
 use crate::base::{Index, span};
@@ -20,11 +20,11 @@ const SHARDS_MAX: u16 = 256;
 /// The maximum length of a run.
 pub(super) const UNTIL_MAX: Duration = Duration::from_secs(3_600);
 /// How long a run continues after its last action, unless the URL sets `until`.
-const REST: Duration = Duration::from_secs(30);
+const TAIL_DURATION: Duration = Duration::from_secs(30);
 /// How many of the first members are voters. They are also the seeds of a member that joins.
 const VOTERS: u32 = 5;
 /// When a run without shards creates its roster.
-const ROSTER: Duration = Duration::from_secs(1);
+const ROSTER_AT: Duration = Duration::from_secs(1);
 /// The name of the shard set.
 pub(super) const SET: &str = "work";
 
@@ -115,26 +115,28 @@ impl FromStr for Run {
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.split_once('#').map_or(text, |(_, part)| part);
         let mut run = Self::from(Address::default());
+
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let wrong = |what: &str| format!("`{pair}` in the URL: {what}");
+            let invalid = |reason: &str| format!("`{pair}` in the URL: {reason}");
             let time = |text| span::parse(text).filter(|at| *at <= UNTIL_MAX);
             match key {
-                "nodes" => run.nodes = value.parse().map_err(|_| wrong("expected a number"))?,
-                "seed" => run.seed = value.parse().map_err(|_| wrong("expected a number below 2^64"))?,
+                "nodes" => run.nodes = value.parse().map_err(|_| invalid("expected a number"))?,
+                "seed" => run.seed = value.parse().map_err(|_| invalid("expected a number below 2^64"))?,
                 "shards" => {
                     let shards = value.parse().ok().filter(|shards| *shards <= SHARDS_MAX);
-                    run.shards = shards.ok_or_else(|| wrong(&format!("expected 0 to {SHARDS_MAX}")))?;
+                    run.shards = shards.ok_or_else(|| invalid(&format!("expected 0 to {SHARDS_MAX}")))?;
                 }
-                "until" => run.until = Some(time(value).ok_or_else(|| wrong("expected a time up to 1h"))?),
+                "until" => run.until = Some(time(value).ok_or_else(|| invalid("expected a time up to 1h"))?),
                 _ => {
                     let at = time(key)
-                        .ok_or_else(|| wrong("expected nodes=, seed=, until=, shards= or a time up to 1h"))?;
-                    let action = value.parse().map_err(|error: String| wrong(&error))?;
+                        .ok_or_else(|| invalid("expected nodes=, seed=, until=, shards= or a time up to 1h"))?;
+                    let action = value.parse().map_err(|error: String| invalid(&error))?;
                     run.actions.insert(run.actions.partition_point(|(other, _)| *other <= at), (at, action));
                 }
             }
         }
+
         run.validate()?;
         Ok(run)
     }
@@ -156,16 +158,19 @@ impl Run {
         if !(1..=NODES_MAX).contains(&self.nodes) {
             return Err(format!("`nodes` is {}, and must be 1 to {NODES_MAX}", self.nodes));
         }
+
         let joins = self.actions.iter().filter(|(_, action)| *action == Action::Join);
         if joins.clone().nth((NODES_MAX - self.nodes) as usize).is_some() {
             return Err(format!("too many joins: a run is limited to {NODES_MAX} members"));
         }
+
         let (mut joins, mut members) = (joins.peekable(), self.nodes);
         for (at, action) in &self.actions {
             // Actions with the same time run in any order.
             while joins.next_if(|(joined, _)| joined < at).is_some() {
                 members += 1;
             }
+
             if let Some(node) = action.nodes().iter().max().filter(|node| node.0 >= members) {
                 return Err(format!("there is no {node}, only n1 to n{members}"));
             }
@@ -182,10 +187,14 @@ impl Run {
     pub fn plan(&self) -> Plan {
         let mut config = Preset::Lan.config("playground");
         let mut settings = vec![Setting { field: Field::Election, value: 2 }];
-        settings.extend((self.shards > 0).then_some(Setting { field: Field::DurableVotes, value: 1 }));
+        if self.shards > 0 {
+        settings.push(Setting { field: Field::DurableVotes, value: 1 });
+        }
         settings.iter().for_each(|setting| setting.apply(&mut config));
-        let mut acts = self.set_up();
+
+        let mut acts = self.setup_acts();
         acts.extend(self.actions.iter().map(|(at, action)| Act { at: *at, op: self.op(action) }));
+
         let last = self.actions.last().map_or(Duration::ZERO, |(at, _)| *at);
         Plan {
             seed: self.seed,
@@ -197,7 +206,7 @@ impl Run {
             zones: 1,
             kinds: Vec::new(),
             network: NetworkConfig::uniform(Link::with_delay(DELAY)),
-            safety: self.until.map_or(last + REST, |until| until.max(last + MOMENT)),
+            safety: self.until.map_or(last + TAIL_DURATION, |until| until.max(last + CLICK_DELAY)),
             stay_down: Vec::new(),
             acts,
         }
@@ -208,11 +217,11 @@ impl Run {
     }
 
     /// Returns the acts that create the roster and open the shard set.
-    fn set_up(&self) -> Vec<Act> {
+    fn setup_acts(&self) -> Vec<Act> {
         let voters = self.voters();
         if self.shards == 0 {
             let (node, first) = (Index(0), Index(0));
-            return vec![Act { at: ROSTER, op: Op::Voters { node, first, voters, force: false } }];
+            return vec![Act { at: ROSTER_AT, op: Op::Voters { node, first, voters, force: false } }];
         }
         let open =
             Op::OpenShards { name: SET.to_owned(), count: self.shards, min_members: self.nodes, ttl: None };
@@ -249,7 +258,7 @@ impl Address {
     /// See [`Run::validate`].
     ///
     /// # Errors
-    /// There are too many members, or one does not exist.
+    /// There are too many members, or an action names a member that does not exist.
     pub fn validate(&self) -> Result<(), String> {
         Run::from(self.clone()).validate()
     }

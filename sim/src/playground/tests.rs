@@ -1,15 +1,15 @@
 use super::*;
 
-/// What the page is shown after these requests.
-fn answer(requests: &[&str]) -> serde_json::Value {
+/// Sends the requests to a new playground and returns the last response.
+fn last_response(requests: &[&str]) -> serde_json::Value {
     let mut playground = Playground::default();
-    let answers = requests.iter().map(|request| playground.ask(request));
-    serde_json::from_str(&answers.last().expect("a request")).expect("it is JSON")
+    let responses = requests.iter().map(|request| playground.ask(request));
+    serde_json::from_str(&responses.last().expect("a request")).expect("it is JSON")
 }
 
 #[test]
-fn an_address_gives_the_run_again_that_was_clicked_together() {
-    let clicked = answer(&[
+fn url_reproduces_interactive_run() {
+    let clicked = last_response(&[
         "open nodes=8&seed=7",
         "run 9007",
         "click cut:n1..n3",
@@ -20,39 +20,41 @@ fn an_address_gives_the_run_again_that_was_clicked_together() {
         "run 20011",
         "run 31000",
     ]);
+
     let address = clicked["address"].as_str().expect("a text");
     let at = "9008ms=cut:n1..n3&9009ms=say:n8:a%26b&20001ms=heal&20002ms=write:n1:colour:blue";
     assert_eq!(address, format!("nodes=8&seed=7&{at}"));
-    assert_eq!(clicked, answer(&[&format!("open file:///playground.html#{address}"), "run 31000"]));
+    assert_eq!(clicked, last_response(&[&format!("open file:///playground.html#{address}"), "run 31000"]));
 }
 
 #[test]
-fn a_click_in_the_past_replaces_what_was_clicked_later() {
+fn click_after_rewind_discards_later_actions() {
     let open = "open nodes=5&seed=3&8s=crash:n2&20s=start:n2";
-    let again = answer(&[open, "run 25000", "run 10000", "click crash:n3", "run 15000"]);
-    assert_eq!(again["address"], "nodes=5&seed=3&8s=crash:n2&10001ms=crash:n3");
-    assert_eq!(again, answer(&["open nodes=5&seed=3&8s=crash:n2&10001ms=crash:n3", "run 15000"]));
+    let replaced = last_response(&[open, "run 25000", "run 10000", "click crash:n3", "run 15000"]);
+    assert_eq!(replaced["address"], "nodes=5&seed=3&8s=crash:n2&10001ms=crash:n3");
+    assert_eq!(replaced, last_response(&["open nodes=5&seed=3&8s=crash:n2&10001ms=crash:n3", "run 15000"]));
 }
 
 #[test]
-fn a_frame_says_who_sees_whom_who_leads_and_who_has_what() {
+fn frame_shows_views_leader_messages_and_locks() {
     let open = "open nodes=5&seed=3&10s=lock:n1:door&10100ms=lock:n2:door&11s=say:n3:hello&12s=crash:n4";
-    let frame = answer(&[open, "run 30000"]);
+    let frame = last_response(&[open, "run 30000"]);
+
     assert_eq!(frame["views"], serde_json::json!(["00020", "00020", "00020", "", "00020"]));
     assert_eq!(frame["leads"], serde_json::json!([5]));
     assert_eq!(frame["leaders"], serde_json::json!([5, 5, 5, 0, 5]));
-    let news = |place: usize| [&frame["news"][place]["text"], &frame["news"][place]["has"]];
+    let news = |position: usize| [&frame["news"][position]["text"], &frame["news"][position]["has"]];
     assert_eq!(news(0), ["hello", "111-1"]);
     assert_eq!(news(1), ["door", "120-0"]);
 }
 
 #[test]
-fn the_plan_of_an_address_has_the_trace_of_the_page_and_holds_all_checks() {
+fn plan_from_url_matches_page_trace_and_passes_checks() {
     let text = "nodes=5&seed=9&9s=cut:n4,n5&12s=say:n1:one&15s=lock:n5:door&16s=write:n2:k:v&30s=heal&32s=crash:n1&until=40s";
     let address: Address = text.parse().expect("an address");
     let outcome = trial::run(&address.plan(), Vec::new());
     assert_eq!(outcome.verdict, trial::Verdict::Passed);
-    let frame = answer(&[&format!("open {text}"), "run 40000"]);
+    let frame = last_response(&[&format!("open {text}"), "run 40000"]);
     assert_eq!(frame["trace"], trial::hash_text(outcome.trace.seconds()[39]));
 }
 
@@ -60,6 +62,7 @@ fn the_plan_of_an_address_has_the_trace_of_the_page_and_holds_all_checks() {
 fn shards_move_when_a_member_joins_drains_crashes_or_is_isolated() {
     let text = "nodes=5&seed=2&shards=12&13s=join&26s=weight:n1:0&30s=crash:n2&30s=cut:n6&until=65s";
     let mut playground = Playground::start(text.parse().expect("a run"));
+
     let mut frame = serde_json::Value::Null;
     for (second, expected) in
         [(15, [0, 2, 2, 2, 3, 3]), (25, [2; 6]), (29, [0, 2, 2, 2, 3, 3]), (65, [0, 0, 0, 4, 4, 4])]
@@ -70,6 +73,7 @@ fn shards_move_when_a_member_joins_drains_crashes_or_is_isolated() {
         shares.sort_unstable();
         assert_eq!(shares, expected, "at {second} s");
     }
+
     assert_eq!(playground.run.to_string(), text);
     let outcome = trial::run(&playground.run.plan(), Vec::new());
     assert_eq!(outcome.verdict, trial::Verdict::Passed);
@@ -78,7 +82,7 @@ fn shards_move_when_a_member_joins_drains_crashes_or_is_isolated() {
 }
 
 #[test]
-fn a_wrong_address_is_refused_with_its_mistake() {
+fn invalid_url_is_rejected_with_reason() {
     for (text, part) in [
         ("nodes=101", "`nodes` is 101, and must be 1 to 100"),
         ("seed=x", "below 2^64"),
@@ -99,12 +103,12 @@ fn a_wrong_address_is_refused_with_its_mistake() {
     ] {
         let error = text.parse::<Address>().expect_err(text);
         assert!(error.contains(part), "{text}: {error}");
-        assert_eq!(answer(&[&format!("open {text}")])["error"], error);
+        assert_eq!(last_response(&[&format!("open {text}")])["error"], error);
     }
 }
 
 #[test]
-fn a_wrong_request_changes_nothing() {
+fn invalid_request_leaves_run_unchanged() {
     let mut playground = Playground::default();
     let before = playground.ask("run 2000");
     for (request, part) in [

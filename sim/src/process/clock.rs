@@ -1,4 +1,5 @@
-//! The local clock of a process. It shows zero when the process starts, and is monotonic; its rate may differ from that of true time and may change.
+//! The monotonic clock of a process. It starts at zero, and may drift from true time at a rate that can
+//! change.
 
 use bruit_core::Time;
 
@@ -16,15 +17,15 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// A clock that shows true time.
+    /// A clock without drift or offset.
     pub(crate) const TRUE: Self = Self { true_base: 0, local_base: 0, ppm: 0 };
 
-    /// Resets the clock, so that it shows zero now.
+    /// Resets the clock to zero at the true time `now`.
     pub(crate) const fn begin(&mut self, now: Time) {
         (self.true_base, self.local_base) = (now.as_nanos(), 0);
     }
 
-    /// Lets the clock run fast (above zero) or slow from now on. The time it shows does not jump.
+    /// Changes the drift from `now` on, without a jump in local time.
     pub(crate) fn set_rate(&mut self, now: Time, ppm: i32) {
         *self = Self { true_base: now.as_nanos(), local_base: self.local(now).as_nanos(), ppm };
     }
@@ -39,18 +40,18 @@ impl Clock {
         if self.ppm == 0 {
             return Time::from_nanos(self.local_base.saturating_add(since));
         }
-        let run = u128::from(since) * self.rate() / u128::from(MILLION);
-        Time::from_nanos(self.local_base.saturating_add(u64::try_from(run).unwrap_or(u64::MAX)))
+        let elapsed = u128::from(since) * self.rate() / u128::from(MILLION);
+        Time::from_nanos(self.local_base.saturating_add(u64::try_from(elapsed).unwrap_or(u64::MAX)))
     }
 
-    /// The first true time at which the clock shows `local` or more.
+    /// Returns the earliest true time at which the clock reads at least `local`.
     pub(crate) fn true_at(&self, local: Time) -> Time {
         let ahead = local.as_nanos().saturating_sub(self.local_base);
         if self.ppm == 0 {
             return Time::from_nanos(self.true_base.saturating_add(ahead));
         }
-        let run = (u128::from(ahead) * u128::from(MILLION)).div_ceil(self.rate().max(1));
-        Time::from_nanos(self.true_base.saturating_add(u64::try_from(run).unwrap_or(u64::MAX)))
+        let elapsed = (u128::from(ahead) * u128::from(MILLION)).div_ceil(self.rate().max(1));
+        Time::from_nanos(self.true_base.saturating_add(u64::try_from(elapsed).unwrap_or(u64::MAX)))
     }
 }
 
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fast_clock_runs_ahead_and_its_deadlines_come_early() {
+    fn drift_applies_to_local_time_and_deadlines() {
         let mut clock = Clock::TRUE;
         clock.set_rate(Time::from_secs(10), 100_000);
         assert_eq!(clock.local(Time::from_secs(20)), Time::from_secs(21));
@@ -69,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_is_due_at_the_first_moment_at_which_the_clock_shows_it() {
+    fn true_at_returns_earliest_time_that_reaches_deadline() {
         let mut clock = Clock::TRUE;
         for ppm in [-333_333, -7, 0, 1, 77_777] {
             clock.set_rate(Time::from_millis(3), ppm);

@@ -4,17 +4,17 @@ use bruit_core::{Command, MemberChange, MemberState, Notice, Reply};
 
 use crate::base::{mix, of_bytes};
 
-/// The word of a command: the hash of its text. Payloads can be long, so those of broadcasts are hashed as bytes.
+/// Hashes a command's `Debug` text. Broadcast payloads can be long, so they are hashed as raw bytes.
 pub(crate) fn command(command: &Command) -> u64 {
     if let Command::Broadcast(broadcast) = command {
-        let how = format!("{} {:?} {:?}", broadcast.topic, broadcast.report, broadcast.first);
-        return mix(of_bytes(how.as_bytes()), of_bytes(&broadcast.payload));
+        let options = format!("{} {:?} {:?}", broadcast.topic, broadcast.report, broadcast.first);
+        return mix(of_bytes(options.as_bytes()), of_bytes(&broadcast.payload));
     }
     of_bytes(format!("{command:?}").as_bytes())
 }
 
-/// The word of a notice: frequent notices mix their kind and numbers, rare ones hash their text.
-#[expect(clippy::wildcard_enum_match_arm, reason = "every other notice has a text")]
+/// Hashes a notice: frequent kinds by their fields, and rare kinds by their `Debug` text.
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other notices are hashed as text")]
 pub(crate) fn notice(notice: &Notice<'_>) -> u64 {
     match notice {
         Notice::Member { change, member } => {
@@ -28,15 +28,15 @@ pub(crate) fn notice(notice: &Notice<'_>) -> u64 {
         Notice::IdentityConflict { other, stopped } => mix(42 + u64::from(*stopped), *other),
         Notice::Pong { ping, round_trip, .. } => mix(44 + ping.0, u64::from(round_trip.subsec_nanos())),
         Notice::Delivered { id, topic, payload, hops } => {
-            let name = mix(mix(45 + u64::from(*hops), id.origin.0), mix(id.epoch, id.seq));
-            mix(name, mix(of_bytes(topic.as_bytes()), of_bytes(payload)))
+            let id_hash = mix(mix(45 + u64::from(*hops), id.origin.0), mix(id.epoch, id.seq));
+            mix(id_hash, mix(of_bytes(topic.as_bytes()), of_bytes(payload)))
         }
         Notice::Response { query, from, reply } => {
-            let name = mix(mix(51 + from.0, query.origin.0), mix(query.epoch, query.seq));
+            let id_hash = mix(mix(51 + from.0, query.origin.0), mix(query.epoch, query.seq));
             match reply {
-                Reply::This(payload) => mix(name, of_bytes(payload)),
-                Reply::Nothing => mix(name, 0),
-                Reply::Failed(reason) => mix(name, !of_bytes(reason.as_bytes())),
+                Reply::This(payload) => mix(id_hash, of_bytes(payload)),
+                Reply::Nothing => mix(id_hash, 0),
+                Reply::Failed(reason) => mix(id_hash, !of_bytes(reason.as_bytes())),
             }
         }
         other => of_bytes(format!("{other:?}").as_bytes()),

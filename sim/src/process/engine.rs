@@ -1,5 +1,5 @@
-//! The parts of the kernel that do not depend on the type of the process: the queue, the trace hash, the writes under
-//! way, and the outputs of the present input.
+//! The parts of the kernel that do not depend on the process type: the event queue, the trace hash, pending
+//! writes and the outputs of the current input.
 
 use core::net::SocketAddr;
 use core::ops::Range;
@@ -14,7 +14,7 @@ use super::resources::Resources;
 use crate::base::{Index, TraceHash, mix};
 use crate::network::{Fate, Filter, Port};
 
-/// The queue, the trace hash and everything else that one input may touch beside its own host and the network.
+/// The state that handling an input may change, apart from the process's host and the network.
 #[derive(Clone, Debug)]
 pub(crate) struct Engine {
     pub(crate) queue: Queue,
@@ -23,37 +23,37 @@ pub(crate) struct Engine {
     /// Events that nodes have handled so far.
     pub(crate) events: u64,
     pub(crate) writes: Writes,
-    /// The writes of files, by number; `None` once durable.
+    /// The application's file writes, by number. An entry is `None` once the write is durable.
     pub(crate) file_writes: Vec<Option<FileWrite>>,
-    /// The time that a write takes until it is durable.
+    /// The time until a write becomes durable.
     pub(crate) disk_delay: Duration,
     pub(crate) resources: Resources,
     pub(crate) outputs: Outputs,
-    /// One in so many events of nodes is handled twice, by the node and by a clone; 0 switches this off.
+    /// Every nth event is handled by both the node and a clone; 0 disables this.
     pub(crate) purity_every: u64,
-    /// True once a clone of a node did something else than the node (check CS6).
+    /// Whether a clone has behaved differently from its node (check CS6).
     pub(crate) impure: bool,
     pub(crate) filter: Option<Filter>,
-    /// Whether the node has accepted the command of the present input.
+    /// Whether the node accepted the command of the current input.
     pub(crate) accepted: bool,
-    /// The members about whose admission the node has asked in the present input.
+    /// The members for which the node requested admission during the current input.
     pub(crate) asked: Vec<NodeId>,
-    /// The changes of shards that the node has reported in the present input.
+    /// The shard changes that the node reported during the current input.
     pub(crate) shard_changes: Vec<(String, u16, bruit_core::shards::ShardChange)>,
-    /// The queries that the node was shown in the present input.
+    /// The queries that the node delivered during the current input.
     pub(crate) queried: Vec<MessageId>,
-    /// What was sent in the present input to those who speak in the name of others.
+    /// The datagrams that were sent to spoofers during the current input.
     pub(crate) stolen: Vec<Intercepted>,
-    /// The outbox of all nodes; `None` while one uses it.
+    /// The outbox that all nodes share, or `None` while it is in use.
     pub(super) outbox: Option<Box<Outbox>>,
 }
 
 /// A datagram that is addressed to a spoofer.
 #[derive(Clone, Debug)]
 pub(crate) struct Intercepted {
-    /// The process in whose name they speak.
+    /// The impersonated process.
     pub(crate) victim: Index,
-    /// The source of the datagram, as they see it.
+    /// The source address that the spoofer sees.
     pub(crate) source: SocketAddr,
     pub(crate) bytes: Vec<u8>,
 }
@@ -65,11 +65,11 @@ pub(crate) struct Writes {
     free: Vec<u32>,
 }
 
-/// A write that a node asked for.
+/// A disk write that a node requested.
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) node: Index,
-    /// The number of the boot that asked for it. A crash loses the writes that are not durable.
+    /// The boot that requested the write. A crash loses the writes that are not yet durable.
     pub(crate) boot: u32,
     pub(crate) slot: Slot,
     pub(crate) serial: u64,
@@ -83,10 +83,10 @@ impl Writes {
             return number;
         }
         self.slots.push(Some(write));
-        u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 writes under way")
+        u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 pending writes")
     }
 
-    /// The writes of one boot of a process that are under way.
+    /// Returns the pending writes of one boot of a process.
     pub(crate) fn of(&self, node: Index, boot: u32) -> impl Iterator<Item = &Write> {
         self.slots.iter().flatten().filter(move |write| write.node == node && write.boot == boot)
     }
@@ -97,12 +97,12 @@ impl Writes {
     }
 }
 
-/// The outputs of a process for the present input, which the kernel then reports to the checks. Nothing is recorded
-/// while there are no checks.
+/// The outputs of the current input, which the kernel then reports to the checks. Nothing is recorded without
+/// checks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outputs {
     pub(crate) on: bool,
-    /// Whether no check needs the [routine](crate::Check::needs_routine) now.
+    /// Whether [routine events](crate::Check::needs_routine) are currently skipped.
     pub(crate) skips_routine: bool,
     pub(crate) entries: Vec<Output>,
     /// The bytes of all datagrams in `entries`.
@@ -189,8 +189,8 @@ impl Engine {
         self.disk_delay.max(host.writer.delay)
     }
 
-    /// Adds an entry of `node` to the queue. Its tie is drawn from the number of entries that this node has added, so
-    /// that other nodes do not change it.
+    /// Schedules an event for `node`. The tie-breaker depends on this node's own event count, so that other
+    /// nodes do not affect it.
     pub(crate) fn push(&mut self, time: Time, node: Index, host: &mut Host, due: Due) {
         host.pushed += 1;
         let tie = mix(self.tie_key ^ u64::from(node.0), host.pushed);

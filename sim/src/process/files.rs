@@ -1,5 +1,5 @@
-//! The files of an application on the disk of its process. A write is durable after the delay of the disk; a crash before that
-//! loses it.
+//! An application's files on the simulated disk. A write becomes durable after the disk delay, and is lost if
+//! the process crashes first.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +9,24 @@ use crate::base::Index;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     files: BTreeMap<String, File>,
-    /// The files that became durable while the process was paused. It learns of them when it is resumed.
+    /// The files that became durable during a pause. The process is notified when it resumes.
     pub(crate) confirmed: Vec<String>,
 }
 
-/// The content of a file, and that before the latest write.
+/// The current and the previous contents of a file.
 #[derive(Clone, Debug)]
 struct File {
-    /// The number of the write. One that a later write has overtaken changes nothing.
+    /// The number of the latest write. Older writes that complete later are ignored.
     number: u32,
     latest: Vec<u8>,
-    earlier: Option<Vec<u8>>,
+    previous: Option<Vec<u8>>,
 }
 
-/// A write of a file that is under way.
+/// A pending file write.
 #[derive(Clone, Debug)]
 pub(crate) struct FileWrite {
     pub(crate) node: Index,
-    /// The number of the boot that asked for it.
+    /// The boot that requested the write.
     pub(crate) boot: u32,
     pub(crate) file: String,
     pub(crate) bytes: Vec<u8>,
@@ -38,19 +38,19 @@ impl Files {
     }
 
     pub(crate) fn write(&mut self, number: u32, file: String, bytes: Vec<u8>) {
-        let held = self.files.get(&file);
-        if held.is_some_and(|held| held.number > number) {
+        let current = self.files.get(&file);
+        if current.is_some_and(|current| current.number > number) {
             return;
         }
-        let earlier = held.map(|held| held.latest.clone());
-        self.files.insert(file, File { number, latest: bytes, earlier });
+        let previous = current.map(|current| current.latest.clone());
+        self.files.insert(file, File { number, latest: bytes, previous });
     }
 
-    /// Puts the content before the latest write into each file. Files that were written only once are gone.
+    /// Reverts each file to its previous contents, and deletes files that were written only once.
     pub(crate) fn go_back(&mut self) {
         let files = core::mem::take(&mut self.files).into_iter();
         let old = files
-            .filter_map(|(name, file)| Some((name, File { latest: file.earlier?, earlier: None, ..file })));
+            .filter_map(|(name, file)| Some((name, File { latest: file.previous?, previous: None, ..file })));
         self.files.extend(old);
     }
 
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_old_disk_has_the_files_before_their_latest_write() {
+    fn roll_back_restores_previous_contents() {
         let mut files = Files::default();
         files.write(1, "once".into(), vec![1]);
         files.write(2, "twice".into(), vec![2]);

@@ -8,8 +8,8 @@ use bruit_core::{
     Action, Boot, Command, Config, Event, Lives, Node, NodeId, Slot, Time, Write, virtual_addr,
 };
 
-/// How often that cluster has changed its roster: more often than any run does.
-const CHANGES: u64 = 40;
+/// The number of roster changes in the foreign cluster, which exceeds that of any run.
+const ROSTER_CHANGES: u64 = 40;
 
 /// The disk of member `id` in that cluster: a roster with a high number whose other voters are unknown here,
 /// a member map, and a KV key. `seed` also determines whether the roster is closed, and whether the member's
@@ -20,38 +20,42 @@ pub(crate) fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
     let boot = Boot::new(id, id.to_string(), virtual_addr(1), 1, seed);
     let mut node = Node::new(boot, config, Time::ZERO).expect("the configuration is valid");
     let mut disk = BTreeMap::new();
-    give(&mut node, Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO, &mut disk);
+
+    drive(&mut node, Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO, &mut disk);
     let write = |key| vec![Write::put(key, "of another cluster")];
     for command in [Command::Write(write("k0")), Command::Kv(write("c0"))] {
-        give(&mut node, Event::Command(command), Time::ZERO, &mut disk);
+        drive(&mut node, Event::Command(command), Time::ZERO, &mut disk);
     }
-    give(&mut node, Event::Tick, Time::from_secs(1), &mut disk);
-    for change in 1..=CHANGES {
+    drive(&mut node, Event::Tick, Time::from_secs(1), &mut disk);
+
+    for change in 1..=ROSTER_CHANGES {
         let mut roster = Roster::of_voters(["former-1", "former-2", &format!("former-{}", 2 + change)]);
         roster.nodes.insert(id, Seat::voter(id.to_string()).domain("former"));
         roster.closed = seed[0] & 1 == 1;
-        if seed[0] & 2 == 2 && change == CHANGES {
+        if seed[0] & 2 == 2 && change == ROSTER_CHANGES {
             roster.rule = Rule::ActiveDomains;
             roster.inactive.insert("former".into());
         }
         let replace = Command::ChangeRoster(RosterChange::Replace(roster));
-        give(&mut node, Event::Command(replace), Time::from_secs(1), &mut disk);
+        drive(&mut node, Event::Command(replace), Time::from_secs(1), &mut disk);
     }
+
     // The disk must not name the cluster that produced it here, or the node would refuse to start.
     if let Some(slot) = disk.get_mut(&Slot::Life) {
-        let lives = Lives::read(slot).expect("the node has written the slot");
-        *slot = Lives { cluster: String::new(), ..lives }.bytes();
+        let generations = Lives::read(slot).expect("the node has written the slot");
+        *slot = Lives { cluster: String::new(), ..generations }.bytes();
     }
-    // An epoch would say nothing about this cluster.
+
+    // Omit the epoch, which has no meaning in this cluster.
     disk.into_iter().filter(|(slot, _)| *slot != Slot::Epoch).collect()
 }
 
-/// Gives the node an event, and makes durable what it writes.
-fn give(node: &mut Node, event: Event<'_>, now: Time, disk: &mut BTreeMap<Slot, Vec<u8>>) {
+/// Passes an event to the node, and completes its disk writes immediately.
+fn drive(node: &mut Node, event: Event<'_>, now: Time, disk: &mut BTreeMap<Slot, Vec<u8>>) {
     for action in node.handle(event, now) {
         if let Action::Store { slot, serial, bytes } = action {
             disk.insert(slot, bytes.into_owned());
-            give(node, Event::Stored { slot, serial }, now, disk);
+            drive(node, Event::Stored { slot, serial }, now, disk);
         }
     }
 }
@@ -61,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_disk_has_a_map_and_a_roster_with_its_life() {
+    fn foreign_disk_contains_map_kv_roster_and_generation() {
         for seed in 0..4 {
             let slots: Vec<Slot> = disk(NodeId(7), [seed; 32]).into_iter().map(|(slot, _)| slot).collect();
             assert!(

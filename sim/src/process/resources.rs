@@ -45,7 +45,7 @@ pub(crate) struct Machine {
     pub(crate) cpu_idle_at: Time,
     /// Whether the next read from the inbox is scheduled.
     pub(crate) is_reading: bool,
-    /// What the checks were last told.
+    /// Whether the host was last reported to the checks as limited.
     pub(crate) is_reported_limited: bool,
 }
 

@@ -1,4 +1,4 @@
-//! How a datagram leaves a process: through the filter, to one address or to a group, and into the queue.
+//! The send path of a datagram: filtering, unicast or multicast routing, and scheduling the delivery.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -30,28 +30,29 @@ impl Io<'_> {
         self.transmit_from(None, port, to, bytes);
     }
 
-    /// Sends a datagram from another port of the machine than the usual one.
+    /// Sends a datagram from the source port `from`, or from the default port.
     pub(super) fn transmit_from(&mut self, from: Option<u16>, port: Port, to: SocketAddr, bytes: &[u8]) {
         let digest = of_bytes(bytes);
-        let usual = Endpoint::usual(self.host.address);
-        let source = Endpoint { port: from.unwrap_or(usual.port), ..usual };
+        let default = Endpoint::in_default_lan(self.host.address);
+        let source = Endpoint { port: from.unwrap_or(default.port), ..default };
         let fate = if self.engine.filter.is_some() && port == BRUIT_PORT {
             self.filter(bytes, source, to)
         } else {
             self.route(Outgoing { port, bytes, digest, source, departs: self.now }, to)
         };
+
         self.engine.hash.add(digest ^ port.0 as u64);
         self.engine.outputs.record_datagram(to, port, bytes, fate);
     }
 
-    /// Sends what the filter leaves of a datagram of the node.
+    /// Applies the message filter to a node's datagram, and sends the remainder.
     fn filter(&mut self, bytes: &[u8], source: Endpoint, to: SocketAddr) -> Fate {
         let owner = self.network.owner(to, self.addresses);
         let filter = self.engine.filter.as_ref();
         match filter.and_then(|filter| filter.apply(self.me, owner, bytes)) {
-            Some(left) => {
-                let digest = of_bytes(&left);
-                self.route(Outgoing { port: BRUIT_PORT, digest, bytes: &left, source, departs: self.now }, to)
+            Some(remainder) => {
+                let digest = of_bytes(&remainder);
+                self.route(Outgoing { port: BRUIT_PORT, digest, bytes: &remainder, source, departs: self.now }, to)
             }
             None => self.network.drop_at_sender(bytes.len(), DropReason::Filtered),
         }
@@ -67,38 +68,39 @@ impl Io<'_> {
         }
 
         if to.ip().is_multicast() {
-            return self.send_to_group(datagram);
+            return self.multicast(datagram);
         }
         if self.network.has_roads() {
-            return self.find_road(datagram, to);
+            return self.route_via_topology(datagram, to);
         }
+
         let target = self.addresses.number(to);
         let owner = target.and_then(|target| self.addresses.owner(target));
-        self.send_on(datagram, target, owner)
+        self.send_over_link(datagram, target, owner)
     }
 
-    /// Sends a datagram where the addresses decide who reaches whom, and which source the receiver sees.
+    /// Routes a datagram through the topology, which determines reachability and the visible source address.
     #[cold]
-    fn find_road(&mut self, datagram: Outgoing<'_>, to: SocketAddr) -> Fate {
+    fn route_via_topology(&mut self, datagram: Outgoing<'_>, to: SocketAddr) -> Fate {
         let from = (self.me, self.host.address, datagram.source.port);
-        let road = self.network.roads_mut().find(self.now, from, to, self.addresses);
-        match road {
-            Some(Destination { source, end: End::Process(owner, target) }) => {
-                self.send_on(Outgoing { source, ..datagram }, Some(target), Some(owner))
+        let destination = self.network.roads_mut().route(self.now, from, to, self.addresses);
+        match destination {
+            Some(Destination { source, recipient: End::Process(owner, target) }) => {
+                self.send_over_link(Outgoing { source, ..datagram }, Some(target), Some(owner))
             }
-            Some(Destination { source, end: End::Spoofer(victim) }) => {
+            Some(Destination { source, recipient: End::Spoofer(victim) }) => {
                 self.engine.stolen.push(Intercepted {
                     victim,
                     source: source.addr(),
                     bytes: datagram.bytes.to_vec(),
                 });
-                self.send_on(datagram, None, None)
+                self.send_over_link(datagram, None, None)
             }
-            None => self.send_on(datagram, None, None),
+            None => self.send_over_link(datagram, None, None),
         }
     }
 
-    fn send_on(
+    fn send_over_link(
         &mut self,
         datagram: Outgoing<'_>,
         target: Option<AddressNumber>,
@@ -108,21 +110,22 @@ impl Io<'_> {
         match (verdict, target) {
             (Verdict::Drop(reason), _) => Fate::Dropped(reason),
             (Verdict::Carry { .. }, None) => unreachable!("a datagram to an unknown address is not carried"),
-            (Verdict::Carry { delay, again, damage }, Some(target)) => {
-                self.carry(datagram, target, delay, again, damage);
+            (Verdict::Carry { delay, duplicate_delay, damage }, Some(target)) => {
+                self.enqueue_copies(datagram, target, delay, duplicate_delay, damage);
                 let arrives = datagram.departs + Duration::from_nanos(delay);
-                Fate::Carried { arrives, copies: 1 + u8::from(again.is_some()), damaged: damage.is_some() }
+                Fate::Carried { arrives, copies: 1 + u8::from(duplicate_delay.is_some()), damaged: damage.is_some() }
             }
         }
     }
 
-    /// Sends one copy to each other process, each over its own link. Every process is in every group.
-    fn send_to_group(&mut self, datagram: Outgoing<'_>) -> Fate {
+    /// Multicasts one copy to each other process, over that process's link. Every process is in every group.
+    fn multicast(&mut self, datagram: Outgoing<'_>) -> Fate {
         let (addresses, me) = (self.addresses, self.me);
         let (mut carried, mut dropped) = (0, 0);
         let roads = self.network.roads().cloned();
-        let is_in = |node| roads.as_ref().is_none_or(|roads| roads.is_usual(node));
-        let others = addresses.owned().filter(|(_, owner)| *owner != me && is_in(me) && is_in(*owner));
+        let in_lan = |node| roads.as_ref().is_none_or(|roads| roads.is_usual(node));
+        let others = addresses.owned().filter(|(_, owner)| *owner != me && in_lan(me) && in_lan(*owner));
+
         for (target, owner) in others {
             let verdict = if carried + dropped == 0 {
                 self.network.send(self.now, me, Some(owner), datagram.bytes.len())
@@ -131,12 +134,13 @@ impl Io<'_> {
             };
             match verdict {
                 Verdict::Drop(_) => dropped += 1,
-                Verdict::Carry { delay, again, damage } => {
-                    carried += 1 + u32::from(again.is_some());
-                    self.carry(datagram, target, delay, again, damage);
+                Verdict::Carry { delay, duplicate_delay, damage } => {
+                    carried += 1 + u32::from(duplicate_delay.is_some());
+                    self.enqueue_copies(datagram, target, delay, duplicate_delay, damage);
                 }
             }
         }
+
         if carried + dropped == 0 {
             self.network.send(self.now, me, None, datagram.bytes.len());
             return Fate::Dropped(DropReason::Unreachable);
@@ -144,17 +148,17 @@ impl Io<'_> {
         Fate::Group { carried, dropped }
     }
 
-    fn carry(
+    fn enqueue_copies(
         &mut self,
         datagram: Outgoing<'_>,
         target: AddressNumber,
         delay: u64,
-        again: Option<u64>,
+        duplicate_delay: Option<u64>,
         damage: Option<Damage>,
     ) {
         self.enqueue(datagram, target, delay, damage);
-        if let Some(again) = again {
-            self.enqueue(datagram, target, again, damage);
+        if let Some(duplicate_delay) = duplicate_delay {
+            self.enqueue(datagram, target, duplicate_delay, damage);
         }
     }
 
@@ -175,6 +179,7 @@ impl Io<'_> {
                 target = self.addresses.nth(scale(word, self.addresses.len() as u64));
             }
         }
+
         let datagram = Datagram {
             from: self.me,
             source,

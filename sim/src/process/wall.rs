@@ -1,4 +1,4 @@
-//! The wall clock of a process. It decides the epoch of each boot, and the timestamps of KV writes.
+//! The wall clock of a process, which determines the epoch of each boot and the timestamps of KV writes.
 
 use core::time::Duration;
 
@@ -19,7 +19,7 @@ pub enum Epochs {
     Clock,
 }
 
-/// A seed with which the random distance of a node above the epoch of its boot is 0 (rule A1), for tests that name epochs.
+/// A node seed for which the random epoch offset is zero (rule A1), for tests that need exact epochs.
 pub(crate) const NO_DISTANCE: [u8; 32] = {
     let mut seed = [0; 32];
     [seed[0], seed[1], seed[2]] = [0xfb, 0x0d, 0x18];
@@ -27,7 +27,7 @@ pub(crate) const NO_DISTANCE: [u8; 32] = {
 };
 
 impl Epochs {
-    /// The epoch of a boot whose epoch is counted.
+    /// Returns the epoch of a boot under [`Epochs::Boots`].
     pub(crate) const fn of_boot(boot: u64) -> u64 {
         boot << 24
     }
@@ -49,22 +49,22 @@ pub enum WallClock {
 }
 
 /// The wall clock at the start of a run: in the year 2026.
-const START: u64 = 1_790_000_000 * 1_000_000_000;
-/// The time that a machine needs to boot, in nanoseconds.
-const BOOTING: u64 = 20 * 1_000_000_000;
+const START_UNIX_NANOS: u64 = 1_790_000_000 * 1_000_000_000;
+/// The time that a host needs to boot, in nanoseconds.
+const BOOT_NANOS: u64 = 20 * 1_000_000_000;
 
 impl WallClock {
     /// The clock in nanoseconds since 1970, at least 1. `now` is the true time, and `boot` the number of the boot.
     pub(crate) fn nanos(self, now: Time, boot: u32) -> u64 {
         let nanos = |span: Duration| u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
-        let right = START.saturating_add(now.as_nanos());
-        let shown = match self {
-            Self::Right => right,
-            Self::Ahead(by) => right.saturating_add(nanos(by)),
-            Self::Behind(by) => right.saturating_sub(nanos(by)),
-            Self::Year1970 => BOOTING + u64::from(boot),
+        let correct = START_UNIX_NANOS.saturating_add(now.as_nanos());
+        let reading = match self {
+            Self::Right => correct,
+            Self::Ahead(by) => correct.saturating_add(nanos(by)),
+            Self::Behind(by) => correct.saturating_sub(nanos(by)),
+            Self::Year1970 => BOOT_NANOS + u64::from(boot),
         };
-        shown.max(1)
+        reading.max(1)
     }
 }
 
@@ -73,11 +73,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_shows_its_error() {
+    fn wall_clock_applies_its_error() {
         let (now, hour) = (Time::from_secs(60), Duration::from_secs(3_600));
-        let right = WallClock::Right.nanos(now, 1);
-        assert_eq!(WallClock::Ahead(hour).nanos(now, 1) - right, 3_600_000_000_000);
-        assert_eq!(right - WallClock::Behind(hour).nanos(now, 1), 3_600_000_000_000);
+        let correct = WallClock::Right.nanos(now, 1);
+        assert_eq!(WallClock::Ahead(hour).nanos(now, 1) - correct, 3_600_000_000_000);
+        assert_eq!(correct - WallClock::Behind(hour).nanos(now, 1), 3_600_000_000_000);
         assert_eq!(WallClock::Behind(Duration::MAX).nanos(now, 1), 1);
         assert!(WallClock::Year1970.nanos(now, 2) > WallClock::Year1970.nanos(now, 1));
     }

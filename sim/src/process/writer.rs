@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ballot_waits_only_for_the_running_write_and_replaces_an_older_ballot() {
+    fn ballot_overtakes_queued_writes_and_replaces_older_ballot() {
         let mut writer = Writer::default();
         writer.add(Slot::Kv, 1);
         assert_eq!(writer.start_next(), Some(1));

@@ -1,4 +1,4 @@
-//! The datagrams of a page as columns of numbers, and their texts.
+//! Encodes the datagrams of a report as columns of numbers and a string table.
 
 use core::fmt::Write as _;
 use std::collections::HashMap;
@@ -9,36 +9,38 @@ use serde::Serialize;
 use super::datagrams::Datagrams;
 use crate::network::DropReason;
 
-/// The most bytes of texts.
+/// The size of the string table, in bytes, above which descriptions are abbreviated.
 const TEXTS_MAX: usize = 1_000_000;
 
-/// The datagrams in the order in which they were sent, a list for each column.
+/// The datagrams in send order, with one list per column.
 #[derive(Default, Serialize)]
 pub(super) struct Columns {
-    /// How many others there were before.
+    /// The number of older datagrams that were discarded.
     forgotten: u64,
-    /// The time since the datagram before.
+    /// The time since the previous datagram was sent.
     sent: Vec<u64>,
     from: Vec<u32>,
-    /// -1 if nobody had the address.
+    /// The receiver, or -1 if no process had the destination address.
     to: Vec<i64>,
-    /// The time until it arrived or was lost.
+    /// The time until the datagram arrived or was dropped.
     took: Vec<u64>,
-    /// A digit for each: 0 if it arrived, or else the place of the reason in `reasons`, from 1.
+    /// One digit per datagram: 0 if it arrived, otherwise a 1-based index into `reasons`.
     lost: String,
     reasons: Vec<String>,
     text: Vec<u32>,
 }
 
-/// The datagrams, and the texts that they refer to. If there is no room for all texts, the first datagrams
-/// name only the kinds of their messages.
+/// Returns the columns and their string table. If the table fills up, the oldest datagrams list only their
+/// message types.
 pub(super) fn columns(datagrams: &Datagrams) -> (Columns, Vec<String>) {
     let mut all: Vec<_> = datagrams.ended.iter().collect();
     all.sort_by_key(|datagram| datagram.sent);
-    let mut texts = Texts::default();
-    let mut places: Vec<u32> = all.iter().rev().map(|datagram| texts.place(&datagram.text)).collect();
-    places.reverse();
-    let mut columns = Columns { forgotten: datagrams.forgotten, text: places, ..Columns::default() };
+
+    let mut texts = StringTable::default();
+    let mut indices: Vec<u32> = all.iter().rev().map(|datagram| texts.intern(&datagram.text)).collect();
+    indices.reverse();
+
+    let mut columns = Columns { forgotten: datagrams.forgotten, text: indices, ..Columns::default() };
     let mut last = 0;
     for datagram in all {
         let sent = micros(datagram.sent);
@@ -54,7 +56,7 @@ pub(super) fn columns(datagrams: &Datagrams) -> (Columns, Vec<String>) {
 }
 
 impl Columns {
-    /// The place of the reason for a loss, from 1.
+    /// Returns the 1-based index of a drop reason, and adds the reason if it is new.
     fn reason(&mut self, reason: DropReason) -> usize {
         let reason = reason.to_string();
         let known = self.reasons.iter().position(|known| *known == reason);
@@ -65,41 +67,42 @@ impl Columns {
     }
 }
 
-/// Each text once.
+/// Deduplicated descriptions of datagrams.
 #[derive(Default)]
-struct Texts {
+struct StringTable {
     all: Vec<String>,
-    places: HashMap<String, u32>,
-    used: usize,
+    indices: HashMap<String, u32>,
+    used_bytes: usize,
 }
 
-impl Texts {
-    fn place(&mut self, text: &str) -> u32 {
-        if let Some(place) = self.places.get(text) {
-            return *place;
+impl StringTable {
+    fn intern(&mut self, text: &str) -> u32 {
+        if let Some(index) = self.indices.get(text) {
+            return *index;
         }
-        if self.used > TEXTS_MAX {
+
+        if self.used_bytes > TEXTS_MAX {
             let words = text.split(", ").map(|message| message.split(' ').next().unwrap_or_default());
             let kinds =
                 words.filter(|word| word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'));
             let kinds = kinds.collect::<Vec<_>>().join(", ");
-            let kinds = if self.used > 2 * TEXTS_MAX { "" } else { &*kinds };
-            return self.places.get(kinds).copied().unwrap_or_else(|| self.add(kinds));
+            let kinds = if self.used_bytes > 2 * TEXTS_MAX { "" } else { &*kinds };
+            return self.indices.get(kinds).copied().unwrap_or_else(|| self.add(kinds));
         }
         self.add(text)
     }
 
     fn add(&mut self, text: &str) -> u32 {
-        let place = u32::try_from(self.all.len()).expect("fewer texts than datagrams");
-        self.used += bytes(text);
+        let index = u32::try_from(self.all.len()).expect("fewer texts than datagrams");
+        self.used_bytes += json_len(text);
         self.all.push(text.to_owned());
-        self.places.insert(text.to_owned(), place);
-        place
+        self.indices.insert(text.to_owned(), index);
+        index
     }
 }
 
-/// The bytes of a text in the page.
-pub(super) fn bytes(text: &str) -> usize {
+/// Returns an upper bound on the size of `text` as an escaped JSON string in the page.
+pub(super) fn json_len(text: &str) -> usize {
     let plain = text.bytes().filter(|byte| !matches!(byte, 0..0x20 | b'<' | b'"' | b'\\')).count();
     plain + (text.len() - plain) * 6 + 3
 }

@@ -1,4 +1,4 @@
-//! The datagrams of a run: when each was sent and arrived or was lost, and what it said.
+//! Records each datagram's send time, outcome and contents.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -14,37 +14,37 @@ use crate::process::Process;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Datagram {
     pub(super) sent: Time,
-    /// When it arrived, or was lost.
+    /// The time at which the datagram arrived or was dropped.
     pub(super) ended: Time,
     pub(super) from: Index,
-    /// `None` if nobody had the address.
+    /// The receiver, or `None` if no process had the destination address.
     pub(super) to: Option<Index>,
-    /// The reason of its loss, if it was lost.
+    /// The reason why the datagram was dropped, if it was.
     pub(super) lost: Option<DropReason>,
-    /// What it said.
+    /// A description of the contents.
     pub(super) text: Box<str>,
 }
 
-/// One that is under way.
+/// A datagram in flight.
 #[derive(Clone, Debug)]
-struct UnderWay {
+struct InFlight {
     sent: Time,
     arrives: Time,
     text: Box<str>,
 }
 
-/// The most datagrams that are kept: the last ones.
+/// The maximum number of recorded datagrams. The oldest are discarded first.
 const DATAGRAMS_MAX: usize = 120_000;
-/// The most messages of a datagram that are named.
+/// The maximum number of messages in the description of a datagram.
 const MESSAGES_MAX: usize = 6;
 
 /// The datagrams so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Datagrams {
     pub(super) ended: VecDeque<Datagram>,
-    /// How many others there were before these.
+    /// The number of older datagrams that were discarded.
     pub(super) forgotten: u64,
-    under_way: HashMap<(Index, Option<Index>), Vec<UnderWay>>,
+    in_flight: HashMap<(Index, Option<Index>), Vec<InFlight>>,
 }
 
 impl Datagrams {
@@ -60,13 +60,13 @@ impl Datagrams {
                         self.end(Datagram { sent: now, ended: now, from, to, lost: Some(reason), text });
                     }
                     Fate::Carried { arrives, .. } => {
-                        self.under_way.entry((from, to)).or_default().push(UnderWay {
+                        self.in_flight.entry((from, to)).or_default().push(InFlight {
                             sent: now,
                             arrives,
                             text,
                         });
                     }
-                    // Each receiver of a group is seen when it gets the datagram.
+                    // A multicast datagram is recorded once per receiver, on delivery.
                     Fate::Group { .. } => {}
                 }
             }
@@ -92,11 +92,11 @@ impl Datagrams {
         &mut self,
         from: Index,
         to: Option<Index>,
-        is_meant: impl Fn(&UnderWay) -> bool,
-    ) -> Option<UnderWay> {
-        let queue = self.under_way.get_mut(&(from, to))?;
-        let place = queue.iter().position(is_meant)?;
-        Some(queue.remove(place))
+        predicate: impl Fn(&InFlight) -> bool,
+    ) -> Option<InFlight> {
+        let queue = self.in_flight.get_mut(&(from, to))?;
+        let position = queue.iter().position(predicate)?;
+        Some(queue.remove(position))
     }
 
     fn end(&mut self, datagram: Datagram) {
@@ -108,35 +108,36 @@ impl Datagrams {
     }
 }
 
-/// What a datagram says.
+/// Describes the contents of a datagram.
 fn describe(port: Port, bytes: &[u8]) -> Box<str> {
     if port != BRUIT_PORT {
         return format!("port {}:{}", port.0, describe_payload("", bytes)).into();
     }
+
     let text = match wire::describe(bytes) {
         Ok(datagram) => datagram.to_string(),
         Err(error) => return format!("unreadable: {error}").into(),
     };
+
     let messages = text.split_once(": ").map_or("", |(_, messages)| messages).split(", ");
-    let more = messages.clone().count().saturating_sub(MESSAGES_MAX);
+    let omitted = messages.clone().count().saturating_sub(MESSAGES_MAX);
     let mut messages: Vec<String> = messages.take(MESSAGES_MAX).map(shorten).collect();
-    if more > 0 {
-        messages.push(format!("{more} more"));
+    if omitted > 0 {
+        messages.push(format!("{omitted} more"));
     }
     messages.join(", ").into()
 }
 
-/// Leaves out what only tells one message from the next: the number of a ping, and the epoch of an
-/// incarnation, of which `@2` stays.
+/// Removes ping sequence numbers and epochs, so that similar messages share a description.
 fn shorten(message: &str) -> String {
     let mut words = Vec::new();
     for word in message.split(' ') {
-        let number = word.bytes().all(|byte| byte.is_ascii_digit());
+        let is_number = word.bytes().all(|byte| byte.is_ascii_digit());
         let short = match word.split_once('@').and_then(|(id, version)| Some((id, version.split_once('.')?)))
         {
             Some((id, (_, "0"))) => id.to_owned(),
             Some((id, (_, incarnation))) => format!("{id}@{incarnation}"),
-            None if number && words.len() == 1 => continue,
+            None if is_number && words.len() == 1 => continue,
             None => word.to_owned(),
         };
         words.push(short);
@@ -149,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_loses_what_changes_from_one_to_the_next() {
+    fn shorten_removes_sequence_numbers_and_epochs() {
         assert_eq!(shorten("ping 16"), "ping");
         assert_eq!(shorten("suspect n24@16862510.0 by n13"), "suspect n24 by n13");
         assert_eq!(shorten("alive n3@16862510.2"), "alive n3@2");

@@ -1,4 +1,4 @@
-//! What each process was told, did and said, in words.
+//! Records the commands, notices and other events of each process as text.
 
 use std::collections::VecDeque;
 
@@ -8,16 +8,16 @@ use crate::base::Index;
 use crate::checks::timeline::{Detail, line};
 use crate::kernel::Happening;
 
-/// One event in words.
+/// The description of one event.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
     pub(super) at: Time,
-    /// `None` if it concerns all.
+    /// The affected process, or `None` for a cluster-wide event.
     pub(super) node: Option<Index>,
     pub(super) text: String,
 }
 
-/// The most events that are kept: the last ones.
+/// The maximum number of recorded events. The oldest are discarded first.
 const EVENTS_MAX: usize = 50_000;
 
 /// The events so far.
@@ -25,13 +25,14 @@ const EVENTS_MAX: usize = 50_000;
 pub(super) struct Events(pub(super) VecDeque<Event>);
 
 impl Events {
-    /// Opinions about members are kept apart, and accepted commands need no answer here.
+    /// Records an event. Skips successful command results, and membership notices, which `Opinions` records.
     pub(super) fn observe(&mut self, happening: &Happening<'_>, at: Time) {
         if let Happening::Notice { notice: Notice::Member { .. }, .. }
         | Happening::Answered { answer: Ok(_), .. } = happening
         {
             return;
         }
+
         let Some((node, _, text)) = line(happening, Detail::Notices) else { return };
         if self.0.len() == EVENTS_MAX {
             self.0.pop_front();

@@ -1,4 +1,4 @@
-//! What was done to the cluster, as bands from a time to a time.
+//! Records the injected faults as time intervals.
 
 use bruit_core::Time;
 use serde::Serialize;
@@ -17,11 +17,11 @@ pub(super) enum Kind {
     Disk,
 }
 
-/// A fault that lasts.
+/// A fault with a start and an optional end.
 #[derive(Clone, Debug)]
 pub(super) struct Fault {
     pub(super) kind: Kind,
-    /// The processes that it hits or names.
+    /// The affected processes.
     pub(super) nodes: Vec<Index>,
     pub(super) text: String,
     pub(super) from: Time,
@@ -29,7 +29,7 @@ pub(super) struct Fault {
     cut: Option<CutId>,
 }
 
-/// The most characters of the text of a fault. A cut may name hundreds of members.
+/// The maximum length of a fault's description, in characters. A partition may name hundreds of members.
 const TEXT_MAX: usize = 160;
 
 fn shorten(text: String) -> String {
@@ -67,21 +67,24 @@ impl Faults {
                 cut: Some(*id),
             }),
             Happening::Healed { id } => {
-                let open = self.0.iter_mut().rev().find(|fault| fault.cut == Some(*id));
-                open.into_iter().for_each(|fault| fault.until = Some(now));
+                if let Some(fault) = self.0.iter_mut().rev().find(|fault| fault.cut == Some(*id)) {
+                fault.until = Some(now);
+                }
             }
             _ => {}
         }
     }
 
-    fn begin(&mut self, kind: Kind, node: Index, now: Time, what: &str) {
-        let text = format!("{node} {what}");
+    fn begin(&mut self, kind: Kind, node: Index, now: Time, description: &str) {
+        let text = format!("{node} {description}");
         self.0.push(Fault { kind, nodes: vec![node], text, from: now, until: None, cut: None });
     }
 
     fn end(&mut self, kind: Kind, node: Index, now: Time) {
         let is_open =
             |fault: &&mut Fault| fault.kind == kind && fault.nodes == [node] && fault.until.is_none();
-        self.0.iter_mut().rev().find(is_open).into_iter().for_each(|fault| fault.until = Some(now));
+        if let Some(fault) = self.0.iter_mut().rev().find(is_open) {
+        fault.until = Some(now);
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! A picture of a run: a row for each member, and time from left to right. The colour says of how many
-//! others the member knows the state.
+//! A heat map with one row per member and time on the x-axis. The colour shows how much of the member's view
+//! is correct.
 
 use core::fmt::Write as _;
 use core::ops::Range;
@@ -9,27 +9,28 @@ use bruit_core::Time;
 use super::reach::Reach;
 use super::svg::{Axis, Scale, escaped, opening};
 
-/// A run as a picture.
+/// The input for drawing a heat map.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeatMap<'a> {
     pub(crate) title: &'a str,
-    /// What the reader needs to make this picture again.
+    /// Instructions for reproducing the image.
     pub(crate) note: &'a str,
     /// The time at which the run ended.
     pub(crate) end: Time,
-    /// For each process how many members it sees since when, itself included; 0 while it is no member.
+    /// For each process, the changes of its member count (including itself). The count is 0 while the process
+    /// is not a member.
     pub(crate) rows: &'a [Vec<(Time, usize)>],
     pub(crate) events: &'a [(Time, String)],
     pub(crate) splits: &'a [Split],
 }
 
-/// A time in which the network is cut into groups.
+/// An interval during which the network is partitioned.
 #[derive(Clone, Debug)]
 pub(crate) struct Split {
     pub(crate) from: Time,
-    /// The time at which it healed, if it did.
+    /// The time at which the partition healed, if it did.
     pub(crate) until: Option<Time>,
-    /// The rows of each group. Empty if the members of a group are not neighbours.
+    /// The rows of each group. Empty if any group's rows are not contiguous.
     pub(crate) groups: Vec<Range<usize>>,
 }
 
@@ -38,30 +39,31 @@ const LEFT: usize = 44;
 /// The columns of the map, each a pixel wide.
 const COLUMNS: usize = WIDTH - LEFT - 20;
 const TOP: usize = 92;
-/// The height that the rows share.
-const ROWS: usize = 272;
-/// The width of a letter, to see whether texts overlap.
-const LETTER: usize = 7;
-/// The width and the height of the text about a group that sees only itself.
-const CAPTION: (usize, usize) = (116, 40);
+/// The total height of all rows.
+const ROWS_HEIGHT: usize = 272;
+/// The approximate width of a character, for detecting overlapping labels.
+const CHAR_WIDTH: usize = 7;
+/// The width and height of the caption on an isolated group.
+const CAPTION_SIZE: (usize, usize) = (116, 40);
 
 const BACKGROUND: &str = "#10161f";
 const TEXT: &str = "#f0f3f6";
 const FAINT: &str = "#a9b4c0";
-/// How many levels of knowledge a cell can show.
+/// The number of accuracy levels that a cell can show.
 pub(super) const LEVELS: usize = 9;
 /// The extra level of a member that sees exactly its side of a partition.
 pub(super) const SEPARATED: usize = LEVELS;
-/// From a member that knows the state of no other to one that knows all. People with colour blindness can
-/// tell orange from blue.
+/// The colour of each level, from an entirely wrong view to a correct view. Orange and blue remain
+/// distinguishable with colour blindness.
 const COLOURS: [&str; LEVELS] =
     ["#6b2c12", "#944010", "#bd5a0c", "#de7c12", "#f0a030", "#f3c26b", "#d9dcc0", "#8cc8e8", "#2f8fd0"];
 
 impl HeatMap<'_> {
-    /// Draws the picture. Equal runs give equal bytes.
+    /// Renders the heat map as SVG. The output is deterministic.
     pub(crate) fn draw(&self) -> String {
-        let high = (ROWS / self.rows.len().max(1)).clamp(1, 24);
-        let bottom = TOP + high * self.rows.len();
+        let row_height = (ROWS_HEIGHT / self.rows.len().max(1)).clamp(1, 24);
+        let bottom = TOP + row_height * self.rows.len();
+
         let mut svg = opening(WIDTH, bottom + 58, 13);
         let _ = writeln!(
             svg,
@@ -75,13 +77,15 @@ impl HeatMap<'_> {
             // A bold letter is about 0.55 times as wide as it is high.
             size = (COLUMNS * 100 / 55 / self.title.chars().count().max(1)).clamp(10, 19),
         );
-        self.draw_axes(high, bottom, &mut svg);
+
+        self.draw_axes(row_height, bottom, &mut svg);
         self.draw_events(&mut svg);
         svg.push_str("</g>\n");
+
         // The picture shows how much of the whole cluster a member sees, so it ignores partitions.
         let levels = levels(self.rows, &Reach::default(), self.end, COLUMNS);
-        draw_cells(&levels, high, &mut svg);
-        self.draw_splits(high, &mut svg);
+        draw_cells(&levels, row_height, &mut svg);
+        self.draw_splits(row_height, &mut svg);
         self.draw_legend(bottom + 44, &mut svg);
         svg.push_str("</svg>\n");
         svg
@@ -91,7 +95,7 @@ impl HeatMap<'_> {
         column(at, self.end, COLUMNS)
     }
 
-    fn draw_axes(&self, high: usize, bottom: usize, svg: &mut String) {
+    fn draw_axes(&self, row_height: usize, bottom: usize, svg: &mut String) {
         let seconds = self.end.as_nanos() as f64 / 1e9;
         let axis = Axis { label: "", from: 0.0, to: seconds, scale: Scale::Linear };
         for (value, label) in axis.ticks() {
@@ -102,10 +106,11 @@ impl HeatMap<'_> {
                 bottom + 17
             );
         }
-        let every = [1, 2, 4, 8, 16, 32, 64, 128].into_iter().find(|every| every * high >= 40).unwrap_or(256);
-        let last_of_each = (1..=self.rows.len()).filter(|number| number % every == 0 || *number == 1);
-        for number in last_of_each {
-            let y = TOP + number * high - high / 2 + 5;
+
+        let stride = [1, 2, 4, 8, 16, 32, 64, 128].into_iter().find(|stride| stride * row_height >= 40).unwrap_or(256);
+        let labelled = (1..=self.rows.len()).filter(|number| number % stride == 0 || *number == 1);
+        for number in labelled {
+            let y = TOP + number * row_height - row_height / 2 + 5;
             let _ = writeln!(
                 svg,
                 "<text x=\"{}\" y=\"{y}\" text-anchor=\"end\" fill=\"{FAINT}\">n{number}</text>",
@@ -116,38 +121,39 @@ impl HeatMap<'_> {
 
     /// Marks each event above the map, with its text if there is room.
     fn draw_events(&self, svg: &mut String) {
-        let mut free = 0;
+        let mut next_free_x = 0;
         for (at, text) in self.events {
             let x = LEFT + self.column(*at);
             let _ = writeln!(svg, "<path d=\"M{x} {}v8\" stroke=\"{TEXT}\"/>", TOP - 9);
-            if x >= free {
+            if x >= next_free_x {
                 let _ = writeln!(svg, "<text x=\"{x}\" y=\"{}\">{}</text>", TOP - 13, escaped(text));
-                free = x + (text.chars().count() + 1) * LETTER;
+                next_free_x = x + (text.chars().count() + 1) * CHAR_WIDTH;
             }
         }
     }
 
-    /// Separates the groups of each split, and says what they see.
-    fn draw_splits(&self, high: usize, svg: &mut String) {
+    /// Draws lines between the sides of each partition, and adds their captions.
+    fn draw_splits(&self, row_height: usize, svg: &mut String) {
         for split in self.splits {
             let left = LEFT + self.column(split.from);
             let right = LEFT + self.column(split.until.unwrap_or(self.end));
             for group in &split.groups {
-                let top = TOP + group.start * high;
+                let top = TOP + group.start * row_height;
                 if group.start > 0 {
                     let line = format!("M{left} {top}H{right}");
                     let _ = writeln!(svg, "<path d=\"{line}\" stroke=\"{BACKGROUND}\" stroke-width=\"3\"/>");
                 }
-                let rows = group.len() * high;
-                let has_room = rows >= CAPTION.1 && right - left >= CAPTION.0;
+
+                let rows = group.len() * row_height;
+                let has_room = rows >= CAPTION_SIZE.1 && right - left >= CAPTION_SIZE.0;
                 if has_room && self.sees_only_itself(split, group) {
-                    draw_caption(group, right - CAPTION.0 / 2, top + rows / 2, svg);
+                    draw_caption(group, right - CAPTION_SIZE.0 / 2, top + rows / 2, svg);
                 }
             }
         }
     }
 
-    /// Whether each member of a group sees as many members as the group has when the split ends.
+    /// Returns whether every member of `group` counts exactly `group.len()` members when the partition ends.
     fn sees_only_itself(&self, split: &Split, group: &Range<usize>) -> bool {
         let until = split.until.unwrap_or(self.end);
         let last =
@@ -166,6 +172,7 @@ impl HeatMap<'_> {
             );
             x += 18;
         }
+
         let _ = writeln!(
             svg,
             "<text x=\"{}\" y=\"{y}\">all</text><text x=\"{}\" y=\"{y}\" text-anchor=\"end\">{}</text></g>",
@@ -189,25 +196,25 @@ fn draw_caption(group: &Range<usize>, x: usize, y: usize, svg: &mut String) {
     );
 }
 
-/// The column of a time, if so many of them reach until `end`.
+/// Returns the column of `at`, on an axis where `columns` columns span the time up to `end`.
 fn column(at: Time, end: Time, columns: usize) -> usize {
     let (at, end) = (u128::from(at.as_nanos()), u128::from(end.as_nanos().max(1)));
     usize::try_from(at * columns as u128 / end).unwrap_or(columns).min(columns)
 }
 
-/// How many members a process sees at the end of each column.
+/// Returns a process's member count at the end of each column.
 fn by_column(row: &[(Time, usize)], end: Time, columns: usize) -> Vec<usize> {
-    let mut seen_in = Vec::with_capacity(columns);
+    let mut counts = Vec::with_capacity(columns);
     let mut current = 0;
     for (at, seen) in row {
-        seen_in.resize(column(*at, end, columns).min(columns - 1), current);
+        counts.resize(column(*at, end, columns).min(columns - 1), current);
         current = *seen;
     }
-    seen_in.resize(columns, current);
-    seen_in
+    counts.resize(columns, current);
+    counts
 }
 
-/// Returns the [`level`] of each row in each column, or `None` while the process is no member.
+/// Returns the [`level`] of each row in each column, or `None` while the process is not a member.
 pub(super) fn levels(
     rows: &[Vec<(Time, usize)>],
     reach: &Reach,
@@ -245,28 +252,28 @@ fn level(seen: usize, reachable: usize, running: usize) -> usize {
     (others - outdated) * (LEVELS - 1) / others
 }
 
-/// Adds the cells of a row to the path of each level: one rectangle for equal neighbours.
+/// Appends a row's cells to the path of their level, and merges equal adjacent cells into one rectangle.
 pub(super) fn draw_row(
     row: &[Option<usize>],
     (left, top): (usize, usize),
-    high: usize,
+    row_height: usize,
     paths: &mut [String],
 ) {
     let mut x = left;
-    for run in row.chunk_by(|one, next| one == next) {
+    for run in row.chunk_by(|previous, next| previous == next) {
         if let Some(level) = run[0] {
-            let wide = run.len();
-            let _ = write!(paths[level], "M{x} {top}h{wide}v{high}h-{wide}z");
+            let width = run.len();
+            let _ = write!(paths[level], "M{x} {top}h{width}v{row_height}h-{width}z");
         }
         x += run.len();
     }
 }
 
-/// Draws the map: one path a colour.
-fn draw_cells(levels: &[Vec<Option<usize>>], high: usize, svg: &mut String) {
+/// Draws the cells, with one path per colour.
+fn draw_cells(levels: &[Vec<Option<usize>>], row_height: usize, svg: &mut String) {
     let mut paths = [const { String::new() }; LEVELS];
     for (row, levels) in levels.iter().enumerate() {
-        draw_row(levels, (LEFT, TOP + row * high), high, &mut paths);
+        draw_row(levels, (LEFT, TOP + row * row_height), row_height, &mut paths);
     }
     svg.push_str("<g shape-rendering=\"crispEdges\">\n");
     for (path, colour) in paths.iter().zip(COLOURS).filter(|(path, _)| !path.is_empty()) {
@@ -284,23 +291,25 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_still_sees_a_crashed_one_does_not_know_all() {
+    fn undetected_crash_lowers_level() {
         let (start, crash, noticed) = (Time::ZERO, Time::from_secs(4), Time::from_secs(6));
         let rows = [vec![(start, 2), (noticed, 1)], vec![(start, 2), (crash, 0)]];
         let levels = levels(&rows, &Reach::default(), Time::from_secs(10), COLUMNS);
-        let row: Vec<Option<usize>> = levels[0].chunk_by(|one, next| one == next).map(|run| run[0]).collect();
+
+        let row: Vec<Option<usize>> = levels[0].chunk_by(|previous, next| previous == next).map(|run| run[0]).collect();
         assert_eq!(row, [Some(8), Some(0), Some(8)]);
         assert_eq!(levels[1].last(), Some(&None), "a crashed member has no colour");
     }
 
     #[test]
-    fn a_caption_is_drawn_only_if_it_is_true() {
+    fn caption_is_omitted_if_untrue_or_too_large() {
         let draw = |seen: usize| {
             let rows = vec![vec![(Time::ZERO, 2), (Time::from_secs(2), seen)]; 2];
             let groups = vec![0..1, 1..2];
             let split = Split { from: Time::from_secs(1), until: Some(Time::from_secs(9)), groups };
             map(&rows, &[split]).draw()
         };
+
         assert!(!draw(2).contains("only each other"));
         assert!(!draw(1).contains("only each other"), "two rows have no room for it");
         assert!(draw(1).contains("a &lt; b"));

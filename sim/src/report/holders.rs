@@ -1,4 +1,4 @@
-//! Who held which lock or shard, and when.
+//! Records the holders of locks and shards over time.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -8,7 +8,7 @@ use bruit_core::shards::ShardChange;
 use bruit_core::{Notice, Time};
 use serde::Serialize;
 
-use super::columns::{bytes, micros};
+use super::columns::{json_len, micros};
 use crate::base::Index;
 use crate::kernel::{Cluster, Happening};
 use crate::process::Process;
@@ -18,7 +18,7 @@ const PAGE_BYTES_MAX: usize = 600_000;
 const ENDED_MAX: usize = 20_000;
 /// While at most this many locks and shards are held, all are polled after every input.
 const EXACT_MAX: usize = 64;
-/// With more, each adds this to the polling interval. That bounds the work per simulated second.
+/// Each resource beyond [`EXACT_MAX`] adds this to the polling interval, to bound the work per second.
 const INTERVAL_PER_RESOURCE: Duration = Duration::from_micros(50);
 
 /// A lock, or one shard of a set.
@@ -39,7 +39,7 @@ pub(super) struct Hold {
 /// The current holds, and the latest ones that have ended.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
-    /// A resource can have several holders, in exactly the failing runs that a report must show.
+    /// A resource has several holders if mutual exclusion is violated, which the report must show.
     current: BTreeMap<Resource, Vec<Hold>>,
     pub(super) ended: VecDeque<(Resource, Hold, Time)>,
     grants: usize,
@@ -139,8 +139,8 @@ impl Holders {
     /// Returns the latest holds that fit into the page, because a failure is at the end of a run.
     pub(super) fn data(&self) -> HoldersData {
         let current =
-            self.current.iter().flat_map(|(of, holds)| holds.iter().map(move |hold| (of, hold, None)));
-        let ended = self.ended.iter().rev().map(|(of, hold, until)| (of, hold, Some(micros(*until))));
+            self.current.iter().flat_map(|(resource, holds)| holds.iter().map(move |hold| (resource, hold, None)));
+        let ended = self.ended.iter().rev().map(|(resource, hold, until)| (resource, hold, Some(micros(*until))));
 
         let mut groups = BTreeMap::new();
         let mut used = 0;
@@ -148,7 +148,7 @@ impl Holders {
         for (resource, hold, until) in current.chain(ended) {
             let group = groups.entry((resource.shard.is_some(), &resource.name)).or_insert_with(|| {
                 let group = self.empty_group(resource);
-                used += bytes(&group.name) + r#"{"name":"shards":null,"holds":[]},"#.len();
+                used += json_len(&group.name) + r#"{"name":"shards":null,"holds":[]},"#.len();
                 group
             });
 

@@ -1,4 +1,4 @@
-//! Who led, and when.
+//! Records the leaders over time.
 
 use bruit_core::Time;
 
@@ -6,7 +6,7 @@ use crate::base::Index;
 use crate::kernel::{Cluster, Happening};
 use crate::process::Process;
 
-/// A time in which a member led.
+/// An interval during which a member was the leader.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lease {
     pub(super) node: Index,
@@ -19,7 +19,7 @@ pub(super) struct Lease {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leases {
     pub(super) all: Vec<Lease>,
-    /// The positions of those that have not ended.
+    /// The positions in `all` of the leases that have not ended.
     open: Vec<usize>,
 }
 
@@ -31,15 +31,17 @@ impl Leases {
             let node = cluster.node(index)?;
             node.election().token(cluster.local_now(index))
         };
+
         let all = &mut self.all;
-        // A leader that stands still leads until its lease ends.
-        self.open.retain(|place| {
-            let lease = &mut all[*place];
-            let leads = token(lease.node) == Some(lease.token);
-            lease.until = (!leads).then_some(now);
-            leads
+        // Poll every open lease, because a paused leader's lease expires without an event.
+        self.open.retain(|position| {
+            let lease = &mut all[*position];
+            let is_leader = token(lease.node) == Some(lease.token);
+            lease.until = (!is_leader).then_some(now);
+            is_leader
         });
-        if self.open.iter().any(|place| all[*place].node == node) {
+
+        if self.open.iter().any(|position| all[*position].node == node) {
             return;
         }
         if let Some(token) = token(node) {

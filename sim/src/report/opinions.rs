@@ -1,4 +1,4 @@
-//! What each member holds of each other one, as changes over time.
+//! Records the changes of each member's view.
 
 use bruit_core::{MemberChange, MemberState, NodeId, Notice, Time};
 
@@ -6,37 +6,37 @@ use crate::base::Index;
 use crate::kernel::{Cluster, Happening};
 use crate::process::Process;
 
-/// What a member holds of another one.
+/// The state of a member in another member's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Opinion {
     Alive = 0,
     Suspect = 1,
     Down = 2,
     Left = 3,
-    /// It knows nothing of it.
+    /// The observer has no record of the member.
     Unknown = 4,
     /// The member has restarted and knows no other member. The subject is unused.
     Blank = 5,
 }
 
-/// A change of an opinion.
+/// One change in an observer's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change {
     pub(super) at: Time,
-    pub(super) of: Index,
+    pub(super) subject: Index,
     pub(super) to: Opinion,
 }
 
-/// The most changes that are kept, 16 bytes each.
+/// The maximum number of recorded changes. Each takes 16 bytes.
 const CHANGES_MAX: usize = 2_000_000;
 
 /// The changes of each observer, in order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Opinions {
-    pub(super) of: Vec<Vec<Change>>,
+    pub(super) by_observer: Vec<Vec<Change>>,
     count: usize,
-    /// Since when no more changes were kept, if there were too many.
-    pub(super) full: Option<Time>,
+    /// The time at which recording stopped because [`CHANGES_MAX`] was reached.
+    pub(super) full_since: Option<Time>,
 }
 
 impl From<MemberState> for Opinion {
@@ -55,9 +55,9 @@ impl Opinions {
     pub(super) fn observe<P: Process>(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) {
         match happening {
             Happening::Started { node } | Happening::Restarted { node, .. } => {
-                self.push(*node, Change { at: cluster.now(), of: *node, to: Opinion::Blank });
+                self.push(*node, Change { at: cluster.now(), subject: *node, to: Opinion::Blank });
                 let members = cluster.node(*node).into_iter().flat_map(|node| node.members());
-                members.for_each(|member| self.hold(*node, member.id, member.state.into(), cluster));
+                members.for_each(|member| self.record(*node, member.id, member.state.into(), cluster));
             }
             Happening::Notice { node, notice: Notice::Member { change, member } } => {
                 let to = match change {
@@ -65,27 +65,28 @@ impl Opinions {
                     MemberChange::Updated => return,
                     _ => member.state.into(),
                 };
-                self.hold(*node, member.id, to, cluster);
+                self.record(*node, member.id, to, cluster);
             }
             _ => {}
         }
     }
 
-    fn hold<P: Process>(&mut self, observer: Index, id: NodeId, to: Opinion, cluster: &Cluster<P>) {
-        if let Some(of) = cluster.find(id).filter(|of| *of != observer) {
-            self.push(observer, Change { at: cluster.now(), of, to });
+    fn record<P: Process>(&mut self, observer: Index, id: NodeId, to: Opinion, cluster: &Cluster<P>) {
+        if let Some(subject) = cluster.find(id).filter(|subject| *subject != observer) {
+            self.push(observer, Change { at: cluster.now(), subject, to });
         }
     }
 
     fn push(&mut self, observer: Index, change: Change) {
         if self.count == CHANGES_MAX {
-            self.full.get_or_insert(change.at);
+            self.full_since.get_or_insert(change.at);
             return;
         }
+
         self.count += 1;
-        if self.of.len() <= observer.get() {
-            self.of.resize_with(observer.get() + 1, Vec::new);
+        if self.by_observer.len() <= observer.get() {
+            self.by_observer.resize_with(observer.get() + 1, Vec::new);
         }
-        self.of[observer.get()].push(change);
+        self.by_observer[observer.get()].push(change);
     }
 }

@@ -1,24 +1,24 @@
-//! The page: the cells of the heat map as SVG, everything else as data, and the program that shows both.
+//! Assembles the HTML page from the heat map's SVG cells, the JSON data and the script that renders them.
 
 use core::fmt::Write as _;
 
 use bruit_core::Time;
 use serde::Serialize;
 
-use super::columns::{Columns, bytes, columns, micros};
+use super::columns::{Columns, json_len, columns, micros};
 use super::heat_map::{LEVELS, SEPARATED, draw_row, levels};
 use super::holders::HoldersData;
 use super::opinions::Change;
 use super::svg::escaped;
-use super::{About, MEMBERS_MAX, Record, TOLD_MAX};
+use super::{About, MEMBERS_MAX, Recording, EXPLAINED_MAX};
 use crate::base::Index;
 use crate::checks::promises;
 use crate::checks::timeline::Line;
 
-/// The parts of the page, with a mark where another part belongs.
-const FRAME: &str = include_str!("page.html");
+/// The HTML template, with a placeholder for each part.
+const TEMPLATE: &str = include_str!("page.html");
 const STYLE: &str = concat!(include_str!("page.css"), include_str!("map.css"));
-const PROGRAM: &str = concat!(
+const SCRIPT: &str = concat!(
     include_str!("draw.js"),
     include_str!("run.js"),
     include_str!("map.js"),
@@ -26,58 +26,59 @@ const PROGRAM: &str = concat!(
     include_str!("page.js")
 );
 
-/// The columns of the map, halved until all cells fit.
+/// The initial number of heat map columns. It is halved until the cells fit in [`CELLS_MAX`] bytes.
 const COLUMNS: usize = 2_400;
-/// The most bytes of each part of the page.
+/// The maximum size of each part of the page, in bytes.
 const CELLS_MAX: usize = 1_500_000;
 const OPINIONS_MAX: usize = 2_000_000;
 const EVENTS_MAX: usize = 1_000_000;
 const SIDES_MAX: usize = 200_000;
 const CAUSES_MAX: usize = 50_000;
-/// The most faults, leases and members with a tall row.
+/// The maximum number of faults on the page, and also of leases.
 const FAULTS_MAX: usize = 2_000;
-const CONCERNED_MAX: usize = 16;
-/// The most members for which a fault is drawn in their rows. A cut between halves of a cluster concerns
-/// nobody especially.
-const HIT_MAX: usize = 8;
+/// The maximum number of members that get a tall row.
+const TALL_ROWS_MAX: usize = 16;
+/// A fault is drawn in its members' rows only if it affects at most this many. A partition into halves
+/// singles out no member.
+const FAULT_TARGETS_MAX: usize = 8;
 
-/// All that the program needs. Times are in microseconds.
+/// The input of the page's script. Times are in microseconds.
 #[derive(Serialize)]
 struct Data<'a> {
     title: &'a str,
     again: Option<&'a str>,
     end: u64,
-    violation: Option<Objection<'a>>,
-    /// How it came to the violation, in sentences.
+    violation: Option<ViolationData<'a>>,
+    /// The events that led to the violation.
     causes: Vec<(u64, i64, String)>,
-    /// The name of each member; empty if it is that of its number.
+    /// The name of each member, or an empty string for a default name such as `n1`.
     names: Vec<&'a str>,
-    /// The processes that have the id of an earlier one.
+    /// The processes that reuse the id of an earlier process.
     twins: &'a [u32],
-    /// The members that a check, a fault or a lease concerns, the most important first.
+    /// The members involved in the violation, a fault or a lease, most important first.
     concerned: Vec<u32>,
-    /// For each member when it began and ceased to be one, in turn.
+    /// For each process, the alternating start and end times of its membership.
     present: Vec<Vec<u64>>,
-    /// How many members are wrong about others, at equal distances.
+    /// The number of members with an outdated view, sampled at regular intervals.
     wrong: Vec<usize>,
-    faults: Vec<Band<'a>>,
-    /// Member, token, beginning and end.
+    faults: Vec<FaultData<'a>>,
+    /// Member, token, start and end.
     leases: Vec<(u32, u64, u64, u64)>,
     holders: HoldersData,
-    /// From when each member was on which side of a partition.
+    /// The time of each connectivity change, and each member's side of the partition afterwards.
     sides: Vec<(u64, &'a [usize])>,
     /// Time, member or -1, and text.
     events: Vec<(u64, i64, &'a str)>,
-    /// For each member its changes, see `opinions`; `None` if there was no room.
+    /// Each member's view changes (see [`encode_changes`]), or `None` if they did not fit.
     opinions: Vec<Option<Vec<u64>>>,
     datagrams: Columns,
     texts: Vec<String>,
-    /// Id, promise, and how many cases it has judged.
+    /// Each check's id, guarantee and number of evaluations.
     checks: Vec<(&'a str, &'a str, u64)>,
 }
 
 #[derive(Serialize)]
-struct Objection<'a> {
+struct ViolationData<'a> {
     check: &'a str,
     promise: &'a str,
     at: u64,
@@ -86,7 +87,7 @@ struct Objection<'a> {
 }
 
 #[derive(Serialize)]
-struct Band<'a> {
+struct FaultData<'a> {
     kind: super::faults::Kind,
     nodes: Vec<u32>,
     text: &'a str,
@@ -94,24 +95,26 @@ struct Band<'a> {
     until: Option<u64>,
 }
 
-pub(super) fn page(record: &Record, about: &About) -> String {
-    let concerned = concerned(record, about);
-    let (cells, wrong) = cells(record, about.end);
-    let data = data(record, about, &concerned, wrong);
-    let data = serde_json::to_string(&data).expect("numbers and texts can be serialized");
+pub(super) fn page(recording: &Recording, about: &About) -> String {
+    let concerned = concerned(recording, about);
+    let (cells, wrong) = cells(recording, about.end);
+    let data = data(recording, about, &concerned, wrong);
+    let data = serde_json::to_string(&data).expect("numbers and strings can be serialized");
+
     let parts = [
         ("{{title}}", escaped(&about.title)),
         ("{{style}}", STYLE.to_owned()),
         ("{{cells}}", cells),
-        // No text can end the element that it is in.
+        // Escape `<`, so that no string can close the script element.
         ("{{data}}", data.replace('<', "\\u003c")),
-        ("{{program}}", PROGRAM.to_owned()),
+        ("{{program}}", SCRIPT.to_owned()),
     ];
+
     let mut page =
-        String::with_capacity(parts.iter().map(|(_, part)| part.len()).sum::<usize>() + FRAME.len());
-    let mut rest = FRAME;
-    for (mark, part) in &parts {
-        let (before, after) = rest.split_once(mark).expect("the frame has every mark, in this order");
+        String::with_capacity(parts.iter().map(|(_, part)| part.len()).sum::<usize>() + TEMPLATE.len());
+    let mut rest = TEMPLATE;
+    for (placeholder, part) in &parts {
+        let (before, after) = rest.split_once(placeholder).expect("the template has every placeholder, in this order");
         page.push_str(before);
         page.push_str(part);
         rest = after;
@@ -119,14 +122,15 @@ pub(super) fn page(record: &Record, about: &About) -> String {
     page + rest
 }
 
-/// The cells of each row in a group of its own, a pixel high and wide, which the program stretches; and how
-/// many members are wrong about others at the end of each tenth column.
-fn cells(record: &Record, end: Time) -> (String, Vec<usize>) {
-    let mut rows = record.views.rows();
+/// Returns the SVG cells, and the number of members with an outdated view in every tenth column. Each row is
+/// a group of one-pixel cells, which the script scales.
+fn cells(recording: &Recording, end: Time) -> (String, Vec<usize>) {
+    let mut rows = recording.views.rows();
     rows.truncate(MEMBERS_MAX);
+
     let mut columns = COLUMNS;
     loop {
-        let levels = levels(&rows, &record.reach, end, columns);
+        let levels = levels(&rows, &recording.reach, end, columns);
         let mut svg = format!("<g id=\"cells\" data-columns=\"{columns}\">\n");
         for row in &levels {
             let mut paths = [const { String::new() }; SEPARATED + 1];
@@ -138,18 +142,18 @@ fn cells(record: &Record, end: Time) -> (String, Vec<usize>) {
             svg.push_str("</g>\n");
         }
         svg.push_str("</g>");
+
         if svg.len() <= CELLS_MAX || columns < COLUMNS / 32 {
-            let is_wrong = |level: Option<usize>| level.is_some_and(|level| level < LEVELS - 1);
-            let wrong = |column: usize| levels.iter().filter(|row| is_wrong(row[column])).count();
+            let is_outdated = |level: Option<usize>| level.is_some_and(|level| level < LEVELS - 1);
+            let wrong = |column: usize| levels.iter().filter(|row| is_outdated(row[column])).count();
             return (svg, (9..columns).step_by(10).map(wrong).collect());
         }
         columns /= 2;
     }
 }
 
-/// The members that deserve a tall row: those that the failed check names, and those that were hit or have
-/// led.
-fn concerned(record: &Record, about: &About) -> Vec<Index> {
+/// Returns the members that get a tall row: first those in the violation, then fault targets, then leaders.
+fn concerned(recording: &Recording, about: &About) -> Vec<Index> {
     let mut named: Vec<Index> = Vec::new();
     if let Some(violation) = &about.violation {
         named.extend(violation.node);
@@ -157,87 +161,93 @@ fn concerned(record: &Record, about: &About) -> Vec<Index> {
         let numbers = words.filter_map(|word| word.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1));
         named.extend(numbers.map(Index));
     }
-    let faults = record.faults.0.iter().filter(|fault| fault.nodes.len() <= HIT_MAX);
+
+    let faults = recording.faults.0.iter().filter(|fault| fault.nodes.len() <= FAULT_TARGETS_MAX);
     named.extend(faults.flat_map(|fault| &fault.nodes));
-    named.extend(record.leases.all.iter().map(|lease| lease.node));
-    let members = record.names.len().min(MEMBERS_MAX);
+    named.extend(recording.leases.all.iter().map(|lease| lease.node));
+
+    let members = recording.names.len().min(MEMBERS_MAX);
     let mut concerned = Vec::new();
     for index in named {
-        if concerned.len() < CONCERNED_MAX && index.get() < members && !concerned.contains(&index) {
+        if concerned.len() < TALL_ROWS_MAX && index.get() < members && !concerned.contains(&index) {
             concerned.push(index);
         }
     }
     concerned
 }
 
-fn data<'a>(record: &'a Record, about: &'a About, concerned: &[Index], wrong: Vec<usize>) -> Data<'a> {
-    let members = record.names.len().min(MEMBERS_MAX);
+fn data<'a>(recording: &'a Recording, about: &'a About, concerned: &[Index], wrong: Vec<usize>) -> Data<'a> {
+    let members = recording.names.len().min(MEMBERS_MAX);
     let is_shown = |index: Index| index.get() < members;
     let end = micros(about.end);
-    let promise = |id: &str| promises().find(|(of, _)| *of == id).map_or("", |(_, promise)| promise);
-    let violation = about.violation.as_ref().map(|violation| Objection {
+
+    let promise = |id: &str| promises().find(|(check, _)| *check == id).map_or("", |(_, promise)| promise);
+    let violation = about.violation.as_ref().map(|violation| ViolationData {
         check: violation.check,
         promise: promise(violation.check),
         at: micros(violation.at),
         node: violation.node.filter(|node| is_shown(*node)).map(|node| node.0),
         text: &violation.text,
     });
-    let names = record.names[..members].iter().enumerate();
-    let names = names.map(|(place, name)| if *name == Index::new(place).to_string() { "" } else { name });
-    let faults = record.faults.0.iter().take(FAULTS_MAX).map(|fault| Band {
+
+    let names = recording.names[..members].iter().enumerate();
+    let names = names.map(|(position, name)| if *name == Index::new(position).to_string() { "" } else { name });
+    let faults = recording.faults.0.iter().take(FAULTS_MAX).map(|fault| FaultData {
         kind: fault.kind,
         nodes: fault
             .nodes
             .iter()
             .filter(|node| is_shown(**node))
-            .take(HIT_MAX + 1)
+            .take(FAULT_TARGETS_MAX + 1)
             .map(|node| node.0)
             .collect(),
         text: &fault.text,
         from: micros(fault.from),
         until: fault.until.map(micros),
     });
-    let leases = record.leases.all.iter().filter(|lease| is_shown(lease.node)).take(FAULTS_MAX);
+
+    let leases = recording.leases.all.iter().filter(|lease| is_shown(lease.node)).take(FAULTS_MAX);
     let leases =
         leases.map(|lease| (lease.node.0, lease.token, micros(lease.from), lease.until.map_or(end, micros)));
-    let (datagrams, texts) = columns(&record.datagrams);
+
+    let (datagrams, texts) = columns(&recording.datagrams);
     Data {
         title: &about.title,
         again: about.again.as_deref(),
         end,
         violation,
-        causes: causes(record, about),
+        causes: causes(recording, about),
         names: names.collect(),
-        twins: &record.twins,
+        twins: &recording.duplicates,
         concerned: concerned.iter().map(|index| index.0).collect(),
-        present: record.views.rows().iter().take(members).map(|row| present(row)).collect(),
+        present: recording.views.rows().iter().take(members).map(|row| present(row)).collect(),
         wrong,
         faults: faults.collect(),
         leases: leases.collect(),
-        holders: record.holders.data(),
-        sides: sides(record),
-        events: events(record),
-        opinions: opinions(record, concerned, members),
+        holders: recording.holders.data(),
+        sides: sides(recording),
+        events: events(recording),
+        opinions: opinions(recording, concerned, members),
         datagrams,
         texts,
         checks: about.judged.iter().map(|(id, count)| (*id, promise(id), *count)).collect(),
     }
 }
 
-/// The last changes of connectivity for which there is room.
-fn sides(record: &Record) -> Vec<(u64, &[usize])> {
+/// Returns the latest connectivity changes that fit in the page.
+fn sides(recording: &Recording) -> Vec<(u64, &[usize])> {
     let mut used = 0;
-    let last = record.reach.0.iter().rev().take_while(|sides| {
-        used += 16 + 4 * sides.of.len();
+    let last = recording.reach.0.iter().rev().take_while(|sides| {
+        used += 16 + 4 * sides.by_process.len();
         used <= SIDES_MAX
     });
 
-    let mut sides: Vec<_> = last.map(|sides| (micros(sides.since), sides.of.as_slice())).collect();
+    let mut sides: Vec<_> = last.map(|sides| (micros(sides.since), sides.by_process.as_slice())).collect();
     sides.reverse();
     sides
 }
 
-/// When a member began and ceased to be one, in turn.
+/// Returns the alternating start and end times of a process's membership.
 fn present(row: &[(Time, usize)]) -> Vec<u64> {
     let mut times = Vec::new();
     for (at, seen) in row {
@@ -248,17 +258,20 @@ fn present(row: &[(Time, usize)]) -> Vec<u64> {
     times
 }
 
-/// How it came to the violation: time, member or -1, and text.
-fn causes(record: &Record, about: &About) -> Vec<(u64, i64, String)> {
-    let Some(violation) = about.violation.as_ref().filter(|_| record.names.len() <= TOLD_MAX) else {
-        return Vec::new();
-    };
-    let mut lines = record.story.tell(violation);
+/// Returns the events that led to the violation, as time, member (or -1) and text.
+fn causes(recording: &Recording, about: &About) -> Vec<(u64, i64, String)> {
+    let Some(violation) = &about.violation else { return Vec::new() };
+    if recording.names.len() > EXPLAINED_MAX {
+    return Vec::new();
+    }
+
+    let mut lines = recording.story.tell(violation);
     // The last line is the violation.
     lines.pop();
+
     let mut used = 0;
     let fits = |line: &Line| {
-        used += bytes(&line.text);
+        used += json_len(&line.text);
         used <= CAUSES_MAX
     };
     let lines = lines.into_iter().take_while(fits);
@@ -269,28 +282,29 @@ fn member_or_all(node: Option<Index>) -> i64 {
     node.map_or(-1, |node| i64::from(node.0))
 }
 
-/// The last events for which there is room.
-fn events(record: &Record) -> Vec<(u64, i64, &str)> {
+/// Returns the latest events that fit in the page.
+fn events(recording: &Recording) -> Vec<(u64, i64, &str)> {
     let mut used = 0;
     let fits = |text: &str| {
-        used += bytes(text) + 16;
+        used += json_len(text) + 16;
         used <= EVENTS_MAX
     };
-    let last = record.events.0.iter().rev().scan(fits, |fits, event| fits(&event.text).then_some(event));
+    let last = recording.events.0.iter().rev().scan(fits, |fits, event| fits(&event.text).then_some(event));
     let mut events: Vec<_> =
         last.map(|event| (micros(event.at), member_or_all(event.node), event.text.as_str())).collect();
     events.reverse();
     events
 }
 
-/// The changes of each member, those of the concerned ones first as long as there is room.
-fn opinions(record: &Record, concerned: &[Index], members: usize) -> Vec<Option<Vec<u64>>> {
+/// Encodes as many members' view changes as fit in the page, starting with the `concerned` members.
+fn opinions(recording: &Recording, concerned: &[Index], members: usize) -> Vec<Option<Vec<u64>>> {
     let mut shown = vec![None; members];
     let mut used = 0;
     let others = (0..members).map(Index::new).filter(|index| !concerned.contains(index));
     for index in concerned.iter().copied().chain(others) {
-        let changes = record.opinions.of.get(index.get()).map_or(&[][..], Vec::as_slice);
-        let numbers = opinions_of(changes);
+        let changes = recording.opinions.by_observer.get(index.get()).map_or(&[][..], Vec::as_slice);
+        let numbers = encode_changes(changes);
+
         used += numbers
             .iter()
             .map(|number| number.checked_ilog10().map_or(2, |log| log as usize + 2))
@@ -303,19 +317,20 @@ fn opinions(record: &Record, concerned: &[Index], members: usize) -> Vec<Option<
     shown
 }
 
-/// Changes as numbers: the time since the last ones, the opinion, how many members it is about, and each of
-/// these as the distance from the one before.
-fn opinions_of(changes: &[Change]) -> Vec<u64> {
+/// Encodes each batch of simultaneous changes to the same state as: time since the previous batch, state,
+/// number of subjects, and the delta-encoded subjects.
+fn encode_changes(changes: &[Change]) -> Vec<u64> {
     let mut numbers = Vec::new();
     let mut last = 0;
-    for alike in changes.chunk_by(|one, next| one.at == next.at && one.to == next.to) {
-        let at = micros(alike[0].at);
-        let mut of: Vec<u32> = alike.iter().map(|change| change.of.0).collect();
-        of.sort_unstable();
-        of.dedup();
-        numbers.extend([at - last, alike[0].to as u64, of.len() as u64]);
-        let before = core::iter::once(0).chain(of.iter().copied());
-        numbers.extend(of.iter().zip(before).map(|(of, before)| u64::from(of - before)));
+    for batch in changes.chunk_by(|previous, next| previous.at == next.at && previous.to == next.to) {
+        let at = micros(batch[0].at);
+        let mut subjects: Vec<u32> = batch.iter().map(|change| change.subject.0).collect();
+        subjects.sort_unstable();
+        subjects.dedup();
+
+        numbers.extend([at - last, batch[0].to as u64, subjects.len() as u64]);
+        let before = core::iter::once(0).chain(subjects.iter().copied());
+        numbers.extend(subjects.iter().zip(before).map(|(subject, before)| u64::from(subject - before)));
         last = at;
     }
     numbers

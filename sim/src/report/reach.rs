@@ -1,4 +1,4 @@
-//! Which processes could reach each other, so that a detected partition does not count as an outdated view.
+//! Records connectivity, so that a correctly detected partition does not count as an outdated view.
 
 use bruit_core::Time;
 
@@ -12,7 +12,7 @@ use crate::process::Process;
 pub(super) struct Sides {
     pub(super) since: Time,
     /// Trailing zeros are omitted, so this is empty in a connected network.
-    pub(super) of: Vec<usize>,
+    pub(super) by_process: Vec<usize>,
 }
 
 /// The changes of connectivity so far.
@@ -40,14 +40,14 @@ impl Reach {
         let sides = find_sides(cluster);
         self.0.pop_if(|last| last.since == now);
         if sides != self.sides_at(now) {
-            self.0.push(Sides { since: now, of: sides });
+            self.0.push(Sides { since: now, by_process: sides });
         }
     }
 
-    /// Returns the sides at a time, in the form of [`Sides::of`].
+    /// Returns the sides at a time, in the form of [`Sides::by_process`].
     pub(super) fn sides_at(&self, at: Time) -> &[usize] {
         let past = self.0.partition_point(|sides| sides.since <= at);
-        self.0[..past].last().map_or(&[], |sides| &sides.of)
+        self.0[..past].last().map_or(&[], |sides| &sides.by_process)
     }
 }
 

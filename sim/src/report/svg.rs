@@ -1,4 +1,4 @@
-//! The parts that all pictures share: axes, and text in SVG.
+//! SVG helpers that all figures share: axes and text escaping.
 
 use core::fmt::Display;
 
@@ -43,28 +43,28 @@ impl Axis {
                 let step = step((self.to - self.from) / 6.0);
                 let first = (self.from / step).ceil();
                 let values = (0..20).map(|number| (first + f64::from(number)) * step);
-                values.take_while(|value| *value <= self.to + step / 1e6).map(|v| (v, trimmed(v))).collect()
+                values.take_while(|value| *value <= self.to + step / 1e6).map(|v| (v, format_tick(v))).collect()
             }
             Scale::Logarithmic => {
                 let powers = POWERS.map(|power| (power, 10_f64.powi(power)));
                 let within = |value: f64| value > self.from * 0.999 && value < self.to * 1.001;
                 let powers: Vec<(i32, f64)> = powers.filter(|(_, value)| within(*value)).collect();
-                let every = (powers.len() / 8).max(1);
-                let labelled = powers.iter().rev().step_by(every);
+                let stride = (powers.len() / 8).max(1);
+                let labelled = powers.iter().rev().step_by(stride);
                 labelled.map(|(power, value)| (*value, format!("1e{power}"))).collect()
             }
         }
     }
 }
 
-/// The smallest step of 1, 2 or 5 times a power of ten that is at least `least`.
-fn step(least: f64) -> f64 {
-    let power = POWERS.rev().map(|power| 10_f64.powi(power)).find(|power| *power <= least).unwrap_or(1.0);
-    let fitting = [1.0, 2.0, 5.0].iter().map(|times| times * power).find(|step| *step >= least);
+/// The smallest step of 1, 2 or 5 times a power of ten that is at least `min`.
+fn step(min: f64) -> f64 {
+    let power = POWERS.rev().map(|power| 10_f64.powi(power)).find(|power| *power <= min).unwrap_or(1.0);
+    let fitting = [1.0, 2.0, 5.0].iter().map(|factor| factor * power).find(|step| *step >= min);
     fitting.unwrap_or(10.0 * power)
 }
 
-fn trimmed(value: f64) -> String {
+fn format_tick(value: f64) -> String {
     let text = format!("{value:.3}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_control_character_does_not_make_the_xml_invalid() {
+    fn control_characters_are_escaped() {
         assert_eq!(escaped("<\u{1b}[31m"), "&lt;\\u{1b}[31m");
     }
 }

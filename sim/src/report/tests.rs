@@ -12,7 +12,7 @@ use crate::base::Index;
 use crate::process::{Input, Io, Spawn};
 use crate::{BRUIT_PORT, Sim};
 
-/// An application of a user that holds a node.
+/// A user-defined process that contains a node.
 struct Application(Node, Outbox);
 
 impl Process for Application {
@@ -32,65 +32,72 @@ impl Process for Application {
     }
 }
 
-/// The data of a page.
+/// Extracts the JSON data from a page.
 fn data(page: &str) -> serde_json::Value {
     let (_, rest) = page.split_once("id=\"data\">").expect("a page has data");
-    let (data, _) = rest.split_once("</script>").expect("they end");
-    serde_json::from_str(data).expect("they can be parsed")
+    let (data, _) = rest.split_once("</script>").expect("the script element is closed");
+    serde_json::from_str(data).expect("the data is valid JSON")
 }
 
-const HOSTILE: &str = "</script><img src=x onerror=alert(1)>";
+const HTML_INJECTION: &str = "</script><img src=x onerror=alert(1)>";
 
-/// The report of four applications, one of which crashes.
-fn recorded() -> (Report, Time) {
+/// Records a run of four processes, one of which crashes.
+fn record_crash_run() -> (Report, Time) {
     let config = Config::lan("report");
     let mut sim = Sim::new(3, move |boot| {
         Application(Node::new(boot, config.clone(), Time::ZERO).expect("a preset is valid"), Outbox::new())
     });
     let report = Report::new();
     sim.check(report.clone());
-    let never = "no check objects";
-    sim.spawn(Spawn::new().name(HOSTILE)).expect(never);
-    sim.spawn_many(3).expect(never);
-    sim.run_for(Duration::from_secs(5)).expect(never);
-    let broadcast = Command::Broadcast(Broadcast::new("t", HOSTILE));
-    sim.command(Index(1), broadcast).expect(never);
-    sim.crash(Index(2)).expect(never);
-    sim.run_for(Duration::from_secs(20)).expect(never);
+
+    let no_violation = "no check objects";
+    sim.spawn(Spawn::new().name(HTML_INJECTION)).expect(no_violation);
+    sim.spawn_many(3).expect(no_violation);
+    sim.run_for(Duration::from_secs(5)).expect(no_violation);
+
+    let broadcast = Command::Broadcast(Broadcast::new("t", HTML_INJECTION));
+    sim.command(Index(1), broadcast).expect(no_violation);
+    sim.crash(Index(2)).expect(no_violation);
+    sim.run_for(Duration::from_secs(20)).expect(no_violation);
     (report, sim.now())
 }
 
 #[test]
-fn a_page_loads_nothing_and_keeps_the_texts_of_users_as_text() {
-    let (report, end) = recorded();
-    let page = report.page(&About::new(HOSTILE, end).again(HOSTILE));
+fn page_is_self_contained_and_escapes_user_input() {
+    let (report, end) = record_crash_run();
+    let page = report.page(&About::new(HTML_INJECTION, end).again(HTML_INJECTION));
+
     assert!(page.starts_with("<!doctype html>") && page.trim_end().ends_with("</html>"));
-    assert!(!page.contains("<img"), "a text of a user became an element");
+    assert!(!page.contains("<img"), "user input became an element");
     assert_eq!(page.matches("</script>").count(), 2);
-    for outside in ["http:", "https:", "<link", "@import", "src=\"", "href="] {
-        assert!(!page.contains(outside), "{outside}");
+    for external in ["http:", "https:", "<link", "@import", "src=\"", "href="] {
+        assert!(!page.contains(external), "{external}");
     }
     assert!(!page.contains("{{"), "a part is missing");
+
     let data = data(&page);
-    assert_eq!((&data["title"], &data["names"][0]), (&HOSTILE.into(), &HOSTILE.into()));
+    assert_eq!((&data["title"], &data["names"][0]), (&HTML_INJECTION.into(), &HTML_INJECTION.into()));
     let has_text = |event: &serde_json::Value| event[2].as_str().is_some_and(|text| text.contains("alert"));
-    assert!(data["events"].as_array().expect("a list").iter().any(has_text), "the payload is told");
+    assert!(data["events"].as_array().expect("a list").iter().any(has_text), "the payload is shown");
 }
 
 #[test]
-fn a_page_says_who_crashed_who_noticed_and_which_check_failed() {
-    let (report, end) = recorded();
+fn page_shows_crash_detection_and_violation() {
+    let (report, end) = record_crash_run();
     let violation = Violation::new("CM7", end, "n2 differs from n4").at_node(Index(1));
     let data = data(&report.page(&About::new("t", end).violation(Some(&violation)).judged(&[("CM7", 3)])));
+
     assert_eq!(data["violation"]["node"], 1);
     let causes = data["causes"].as_array().expect("a story");
     assert!(causes.iter().any(|line| line[1] == 2 && line[2] == "crashes"), "{causes:?}");
     assert_eq!(data["concerned"], serde_json::json!([1, 3, 2]), "those that the check names come first");
     assert_eq!(data["faults"][0]["kind"], "crash");
     assert_eq!(data["checks"][0], serde_json::json!(["CM7", "connected members agree", 3]));
+
     let numbers = data["opinions"][0].as_array().expect("the view of the first member");
     let down = Opinion::Down as u64;
-    assert!(numbers.windows(4).any(|four| four[1] == down && four[2] == 1 && four[3] == 2), "{numbers:?}");
+    assert!(numbers.windows(4).any(|window| window[1] == down && window[2] == 1 && window[3] == 2), "{numbers:?}");
+
     let columns = &data["datagrams"];
     let sent = columns["sent"].as_array().expect("a column").len();
     assert!(sent > 50 && columns["lost"].as_str().map(str::len) == Some(sent), "{sent}");
@@ -98,22 +105,25 @@ fn a_page_says_who_crashed_who_noticed_and_which_check_failed() {
 
 #[test]
 #[ignore = "long"]
-fn a_page_of_the_largest_run_stays_below_10_mb() {
-    let mut record = Record::default();
-    let members = u32::try_from(MEMBERS_MAX).expect("a few");
-    record.names = vec!["<".repeat(64); MEMBERS_MAX];
+fn largest_page_stays_below_10_mb() {
+    let mut recording = Recording::default();
+    let members = u32::try_from(MEMBERS_MAX).expect("the limit fits in u32");
+    recording.names = vec!["<".repeat(64); MEMBERS_MAX];
     let at = |number: u32| Time::from_nanos(u64::from(number) * 1_234_567_891);
-    // Each member is wrong in another way all the time.
+
+    // Give every member a different, constantly changing member count, so that cells cannot be merged.
     let seen =
         |member: u32| move |number: u32| (at(number * 50), 1 + ((member + number) * 617 % members) as usize);
-    record.views = Views::of((0..members).map(|member| (0..2_400).map(seen(member)).collect()).collect());
+    recording.views = Views::of((0..members).map(|member| (0..2_400).map(seen(member)).collect()).collect());
+
     for observer in 0..members {
         let change = |number: u32| {
             let to = if number.is_multiple_of(2) { Opinion::Down } else { Opinion::Alive };
-            Change { at: at(number), of: Index((observer + number * 7_919) % members), to }
+            Change { at: at(number), subject: Index((observer + number * 7_919) % members), to }
         };
-        record.opinions.of.push((0..1_000).map(change).collect());
+        recording.opinions.by_observer.push((0..1_000).map(change).collect());
     }
+
     let datagram = |number: u32| Datagram {
         sent: at(number),
         ended: at(number + 3),
@@ -122,16 +132,19 @@ fn a_page_of_the_largest_run_stays_below_10_mb() {
         lost: None,
         text: format!("{}{}", number % 50_000, "<\u{1}".repeat(40)).into(),
     };
-    record.datagrams.ended = (0..120_000).map(datagram).collect();
+    recording.datagrams.ended = (0..120_000).map(datagram).collect();
+
     let event = |number| Event { at: at(number), node: None, text: "\"<".repeat(50) };
-    record.events.0 = (0..50_000).map(event).collect();
+    recording.events.0 = (0..50_000).map(event).collect();
+
     for number in 0..5_000 {
         let lock = Resource { name: format!("{number}{}", "<".repeat(200)), shard: None };
         let hold = Hold { node: Index(0), token: u64::MAX, from: at(number) };
-        record.holders.ended.push_back((lock, hold, at(number + 1)));
-        record.reach.0.push(Sides { since: at(number), of: (0..MEMBERS_MAX).rev().collect() });
+        recording.holders.ended.push_back((lock, hold, at(number + 1)));
+        recording.reach.0.push(Sides { since: at(number), by_process: (0..MEMBERS_MAX).rev().collect() });
     }
-    let page = page::page(&record, &About::new("t", at(120_000)));
+
+    let page = page::page(&recording, &About::new("t", at(120_000)));
     assert!(page.len() < 10_000_000, "{} bytes", page.len());
     let data = data(&page);
     assert!(data["opinions"][0].is_array() && data["opinions"][MEMBERS_MAX - 1].is_null());

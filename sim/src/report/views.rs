@@ -1,4 +1,4 @@
-//! How many members each member sees alive, over a whole run, and what is done to the cluster.
+//! Records each member's member count over time, and the events that the heat map labels.
 
 use core::cell::RefCell;
 use core::ops::Range;
@@ -19,10 +19,10 @@ use crate::process::Process;
 #[derive(Clone, Debug, Default)]
 pub struct Views(Rc<RefCell<History>>);
 
-/// What the picture shows.
+/// The recorded input of the heat map.
 #[derive(Debug, Default)]
 struct History {
-    /// For each process how many members it sees since when; 0 while it is no member.
+    /// For each process, the changes of its member count. The count is 0 while the process is not a member.
     rows: Vec<Vec<(Time, usize)>>,
     events: Vec<(Time, String)>,
     splits: Vec<(CutId, Split)>,
@@ -45,46 +45,47 @@ impl Views {
         HeatMap { title, note, end, rows, events, splits: &splits }.draw()
     }
 
-    /// Views that were not seen but made up.
+    /// Creates a recording from synthetic rows.
     #[cfg(test)]
     pub(super) fn of(rows: Vec<Vec<(Time, usize)>>) -> Self {
         Self(Rc::new(RefCell::new(History { rows, ..History::default() })))
     }
 
-    /// For each process how many members it sees since when; 0 while it is no member.
+    /// Returns a copy of [`History::rows`].
     pub(super) fn rows(&self) -> Vec<Vec<(Time, usize)>> {
         self.0.borrow().rows.clone()
     }
 }
 
-/// The rows of each group of a cut, the processes in no group last. Empty if the members of a group are not
-/// neighbours.
-fn groups_of(groups: &[Vec<Index>], processes: usize) -> Vec<Range<usize>> {
+/// Returns the row range of each side of a partition, with the unlisted processes as the last side. Returns
+/// no ranges if any side is not contiguous.
+fn row_ranges(groups: &[Vec<Index>], processes: usize) -> Vec<Range<usize>> {
     let mut groups: Vec<Vec<usize>> =
         groups.iter().map(|group| group.iter().map(|index| index.0 as usize).collect()).collect();
-    let rest = (0..processes).filter(|place| !groups.iter().flatten().any(|named| named == place)).collect();
+    let rest = (0..processes).filter(|position| !groups.iter().flatten().any(|named| named == position)).collect();
     groups.push(rest);
     groups.retain(|group| !group.is_empty());
     groups.iter_mut().for_each(|group| group.sort_unstable());
-    let are_neighbours = |group: &Vec<usize>| group.windows(2).all(|pair| pair[0] + 1 == pair[1]);
-    if !groups.iter().all(are_neighbours) {
+
+    let is_contiguous = |group: &Vec<usize>| group.windows(2).all(|pair| pair[0] + 1 == pair[1]);
+    if !groups.iter().all(is_contiguous) {
         return Vec::new();
     }
     groups.iter().map(|group| group[0]..group[0] + group.len()).collect()
 }
 
 impl History {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "a picture shows a few of many happenings")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the heat map shows only a few kinds of event")]
     fn observe<P: Process>(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) {
         let now = cluster.now();
         match happening {
-            Happening::Started { node } | Happening::Notice { node, .. } => self.look(*node, cluster),
+            Happening::Started { node } | Happening::Notice { node, .. } => self.record_count(*node, cluster),
             Happening::Crashed { node } => {
-                self.look(*node, cluster);
+                self.record_count(*node, cluster);
                 self.events.push((now, format!("{node} crashes")));
             }
             Happening::Restarted { node, .. } => {
-                self.look(*node, cluster);
+                self.record_count(*node, cluster);
                 self.events.push((now, format!("{node} restarts")));
             }
             Happening::Command { node, command: Command::Leave { .. } } => {
@@ -93,29 +94,31 @@ impl History {
             Happening::CutMade { id, cut } => {
                 self.events.push((now, "network partition".into()));
                 if let Partition::Split { groups } = cut {
-                    let groups = groups_of(groups, cluster.len());
+                    let groups = row_ranges(groups, cluster.len());
                     self.splits.push((*id, Split { from: now, until: None, groups }));
                 }
             }
             Happening::Healed { id } => {
                 self.events.push((now, "healed".into()));
-                let split = self.splits.iter_mut().find(|(cut, _)| cut == id);
-                split.into_iter().for_each(|(_, split)| split.until = Some(now));
+                if let Some((_, split)) = self.splits.iter_mut().find(|(cut, _)| cut == id) {
+                split.until = Some(now);
+                }
             }
             _ => {}
         }
     }
 
     /// Records how many members a process sees, if that has changed.
-    fn look<P: Process>(&mut self, index: Index, cluster: &Cluster<P>) {
-        let place = index.0 as usize;
-        if self.rows.len() <= place {
-            self.rows.resize_with(place + 1, Vec::new);
+    fn record_count<P: Process>(&mut self, index: Index, cluster: &Cluster<P>) {
+        let position = index.0 as usize;
+        if self.rows.len() <= position {
+            self.rows.resize_with(position + 1, Vec::new);
         }
+
         let member =
             cluster.node(index).filter(|node| matches!(node.phase(), Phase::Running | Phase::Leaving));
         let seen = member.map_or(0, Node::member_count);
-        let row = &mut self.rows[place];
+        let row = &mut self.rows[position];
         if row.last().is_none_or(|(_, last)| *last != seen) {
             row.push((cluster.now(), seen));
         }
@@ -127,10 +130,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_ranges_of_rows_or_not_known() {
-        let group = |places: &[u32]| places.iter().copied().map(Index).collect::<Vec<_>>();
-        assert_eq!(groups_of(&[group(&[1, 0])], 4), [0..2, 2..4]);
-        assert_eq!(groups_of(&[group(&[0, 1]), group(&[2, 3])], 4), [0..2, 2..4]);
-        assert_eq!(groups_of(&[group(&[0, 2])], 4), []);
+    fn row_ranges_require_contiguous_groups() {
+        let group = |indices: &[u32]| indices.iter().copied().map(Index).collect::<Vec<_>>();
+        assert_eq!(row_ranges(&[group(&[1, 0])], 4), [0..2, 2..4]);
+        assert_eq!(row_ranges(&[group(&[0, 1]), group(&[2, 3])], 4), [0..2, 2..4]);
+        assert_eq!(row_ranges(&[group(&[0, 2])], 4), []);
     }
 }

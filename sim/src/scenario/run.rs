@@ -21,19 +21,19 @@ use crate::process::Status;
 /// A panic in a node or a check is reported as a violation with the id `panic`. To learn of steps that a
 /// member rejected, pass [`Rejections`](super::Rejections) as a check.
 #[must_use]
-pub fn run(scenario: &Scenario, seed: u64, more: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
-    run_in(&mut simulation(scenario, seed), scenario, more)
+pub fn run(scenario: &Scenario, seed: u64, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
+    run_in(&mut simulation(scenario, seed), scenario, extra_checks)
 }
 
-/// The same, with the datagrams that were lost at random.
+/// Like [`run`], but also returns the datagrams that were lost at random.
 pub(crate) fn run_listed(
     scenario: &Scenario,
     seed: u64,
-    more: Vec<Box<dyn Check<Cluster<Node>>>>,
+    extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>,
 ) -> (Outcome, Vec<Lost>) {
     let mut sim = simulation(scenario, seed);
     sim.list_losses();
-    (run_in(&mut sim, scenario, more), sim.losses())
+    (run_in(&mut sim, scenario, extra_checks), sim.losses())
 }
 
 fn config(scenario: &Scenario) -> Config {
@@ -41,7 +41,7 @@ fn config(scenario: &Scenario) -> Config {
 }
 
 pub(super) fn checked_config(scenario: &Scenario) -> (Config, Result<(), String>) {
-    let mut config = scenario.preset.config(scenario.cluster());
+    let mut config = scenario.preset.config(scenario.cluster_name());
     scenario.broadcast.apply(&mut config);
     config.broadcast.history = scenario.history.unwrap_or(config.broadcast.history);
     let result = overrides::apply(&scenario.steps, &mut config);
@@ -52,24 +52,28 @@ fn simulation(scenario: &Scenario, seed: u64) -> Sim<Node> {
     trial::nodes_for(seed, config(scenario), scenario.steps.iter().map(|step| &step.op))
 }
 
-fn run_in(sim: &mut Sim<Node>, scenario: &Scenario, more: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
+fn run_in(sim: &mut Sim<Node>, scenario: &Scenario, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
     let config = config(scenario);
-    more.into_iter().for_each(|check| sim.check(check));
+    extra_checks.into_iter().for_each(|check| sim.check(check));
+
     let without: Vec<&str> = scenario.without.iter().map(String::as_str).collect();
-    let (round_trip, loss_ppm) = declared(&scenario.network.link);
+    let (round_trip, loss_ppm) = assumed_link_quality(&scenario.network.link);
     let checks = Checks::new(&config, round_trip, loss_ppm).without(&without);
     let audit = checks.audit();
     sim.check(checks);
+
     let healed_in = Rc::new(Cell::new(None));
     for expectation in &scenario.expectations {
-        sim.check(Expected::new(expectation, &healed_in));
+        sim.check(ExpectationCheck::new(expectation, &healed_in));
     }
-    if let Some(most) = scenario.false_downs_max {
-        sim.check(FalseDowns { harmed: scenario.harmed.clone(), most, seen: 0 });
+    if let Some(limit) = scenario.false_downs_max {
+        sim.check(FalseDowns { harmed: scenario.harmed.clone(), limit, count: 0 });
     }
-    let result = panics::catch(|| steps(sim, scenario));
+
+    let result = panics::catch(|| run_steps(sim, scenario));
     let result = result.unwrap_or_else(|text| Err(Violation::new("panic", sim.now(), text)));
     let verdict = result.map_or_else(Verdict::Violated, |()| Verdict::Passed);
+
     let (trace, simulated) = (sim.trace().clone(), sim.now().since(Time::ZERO));
     let (counters, judged) = (*sim.cluster().counters(), audit.counts().collect());
     Outcome {
@@ -84,20 +88,21 @@ fn run_in(sim: &mut Sim<Node>, scenario: &Scenario, more: Vec<Box<dyn Check<Clus
     }
 }
 
-fn steps(sim: &mut Sim<Node>, scenario: &Scenario) -> Result<(), Violation> {
+fn run_steps(sim: &mut Sim<Node>, scenario: &Scenario) -> Result<(), Violation> {
     sim.set_network(scenario.network.clone())?;
     sim.schedule_all(&scenario.steps)?;
     sim.spawn_many(scenario.nodes)?;
-    // Expectations are evaluated at happenings, and a quiet cluster may have none for a while.
+
+    // Expectations are evaluated only at trace events, which are rare in an idle cluster.
     while sim.now().since(Time::ZERO) < scenario.lasts {
-        let rest = scenario.lasts.saturating_sub(sim.now().since(Time::ZERO));
-        sim.run_for(rest.min(Duration::from_millis(100)))?;
+        let remaining = scenario.lasts.saturating_sub(sim.now().since(Time::ZERO));
+        sim.run_for(remaining.min(Duration::from_millis(100)))?;
     }
     sim.conclude()
 }
 
-/// The greatest round trip and the loss that the checks assume.
-const fn declared(link: &Link) -> (Duration, u32) {
+/// Returns the maximum round-trip time and the loss rate that the checks assume for a link.
+const fn assumed_link_quality(link: &Link) -> (Duration, u32) {
     let one_way = match link.delay {
         Delay::Constant(delay) => delay,
         Delay::Uniform { max, .. } => max,
@@ -110,52 +115,54 @@ const fn declared(link: &Link) -> (Duration, u32) {
     (one_way.saturating_add(link.pair_offset).saturating_mul(2), loss + link.corrupt_ppm)
 }
 
-/// An expectation as a check, which objects when the time is over.
-struct Expected {
-    of: Expectation,
+/// Fails if an expectation is not met by its deadline.
+struct ExpectationCheck {
+    expectation: Expectation,
     healed_in: Rc<Cell<Option<Duration>>>,
-    /// Whether the condition was evaluated since its time began.
-    looked: bool,
+    /// Whether the condition has been evaluated at least once.
+    evaluated: bool,
     met: bool,
 }
 
-impl Check<Cluster<Node>> for Expected {
+impl Check<Cluster<Node>> for ExpectationCheck {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
         let at = cluster.now();
         let since = at.since(Time::ZERO);
-        if self.met || since < self.of.after {
+        if self.met || since < self.expectation.after {
             return Ok(());
         }
-        let late = since > self.of.after + self.of.within;
-        // Views change with notices. The condition is evaluated at other happenings only the first and the last time.
-        if self.looked && !late && !matches!(happening, Happening::Notice { .. }) {
+
+        let late = since > self.expectation.after + self.expectation.within;
+        // Every view change emits a notice. Other events matter only for the first and last evaluation.
+        if self.evaluated && !late && !matches!(happening, Happening::Notice { .. }) {
             return Ok(());
         }
-        self.looked = true;
-        if holds(&self.of.that, cluster) {
+
+        self.evaluated = true;
+        if holds(&self.expectation.that, cluster) {
             self.met = true;
-            self.healed_in.set(Some(since.saturating_sub(self.of.after)));
+            self.healed_in.set(Some(since.saturating_sub(self.expectation.after)));
             return Ok(());
         }
-        if late { self.object(at) } else { Ok(()) }
+        if late { self.fail(at) } else { Ok(()) }
     }
 
     fn needs_routine(&self, until: Time) -> bool {
-        !self.met && until.since(Time::ZERO) >= self.of.after
+        !self.met && until.since(Time::ZERO) >= self.expectation.after
     }
 
     fn conclude(&mut self, cluster: &Cluster<Node>) -> Result<(), Violation> {
-        if self.met || holds(&self.of.that, cluster) { Ok(()) } else { self.object(cluster.now()) }
+        if self.met || holds(&self.expectation.that, cluster) { Ok(()) } else { self.fail(cluster.now()) }
     }
 }
 
-impl Expected {
-    fn new(of: &Expectation, healed_in: &Rc<Cell<Option<Duration>>>) -> Self {
-        Self { of: of.clone(), healed_in: Rc::clone(healed_in), looked: false, met: false }
+impl ExpectationCheck {
+    fn new(expectation: &Expectation, healed_in: &Rc<Cell<Option<Duration>>>) -> Self {
+        Self { expectation: expectation.clone(), healed_in: Rc::clone(healed_in), evaluated: false, met: false }
     }
 
-    fn object(&self, at: Time) -> Result<(), Violation> {
-        let Expectation { after, within, that } = &self.of;
+    fn fail(&self, at: Time) -> Result<(), Violation> {
+        let Expectation { after, within, that } = &self.expectation;
         let (after, within) = (span::print(*after), span::print(*within));
         Err(Violation::new(
             "expect",
@@ -165,7 +172,7 @@ impl Expected {
     }
 }
 
-/// The payloads that a member was given on the empty topic and still holds, sorted.
+/// Returns the sorted payloads that a member has delivered on the empty topic and still caches.
 fn history(node: &Node) -> Vec<&[u8]> {
     let mut payloads: Vec<&[u8]> = node.recent("").map(|(_, payload)| payload).collect();
     payloads.sort_unstable();
@@ -176,13 +183,14 @@ fn holds(condition: &Condition, cluster: &Cluster<Node>) -> bool {
     let state = |observer: &Node, index: Index| observer.member(cluster.id(index)).map(|member| member.state);
     let nodes = cluster.running().filter_map(|index| cluster.node(index).map(|node| (index, node)));
     let mut observers = nodes.filter(|(_, node)| node.phase() == Phase::Running);
+
     match condition {
         Condition::AllKnowAll => cluster.all_know_all(),
-        Condition::NotAlive(subjects) => observers.all(|(me, node)| {
-            let held = |index: &Index| {
+        Condition::NotAlive(subjects) => observers.all(|(observer, node)| {
+            let is_active = |index: &Index| {
                 matches!(state(node, *index), Some(MemberState::Alive | MemberState::Suspect))
             };
-            !subjects.iter().any(|index| *index != me && held(index))
+            !subjects.iter().any(|index| *index != observer && is_active(index))
         }),
         Condition::HeldAlive(subjects) => observers
             .all(|(_, node)| subjects.iter().all(|index| state(node, *index) == Some(MemberState::Alive))),
@@ -193,7 +201,7 @@ fn holds(condition: &Condition, cluster: &Cluster<Node>) -> bool {
         Condition::Have { nodes, texts } => {
             let mut wanted: Vec<&[u8]> = texts.iter().map(String::as_bytes).collect();
             wanted.sort_unstable();
-            observers.filter(|(me, _)| nodes.contains(me)).all(|(_, node)| history(node) == wanted)
+            observers.filter(|(observer, _)| nodes.contains(observer)).all(|(_, node)| history(node) == wanted)
         }
         Condition::SameHistory => {
             let first = observers.next().map(|(_, node)| history(node));
@@ -203,25 +211,25 @@ fn holds(condition: &Condition, cluster: &Cluster<Node>) -> bool {
             let version = |node: &Node, index: Index| node.store().version(cluster.id(index));
             observers.all(|(_, node)| {
                 writers.iter().all(|writer| {
-                    let own = cluster.node(*writer).and_then(|of| version(of, *writer));
-                    own.is_some() && version(node, *writer) == own
+                    let latest = cluster.node(*writer).and_then(|owner| version(owner, *writer));
+                    latest.is_some() && version(node, *writer) == latest
                 })
             })
         }
-        Condition::Closed(group) => observers.filter(|(me, _)| group.contains(me)).all(|(_, node)| {
-            let inside = |index: &&Index| cluster.status(**index) != Status::Crashed;
+        Condition::Closed(group) => observers.filter(|(observer, _)| group.contains(observer)).all(|(_, node)| {
+            let is_running = |index: &&Index| cluster.status(**index) != Status::Crashed;
             let alive =
-                group.iter().filter(inside).all(|index| state(node, *index) == Some(MemberState::Alive));
-            alive && node.member_count() == group.iter().filter(inside).count()
+                group.iter().filter(is_running).all(|index| state(node, *index) == Some(MemberState::Alive));
+            alive && node.member_count() == group.iter().filter(is_running).count()
         }),
     }
 }
 
-/// Counts the notices of Down about members that are neither harmed nor crashed, and objects above a limit.
+/// Fails if members that are neither harmed nor crashed are marked down more than `limit` times.
 struct FalseDowns {
     harmed: Vec<Index>,
-    most: u64,
-    seen: u64,
+    limit: u64,
+    count: u64,
 }
 
 impl Check<Cluster<Node>> for FalseDowns {
@@ -231,20 +239,23 @@ impl Check<Cluster<Node>> for FalseDowns {
         else {
             return Ok(());
         };
+
         let Some(subject) = cluster.find(member.id) else { return Ok(()) };
-        let blameless =
+        let is_healthy =
             |index: &Index| cluster.status(*index) == Status::Running && !self.harmed.contains(index);
-        if !blameless(&subject) || !blameless(node) {
+        if !is_healthy(&subject) || !is_healthy(node) {
             return Ok(());
         }
-        self.seen += 1;
-        if self.seen <= self.most {
+
+        self.count += 1;
+        if self.count <= self.limit {
             return Ok(());
         }
+
         let text = format!(
             "{subject} is marked down although it is neither harmed nor crashed; this is false \
              failure number {}, and {} are allowed",
-            self.seen, self.most
+            self.count, self.limit
         );
         Err(Violation::new("false-downs", cluster.now(), text).at_node(*node))
     }

@@ -1,16 +1,16 @@
-//! Built-in scenarios in which some members cannot reach each other, or not at the address that they know.
+//! Tests of the built-in scenarios with partial connectivity or changing addresses.
 
 use super::{SCENARIOS, Scenario, run};
 use crate::faults::trial::Verdict;
 
-/// What a run of this scenario finds, by default with its own seed.
+/// Runs a built-in scenario with `seed`, or with its default seed.
 fn verdict(name: &str, seed: Option<u64>) -> Verdict {
-    let (_, text) = SCENARIOS.iter().find(|(of, _)| *of == name).expect("it is built in");
+    let (_, text) = SCENARIOS.iter().find(|(candidate, _)| *candidate == name).expect("it is built in");
     let scenario = Scenario::parse(text).expect("the built-in scenarios are valid");
     run(&scenario, seed.unwrap_or(scenario.seed), Vec::new()).verdict
 }
 
-/// What the runs of these scenarios find, one line each.
+/// Runs the scenarios and returns one line for each failure.
 fn failures(names: &[&str]) -> Vec<String> {
     let verdict = |name: &str| verdict(name, None);
     let verdicts = names.iter().map(|name| (name, verdict(name)));
@@ -19,13 +19,13 @@ fn failures(names: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn two_members_that_only_a_third_one_reaches_get_what_the_other_one_sends() {
+fn disconnected_pair_communicates_through_third_member() {
     assert_eq!(failures(&["pair"]), [""; 0]);
 }
 
 #[test]
 #[ignore = "long"]
-fn whoever_is_beyond_the_one_member_that_connects_two_sites_is_not_held_down() {
+fn members_behind_single_gateway_are_not_marked_down() {
     for seed in [5, 28, 36, 47] {
         assert_eq!(verdict("two-sites", Some(seed)), Verdict::Passed, "seed {seed}");
     }
@@ -33,7 +33,7 @@ fn whoever_is_beyond_the_one_member_that_connects_two_sites_is_not_held_down() {
 
 #[test]
 #[ignore = "long"]
-fn members_reach_each_other_wherever_they_can_be_reached() {
+fn topology_scenarios_pass() {
     let scenarios = ["moving", "container-bridge", "two-families", "one-service", "two-sites"];
     assert_eq!(failures(&scenarios), [""; 0]);
 }

@@ -12,7 +12,7 @@ fn plan(scenario: &Scenario) -> Plan {
     Plan { nodes: scenario.nodes, acts: scenario.steps.clone(), stay_down: Vec::new(), ..Plan::draw(1) }
 }
 
-/// A step, the last valid value for its `#`, and an invalid one.
+/// A step template, the last valid value for its `#` placeholder, and an invalid value.
 const LIMITS: &[(&str, i64, i64)] = &[
     ("op = 'spawn', count = #", 100_000, 100_001),
     ("op = 'heal', cut = #", 1, 0),
@@ -56,14 +56,14 @@ fn plans_and_scenarios_have_the_same_limits() {
 }
 
 #[test]
-fn a_plan_with_impossible_loss_is_refused() {
+fn plan_with_loss_above_100_percent_is_rejected() {
     let mut plan = Plan::draw(1);
     plan.network.link = plan.network.link.with_loss(2_000_000);
     assert_eq!(plan.validate(), Err("`link.loss` is 2000000, and must be at most 1000000".into()));
 }
 
 #[test]
-fn the_ttl_limit_of_a_scenario_follows_its_lease() {
+fn ttl_limit_depends_on_lease_setting() {
     let longer_lease = "at = '0s', op = 'set', setting = 'election.lease', value = '10s'";
     for op in ["op = 'toggle-lock', node = 'n1'", "op = 'open-shards', count = 8"] {
         let step = format!("{op}, name = 'x', ttl = '30s'");

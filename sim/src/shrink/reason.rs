@@ -1,9 +1,9 @@
-//! The reason for which a run fails, as far as two runs can share it.
+//! Decides whether two runs fail for the same reason.
 
 use crate::kernel::Violation;
 
-/// The words of a violation that are compared. Lists of members come later in its text.
-const WORDS: usize = 16;
+/// The number of leading words that are compared. Member lists, which vary, come later in a violation's text.
+const COMPARED_WORDS: usize = 16;
 
 /// The signature of a violation, which identifies the same failure in different runs.
 ///
@@ -12,7 +12,7 @@ const WORDS: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reason {
     check: &'static str,
-    concerns_one: bool,
+    has_node: bool,
     words: Vec<String>,
 }
 
@@ -21,10 +21,10 @@ impl Reason {
     #[must_use]
     pub fn of(violation: &Violation) -> Self {
         let words = violation.text.split_whitespace();
-        let words = words.filter(|word| !word.contains(|c: char| c.is_ascii_digit())).take(WORDS);
+        let words = words.filter(|word| !word.contains(|c: char| c.is_ascii_digit())).take(COMPARED_WORDS);
         Self {
             check: violation.check,
-            concerns_one: violation.node.is_some(),
+            has_node: violation.node.is_some(),
             words: words.map(str::to_owned).collect(),
         }
     }
@@ -38,11 +38,11 @@ mod tests {
     use crate::base::Index;
 
     #[test]
-    fn the_same_failure_of_another_member_has_the_same_reason() {
+    fn reason_ignores_member_names_and_times() {
         let down = |node, text: &str| Violation::new("CM2", Time::from_secs(node), text);
-        let one = Reason::of(&down(3, "n3 holds n2@1.0 Down after 1.5s"));
-        assert_eq!(one, Reason::of(&down(9, "n7 holds n1@4.1 Down after 300ms")));
-        assert_ne!(one, Reason::of(&down(3, "n3 holds n2@1.0 Left after 1.5s")));
-        assert_ne!(one, Reason::of(&down(3, "n3 holds n2@1.0 Down after 1.5s").at_node(Index(2))));
+        let reason = Reason::of(&down(3, "n3 holds n2@1.0 Down after 1.5s"));
+        assert_eq!(reason, Reason::of(&down(9, "n7 holds n1@4.1 Down after 300ms")));
+        assert_ne!(reason, Reason::of(&down(3, "n3 holds n2@1.0 Left after 1.5s")));
+        assert_ne!(reason, Reason::of(&down(3, "n3 holds n2@1.0 Down after 1.5s").at_node(Index(2))));
     }
 }

@@ -53,7 +53,7 @@ pub(crate) struct Failed {
     pub(crate) lost: Vec<Lost>,
 }
 
-/// Runs what is shrunk, up to a time. `None` if it does not fail until then.
+/// Runs a candidate up to the given time. Returns `None` if it has not failed by then.
 pub(crate) type Test<'a, S> = &'a mut dyn FnMut(&S, Time) -> Option<Failed>;
 
 pub(crate) struct Search<'a, S> {
@@ -62,39 +62,42 @@ pub(crate) struct Search<'a, S> {
     reason: Reason,
     test: Test<'a, S>,
     progress: &'a mut dyn FnMut(&Progress),
-    until: Instant,
+    deadline: Instant,
     runs: u32,
-    pub(super) is_over: bool,
+    pub(super) timed_out: bool,
 }
 
 impl<'a, S: Subject> Search<'a, S> {
-    /// Shrinks a run that fails; `None` if it does not.
+    /// Shrinks a failing run. Returns `None` if the run passes.
     pub(crate) fn run(
-        mut first: S,
+        mut original: S,
         limit: Duration,
         progress: &'a mut dyn FnMut(&Progress),
         test: Test<'a, S>,
     ) -> Option<Shrunk<S>> {
         panics::quietly(|| {
-            let mut acts = first.acts().to_vec();
+            let mut acts = original.acts().to_vec();
             acts.sort_by_key(|act| act.at);
-            first.set_acts(acts);
-            let until = Instant::now() + limit;
-            let failed = test(&first, Time::MAX)?;
+            original.set_acts(acts);
+
+            let deadline = Instant::now() + limit;
+            let failed = test(&original, Time::MAX)?;
             let reason = Reason::of(&failed.violation);
-            let before = size(&first, &failed.violation);
+            let before = size(&original, &failed.violation);
+
             let mut search =
-                Search { best: first, failed, reason, test, progress, until, runs: 1, is_over: false };
-            search.all_passes();
+                Search { best: original, failed, reason, test, progress, deadline, runs: 1, timed_out: false };
+            search.run_passes();
+
             let after = size(&search.best, &search.failed.violation);
-            let Search { best, failed, runs, is_over, .. } = search;
+            let Search { best, failed, runs, timed_out, .. } = search;
             Some(Shrunk {
                 smallest: best,
                 violation: failed.violation,
                 before,
                 after,
                 runs,
-                complete: !is_over,
+                complete: !timed_out,
             })
         })
     }
@@ -103,49 +106,52 @@ impl<'a, S: Subject> Search<'a, S> {
         size(&self.best, &self.failed.violation)
     }
 
-    /// Keeps a smaller run if it fails for the same reason.
-    pub(super) fn keep_if_it_fails(&mut self, candidate: S) -> bool {
-        if self.is_over || candidate == self.best {
+    /// Runs `candidate`, and makes it the best run if it fails for the same reason.
+    pub(super) fn try_candidate(&mut self, candidate: S) -> bool {
+        if self.timed_out || candidate == self.best {
             return false;
         }
-        if Instant::now() >= self.until {
-            self.is_over = true;
+        if Instant::now() >= self.deadline {
+            self.timed_out = true;
             return false;
         }
+
         self.runs += 1;
-        // What needs much longer to fail is no simpler.
+        // A candidate that takes much longer to fail is not simpler.
         let at = self.failed.violation.at;
-        let until = at + at.since(Time::ZERO) / 8 + Duration::from_secs(1);
-        let failed = (self.test)(&candidate, until);
+        let deadline = at + at.since(Time::ZERO) / 8 + Duration::from_secs(1);
+        let failed = (self.test)(&candidate, deadline);
         let failed = failed.filter(|failed| Reason::of(&failed.violation) == self.reason);
+
         let fails = failed.is_some();
         if let Some(failed) = failed {
             (self.best, self.failed) = (candidate, failed);
         }
+
         let progress = Progress { runs: self.runs, size: self.size() };
         (self.progress)(&progress);
         fails
     }
 
-    /// The same, with other random numbers if it does not fail with these.
-    pub(super) fn keep_if_any_fails(&mut self, candidate: &S, tries: u64) -> bool {
-        (0..=tries).any(|number| {
+    /// Like [`Self::try_candidate`], but retries with up to `tries` other seeds.
+    pub(super) fn try_with_seeds(&mut self, candidate: &S, tries: u64) -> bool {
+        (0..=tries).any(|attempt| {
             let mut candidate = candidate.clone();
-            // Trials with seeds that differ by a multiple of four wait equally long at their end.
-            candidate.set_seed(candidate.seed().wrapping_add(4 * number));
-            self.keep_if_it_fails(candidate)
+            // Seeds that differ by a multiple of four have the same waiting time at the end of a trial.
+            candidate.set_seed(candidate.seed().wrapping_add(4 * attempt));
+            self.try_candidate(candidate)
         })
     }
 }
 
 pub(crate) fn size<S: Subject>(subject: &S, violation: &Violation) -> Size {
-    let named = subject.acts().iter().find_map(|act| act.op.lost());
-    let named = named.map(<[_]>::len);
+    let pinned = subject.acts().iter().find_map(|act| act.op.lost());
+    let pinned = pinned.map(<[_]>::len);
     Size {
         members: subject.members() as usize,
-        operations: subject.acts().len() - usize::from(named.is_some()),
+        operations: subject.acts().len() - usize::from(pinned.is_some()),
         settings: subject.settings() + super::simpler::network(subject.network()).len(),
-        lost: named.or_else(|| (!subject.loses()).then_some(0)),
+        lost: pinned.or_else(|| (!subject.has_random_loss()).then_some(0)),
         lasts: violation.at.since(Time::ZERO),
     }
 }

@@ -1,5 +1,5 @@
-//! What is simpler than a setting or an operation. Each function returns the next simpler forms, none if there is nothing to
-//! leave out.
+//! Simplifications of settings and operations. Most functions return all candidates that are one step simpler
+//! than their argument.
 
 use core::time::Duration;
 
@@ -11,128 +11,132 @@ use crate::network::{Delay, InFlight, Link, Loss, NetworkConfig, Partition, Reor
 use crate::process::Epochs;
 use crate::scenario::Scenario;
 
-/// The length of the shortest made-up payload.
-const SHORTEST: u32 = 24;
+/// The minimum length of a generated payload.
+const PAYLOAD_BYTES_MIN: u32 = 24;
 
-/// Network settings without loss, damage and the like.
-pub(super) fn without_trouble(config: &NetworkConfig) -> NetworkConfig {
+/// Returns network settings that keep only the default link's delay.
+pub(super) fn without_faults(config: &NetworkConfig) -> NetworkConfig {
     NetworkConfig::uniform(Link::with_delay(config.link.delay))
 }
 
-/// Network settings with one trouble less, for each that there is.
+/// Returns one candidate for each network fault, with that fault removed.
 pub(super) fn network(config: &NetworkConfig) -> Vec<NetworkConfig> {
     let link = &config.link;
-    let usual = Link::with_delay(link.delay);
+    let defaults = Link::with_delay(link.delay);
     let mut links = vec![
         Link { loss: Loss::None, ..link.clone() },
         Link { duplicate_ppm: 0, ..link.clone() },
         Link { reorder: Reorder::default(), ..link.clone() },
         Link { corrupt_ppm: 0, ..link.clone() },
-        Link { mtu: usual.mtu, ..link.clone() },
+        Link { mtu: defaults.mtu, ..link.clone() },
         Link { fifo: false, ..link.clone() },
         Link { pair_offset: Duration::ZERO, ..link.clone() },
     ];
     if !matches!(link.delay, Delay::Constant(_)) && link.delay != DELAY {
         links.push(Link { delay: DELAY, ..link.clone() });
     }
+
     let links = links.into_iter().filter(|simpler| simpler != link);
-    let mut all: Vec<_> = links.map(|link| NetworkConfig { link, ..config.clone() }).collect();
-    all.extend((0..config.zones.len()).map(|place| {
-        let mut fewer = config.clone();
-        fewer.zones.remove(place);
-        fewer
+    let mut candidates: Vec<_> = links.map(|link| NetworkConfig { link, ..config.clone() }).collect();
+    candidates.extend((0..config.zones.len()).map(|position| {
+        let mut reduced = config.clone();
+        reduced.zones.remove(position);
+        reduced
     }));
-    all.extend((0..config.links.len()).map(|place| {
-        let mut fewer = config.clone();
-        fewer.links.remove(place);
-        fewer
+    candidates.extend((0..config.links.len()).map(|position| {
+        let mut reduced = config.clone();
+        reduced.links.remove(position);
+        reduced
     }));
-    all
+    candidates
 }
 
-/// A plan with one setting of its members less, for each that differs from the defaults.
+/// Returns one candidate for each non-default member setting, with that setting reset.
 pub(super) fn plan(plan: &Plan) -> Vec<Plan> {
-    let usual = Preset::Lan.config("sim").broadcast;
-    let simple = BroadcastConfig { first: usual.first, ..plan.broadcast.clone() };
-    let mut all = vec![
+    let defaults = Preset::Lan.config("sim").broadcast;
+    let simple = BroadcastConfig { first: defaults.first, ..plan.broadcast.clone() };
+    let mut candidates = vec![
         Plan { preset: Preset::Lan, ..plan.clone() },
-        Plan { broadcast: usual, ..plan.clone() },
+        Plan { broadcast: defaults, ..plan.clone() },
         Plan { epochs: Epochs::default(), ..plan.clone() },
         Plan { zones: 1, ..plan.clone() },
     ];
-    // Its first phase alone may be what matters.
-    if all[1] != *plan {
-        all.push(Plan { broadcast: simple, ..plan.clone() });
+
+    // Also try resetting only the first phase of the broadcast.
+    if candidates[1] != *plan {
+        candidates.push(Plan { broadcast: simple, ..plan.clone() });
     }
-    all.extend((0..plan.settings.len()).map(|place| {
-        let mut fewer = plan.clone();
-        fewer.settings.remove(place);
-        fewer
+    candidates.extend((0..plan.settings.len()).map(|position| {
+        let mut reduced = plan.clone();
+        reduced.settings.remove(position);
+        reduced
     }));
-    all.retain(|simpler| simpler != plan);
-    all
+
+    candidates.retain(|simpler| simpler != plan);
+    candidates
 }
 
-/// A scenario with one setting or one expectation less.
+/// Returns the candidates that lack one setting or one expectation.
 pub(super) fn scenario(scenario: &Scenario) -> Vec<Scenario> {
-    let mut all = vec![
+    let mut candidates = vec![
         Scenario { preset: Preset::Lan, ..scenario.clone() },
         Scenario { broadcast: BroadcastPreset::AsConfigured, ..scenario.clone() },
         Scenario { history: None, ..scenario.clone() },
         Scenario { false_downs_max: None, ..scenario.clone() },
     ];
-    all.extend((0..scenario.expectations.len()).map(|place| {
-        let mut fewer = scenario.clone();
-        fewer.expectations.remove(place);
-        fewer
+    candidates.extend((0..scenario.expectations.len()).map(|position| {
+        let mut reduced = scenario.clone();
+        reduced.expectations.remove(position);
+        reduced
     }));
-    all.retain(|simpler| simpler != scenario);
-    all
+
+    candidates.retain(|simpler| simpler != scenario);
+    candidates
 }
 
-/// The next simpler forms of an operation.
+/// Returns the simpler variants of an operation.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most operations are as simple as they can be")]
 pub(super) fn op(op: &Op) -> Vec<Op> {
-    let mut all = Vec::new();
+    let mut candidates = Vec::new();
     match op {
         Op::Cut { cut, in_flight, flap, lasts, gray } => {
             let make = |cut: &Partition, in_flight: InFlight, flap, gray| {
                 let cut = cut.clone();
                 Op::Cut { cut, in_flight, flap, lasts: *lasts, gray }
             };
-            all.push(make(cut, *in_flight, None, *gray));
-            all.push(make(cut, *in_flight, *flap, None));
-            all.push(make(cut, InFlight::Drop, *flap, *gray));
-            all.extend(smaller_cuts(cut).iter().map(|cut| make(cut, *in_flight, *flap, *gray)));
+            candidates.push(make(cut, *in_flight, None, *gray));
+            candidates.push(make(cut, *in_flight, *flap, None));
+            candidates.push(make(cut, InFlight::Drop, *flap, *gray));
+            candidates.extend(smaller_partitions(cut).iter().map(|cut| make(cut, *in_flight, *flap, *gray)));
         }
         Op::Every { period, until, ops } if *period < Duration::from_secs(10) => {
-            all.push(Op::Every { period: *period * 4, until: *until, ops: ops.clone() });
+            candidates.push(Op::Every { period: *period * 4, until: *until, ops: ops.clone() });
         }
-        Op::AwaitLeader { then, .. } => all.push(Op::clone(then)),
+        Op::AwaitLeader { then, .. } => candidates.push(Op::clone(then)),
         Op::CrashLoop { node, count, down, up } => {
-            all.push(Op::CrashLoop { node: *node, count: count.div_ceil(2), down: *down, up: *up });
+            candidates.push(Op::CrashLoop { node: *node, count: count.div_ceil(2), down: *down, up: *up });
         }
         Op::Restart { node, memory } if *memory != Memory::Disk => {
-            all.push(Op::Restart { node: *node, memory: Memory::Disk });
+            candidates.push(Op::Restart { node: *node, memory: Memory::Disk });
         }
-        Op::Resume { node, .. } => all.push(Op::Resume { node: *node, release: Release::InboxFirst }),
+        Op::Resume { node, .. } => candidates.push(Op::Resume { node: *node, release: Release::InboxFirst }),
         Op::Broadcast { node, topic, text, bytes, count, report } => {
             let make = |topic: &str, bytes, count, report| {
                 let (topic, text) = (topic.to_owned(), text.clone());
                 Op::Broadcast { node: *node, topic, text, bytes, count, report }
             };
-            all.push(make(topic, *bytes, 1, *report));
-            all.push(make(topic, *bytes, (*count).div_ceil(2), *report));
-            all.push(make(topic, (*bytes).min(SHORTEST), *count, *report));
-            all.push(make(topic, *bytes, *count, None));
-            all.push(make("", *bytes, *count, *report));
+            candidates.push(make(topic, *bytes, 1, *report));
+            candidates.push(make(topic, *bytes, (*count).div_ceil(2), *report));
+            candidates.push(make(topic, (*bytes).min(PAYLOAD_BYTES_MIN), *count, *report));
+            candidates.push(make(topic, *bytes, *count, None));
+            candidates.push(make("", *bytes, *count, *report));
         }
         Op::Write { node, key, count, bytes, ttl } => {
             let make = |count, bytes, ttl| Op::Write { node: *node, key: *key, count, bytes, ttl };
-            all.push(make(1, *bytes, *ttl));
-            all.push(make((*count).div_ceil(2), *bytes, *ttl));
-            all.push(make(*count, (*bytes).min(SHORTEST), *ttl));
-            all.push(make(*count, *bytes, None));
+            candidates.push(make(1, *bytes, *ttl));
+            candidates.push(make((*count).div_ceil(2), *bytes, *ttl));
+            candidates.push(make(*count, (*bytes).min(PAYLOAD_BYTES_MIN), *ttl));
+            candidates.push(make(*count, *bytes, None));
         }
         Op::Kv { node, key, count, bytes, ttl, if_absent } => {
             let make = |count, bytes, ttl, if_absent| Op::Kv {
@@ -143,56 +147,58 @@ pub(super) fn op(op: &Op) -> Vec<Op> {
                 ttl,
                 if_absent,
             };
-            all.push(make(1, *bytes, *ttl, *if_absent));
-            all.push(make((*count).div_ceil(2), *bytes, *ttl, *if_absent));
-            all.push(make(*count, (*bytes).min(SHORTEST), *ttl, *if_absent));
-            all.push(make(*count, *bytes, None, *if_absent));
-            all.push(make(*count, *bytes, *ttl, false));
+            candidates.push(make(1, *bytes, *ttl, *if_absent));
+            candidates.push(make((*count).div_ceil(2), *bytes, *ttl, *if_absent));
+            candidates.push(make(*count, (*bytes).min(PAYLOAD_BYTES_MIN), *ttl, *if_absent));
+            candidates.push(make(*count, *bytes, None, *if_absent));
+            candidates.push(make(*count, *bytes, *ttl, false));
         }
         _ => {}
     }
-    all.retain(|simpler| simpler != op);
-    all
+
+    candidates.retain(|simpler| simpler != op);
+    candidates
 }
 
-/// A cut with one process less in one of its groups. No group gets empty.
-fn smaller_cuts(cut: &Partition) -> Vec<Partition> {
-    let fewer = |nodes: &Vec<crate::Index>| {
-        let places = 0..if nodes.len() > 1 { nodes.len() } else { 0 };
-        let without = |place| {
-            let mut fewer = nodes.clone();
-            fewer.remove(place);
-            fewer
+/// Returns the partitions that lack one process in one group. No group becomes empty.
+fn smaller_partitions(cut: &Partition) -> Vec<Partition> {
+    let reduced = |nodes: &Vec<crate::Index>| {
+        let positions = 0..if nodes.len() > 1 { nodes.len() } else { 0 };
+        let without = |position| {
+            let mut reduced = nodes.clone();
+            reduced.remove(position);
+            reduced
         };
-        places.map(without).collect::<Vec<_>>()
+        positions.map(without).collect::<Vec<_>>()
     };
+
     match cut {
         Partition::Isolate { nodes } => {
-            fewer(nodes).into_iter().map(|nodes| Partition::Isolate { nodes }).collect()
+            reduced(nodes).into_iter().map(|nodes| Partition::Isolate { nodes }).collect()
         }
         Partition::Egress { nodes } => {
-            fewer(nodes).into_iter().map(|nodes| Partition::Egress { nodes }).collect()
+            reduced(nodes).into_iter().map(|nodes| Partition::Egress { nodes }).collect()
         }
         Partition::Ingress { nodes } => {
-            fewer(nodes).into_iter().map(|nodes| Partition::Ingress { nodes }).collect()
+            reduced(nodes).into_iter().map(|nodes| Partition::Ingress { nodes }).collect()
         }
         Partition::OneWay { from, to } => {
-            let senders = fewer(from).into_iter().map(|from| Partition::OneWay { from, to: to.clone() });
+            let senders = reduced(from).into_iter().map(|from| Partition::OneWay { from, to: to.clone() });
             senders
-                .chain(fewer(to).into_iter().map(|to| Partition::OneWay { from: from.clone(), to }))
+                .chain(reduced(to).into_iter().map(|to| Partition::OneWay { from: from.clone(), to }))
                 .collect()
         }
         Partition::Bridge { left, right } => {
-            let lefts = fewer(left).into_iter().map(|left| Partition::Bridge { left, right: right.clone() });
+            let lefts = reduced(left).into_iter().map(|left| Partition::Bridge { left, right: right.clone() });
             lefts
-                .chain(fewer(right).into_iter().map(|right| Partition::Bridge { left: left.clone(), right }))
+                .chain(reduced(right).into_iter().map(|right| Partition::Bridge { left: left.clone(), right }))
                 .collect()
         }
         Partition::Split { .. } | Partition::Pair { .. } | Partition::Zone { .. } => Vec::new(),
     }
 }
 
-/// The operation with half of its length.
+/// Returns the operation with its duration halved.
 #[expect(clippy::wildcard_enum_match_arm, reason = "few operations have a length")]
 pub(super) fn faster(op: &Op) -> Op {
     let mut op = op.clone();

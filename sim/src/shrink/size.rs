@@ -22,9 +22,10 @@ pub struct Size {
 
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count = |count: usize, one: &str| {
-            if count == 1 { format!("1 {one}") } else { format!("{count} {one}s") }
+        let count = |count: usize, noun: &str| {
+            if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
         };
+
         write!(f, "{}, {}", count(self.members, "member"), count(self.operations, "operation"))?;
         if self.settings > 0 {
             write!(f, ", {}", count(self.settings, "setting"))?;

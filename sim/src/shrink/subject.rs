@@ -1,4 +1,4 @@
-//! What can be shrunk: fault plans and scenarios.
+//! The shrinker's interface to fault plans and scenarios.
 
 use core::time::Duration;
 
@@ -9,9 +9,9 @@ use crate::faults::{Act, Plan};
 use crate::network::{Loss, NetworkConfig};
 use crate::scenario::Scenario;
 
-/// A description of a run whose parts can be left out.
+/// A description of a run that can be shrunk.
 pub(crate) trait Subject: Clone + PartialEq {
-    /// The number of members that start.
+    /// The number of initial members.
     fn members(&self) -> u32;
     /// The operations, with their times.
     fn acts(&self) -> &[Act];
@@ -20,22 +20,21 @@ pub(crate) trait Subject: Clone + PartialEq {
     fn set_network(&mut self, network: NetworkConfig);
     fn seed(&self) -> u64;
     fn set_seed(&mut self, seed: u64);
-    /// The time until which operations happen.
+    /// The end of the phase in which operations are applied.
     fn end(&self) -> Duration;
     fn set_end(&mut self, end: Duration);
-    /// Leaves out the members that `map` does not have, and gives the others their new numbers, in everything but the
-    /// operations.
+    /// Removes the members that are not in `map` and renumbers the others. Does not change the operations.
     fn renumber(&mut self, members: u32, map: &Map);
-    /// The same with one setting less, for each setting that differs from the defaults. The network is not among them.
+    /// Returns one candidate for each non-default setting, with that setting reset. Excludes the network.
     fn with_fewer_settings(&self) -> Vec<Self>;
 
-    /// The number of these settings.
+    /// The number of non-default settings.
     fn settings(&self) -> usize {
         self.with_fewer_settings().len()
     }
 
     /// Whether links lose datagrams at random.
-    fn loses(&self) -> bool {
+    fn has_random_loss(&self) -> bool {
         let network = self.network();
         let zones = network.zones.iter().map(|zone| &zone.link);
         let links = network.links.iter().map(|pair| &pair.link);

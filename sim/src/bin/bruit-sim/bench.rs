@@ -8,7 +8,7 @@ use std::io::Write;
 use bruit_sim::faults::trial::hash_text;
 
 use super::{Exit, Failure};
-use load::Measured;
+use load::Measurement;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
@@ -28,14 +28,16 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, Failure> {
     writeln!(out, "load       nodes   simulated   datagrams   CPU s   datagrams/CPU s   trace")?;
-    type Load = fn(u32, Duration) -> Result<Measured, bruit_sim::Violation>;
+
+    type Load = fn(u32, Duration) -> Result<Measurement, bruit_sim::Violation>;
     let loads: [(&str, Load); 2] = [("chatter", load::chatter), ("members", load::members)];
+
     for nodes in &arguments.nodes {
         let simulated =
             Duration::from_secs(arguments.seconds.saturating_mul(1_000) / u64::from(*nodes).min(1_000));
         for (name, load) in loads {
             match load(*nodes, simulated) {
-                Ok(measured) => line(name, &measured, out)?,
+                Ok(measured) => print_row(name, &measured, out)?,
                 Err(violation) => {
                     writeln!(out, "VIOLATION {violation}")?;
                     return Ok(Exit::Violated);
@@ -43,11 +45,11 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
             }
         }
     }
-    Ok(Exit::Held)
+    Ok(Exit::Passed)
 }
 
-fn line(name: &str, measured: &Measured, out: &mut impl Write) -> Result<(), Failure> {
-    let Measured { nodes, simulated, datagrams, cpu, hash } = measured;
+fn print_row(name: &str, measured: &Measurement, out: &mut impl Write) -> Result<(), Failure> {
+    let Measurement { nodes, simulated, datagrams, cpu, hash } = measured;
     let (seconds, cpu, rate, hash) =
         (simulated.as_secs(), cpu.as_secs_f64(), measured.rate(), hash_text(*hash));
     writeln!(out, "{name:<8} {nodes:>7} {seconds:>10}s {datagrams:>11} {cpu:>7.3} {rate:>17}   {hash}")?;

@@ -1,4 +1,4 @@
-//! `explain`: tells why a run fails.
+//! `explain`: prints the events that led to a failure.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -8,14 +8,14 @@ use bruit_sim::explain::{self, Story};
 use bruit_sim::faults::trial::{self, Verdict};
 use bruit_sim::{Check, Cluster, scenario};
 
-use super::canvas::Page;
+use super::output::ReportFile;
 use super::subject::{self, Subject};
 use super::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
     #[command(flatten)]
-    run: subject::Chosen,
+    run: subject::RunSelector,
     /// Explain the whole run without shrinking it first
     #[arg(long)]
     whole: bool,
@@ -29,7 +29,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     if !arguments.whole {
         let Some(result) = arguments.run.shrink(subject) else {
             writeln!(out, "all checks passed, so there is nothing to explain")?;
-            return Ok(Exit::Held);
+            return Ok(Exit::Passed);
         };
         writeln!(out, "the smallest run that fails: {}", result.after)?;
         if result.before != result.after {
@@ -38,20 +38,23 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         writeln!(out)?;
         subject = result.smallest;
     }
+
     let story = Story::default();
-    let page = arguments.report.as_deref().map(|path| Page::open(path, subject.members())).transpose()?;
+    let page = arguments.report.as_deref().map(|path| ReportFile::open(path, subject.members())).transpose()?;
     let mut observers: Vec<Box<dyn Check<Cluster<Node>>>> = vec![Box::new(story.clone())];
-    observers.extend(page.as_ref().map(Page::observer));
+    observers.extend(page.as_ref().map(ReportFile::observer));
+
     let outcome = match &subject {
         Subject::Plan(plan) => trial::run(plan, observers),
         Subject::Scenario(scenario) => scenario::run(scenario, scenario.seed, observers),
     };
     if let Some(page) = page {
-        page.fill("The failing run", &arguments.run.again("explain"), &outcome)?;
+        page.write("The failing run", &arguments.run.rerun_command("explain"), &outcome)?;
     }
+
     let Verdict::Violated(violation) = outcome.verdict else {
         writeln!(out, "all checks passed, so there is nothing to explain")?;
-        return Ok(Exit::Held);
+        return Ok(Exit::Passed);
     };
     write!(out, "{}", explain::print(&story.tell(&violation)))?;
     Ok(Exit::Violated)

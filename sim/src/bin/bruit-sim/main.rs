@@ -1,7 +1,7 @@
 //! `bruit-sim`: shows, runs, sweeps and replays simulated clusters, and repeats the experiments of papers.
 
 mod bench;
-mod canvas;
+mod output;
 mod explain;
 mod paper;
 mod papers;
@@ -38,11 +38,11 @@ struct Arguments {
     #[command(flatten)]
     tour: tour::Arguments,
     #[command(subcommand)]
-    command: Option<Request>,
+    command: Option<Command>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Request {
+enum Command {
     /// Run a scenario, or the fault plan that a seed generates, and print the timeline.
     Run(run::Arguments),
     /// Run the fault plans of many seeds with all checks, and print the failing seeds.
@@ -64,11 +64,11 @@ enum Request {
 /// The exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Exit {
-    Held = 0,
+    Passed = 0,
     Violated = 1,
     Inconclusive = 2,
     Usage = 3,
-    TwoTraces = 4,
+    TraceMismatch = 4,
 }
 
 impl From<Exit> for ExitCode {
@@ -77,7 +77,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// The reason for which a command could not do its work.
+/// An error that prevents a command from completing.
 #[derive(Debug)]
 enum Failure {
     Usage(String),
@@ -98,17 +98,18 @@ fn run() -> Exit {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(message) => {
-            let exit = if message.use_stderr() { Exit::Usage } else { Exit::Held };
+            let exit = if message.use_stderr() { Exit::Usage } else { Exit::Passed };
             // Nothing can be done if this cannot be printed.
             drop(message.print());
             return exit;
         }
     };
+
     let mut out = io::stdout().lock();
     let result = dispatch(arguments, &mut out).and_then(|exit| Ok(out.flush().map(|()| exit)?));
     match result {
         Ok(exit) => exit,
-        Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Held,
+        Err(Failure::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Passed,
         Err(Failure::Output(error)) => usage(&format!("cannot write: {error}")),
         Err(Failure::Usage(text)) => usage(&text),
     }
@@ -127,16 +128,17 @@ fn dispatch(arguments: Arguments, out: &mut StdoutLock<'static>) -> Result<Exit,
     if arguments.command.is_some() && arguments.tour.checks {
         return Err(Failure::Usage("--checks applies only to the tour; use it without a command".into()));
     }
+
     match arguments.command {
         None => tour::run(&arguments.tour, &mut AutoStream::auto(out)),
-        Some(Request::Run(arguments)) => run::run(&arguments, out),
-        Some(Request::Sweep(arguments)) => sweep::run(&arguments, out),
-        Some(Request::Merge(arguments)) => sweep::merge::run(&arguments, out),
-        Some(Request::Replay(arguments)) => replay::run(&arguments, out),
-        Some(Request::Shrink(arguments)) => shrink::run(&arguments, out),
-        Some(Request::Explain(arguments)) => explain::run(&arguments, out),
-        Some(Request::Paper(arguments)) => paper::run(&arguments, out),
-        Some(Request::Bench(arguments)) => bench::run(&arguments, out),
+        Some(Command::Run(arguments)) => run::run(&arguments, out),
+        Some(Command::Sweep(arguments)) => sweep::run(&arguments, out),
+        Some(Command::Merge(arguments)) => sweep::merge::run(&arguments, out),
+        Some(Command::Replay(arguments)) => replay::run(&arguments, out),
+        Some(Command::Shrink(arguments)) => shrink::run(&arguments, out),
+        Some(Command::Explain(arguments)) => explain::run(&arguments, out),
+        Some(Command::Paper(arguments)) => paper::run(&arguments, out),
+        Some(Command::Bench(arguments)) => bench::run(&arguments, out),
     }
 }
 
@@ -153,7 +155,7 @@ impl Jobs {
     }
 }
 
-/// A range of seeds, written as `A..B` without B, or as one seed.
+/// A range of seeds, written as `A..B` (excluding B) or as a single seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Seeds(Range<u64>);
 
@@ -161,19 +163,19 @@ impl FromStr for Seeds {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong =
+        let invalid =
             || format!("`{text}` is not a range of seeds; use a range such as `0..1000` (seeds 0 to 999)");
-        let number = |text: &str| text.parse::<u64>().map_err(|_| wrong());
+        let number = |text: &str| text.parse::<u64>().map_err(|_| invalid());
         let (start, end) = match text.split_once("..") {
             Some((start, end)) => (number(start)?, number(end)?),
-            None => (number(text)?, number(text)?.checked_add(1).ok_or_else(wrong)?),
+            None => (number(text)?, number(text)?.checked_add(1).ok_or_else(invalid)?),
         };
-        if start < end { Ok(Self(start..end)) } else { Err(wrong()) }
+        if start < end { Ok(Self(start..end)) } else { Err(invalid()) }
     }
 }
 
-/// The option that chooses these plans, behind a space; empty if they are chosen without it.
-fn option(plans: Generator) -> String {
+/// Returns the `--plans` option with a leading space, or an empty string for the default generator.
+fn plans_option(plans: Generator) -> String {
     if plans == Generator::default() { String::new() } else { format!(" --plans {plans}") }
 }
 
@@ -181,7 +183,7 @@ fn option(plans: Generator) -> String {
 const FILE_MIB_MAX: u64 = 32;
 
 /// Reads and decodes a text file of at most [`FILE_MIB_MAX`].
-fn read(path: &Path) -> Result<String, String> {
+fn read_text(path: &Path) -> Result<String, String> {
     let (max, mut bytes) = (FILE_MIB_MAX << 20, Vec::new());
     let read = std::fs::File::open(path).and_then(|file| file.take(max + 1).read_to_end(&mut bytes));
     if read.map_err(|error| error.to_string())? as u64 > max {
@@ -192,8 +194,8 @@ fn read(path: &Path) -> Result<String, String> {
     bruit_core::text::decode(&bytes)
 }
 
-/// Reads a scenario from a file, or returns a built-in one by its name.
-fn scenario(path: &Path) -> Result<bruit_sim::scenario::Scenario, Failure> {
+/// Loads a built-in scenario by name, or a scenario file.
+fn load_scenario(path: &Path) -> Result<bruit_sim::scenario::Scenario, Failure> {
     let shown = path.display();
     let built_in = bruit_sim::scenario::SCENARIOS.iter().find(|(name, _)| path.as_os_str() == *name);
     let text = match built_in {
@@ -205,11 +207,13 @@ fn scenario(path: &Path) -> Result<bruit_sim::scenario::Scenario, Failure> {
                 "there is no file {shown}; the built-in scenarios are {names}"
             )));
         }
-        None => read(path).map_err(|error| Failure::Usage(format!("{shown}: {error}")))?,
+        None => read_text(path).map_err(|error| Failure::Usage(format!("{shown}: {error}")))?,
     };
+
     let mut scenario = bruit_sim::scenario::Scenario::parse(&text)
         .map_err(|error| Failure::Usage(format!("{shown}: {error}")))?;
-    // Both are printed to the terminal.
+
+    // Escape control characters, because the name and description are printed to the terminal.
     scenario.name = bruit_core::text::escaped(&scenario.name);
     scenario.about = bruit_core::text::escaped_lines(&scenario.about);
     Ok(scenario)
@@ -221,7 +225,7 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_definitions_of_the_commands_are_valid() {
+    fn clap_definitions_are_valid() {
         Arguments::command().debug_assert();
     }
 

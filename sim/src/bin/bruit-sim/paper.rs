@@ -1,4 +1,4 @@
-//! `paper`: repeats the experiments of papers.
+//! `paper`: reproduces published experiments.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -43,19 +43,22 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         threads: jobs.count(),
         ..Options::default()
     };
-    // Checked before the work, which may take minutes.
+
+    // Validate the output options first, because an experiment may take minutes.
     let is_known = papers::NAMES.iter().any(|(known, _)| known == name);
-    if is_known && svg.is_some() && !papers::FIGURES.contains(&name.as_str()) {
+    if is_known && svg.is_some() && !papers::WITH_FIGURE.contains(&name.as_str()) {
         return Err(Failure::Usage(format!("{name} has no figure")));
     }
-    if is_known && *json && !papers::NUMBERS.contains(&name.as_str()) {
+    if is_known && *json && !papers::WITH_JSON.contains(&name.as_str()) {
         return Err(Failure::Usage(format!("{name} has no numbers as JSON")));
     }
+
     let report = papers::run(name, &options).map_err(|error| Failure::Usage(error.to_string()))?;
     if let Some(path) = svg {
         let figure = report.figure.ok_or_else(|| Failure::Usage(format!("{name} has no figure")))?;
         std::fs::write(path, figure)?;
     }
+
     if *json {
         let numbers =
             report.numbers.ok_or_else(|| Failure::Usage(format!("{name} has no numbers as JSON")))?;
@@ -63,5 +66,5 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     } else {
         write!(out, "{}", report.text)?;
     }
-    Ok(Exit::Held)
+    Ok(Exit::Passed)
 }

@@ -1,15 +1,16 @@
-//! The experiments of the papers that membership and broadcast build on. Their results are printed beside those of the papers.
+//! Reproduces the experiments of the papers that bruit builds on, and compares the results with the published
+//! ones.
 //!
-//! | name | paper | question |
+//! | name | paper | measurement |
 //! |---|---|---|
-//! | `lifeguard` | Dadgar, Phillips, Currey 2018, §V and tables IV, VI | how many healthy members are called failed while others are paused |
-//! | `rapid` | Suresh et al., USENIX ATC 2018, §7 | how ten members with a bad link affect the views of a thousand |
-//! | `bimodal` | Birman et al., TOCS 17(2), 1999, §5 | whether almost all or almost no members deliver, as the recurrence predicts |
-//! | `perturbed` | the same, §6 | what healthy members receive while others are paused |
-//! | `broadcast` | Plumtree §4 | time, hops, bytes and redundancy of a broadcast |
-//! | `scuttlebutt` | van Renesse et al., LADIS 2008, §5 | how old what members read becomes while too much is written |
-//! | `election` | PaxosLease Revisited, 2026 | how long there is no leader, and what an election costs |
-//! | `detection` | SWIM §5, foca, serf, chitchat | how soon a crash is known, and how many false alarms there are |
+//! | `lifeguard` | Dadgar, Phillips, Currey 2018, §V, tables IV and VI | false positives during pauses |
+//! | `rapid` | Suresh et al., USENIX ATC 2018, §7 | view stability when 10 of 1,000 members have bad links |
+//! | `bimodal` | Birman et al., TOCS 17(2), 1999, §5 | delivery distribution, compared with the recurrence |
+//! | `perturbed` | the same paper, §6 | throughput of healthy members while others are paused |
+//! | `broadcast` | Plumtree §4 | latency, hops, bytes and redundancy of a broadcast |
+//! | `scuttlebutt` | van Renesse et al., LADIS 2008, §5 | staleness of reads under write overload |
+//! | `election` | PaxosLease Revisited, 2026 | time without a leader, and messages per election |
+//! | `detection` | SWIM §5, foca, serf, chitchat | failure detection time and false positives |
 
 mod bimodal;
 mod broadcast;
@@ -60,25 +61,25 @@ pub(crate) const NAMES: [(&str, &str); 8] = [
 ];
 
 /// The experiments that have a figure.
-pub(crate) const FIGURES: [&str; 3] = ["bimodal", "perturbed", "scuttlebutt"];
+pub(crate) const WITH_FIGURE: [&str; 3] = ["bimodal", "perturbed", "scuttlebutt"];
 
-/// The experiments that have their numbers as JSON.
-pub(crate) const NUMBERS: [&str; 4] = ["bimodal", "perturbed", "broadcast", "scuttlebutt"];
+/// The experiments that support JSON output.
+pub(crate) const WITH_JSON: [&str; 4] = ["bimodal", "perturbed", "broadcast", "scuttlebutt"];
 
 /// The size of an experiment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Options {
     /// The first seed.
     pub(crate) seed: u64,
-    /// One of this many runs of the experiment is done; 1 does all of them.
+    /// The factor by which the number of runs is reduced; 1 performs all runs.
     pub(crate) one_in: u32,
-    /// The number of members, if not that of the paper.
+    /// Overrides the paper's number of members.
     pub(crate) members: Option<u32>,
-    /// The number of broadcasts, if not that which follows from `one_in`.
+    /// Overrides the number of broadcasts that is derived from `one_in`.
     pub(crate) broadcasts: Option<u64>,
     /// The number of threads. The result does not depend on it.
     pub(crate) threads: usize,
-    /// Whether a progress bar is shown on the error output.
+    /// Whether to show a progress bar on standard error.
     pub(crate) progress: bool,
 }
 
@@ -92,7 +93,7 @@ impl Default for Options {
 /// The result of an experiment.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Report {
-    /// Tables for people.
+    /// Human-readable tables.
     pub(crate) text: String,
     /// The figure as SVG, if there is one.
     pub(crate) figure: Option<String>,
@@ -106,7 +107,7 @@ impl From<String> for Report {
     }
 }
 
-/// The error for a name that no experiment has.
+/// The error for an unknown experiment name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UnknownPaper(String);
 
@@ -137,17 +138,18 @@ pub(crate) fn run(name: &str, options: &Options) -> Result<Report, UnknownPaper>
     }
 }
 
-/// Does all jobs on several threads. Returns the results in the order of the jobs.
+/// Runs the jobs on several threads, and returns the results in job order.
 fn in_parallel<J: Sync, R: Send>(
     jobs: &[J],
     options: &Options,
-    what: &'static str,
+    label: &'static str,
     work: impl Fn(&J) -> R + Sync,
 ) -> Vec<R> {
     let bar = if options.progress { ProgressBar::new(jobs.len() as u64) } else { ProgressBar::hidden() };
     let style = ProgressStyle::with_template("{msg} {wide_bar} {pos}/{len} {eta}");
     bar.set_style(style.expect("the template is well formed"));
-    bar.set_message(what);
+    bar.set_message(label);
+
     let next = AtomicUsize::new(0);
     let results: Mutex<Vec<Option<R>>> = Mutex::new(jobs.iter().map(|_| None).collect());
     std::thread::scope(|scope| {
@@ -163,6 +165,7 @@ fn in_parallel<J: Sync, R: Send>(
             });
         }
     });
+
     bar.finish_and_clear();
     let results = results.into_inner().expect("no job has panicked");
     results.into_iter().map(|result| result.expect("every job was done")).collect()
@@ -170,8 +173,8 @@ fn in_parallel<J: Sync, R: Send>(
 
 /// The value below which `percent` of the sorted values lie.
 fn percentile(sorted: &[Duration], percent: usize) -> Option<Duration> {
-    let place = (sorted.len() * percent).div_ceil(100).max(1) - 1;
-    sorted.get(place).copied()
+    let rank = (sorted.len() * percent).div_ceil(100).max(1) - 1;
+    sorted.get(rank).copied()
 }
 
 fn seconds(duration: Option<Duration>) -> String {
@@ -183,19 +186,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_name_lists_the_known_ones() {
-        let error = run("nothing", &Options::default()).expect_err("there is none");
+    fn unknown_experiment_error_lists_valid_names() {
+        let error = run("nothing", &Options::default()).expect_err("the name is unknown");
         assert!(error.to_string().contains("lifeguard, rapid, detection"));
     }
 
     #[test]
-    fn results_come_in_the_order_of_the_jobs() {
+    fn parallel_results_keep_job_order() {
         let options = Options { threads: 3, progress: false, ..Options::default() };
         assert_eq!(in_parallel(&[5, 3, 9], &options, "test", |job| job * 2), [10, 6, 18]);
     }
 
     #[test]
-    fn percentiles() {
+    fn percentile_uses_nearest_rank() {
         let values: Vec<Duration> = (1..=100).map(Duration::from_secs).collect();
         assert_eq!(percentile(&values, 50), Some(Duration::from_secs(50)));
         assert_eq!(percentile(&values, 99), Some(Duration::from_secs(99)));
@@ -204,13 +207,13 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn each_experiment_runs_small_and_twice_the_same() {
+    fn experiments_are_deterministic_across_thread_counts() {
         for (name, _) in NAMES {
             let options = Options { one_in: 1_000, members: Some(12), progress: false, ..Options::default() };
-            let first = run(name, &options).expect("it exists");
-            assert_eq!(first, run(name, &Options { threads: 2, ..options }).expect("it exists"), "{name}");
-            assert_eq!(first.figure.is_some(), FIGURES.contains(&name));
-            assert_eq!(first.numbers.is_some(), NUMBERS.contains(&name));
+            let first = run(name, &options).expect("the experiment exists");
+            assert_eq!(first, run(name, &Options { threads: 2, ..options }).expect("the experiment exists"), "{name}");
+            assert_eq!(first.figure.is_some(), WITH_FIGURE.contains(&name));
+            assert_eq!(first.numbers.is_some(), WITH_JSON.contains(&name));
             assert!(first.text.lines().count() >= 5, "{}", first.text);
         }
     }

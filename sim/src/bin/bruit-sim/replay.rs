@@ -1,4 +1,4 @@
-//! `replay`: runs one fault plan twice, drawn from a seed or read from a file, and prints everything that happens.
+//! `replay`: prints the timeline of a fault plan, then runs the plan again to verify determinism.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use bruit_sim::checks::timeline::Detail;
 use bruit_sim::faults::{Generator, Plan, trial};
 
-use super::canvas::Page;
+use super::output::ReportFile;
 use super::run::{Lines, describe_outcome, describe_plan, exit};
 use super::{Exit, Failure};
 
@@ -32,7 +32,7 @@ pub(super) struct Arguments {
     plan: bool,
 }
 
-/// The plan to run: from the file, or drawn from the seed.
+/// Reads the plan from the file, or generates it from the seed.
 fn plan(arguments: &Arguments) -> Result<Plan, Failure> {
     match &arguments.from {
         Some(path) => super::subject::read_plan(path),
@@ -45,38 +45,43 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     if arguments.plan {
         let text = serde_json::to_string_pretty(&plan).expect("a plan can be serialized");
         writeln!(out, "{text}")?;
-        return Ok(Exit::Held);
+        return Ok(Exit::Passed);
     }
+
     describe_plan(&plan, out)?;
     let lines = Lines::default();
     let detail = if arguments.datagrams { Detail::Datagrams } else { Detail::Notices };
-    let page = arguments.report.as_deref().map(|path| Page::open(path, plan.nodes)).transpose()?;
+    let page = arguments.report.as_deref().map(|path| ReportFile::open(path, plan.nodes)).transpose()?;
     let mut observers = lines.observers(detail);
-    observers.extend(page.as_ref().map(Page::observer));
+    observers.extend(page.as_ref().map(ReportFile::observer));
+
     let first = trial::run(&plan, observers);
     lines.print(out)?;
     writeln!(out)?;
     describe_outcome(&first, out)?;
+
     if let Some(page) = page {
         let title = format!("The fault plan of seed {}", plan.seed);
-        let again = match &arguments.from {
+        let rerun = match &arguments.from {
             Some(path) => format!("bruit-sim replay --from {}", path.display()),
             None => format!("bruit-sim replay {} --plans {}", plan.seed, arguments.plans),
         };
-        page.fill(&title, &again, &first)?;
+        page.write(&title, &rerun, &first)?;
     }
-    let again = trial::run(&plan, Vec::new());
-    if again.trace.value() == first.trace.value() {
+
+    let rerun = trial::run(&plan, Vec::new());
+    if rerun.trace.value() == first.trace.value() {
         writeln!(out, "second run: identical trace")?;
         return Ok(exit(&first));
     }
-    let second = first.trace.diverges(&again.trace);
-    let place =
+
+    let second = first.trace.diverges(&rerun.trace);
+    let location =
         second.map_or("after the last whole second".to_owned(), |second| format!("in second {second}"));
     writeln!(
         out,
-        "second run: DIFFERENT TRACE {}, the first difference is {place}",
-        trial::hash_text(again.trace.value())
+        "second run: DIFFERENT TRACE {}, the first difference is {location}",
+        trial::hash_text(rerun.trace.value())
     )?;
-    Ok(Exit::TwoTraces)
+    Ok(Exit::TraceMismatch)
 }

@@ -15,7 +15,7 @@ use bruit_sim::report::Views;
 use bruit_sim::scenario::{self, Rejections, Scenario};
 use bruit_sim::{Check, Cluster, checks};
 
-use super::canvas::{Canvas, Page};
+use super::output::{OutputFile, ReportFile};
 use super::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
@@ -57,15 +57,17 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         _ => Detail::Datagrams,
     };
     let (subject, seed) = Subject::read(arguments)?;
+
     let lines = Lines::default();
-    let canvas = arguments.svg.as_deref().map(Canvas::open).transpose()?;
+    let svg_file = arguments.svg.as_deref().map(OutputFile::open).transpose()?;
     let views = Views::default();
-    let page = arguments.report.as_deref().map(|path| Page::open(path, subject.members())).transpose()?;
+    let page = arguments.report.as_deref().map(|path| ReportFile::open(path, subject.members())).transpose()?;
     let mut observers = lines.observers(detail);
-    observers.extend(page.as_ref().map(Page::observer));
-    if canvas.is_some() {
+    observers.extend(page.as_ref().map(ReportFile::observer));
+    if svg_file.is_some() {
         observers.push(Box::new(views.clone()));
     }
+
     if !arguments.json {
         subject.describe(seed, out)?;
     }
@@ -77,49 +79,53 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         lines.print(out)?;
         writeln!(out)?;
         describe_outcome(&outcome, out)?;
-        subject.compare(&outcome, out)?;
+        subject.print_playground_hash(&outcome, out)?;
     }
+
     let title = subject.title();
-    if let Some(canvas) = canvas {
+    if let Some(svg_file) = svg_file {
         let note = format!("bruit-sim, seed {seed}");
-        canvas.fill(&views.picture(&title, &note, Time::ZERO + outcome.simulated))?;
+        svg_file.write(&views.picture(&title, &note, Time::ZERO + outcome.simulated))?;
     }
     if let Some(page) = page {
-        page.fill(&title, &again(arguments, seed), &outcome)?;
+        page.write(&title, &rerun_command(arguments, seed), &outcome)?;
     }
     Ok(exit(&outcome))
 }
 
-/// What is run.
+/// The input of the `run` command.
 enum Subject {
     Scenario(Box<Scenario>),
     Plan(Box<Plan>),
     /// A run that was built in the playground, and the time shown on the page.
-    Clicked(Box<Plan>, Duration),
+    Playground(Box<Plan>, Duration),
 }
 
 impl Subject {
-    /// Reads the scenario or draws the plan, and chooses the seed.
+    /// Loads the scenario or generates the plan, and selects the seed.
     fn read(arguments: &Arguments) -> Result<(Self, u64), Failure> {
         let Some(path) = &arguments.scenario else {
             let seed = arguments.seed.unwrap_or(1);
             return Ok((Self::Plan(Box::new(arguments.plans.plan(seed))), seed));
         };
+
         if let Some(text) = path.to_str().filter(|text| text.contains('=') && !path.exists()) {
             if arguments.no_checks {
                 return Err(Failure::Usage(
                     "--no-checks is for a scenario, not for a playground URL".to_owned(),
                 ));
             }
+
             let mut run: Run = text.parse().map_err(Failure::Usage)?;
             run.seed = arguments.seed.unwrap_or(run.seed);
             run.nodes = arguments.nodes.unwrap_or(run.nodes);
             run.validate().map_err(Failure::Usage)?;
             let plan = run.plan();
-            let seen = run.until.unwrap_or(plan.safety);
-            return Ok((Self::Clicked(Box::new(plan), seen), run.seed));
+            let shown_at = run.until.unwrap_or(plan.safety);
+            return Ok((Self::Playground(Box::new(plan), shown_at), run.seed));
         }
-        let mut scenario = super::scenario(path)?;
+
+        let mut scenario = super::load_scenario(path)?;
         scenario.nodes = arguments.nodes.unwrap_or(scenario.nodes);
         if arguments.no_checks {
             scenario.without = checks::promises().map(|(id, _)| id.to_owned()).collect();
@@ -129,11 +135,11 @@ impl Subject {
         Ok((Self::Scenario(Box::new(scenario)), seed))
     }
 
-    /// How many members start.
+    /// Returns the number of initial members.
     fn members(&self) -> u32 {
         match self {
             Self::Scenario(scenario) => scenario.nodes,
-            Self::Plan(plan) | Self::Clicked(plan, _) => plan.nodes,
+            Self::Plan(plan) | Self::Playground(plan, _) => plan.nodes,
         }
     }
 
@@ -141,7 +147,7 @@ impl Subject {
         match self {
             Self::Scenario(scenario) => scenario.about.clone(),
             Self::Plan(plan) => format!("The fault plan of seed {}", plan.seed),
-            Self::Clicked(plan, _) => format!("A run of {} members", plan.nodes),
+            Self::Playground(plan, _) => format!("A run of {} members", plan.nodes),
         }
     }
 
@@ -152,21 +158,21 @@ impl Subject {
                 writeln!(out, "{name}: {about}\n{nodes} members, seed {seed}\n")?;
                 Ok(())
             }
-            Self::Plan(plan) | Self::Clicked(plan, _) => describe_plan(plan, out),
+            Self::Plan(plan) | Self::Playground(plan, _) => describe_plan(plan, out),
         }
     }
 
     fn run(&self, seed: u64, observers: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
         match self {
             Self::Scenario(scenario) => scenario::run(scenario, seed, observers),
-            Self::Plan(plan) | Self::Clicked(plan, _) => trial::run(plan, observers),
+            Self::Plan(plan) | Self::Playground(plan, _) => trial::run(plan, observers),
         }
     }
 
-    /// Prints the trace that the page shows.
-    fn compare(&self, outcome: &Outcome, out: &mut impl Write) -> Result<(), Failure> {
-        let Self::Clicked(_, seen) = self else { return Ok(()) };
-        let seconds = usize::try_from(seen.as_secs()).expect("an hour at most");
+    /// Prints the trace hash that the playground shows for the same run.
+    fn print_playground_hash(&self, outcome: &Outcome, out: &mut impl Write) -> Result<(), Failure> {
+        let Self::Playground(_, shown_at) = self else { return Ok(()) };
+        let seconds = usize::try_from(shown_at.as_secs()).expect("a run lasts at most an hour");
         if let Some(trace) = outcome.trace.seconds().get(..seconds).and_then(<[u64]>::last) {
             writeln!(out, "trace {} at {seconds} s, as shown in the playground", trial::hash_text(*trace))?;
         }
@@ -174,8 +180,8 @@ impl Subject {
     }
 }
 
-/// The command that gives the same run.
-fn again(arguments: &Arguments, seed: u64) -> String {
+/// Returns the command line that reproduces the run.
+fn rerun_command(arguments: &Arguments, seed: u64) -> String {
     let mut command = "bruit-sim run".to_owned();
     match &arguments.scenario {
         Some(path) if path.to_string_lossy().contains('&') => command += &format!(" '{}'", path.display()),
@@ -185,6 +191,7 @@ fn again(arguments: &Arguments, seed: u64) -> String {
         }
         None => {}
     }
+
     command += &format!(" --seed {seed}");
     if let Some(nodes) = arguments.nodes {
         command += &format!(" --nodes {nodes}");
@@ -195,8 +202,8 @@ fn again(arguments: &Arguments, seed: u64) -> String {
     command
 }
 
-/// Of more lines in a row that say the same only the first and the last are printed as text.
-const ALIKE_MAX: usize = 100;
+/// Text output collapses a longer sequence of identical lines to its first and last line.
+const REPEATED_LINES_MAX: usize = 100;
 
 /// The lines of a timeline, which are printed when the run is over.
 #[derive(Clone, Debug, Default)]
@@ -213,12 +220,12 @@ impl Lines {
     }
 
     pub(super) fn print(&self, out: &mut impl Write) -> Result<(), Failure> {
-        for alike in self.timeline.borrow().chunk_by(|one, next| one.text == next.text) {
-            match alike {
-                [first, between @ .., last] if alike.len() > ALIKE_MAX => {
+        for repeated in self.timeline.borrow().chunk_by(|previous, next| previous.text == next.text) {
+            match repeated {
+                [first, between @ .., last] if repeated.len() > REPEATED_LINES_MAX => {
                     writeln!(out, "{first}\n{:12}and {} similar lines\n{last}", "", between.len())?;
                 }
-                _ => alike.iter().try_for_each(|line| writeln!(out, "{line}"))?,
+                _ => repeated.iter().try_for_each(|line| writeln!(out, "{line}"))?,
             }
         }
 
@@ -261,8 +268,8 @@ fn settings(plan: &Plan) -> String {
     plan.settings.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The kinds of fault and the settings of a plan in one line.
-pub(super) fn about(plan: &Plan) -> String {
+/// Summarises a plan's size, fault kinds and settings in one line.
+pub(super) fn summarise_plan(plan: &Plan) -> String {
     let kinds = if plan.kinds.is_empty() { "none".to_owned() } else { trial::names(&plan.kinds) };
     let settings = if plan.settings.is_empty() { "preset defaults".to_owned() } else { settings(plan) };
     format!("{} members; faults: {kinds}; settings: {settings}", plan.nodes)
@@ -283,6 +290,7 @@ pub(super) fn describe_outcome(outcome: &Outcome, out: &mut impl Write) -> Resul
     if let Some(healed_in) = outcome.healed_in {
         writeln!(out, "converged {} after the last fault healed", Time::ZERO + healed_in)?;
     }
+
     match &outcome.verdict {
         Verdict::Passed if outcome.judged.iter().all(|(_, cases)| *cases == 0) => {
             writeln!(out, "all expectations met; checks were skipped")?;
@@ -299,7 +307,7 @@ pub(super) fn describe_outcome(outcome: &Outcome, out: &mut impl Write) -> Resul
 
 pub(super) const fn exit(outcome: &Outcome) -> Exit {
     match outcome.verdict {
-        Verdict::Passed => Exit::Held,
+        Verdict::Passed => Exit::Passed,
         Verdict::Violated(_) => Exit::Violated,
         Verdict::Inconclusive(_) => Exit::Inconclusive,
     }

@@ -1,4 +1,4 @@
-//! `shrink`: cuts a run that fails until nothing can be left out.
+//! `shrink`: reduces a failing run until nothing more can be removed.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::{Exit, Failure};
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
     #[command(flatten)]
-    run: subject::Chosen,
+    run: subject::RunSelector,
     /// Write the minimal run to this file (default: the run's name plus `-small`, in the current directory)
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -25,16 +25,19 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     };
     let path = || PathBuf::from(format!("{}-small.{extension}", arguments.run.name()));
     let path = arguments.out.clone().unwrap_or_else(path);
+
     let Some(result) = arguments.run.shrink(subject) else {
         writeln!(out, "all checks passed, so there is nothing to shrink")?;
-        return Ok(Exit::Held);
+        return Ok(Exit::Passed);
     };
     write(&path, &result.smallest)?;
+
     writeln!(out, "{}", result.violation)?;
     writeln!(out, "before: {}", result.before)?;
     writeln!(out, "after:  {}", result.after)?;
     let end = if result.complete { "nothing more can be removed" } else { "time limit reached" };
     writeln!(out, "{} runs; {end}", result.runs)?;
+
     let shown = path.display();
     writeln!(out, "\nwritten to {shown}")?;
     match result.smallest {
@@ -45,23 +48,23 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     Ok(Exit::Violated)
 }
 
-/// The tables of a scenario in which every key may be missing.
-const OPTIONAL: [&str; 3] = ["network", "link", "reorder"];
+/// The scenario tables in which every key is optional.
+const OPTIONAL_TABLES: [&str; 3] = ["network", "link", "reorder"];
 
-/// A scenario as people write it: without the keys that have their defaults.
-fn sparse(scenario: &Scenario) -> Result<String, toml::ser::Error> {
-    let usual = Scenario::parse("name = 'x'\nabout = 'y'\nnodes = 1\nfor = '1s'").expect("it is valid");
+/// Serializes a scenario without the keys that have their default values.
+fn to_minimal_toml(scenario: &Scenario) -> Result<String, toml::ser::Error> {
+    let defaults = Scenario::parse("name = 'x'\nabout = 'y'\nnodes = 1\nfor = '1s'").expect("it is valid");
     let mut table = toml::Table::try_from(scenario)?;
-    leave_out(&mut table, &toml::Table::try_from(usual)?);
+    remove_defaults(&mut table, &toml::Table::try_from(defaults)?);
     toml::to_string(&table)
 }
 
-fn leave_out(table: &mut toml::Table, usual: &toml::Table) {
-    let needed = ["name", "about", "nodes", "for"];
-    table.retain(|key, value| needed.contains(&key) || usual.get(key) != Some(value));
-    for (key, value) in table.iter_mut().filter(|(key, _)| OPTIONAL.contains(&key.as_str())) {
-        if let (toml::Value::Table(inner), Some(toml::Value::Table(usual))) = (value, usual.get(key)) {
-            leave_out(inner, usual);
+fn remove_defaults(table: &mut toml::Table, defaults: &toml::Table) {
+    let required = ["name", "about", "nodes", "for"];
+    table.retain(|key, value| required.contains(&key) || defaults.get(key) != Some(value));
+    for (key, value) in table.iter_mut().filter(|(key, _)| OPTIONAL_TABLES.contains(&key.as_str())) {
+        if let (toml::Value::Table(inner), Some(toml::Value::Table(defaults))) = (value, defaults.get(key)) {
+            remove_defaults(inner, defaults);
         }
     }
 }
@@ -69,7 +72,7 @@ fn leave_out(table: &mut toml::Table, usual: &toml::Table) {
 fn write(path: &Path, subject: &Subject) -> Result<(), Failure> {
     let text = match subject {
         Subject::Plan(plan) => serde_json::to_string_pretty(plan).map_err(|error| error.to_string()),
-        Subject::Scenario(scenario) => sparse(scenario).map_err(|error| error.to_string()),
+        Subject::Scenario(scenario) => to_minimal_toml(scenario).map_err(|error| error.to_string()),
     };
     let text = text.map_err(|error| Failure::Usage(format!("cannot serialise the run: {error}")))?;
     std::fs::write(path, text + "\n")

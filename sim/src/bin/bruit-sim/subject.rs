@@ -1,4 +1,4 @@
-//! The run that `shrink` and `explain` look at: the fault plan of a seed, a plan in a file, or a scenario.
+//! The input of `shrink` and `explain`: a seed's fault plan, a plan file or a scenario.
 
 use core::time::Duration;
 use std::path::Path;
@@ -11,7 +11,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::Failure;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Chosen {
+pub(super) struct RunSelector {
     /// The seed of a fault plan, a plan file (.json), a scenario file (.toml), or the name of a built-in
     /// scenario
     #[arg(value_name = "SEED|FILE|SCENARIO")]
@@ -31,7 +31,7 @@ fn duration(text: &str) -> Result<Duration, String> {
     bruit_core::text::duration(text)
 }
 
-/// What can be shrunk.
+/// A run that can be shrunk.
 #[derive(Clone, Debug)]
 pub(super) enum Subject {
     Plan(Plan),
@@ -39,7 +39,7 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    /// How many members start.
+    /// Returns the number of initial members.
     pub(super) const fn members(&self) -> u32 {
         match self {
             Self::Plan(plan) => plan.nodes,
@@ -50,23 +50,23 @@ impl Subject {
 
 /// Reads a plan from a file that `replay --plan` or `shrink` has written.
 pub(super) fn read_plan(path: &Path) -> Result<Plan, Failure> {
-    let refuse = |reason: String| Failure::Usage(format!("{}: {reason}", path.display()));
-    let text = super::read(path).map_err(refuse)?;
-    let plan: Plan = serde_json::from_str(&text).map_err(|error| refuse(error.to_string()))?;
-    plan.validate().map_err(refuse)?;
+    let usage_error = |reason: String| Failure::Usage(format!("{}: {reason}", path.display()));
+    let text = super::read_text(path).map_err(usage_error)?;
+    let plan: Plan = serde_json::from_str(&text).map_err(|error| usage_error(error.to_string()))?;
+    plan.validate().map_err(usage_error)?;
     Ok(plan)
 }
 
-impl Chosen {
-    /// A short name of the run, for a file.
+impl RunSelector {
+    /// Returns a short name for the run, for use in a file name.
     pub(super) fn name(&self) -> String {
         let stem = Path::new(&self.run).file_stem().unwrap_or_default().to_string_lossy().into_owned();
         if self.run.parse::<u64>().is_ok() { format!("{}-{stem}", self.plans) } else { stem }
     }
 
-    /// The command that does the same again.
-    pub(super) fn again(&self, command: &str) -> String {
-        let plans = if self.run.parse::<u64>().is_ok() { super::option(self.plans) } else { String::new() };
+    /// Returns the command line that applies `command` to the same run.
+    pub(super) fn rerun_command(&self, command: &str) -> String {
+        let plans = if self.run.parse::<u64>().is_ok() { super::plans_option(self.plans) } else { String::new() };
         let seed = self.seed.map(|seed| format!(" --seed {seed}")).unwrap_or_default();
         format!("bruit-sim {command} {}{plans}{seed}", self.run)
     }
@@ -79,12 +79,13 @@ impl Chosen {
         if path.extension().is_some_and(|extension| extension == "json") {
             return read_plan(path).map(Subject::Plan);
         }
-        let scenario = super::scenario(path)?;
+
+        let scenario = super::load_scenario(path)?;
         let seed = self.seed.unwrap_or(scenario.seed);
         Ok(Subject::Scenario(Scenario { seed, ..scenario }))
     }
 
-    /// Shrinks the run, and shows on the terminal how far it is. `None` if the run does not fail.
+    /// Shrinks the run and shows the progress on the terminal. Returns `None` if the run passes.
     pub(super) fn shrink(&self, subject: Subject) -> Option<Shrunk<Subject>> {
         let style = ProgressStyle::with_template("{spinner} {elapsed}: {msg}");
         let bar =
@@ -93,6 +94,7 @@ impl Chosen {
             bar.set_message(format!("{} after {} runs", progress.size, progress.runs));
             bar.tick();
         };
+
         let result = match subject {
             Subject::Plan(plan) => {
                 shrink::plan(&plan, self.limit, &mut progress).map(|shrunk| shrunk.map(Subject::Plan))

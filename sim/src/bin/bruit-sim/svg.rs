@@ -1,5 +1,5 @@
-//! Figures as SVG: panels below each other, each with two axes and several series. The file depends on the numbers alone, so
-//! equal runs give equal files.
+//! Renders figures as SVG: vertically stacked panels, each with two axes and several series. The output is
+//! deterministic.
 
 use core::fmt::Write as _;
 
@@ -21,7 +21,7 @@ pub(crate) struct Series {
     pub(crate) name: String,
     pub(crate) mark: Mark,
     pub(crate) points: Vec<(f64, f64)>,
-    /// For each point the ends of its interval; empty if there are none.
+    /// The confidence interval of each point, or empty if the series has no intervals.
     pub(crate) bands: Vec<(f64, f64)>,
 }
 
@@ -37,7 +37,7 @@ const WIDTH: f64 = 760.0;
 const HEIGHT: f64 = 340.0;
 /// The space for labels: left, right, above and below.
 const MARGINS: [f64; 4] = [72.0, 200.0, 34.0, 48.0];
-/// The colours of series. People with colour blindness can tell them apart (Okabe and Ito).
+/// The Okabe-Ito palette, which remains distinguishable with colour blindness.
 const COLOURS: [&str; 7] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000"];
 
 /// Draws a figure.
@@ -54,10 +54,10 @@ pub(crate) fn figure(panels: &[Panel]) -> String {
 }
 
 impl Panel {
-    fn at(&self, x: f64, y: f64) -> (f64, f64) {
+    fn to_pixels(&self, x: f64, y: f64) -> (f64, f64) {
         let [left, right, above, below] = MARGINS;
-        let (wide, high) = (WIDTH - left - right, HEIGHT - above - below);
-        (left + wide * self.x.place(x), above + high * (1.0 - self.y.place(y)))
+        let (width, height) = (WIDTH - left - right, HEIGHT - above - below);
+        (left + width * self.x.place(x), above + height * (1.0 - self.y.place(y)))
     }
 
     fn draw(&self, svg: &mut String) {
@@ -68,9 +68,11 @@ impl Panel {
             escaped(&self.title)
         );
         self.draw_axes(svg);
+
         for (number, series) in self.series.iter().enumerate() {
             let colour = COLOURS[number % COLOURS.len()];
             self.draw_series(series, colour, svg);
+
             let y = MARGINS[2] + 14.0 + 18.0 * number as f64;
             let x = WIDTH - MARGINS[1] + 16.0;
             let _ = writeln!(
@@ -84,10 +86,11 @@ impl Panel {
     }
 
     fn draw_axes(&self, svg: &mut String) {
-        let (x0, y0) = self.at(self.x.from, self.y.from);
-        let (x1, y1) = self.at(self.x.to, self.y.to);
+        let (x0, y0) = self.to_pixels(self.x.from, self.y.from);
+        let (x1, y1) = self.to_pixels(self.x.to, self.y.to);
+
         for (value, label) in self.x.ticks() {
-            let x = self.at(value, self.y.from).0;
+            let x = self.to_pixels(value, self.y.from).0;
             let _ = writeln!(
                 svg,
                 "<path d=\"M{x:.1} {y0:.1}V{y1:.1}\" stroke=\"#ddd\"/><text x=\"{x:.1}\" y=\"{:.1}\" \
@@ -95,8 +98,9 @@ impl Panel {
                 y0 + 16.0
             );
         }
+
         for (value, label) in self.y.ticks() {
-            let y = self.at(self.x.from, value).1;
+            let y = self.to_pixels(self.x.from, value).1;
             let _ = writeln!(
                 svg,
                 "<path d=\"M{x0:.1} {y:.1}H{x1:.1}\" stroke=\"#ddd\"/><text x=\"{:.1}\" y=\"{:.1}\" \
@@ -105,6 +109,7 @@ impl Panel {
                 y + 4.0
             );
         }
+
         let _ = writeln!(
             svg,
             "<path d=\"M{x0:.1} {y1:.1}V{y0:.1}H{x1:.1}\" fill=\"none\" stroke=\"black\"/>\
@@ -119,18 +124,20 @@ impl Panel {
     }
 
     fn draw_series(&self, series: &Series, colour: &str, svg: &mut String) {
-        let places: Vec<(f64, f64)> = series.points.iter().map(|(x, y)| self.at(*x, *y)).collect();
+        let pixels: Vec<(f64, f64)> = series.points.iter().map(|(x, y)| self.to_pixels(*x, *y)).collect();
         for ((x, _), (low, high)) in series.points.iter().zip(&series.bands) {
-            let ((x, low), (_, high)) = (self.at(*x, *low), self.at(*x, *high));
+            let ((x, low), (_, high)) = (self.to_pixels(*x, *low), self.to_pixels(*x, *high));
             let _ = writeln!(svg, "<path d=\"M{x:.1} {low:.1}V{high:.1}\" stroke=\"{colour}\"/>");
         }
+
         if series.mark != Mark::Dots {
-            let points: Vec<String> = places.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
+            let points: Vec<String> = pixels.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
             let points = points.join(" ");
             let _ = writeln!(svg, "<polyline points=\"{points}\" fill=\"none\" stroke=\"{colour}\"/>");
         }
+
         if series.mark != Mark::Line {
-            for (x, y) in places {
+            for (x, y) in pixels {
                 let _ = writeln!(svg, "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3\" fill=\"{colour}\"/>");
             }
         }
@@ -146,11 +153,12 @@ mod tests {
     }
 
     #[test]
-    fn a_figure_is_well_formed_and_escapes_its_texts() {
+    fn figure_is_well_formed_and_escapes_text() {
         let points = vec![(1.0, 1.0), (2.0, 0.0)];
         let series = Series { name: "s & t".into(), mark: Mark::Both, points, bands: vec![(0.1, 1.0)] };
         let (x, y) = (axis(0.0, 2.0, Scale::Linear), axis(1e-6, 1.0, Scale::Logarithmic));
         let svg = figure(&[Panel { title: "t".into(), x, y, series: vec![series] }]);
+
         assert!(svg.starts_with("<svg") && svg.trim_end().ends_with("</svg>"));
         assert!(svg.contains("s &amp; t") && svg.contains("a &lt; b"));
         assert_eq!(svg.matches("<g ").count(), svg.matches("</g>").count());

@@ -1,5 +1,5 @@
-//! `sweep`: runs many seeds on several threads. The results are printed in the order of the seeds, so that the output does not
-//! depend on the number of threads. `merge` puts the parts of several machines together.
+//! `sweep`: runs many seeds on several threads. Results are printed in seed order, so the output does not
+//! depend on the number of threads. `merge` combines the shards from several hosts.
 
 mod coverage;
 pub(super) mod merge;
@@ -21,7 +21,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{Exit, Failure, Jobs, Seeds};
 use rejected::RejectedSeeds;
-use result::{Result, Total};
+use result::{SeedResult, SweepSummary};
 use shard::Shard;
 
 #[derive(Debug, clap::Args)]
@@ -53,26 +53,28 @@ pub(super) struct Arguments {
     json: bool,
 }
 
-pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::Result<Exit, Failure> {
-    let scenario = arguments.scenario.as_deref().map(super::scenario).transpose()?;
+pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, Failure> {
+    let scenario = arguments.scenario.as_deref().map(super::load_scenario).transpose()?;
     let rejected = RejectedSeeds::default();
     let run_one = |seed| match &scenario {
         Some(scenario) => {
             let rejections = Rejections::default();
             let outcome = scenario::run(scenario, seed, vec![Box::new(rejections.clone())]);
             rejected.add(seed, rejections.lines());
-            Result::of(seed, None, &outcome)
+            SeedResult::of(seed, None, &outcome)
         }
         None => {
             let plan = arguments.plans.plan(seed);
-            Result::of(seed, Some(&plan), &trial::run(&plan, Vec::new()))
+            SeedResult::of(seed, Some(&plan), &trial::run(&plan, Vec::new()))
         }
     };
+
     let seeds =
         arguments.shard.map_or_else(|| arguments.seeds.0.clone(), |shard| shard.of(&arguments.seeds.0));
     let bar = progress(seeds.end - seeds.start);
     let (next, stop) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
-    let mut total = Total::default();
+    let mut total = SweepSummary::default();
+
     thread::scope(|scope| {
         let (sender, receiver) = mpsc::channel();
         for _ in 0..arguments.jobs.count() {
@@ -89,6 +91,8 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::
                 }
             });
         }
+
+        // The receiver ends only when all senders are dropped.
         drop(sender);
         for result in InOrder::new(seeds.start, receiver) {
             bar.inc(1);
@@ -96,7 +100,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::
                 writeln!(out, "{}", result.line)?;
             }
             total.add(&result);
-            if arguments.is_enough(total.violations.len()) {
+            if arguments.reached_failure_limit(total.violations.len()) {
                 stop.store(true, Ordering::Relaxed);
                 break;
             }
@@ -108,9 +112,10 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::
 
     let rerun = Rerun { scenario: arguments.scenario.clone(), plans: arguments.plans };
     total.print(arguments.json, &rerun, out)?;
-    if !arguments.json && arguments.is_enough(total.violations.len()) {
+    if !arguments.json && arguments.reached_failure_limit(total.violations.len()) {
         writeln!(out, "stopped after {} failing seeds", total.violations.len())?;
     }
+
     let gaps = total.reach.gaps();
     if arguments.require_coverage && !gaps.is_empty() {
         if !arguments.json {
@@ -121,7 +126,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::
     Ok(total.exit())
 }
 
-/// How a seed of a sweep is run again.
+/// Builds the command that reproduces one seed of a sweep.
 struct Rerun {
     scenario: Option<PathBuf>,
     plans: Generator,
@@ -131,13 +136,13 @@ impl Rerun {
     fn command(&self, seed: u64) -> String {
         match &self.scenario {
             Some(path) => format!("bruit-sim run {} --seed {seed}", path.display()),
-            None => format!("bruit-sim replay {seed}{}", crate::option(self.plans)),
+            None => format!("bruit-sim replay {seed}{}", crate::plans_option(self.plans)),
         }
     }
 }
 
 impl Arguments {
-    const fn is_enough(&self, failed: usize) -> bool {
+    const fn reached_failure_limit(&self, failed: usize) -> bool {
         self.failures > 0 && failed >= self.failures
     }
 }
@@ -150,26 +155,26 @@ fn progress(len: u64) -> ProgressBar {
 /// An iterator over the results in the order of the seeds.
 struct InOrder {
     next: u64,
-    early: Vec<Result>,
-    receiver: mpsc::Receiver<Result>,
+    buffered: Vec<SeedResult>,
+    receiver: mpsc::Receiver<SeedResult>,
 }
 
 impl InOrder {
-    const fn new(next: u64, receiver: mpsc::Receiver<Result>) -> Self {
-        Self { next, early: Vec::new(), receiver }
+    const fn new(next: u64, receiver: mpsc::Receiver<SeedResult>) -> Self {
+        Self { next, buffered: Vec::new(), receiver }
     }
 }
 
 impl Iterator for InOrder {
-    type Item = Result;
+    type Item = SeedResult;
 
-    fn next(&mut self) -> Option<Result> {
+    fn next(&mut self) -> Option<SeedResult> {
         loop {
-            if let Some(position) = self.early.iter().position(|result| result.seed == self.next) {
+            if let Some(position) = self.buffered.iter().position(|result| result.seed == self.next) {
                 self.next += 1;
-                return Some(self.early.swap_remove(position));
+                return Some(self.buffered.swap_remove(position));
             }
-            self.early.push(self.receiver.recv().ok()?);
+            self.buffered.push(self.receiver.recv().ok()?);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The tour: one cluster goes through several faults, under all checks.
 
 mod screen;
-mod story;
-mod witness;
+mod steps;
+mod recorder;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -12,10 +12,10 @@ use bruit_sim::checks;
 use bruit_sim::faults::trial::hash_text;
 use bruit_sim::report::Views;
 
-use super::canvas::Canvas;
+use super::output::OutputFile;
 use super::{Exit, Failure};
 use screen::{BAD, GOOD, paragraph};
-use story::{NODES, Story};
+use steps::{NODES, Tour};
 
 #[derive(Debug, clap::Args)]
 #[group(id = "tour")]
@@ -33,40 +33,44 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, Failure> {
     let Arguments { seed, svg, checks } = arguments;
-    let canvas = svg.as_deref().map(Canvas::open).transpose()?;
+    let svg_file = svg.as_deref().map(OutputFile::open).transpose()?;
     let views = Views::default();
-    let mut story = Story::new(*seed, views.clone());
-    let about = format!(
+    let mut tour = Tour::new(*seed, views.clone());
+
+    let intro = format!(
         "A cluster of {NODES} members runs in this process, in virtual time. Links have a delay of 1 \
          to 10 ms and lose 5 % of all datagrams. The last column shows how many members each member \
          considers alive."
     );
-    paragraph(out, &about)?;
+    paragraph(out, &intro)?;
     writeln!(out)?;
     screen::heading(out)?;
-    let violation = story.run(out)?;
-    if let Some(canvas) = canvas {
+
+    let violation = tour.run(out)?;
+    if let Some(svg_file) = svg_file {
         let title = "A network partition splits the cluster, which recovers when it heals.";
-        canvas.fill(&views.picture(title, &format!("bruit-sim, seed {seed}"), story.sim().now()))?;
+        svg_file.write(&views.picture(title, &format!("bruit-sim, seed {seed}"), tour.sim().now()))?;
     }
+
     writeln!(out)?;
-    verdict(violation.as_ref(), out)?;
+    print_verdict(violation.as_ref(), out)?;
     if *checks {
         list_checks(violation.as_ref(), out)?;
     }
+
     writeln!(out)?;
-    summary(&story, *seed, out)?;
+    print_summary(&tour, *seed, out)?;
     writeln!(out)?;
     if let Some(path) = svg {
         paragraph(out, &format!("The image was written to {}.", path.display()))?;
         writeln!(out)?;
     }
-    next(*seed, out)?;
-    Ok(if violation.is_some() { Exit::Violated } else { Exit::Held })
+    print_next_steps(*seed, out)?;
+    Ok(if violation.is_some() { Exit::Violated } else { Exit::Passed })
 }
 
 /// Prints one line for all checks, and the violation if there is one.
-fn verdict(violation: Option<&Violation>, out: &mut impl Write) -> io::Result<()> {
+fn print_verdict(violation: Option<&Violation>, out: &mut impl Write) -> io::Result<()> {
     let count = checks::promises().len();
     let Some(violation) = violation else {
         return writeln!(out, "{GOOD}✓{GOOD:#} {count} checks ran at every step, and all passed.");
@@ -80,11 +84,13 @@ fn list_checks(violation: Option<&Violation>, out: &mut impl Write) -> io::Resul
     let promises: Vec<(&str, &str)> = checks::promises().collect();
     let (left, right) = promises.split_at(promises.len().div_ceil(2));
     let width = left.iter().map(|(_, promise)| promise.chars().count()).max().unwrap_or(0);
+
     let mark = |id: &str| {
         let failed = violation.is_some_and(|violation| violation.check == id);
         let (style, mark) = if failed { (BAD, "✗") } else { (GOOD, "✓") };
         format!("{style}{mark}{style:#}")
     };
+
     for (row, (id, promise)) in left.iter().enumerate() {
         match right.get(row) {
             Some((other, second)) => {
@@ -96,8 +102,8 @@ fn list_checks(violation: Option<&Violation>, out: &mut impl Write) -> io::Resul
     Ok(())
 }
 
-fn summary(story: &Story, seed: u64, out: &mut impl Write) -> io::Result<()> {
-    let (sim, counters) = (story.sim(), story.sim().cluster().counters());
+fn print_summary(tour: &Tour, seed: u64, out: &mut impl Write) -> io::Result<()> {
+    let (sim, counters) = (tour.sim(), tour.sim().cluster().counters());
     let seconds = (sim.now().as_millis() / 1_000).max(1);
     let rate = counters.sent_bytes / u64::from(NODES) / seconds;
     let text = format!(
@@ -107,20 +113,21 @@ fn summary(story: &Story, seed: u64, out: &mut impl Write) -> io::Result<()> {
         counters.sent,
     );
     paragraph(out, &text)?;
+
     let hash = hash_text(sim.trace_hash());
     paragraph(out, &format!("Seed {seed} reproduces this run on any machine. Its trace hash is {hash}."))
 }
 
-fn next(seed: u64, out: &mut impl Write) -> io::Result<()> {
+fn print_next_steps(seed: u64, out: &mut impl Write) -> io::Result<()> {
     let another = format!("--seed {}", seed.wrapping_add(1));
     writeln!(out, "Try next:")?;
-    for (command, what) in [
+    for (command, description) in [
         (another.as_str(), "a different run"),
         ("--checks", "the list of checks"),
         ("--svg cut.svg", "this run as an image"),
         ("run partition-heals", "a three-way partition"),
     ] {
-        writeln!(out, "  cargo run --bin bruit-sim -- {command:<21} {what}")?;
+        writeln!(out, "  cargo run --bin bruit-sim -- {command:<21} {description}")?;
     }
     writeln!(out, "  cargo run --release --bin bruit-sim -- sweep       random faults, optimised")?;
     writeln!(out, "  open docs/playground.html in a browser             inject faults by hand")
@@ -131,12 +138,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_violation_marks_its_check_and_fits_the_terminal() {
+    fn violation_output_marks_failed_check_and_fits_terminal() {
         let text = "a reason of many words ".repeat(10);
         let violation = Violation::new("CM7", bruit_core::Time::ZERO, text);
         let mut out = anstream::StripStream::new(Vec::new());
-        verdict(Some(&violation), &mut out).expect("memory takes everything");
-        list_checks(Some(&violation), &mut out).expect("memory takes everything");
+        print_verdict(Some(&violation), &mut out).expect("writing to a Vec cannot fail");
+        list_checks(Some(&violation), &mut out).expect("writing to a Vec cannot fail");
+
         let out = String::from_utf8(out.into_inner()).expect("it is text");
         assert!(out.contains("✗ connected members agree") && out.matches('✗').count() == 2, "{out}");
         assert!(out.contains("VIOLATION CM7 at 0.000s"), "{out}");

@@ -33,8 +33,8 @@ impl Builder {
         }
     }
 
-    /// Draws a round trip and the duration of a write; zero leaves one unchanged. In most plans, two round
-    /// trips and one write take under half a lease. The others are checked for safety and recovery only.
+    /// Picks a round-trip time and a disk write time; zero means no change. In most plans, two round trips
+    /// and one write take less than half a lease. The other plans are checked only for safety and recovery.
     fn delays(&mut self) -> (Duration, Duration) {
         let lease = self.lease();
         let total = if self.random.chance(800_000) {
@@ -94,7 +94,7 @@ impl Builder {
             self.plan.safety += lease * 3;
         }
 
-        // The phase must outlast the bound of CE10, or an election that never ends would pass.
+        // The phase must exceed the bound of check CE10, or an election that never completes would pass.
         let lasts = self.duration(lease, lease * 6);
         self.stop_leader(lasts);
         self.plan.safety += lease * 8;

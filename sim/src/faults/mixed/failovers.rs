@@ -11,7 +11,7 @@ use crate::kernel::{LeaderFault, Memory, Op};
 use crate::network::{Gray, InFlight, Partition};
 
 impl Builder {
-    /// Half of the locks have the default TTL, and the others any TTL that is allowed.
+    /// Picks the default TTL half of the time, and otherwise a random valid TTL.
     pub(super) fn ttl(&mut self) -> Option<Duration> {
         let (shortest, longest) = (self.config.membership.probe_timeout * 4, self.config.election.lock_ttl());
         let longest = if self.random.chance(500_000) { self.lease() } else { longest };
@@ -29,6 +29,7 @@ impl Builder {
         if self.random.chance(600_000) {
             self.shards(has_faults);
         }
+
         if !has_faults {
             return self.quiet_hand_over();
         }
@@ -66,7 +67,7 @@ impl Builder {
         json!(format!("{}ms", self.duration(shortest, longest).as_millis()))
     }
 
-    /// Lets each fault that targets the leader wait for one, as long as the fault still ends before the
+    /// Makes each leader fault wait until a leader exists, provided that the fault still ends before the
     /// phases that are appended later.
     pub(super) fn await_leaders(&mut self) {
         let has_rejoins = self.plan.kinds.contains(&Kind::Rejoins);
@@ -90,6 +91,7 @@ impl Builder {
         let (count, ttl) = (1 << self.number(1, 6), self.ttl());
         let count = count - u16::from(self.random.chance(500_000));
         self.act(Duration::ZERO, Op::OpenShards { name: "work".to_owned(), count, min_members: 1, ttl });
+
         for change in 0..if has_faults { self.number(0, 6) } else { 2 } {
             let at = if has_faults {
                 self.duration(Duration::ZERO, self.plan.safety - Duration::from_millis(1))
@@ -102,11 +104,12 @@ impl Builder {
         }
     }
 
-    /// The leader of a settled cluster resigns, and a member requests a lock that nobody has used (check CE9).
+    /// Makes the leader of a stable cluster resign, and then requests a previously unused lock (check CE9).
     fn quiet_hand_over(&mut self) {
         let at = self.plan.safety.max(self.lease() * 10);
         let lasts = self.lease() + Duration::from_secs(2);
         self.act(at, Op::HandOver { leaves: false, lasts });
+
         let (node, after) =
             (self.node(), self.duration(Duration::from_millis(1), Duration::from_millis(500)));
         let op = self.toggle(node, "unused");
@@ -114,13 +117,14 @@ impl Builder {
         self.plan.safety = at + lasts + Duration::from_secs(1);
     }
 
-    /// Extends the safety phase by several changes of the leader within one reservation. Meanwhile a holder is
-    /// isolated, so it claims its lock from no successor, and other members want that lock.
+    /// Appends several failovers within one reservation period. Meanwhile a lock holder is isolated, so it
+    /// cannot claim its lock from any successor, while other members request that lock.
     fn failovers(&mut self) {
         let lease = self.lease();
         // The leader must have had the time to publish a summary.
         let start = self.plan.safety + lease * 6;
         self.lock_ring("held", start - lease);
+
         let holder = Index(self.plan.nodes.min(7) - 1);
         let isolated = self.duration(lease * 2, lease * 5);
         let cut = Partition::Isolate {
@@ -130,6 +134,7 @@ impl Builder {
             let lasts = Some(isolated);
             self.act(start, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
         }
+
         let mut at = start;
         for _ in 0..self.number(2, 5) {
             at += self.duration(Duration::from_millis(1), lease * 5 / 4);
@@ -142,6 +147,7 @@ impl Builder {
     fn disturb_voters(&mut self, at: Duration) {
         let (lease, node) = (self.lease(), Index(self.number(0, self.plan.nodes.min(5) - 1)));
         let lasts = self.duration(Duration::from_millis(200), lease * 3 / 2);
+
         match self.random.below(10) {
             0..2 => self.act(at, Op::HandOver { leaves: false, lasts }),
             2..5 => self.act(at, Op::HandOver { leaves: true, lasts }),

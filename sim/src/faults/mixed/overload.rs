@@ -1,15 +1,16 @@
-//! The overload of a mixed plan: a thin link, a slow member, or a burst of data through a thin link.
+//! Overload in mixed plans: a low-bandwidth link, a slow member, or a burst through a low-bandwidth link.
 
 use core::time::Duration;
 
-use super::{Builder, LOAD_KEYS, QUIET};
+use super::{Builder, LOAD_KEYS, WARM_UP};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
 impl Builder {
     /// Limits one member in about a fifth of the plans. The length of the run is unchanged.
     ///
-    /// This step must come last: it switches to its own random stream, so that it changes no other draw.
+    /// This step must come last. It switches to a separate random stream, to keep the rest of the plan
+    /// unchanged.
     pub(super) fn overload(&mut self) {
         self.random = Random::of(self.plan.seed, Purpose::Mixed, 2);
         if !self.random.chance(200_000) {
@@ -18,14 +19,14 @@ impl Builder {
 
         let node = self.node();
         let latest = self.plan.safety - Duration::from_millis(10);
-        let start = self.duration(QUIET, self.plan.safety / 2);
+        let start = self.duration(WARM_UP, self.plan.safety / 2);
         let end = latest.min(start + self.duration(Duration::from_secs(3), Duration::from_secs(15)));
 
         match self.random.below(3) {
             0 => self.slow_member(node, start, end),
-            1 => self.thin_link(node, start, end),
+            1 => self.limit_bandwidth(node, start, end),
             _ => {
-                self.thin_link(node, start, end);
+                self.limit_bandwidth(node, start, end);
                 self.burst(node, (start * 3 + end) / 4);
             }
         }
@@ -38,14 +39,14 @@ impl Builder {
     }
 
     /// The rates are low, so that little traffic, and thus little CPU time, overloads the link.
-    fn thin_link(&mut self, node: Index, start: Duration, end: Duration) {
+    fn limit_bandwidth(&mut self, node: Index, start: Duration, end: Duration) {
         let kbit = 64 << self.number(0, 3);
         let queue_bytes = 2_048 << self.number(0, 3);
         self.act(start, Op::LinkRate { node, kbit, queue_bytes });
         self.act(end, Op::LinkRate { node, kbit: 0, queue_bytes });
     }
 
-    /// Makes the limited member or a random one submit many broadcasts and KV writes at once.
+    /// Makes the limited member or a random member submit a burst of broadcasts and KV writes.
     fn burst(&mut self, limited: Index, at: Duration) {
         let node = if self.random.chance(500_000) { limited } else { self.node() };
         let count = self.number(20, 60);

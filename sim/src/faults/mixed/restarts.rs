@@ -60,8 +60,8 @@ impl Builder {
         }
     }
 
-    /// Makes the leader miss a leave and a join, and then isolates the member. The news of the leave can then
-    /// reach the leader after a newer grant, which the member cannot renew.
+    /// Makes the leader miss a leave and a join, and then isolates the member. Gossip about the leave can
+    /// then reach the leader after a newer grant, which the member cannot renew.
     fn hide_rejoin(&mut self, node: Index, leave: Duration, join: Duration) {
         let at = leave - Duration::from_millis(1);
         self.act(at, Op::Leader { fault: LeaderFault::Isolate, lasts: join - at });

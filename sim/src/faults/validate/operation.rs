@@ -24,7 +24,7 @@ const BATCH_KEYS_MAX: usize = WRITE_BYTES_MAX / 32;
 const NAMED_VOTERS_MAX: usize = ROSTER_BYTES_MAX / 16;
 /// A run starts with four encryption keys.
 const KEY_NUMBER_MAX: usize = 3;
-/// The drift of a clock that stands still.
+/// The drift of a stopped clock.
 const DRIFT_PPM_MIN: i32 = -1_000_000;
 
 /// Checks the limits that hold with any settings. The caller checks nested operations.

@@ -3,21 +3,21 @@
 
 use core::time::Duration;
 
-use super::{Then, Wide};
+use super::{FollowUp, WideBuilder};
 use crate::base::{Index, Purpose, Random};
 use crate::faults::Kind;
 use crate::kernel::Op;
 use crate::network::{InFlight, Partition};
 
 /// The number of the random stream for the kinds of fault.
-const KINDS: u64 = 30;
+const KINDS_STREAM: u64 = 30;
 
-/// The start of a process that is told of other members, and of no address.
-const LATE: Op = Op::Spawn { count: 1, through: None, seeds: 0 };
+/// Spawns a process that expects other members but has no seed address.
+const SPAWN_WITHOUT_SEEDS: Op = Op::Spawn { count: 1, through: None, seeds: 0 };
 
-/// Draws the kinds of a plan: one or two.
+/// Picks one or two kinds of store fault.
 pub(super) fn kinds(seed: u64) -> Vec<Kind> {
-    let mut random = Random::of(seed, Purpose::Wide, KINDS);
+    let mut random = Random::of(seed, Purpose::Wide, KINDS_STREAM);
     let mut kinds = vec![
         Kind::STORE[random.position(Kind::STORE.len())],
         Kind::STORE[random.position(Kind::STORE.len())],
@@ -27,31 +27,33 @@ pub(super) fn kinds(seed: u64) -> Vec<Kind> {
     kinds
 }
 
-impl Wide {
-    /// Processes start, and are told an address of a member only later. Until then one writes its defaults.
-    pub(super) fn late_names(&mut self) {
+impl WideBuilder {
+    /// Spawns processes that learn a member's address only later, and write a default value around that time.
+    pub(super) fn delayed_seeds(&mut self) {
         for _ in 0..self.number(1, 3) {
-            let Some((member, at)) = self.drawing.idle(Duration::from_secs(4)) else { continue };
-            self.birth(at, LATE, Then::Meet(member));
+            let Some((member, at)) = self.builder.reserve_any(Duration::from_secs(4)) else { continue };
+            self.spawn(at, SPAWN_WITHOUT_SEEDS, FollowUp::IntroduceLate(member));
         }
     }
 
     /// Members write a key and crash permanently, less than a second after other hosts have disappeared.
     pub(super) fn last_writes(&mut self) {
         for _ in 0..self.number(1, 2) {
-            let Some((writer, at)) = self.victim(Duration::from_secs(6)) else { continue };
+            let Some((writer, at)) = self.reserve_victim(Duration::from_secs(6)) else { continue };
             let (write, lasts) = (at + self.millis(0, 1_000), self.millis(2_000, 9_000));
-            let mut gone: Vec<Index> = self.drawing.some();
+
+            let mut gone: Vec<Index> = self.builder.random_group();
             gone.retain(|node| *node != writer);
             gone.truncate(self.plan.nodes as usize / 2);
             let cut = Partition::Isolate { nodes: gone };
             let (in_flight, lasts) = (InFlight::Drop, Some(lasts));
             self.act(at, Op::Cut { cut, in_flight, flap: None, lasts, gray: None });
+
             let key = self.number(0, 9);
             self.act(write, Op::Kv { node: writer, key, count: 1, bytes: 40, ttl: None, if_absent: false });
             let crash = write + self.millis(1, 60);
             self.act(crash, Op::Crash { node: writer });
-            self.drawing.stay_down.push(writer);
+            self.builder.stay_down.push(writer);
         }
     }
 }

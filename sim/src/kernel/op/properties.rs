@@ -1,4 +1,4 @@
-//! What plans and the shrinker need to know about each operation: its nesting and its timing.
+//! The properties of operations that plans and the shrinker use, such as nesting and timing.
 
 use core::time::Duration;
 
@@ -38,13 +38,13 @@ impl Op {
         }
     }
 
-    /// The datagrams that the operation names as lost; `None` if it is another operation.
+    /// Returns the datagrams of an [`Op::Lose`], or `None` for any other operation.
     pub(crate) fn lost(&self) -> Option<&[Lost]> {
         if let Self::Lose { datagrams } = self { Some(datagrams) } else { None }
     }
 
-    /// Whether the operation decides how a process starts, so that at time zero it comes before the first
-    /// start.
+    /// Returns whether the operation affects how processes start. At time zero, such an operation is applied
+    /// before the first spawn.
     pub(crate) const fn is_for_starts(&self) -> bool {
         matches!(
             self,

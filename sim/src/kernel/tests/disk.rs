@@ -1,4 +1,4 @@
-//! Writes to the disk of a process.
+//! Tests of simulated disk writes.
 
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::checks::Checks;
 use crate::kernel::{Release, Sim, Violation};
 
 #[test]
-fn a_write_that_becomes_durable_during_a_pause_is_confirmed_when_it_ends() {
+fn write_completed_during_pause_is_confirmed_on_resume() {
     let mut config = Config::lan("disk");
     config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
     let mut sim = Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("it is valid"));
@@ -19,17 +19,19 @@ fn a_write_that_becomes_durable_during_a_pause_is_confirmed_when_it_ends() {
     sim.spawn_many(2).expect("no check objects");
     let second = Duration::from_secs(1);
     sim.run_for(second).expect("no check objects");
+
     sim.broadcast(Index(0), 100).expect("no check objects");
     sim.pause(Index(0)).expect("no check objects");
-    sim.run_for(second).expect("a paused process is not told of the write");
+    sim.run_for(second).expect("a paused process is not notified of the write");
     let history = |sim: &Sim<Node>| sim.cluster().node(Index(0)).map(|node| node.recent_all().count());
-    assert_eq!(history(&sim), Some(0), "it is not delivered before it is durable");
+    assert_eq!(history(&sim), Some(0), "delivery waits for the write");
+
     sim.resume(Index(0), Release::InboxFirst).expect("no check objects");
     assert_eq!(history(&sim), Some(1));
 }
 
 #[test]
-fn a_slow_disk_delays_only_its_own_process_until_it_recovers() -> Result<(), Violation> {
+fn slow_disk_delays_only_its_own_process() -> Result<(), Violation> {
     let mut config = Config::lan("disk");
     config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
     let mut sim = Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("it is valid"));

@@ -1,5 +1,4 @@
-//! Ids and addresses that get another process: clones with wrong clocks, snapshots, copies, and addresses of crashed
-//! processes.
+//! Tests of duplicates, snapshots, wall clocks and address reuse.
 
 use core::time::Duration;
 
@@ -9,11 +8,11 @@ use crate::base::Index;
 use crate::kernel::{Memory, Op, Sim, Violation};
 use crate::process::{Epochs, WallClock};
 
-type Checked = Result<(), Violation>;
+type TestResult = Result<(), Violation>;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A cluster of four nodes that have met.
+/// Returns a converged cluster of four nodes.
 fn cluster(epochs: Epochs) -> Result<Sim<Node>, Violation> {
     let config = Config::lan("identity");
     let mut sim = Sim::new(3, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("valid"));
@@ -28,13 +27,15 @@ fn node(sim: &Sim<Node>, index: u32) -> &Node {
 }
 
 #[test]
-fn a_snapshot_goes_on_from_what_the_process_was() -> Checked {
+fn restart_from_snapshot_restores_saved_state() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     let n3 = Index(2);
     sim.apply(Op::Save { node: n3 })?;
     let (boot, saved) = (node(&sim, 2).boot(), node(&sim, 2).incarnation());
+
     sim.apply(Op::SetMeta { node: n3, bytes: 30 })?;
-    assert!(node(&sim, 2).incarnation() > saved, "the original goes on");
+    assert!(node(&sim, 2).incarnation() > saved, "the state changed after the snapshot");
+
     sim.crash(n3)?;
     sim.restart(n3, Memory::Snapshot)?;
     assert_eq!((node(&sim, 2).boot(), node(&sim, 2).incarnation()), (boot, saved));
@@ -44,7 +45,7 @@ fn a_snapshot_goes_on_from_what_the_process_was() -> Checked {
 }
 
 #[test]
-fn a_process_without_a_snapshot_stays_crashed() -> Checked {
+fn restart_without_snapshot_leaves_process_crashed() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     sim.crash(Index(2))?;
     sim.restart(Index(2), Memory::Snapshot)?;
@@ -54,7 +55,7 @@ fn a_process_without_a_snapshot_stays_crashed() -> Checked {
 }
 
 #[test]
-fn a_copy_runs_beside_the_original_at_an_address_that_it_is_told() -> Checked {
+fn copy_has_same_identity_and_new_address() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     sim.apply(Op::Save { node: Index(1) })?;
     sim.apply(Op::Copy { node: Index(1) })?;
@@ -67,12 +68,13 @@ fn a_copy_runs_beside_the_original_at_an_address_that_it_is_told() -> Checked {
 }
 
 #[test]
-fn a_copy_of_a_process_that_has_restarted_keeps_what_it_writes() -> Checked {
+fn copy_of_restarted_process_persists_its_writes() -> TestResult {
     let mut config = Config::lan("identity");
     config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
     let mut sim = Sim::new(3, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("valid"));
     sim.spawn_many(4)?;
     sim.run_for(5 * SECOND)?;
+
     let [n1, n2, copy] = [Index(0), Index(1), Index(4)];
     sim.crash(n2)?;
     sim.restart(n2, Memory::Disk)?;
@@ -80,20 +82,22 @@ fn a_copy_of_a_process_that_has_restarted_keeps_what_it_writes() -> Checked {
     let broadcast = |sim: &mut Sim<Node>| sim.command(n1, Command::Broadcast(Broadcast::new("t", b"x")));
     broadcast(&mut sim)?;
     sim.run_for(SECOND)?;
+
     sim.apply(Op::Save { node: n2 })?;
     sim.apply(Op::Copy { node: n2 })?;
     sim.run_for(5 * SECOND)?;
     broadcast(&mut sim)?;
     sim.run_for(SECOND)?;
+
     sim.crash(copy)?;
     sim.restart(copy, Memory::Disk)?;
-    let of_n1 = node(&sim, 4).marks().find(|mark| mark.origin == sim.cluster().id(n1));
-    assert_eq!(of_n1.expect("it has received two messages").contiguous, 2);
+    let mark_of_n1 = node(&sim, 4).marks().find(|mark| mark.origin == sim.cluster().id(n1));
+    assert_eq!(mark_of_n1.expect("the copy has received two messages").contiguous, 2);
     Ok(())
 }
 
 #[test]
-fn a_new_process_at_the_address_of_a_crashed_one_has_another_id() -> Checked {
+fn only_addresses_of_crashed_processes_are_reused() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     let addr = sim.cluster().addr(Index(3));
     sim.crash(Index(3))?;
@@ -101,6 +105,7 @@ fn a_new_process_at_the_address_of_a_crashed_one_has_another_id() -> Checked {
     assert_eq!(node(&sim, 4).addr(), addr);
     assert_ne!(node(&sim, 4).id(), sim.cluster().id(Index(3)));
     assert_ne!(sim.cluster().addr(Index(3)), addr);
+
     sim.crash(Index(0))?;
     sim.apply(Op::TakeOver { node: Index(1), former: Index(0) })?;
     sim.apply(Op::TakeOver { node: Index(1), former: Index(2) })?;
@@ -109,31 +114,35 @@ fn a_new_process_at_the_address_of_a_crashed_one_has_another_id() -> Checked {
 }
 
 #[test]
-fn the_wall_clock_decides_the_epoch_of_the_next_boot() -> Checked {
+fn wall_clock_determines_epoch_of_next_boot() -> TestResult {
     let mut sim = cluster(Epochs::Clock)?;
     let hour = Duration::from_secs(3_600);
     let epoch = |sim: &Sim<Node>, index| node(sim, index).incarnation().epoch;
     let first = epoch(&sim, 3);
+
     sim.set_wall_clock(Index(3), WallClock::Ahead(hour))?;
-    assert_eq!(epoch(&sim, 3), first, "a running process does not look at the clock");
+    assert_eq!(epoch(&sim, 3), first, "the epoch changes only at a restart");
+
     sim.crash(Index(3))?;
     sim.restart(Index(3), Memory::Amnesia)?;
-    // Each boot begins less than 2²⁰ above its clock.
-    let passed = epoch(&sim, 3) - first;
-    assert!(passed.abs_diff(3_605_000_000_000) < 1 << 20, "five seconds later, an hour ahead: {passed}");
-    let twin = sim.clone_with_clock(Index(3), WallClock::Behind(hour))?;
-    assert!(epoch(&sim, twin.0) < first);
-    let twin = sim.clone_with_clock(Index(3), WallClock::Year1970)?;
-    assert!(epoch(&sim, twin.0) < 1_000_000_000_000);
+    // A node adds a random offset below 2²⁰ to its epoch.
+    let increase = epoch(&sim, 3) - first;
+    assert!(increase.abs_diff(3_605_000_000_000) < 1 << 20, "five seconds later, an hour ahead: {increase}");
+
+    let duplicate = sim.clone_with_clock(Index(3), WallClock::Behind(hour))?;
+    assert!(epoch(&sim, duplicate.0) < first);
+    let duplicate = sim.clone_with_clock(Index(3), WallClock::Year1970)?;
+    assert!(epoch(&sim, duplicate.0) < 1_000_000_000_000);
     Ok(())
 }
 
 #[test]
-fn a_member_leaves_and_joins_again_in_one_process() -> Checked {
+fn member_rejoins_without_restart() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     sim.apply(Op::Leave { node: Index(2), within: SECOND })?;
     sim.run_for(2 * SECOND)?;
     assert_eq!(node(&sim, 2).phase(), Phase::Left);
+
     sim.apply(Op::Join { node: Index(2) })?;
     sim.run_for(3 * SECOND)?;
     assert!(sim.cluster().all_know_all());
@@ -142,14 +151,16 @@ fn a_member_leaves_and_joins_again_in_one_process() -> Checked {
 }
 
 #[test]
-fn a_removed_member_stops_and_an_unknown_one_is_not_counted() -> Checked {
+fn remove_peer_stops_member_and_ignores_unknown_id() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     sim.apply(Op::RemovePeer { node: Index(0), peer: Index(3) })?;
     sim.run_for(SECOND)?;
     assert_eq!(node(&sim, 3).phase(), Phase::Ended);
+
     sim.apply(Op::Spawn { count: 1, through: Some(Index(4)), seeds: 1 })?;
     sim.apply(Op::RemovePeer { node: Index(0), peer: Index(4) })?;
     assert_eq!(sim.applied().peers_removed, 1);
+
     sim.command(Index(4), Command::AddPeer(sim.cluster().addr(Index(0))))?;
     sim.run_for(3 * SECOND)?;
     assert_eq!(node(&sim, 4).member_count(), 4);

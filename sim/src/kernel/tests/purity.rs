@@ -1,4 +1,4 @@
-//! CS6: a clone of a node handles a sample of the events as well, and must do the same.
+//! Tests of check CS6: a clone of a node handles a sample of its events, and must behave identically.
 
 use core::time::Duration;
 
@@ -8,30 +8,30 @@ use crate::base::Index;
 use crate::kernel::Sim;
 use crate::process::is_same;
 
-fn two() -> Sim<Node> {
+fn two_nodes() -> Sim<Node> {
     let mut sim =
         Sim::new(1, |boot| Node::new(boot, Config::lan("purity"), Time::ZERO).expect("a preset is valid"));
     sim.check_purity(1);
-    sim.spawn_many(2).expect("CS6 does not object");
+    sim.spawn_many(2).expect("CS6 passes");
     sim
 }
 
 #[test]
-fn nodes_that_do_the_same_are_fine() {
-    two().run_for(Duration::from_secs(10)).expect("CS6 does not object");
+fn deterministic_nodes_pass() {
+    two_nodes().run_for(Duration::from_secs(10)).expect("CS6 passes");
 }
 
 #[test]
-fn a_clone_that_does_something_else_is_found() {
-    let mut sim = two();
+fn diverging_clone_is_detected() {
+    let mut sim = two_nodes();
     sim.engine.impure = true;
-    let violation = sim.run_for(Duration::from_secs(10)).expect_err("CS6 objects");
+    let violation = sim.run_for(Duration::from_secs(10)).expect_err("CS6 fails");
     assert_eq!(violation.check, "CS6");
 }
 
 #[test]
-fn another_state_and_another_action_are_found() {
-    let sim = two();
+fn comparison_covers_state_and_actions() {
+    let sim = two_nodes();
     let node = sim.cluster().node(Index(0)).expect("it runs");
     let (mut other, mut out) = (node.clone(), Outbox::new());
     assert!(is_same((node, &Outbox::new()), (&other, &Outbox::new())));

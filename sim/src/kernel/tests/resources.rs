@@ -1,4 +1,5 @@
-//! Thin links and slow processes. Each toy sends 100 datagrams of 92 bytes per second to the first toy.
+//! Tests of bandwidth limits and slow processes. Each toy process sends 100 datagrams of 92 bytes per second
+//! to the first.
 
 use core::time::Duration;
 
@@ -11,14 +12,14 @@ fn receiver(sim: &Sim<Toy>) -> &Toy {
 }
 
 #[test]
-fn a_link_carries_its_rate_in_each_direction_and_drops_the_rest() -> Result<(), Violation> {
+fn link_drops_traffic_above_its_rate_in_each_direction() -> Result<(), Violation> {
     for limited in [0, 1] {
         let mut sim = toys(1, 2, 1);
         sim.set_link_rate(Index(limited), 37, 500)?;
         run(&mut sim, 2);
 
-        let heard = receiver(&sim).heard.iter();
-        let passed = heard.filter(|(from, ..)| limited == 0 || *from == address(1)).count();
+        let received = receiver(&sim).received.iter();
+        let passed = received.filter(|(from, ..)| limited == 0 || *from == address(1)).count();
         assert!((95..=100).contains(&passed), "{passed}");
         assert!(sim.applied().queue_drops > 80);
         assert_eq!(sim.applied().lost, 0);
@@ -28,14 +29,14 @@ fn a_link_carries_its_rate_in_each_direction_and_drops_the_rest() -> Result<(), 
 }
 
 #[test]
-fn a_slow_process_overflows_its_inbox_but_still_ticks_and_recovers() -> Result<(), Violation> {
+fn slow_process_overflows_inbox_but_ticks_and_recovers() -> Result<(), Violation> {
     let mut sim = toys(1, 4, 1);
     sim.set_event_cost(Index(0), 10 * MS)?;
     sim.set_inbox(Index(0), 6_400);
     run(&mut sim, 1);
 
     let ticks = receiver(&sim).ticks.len();
-    let reads = receiver(&sim).heard.len();
+    let reads = receiver(&sim).received.len();
     assert!(ticks > 20 && reads > 20 && ticks + reads <= 101, "{ticks} ticks, {reads} reads");
     assert!(sim.applied().inbox_full > 100);
 

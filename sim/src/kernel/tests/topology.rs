@@ -13,7 +13,7 @@ use crate::process::{Input, Io, Join, Process, Spawn};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Three nodes, of which the last ones start without an address.
+/// Spawns three nodes. The `learners` start without knowing their own address.
 fn members(learners: &[Index]) -> Sim<Node> {
     let config = Config::lan("roads");
     let mut sim = Sim::new(3, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("valid"));
@@ -27,22 +27,22 @@ fn members(learners: &[Index]) -> Sim<Node> {
     sim
 }
 
-fn know_each_other(sim: &mut Sim<Node>) -> bool {
+fn converges(sim: &mut Sim<Node>) -> bool {
     sim.run_until(20 * SECOND, Cluster::all_know_all).expect("no check objects").is_some()
 }
 
 #[test]
-fn a_member_that_starts_without_an_address_learns_it_from_others() {
+fn member_without_address_learns_it_from_peers() {
     let mut sim = members(&[Index(1)]);
-    assert!(know_each_other(&mut sim));
+    assert!(converges(&mut sim));
     let node = sim.cluster().node(Index(1)).expect("it runs");
     assert_eq!(node.addr(), sim.cluster().addr(Index(1)));
 }
 
 #[test]
-fn nobody_tells_a_member_that_its_address_has_slipped() {
+fn silent_address_change_does_not_notify_node() {
     let mut sim = members(&[]);
-    assert!(know_each_other(&mut sim));
+    assert!(converges(&mut sim));
     let before = sim.cluster().addr(Index(2));
     sim.slip(Index(2)).expect("no check objects");
     let node = sim.cluster().node(Index(2)).expect("it runs");
@@ -53,7 +53,7 @@ fn nobody_tells_a_member_that_its_address_has_slipped() {
 }
 
 #[test]
-fn a_member_in_another_network_joins_through_the_address_there() {
+fn member_in_second_network_joins_through_gateway() {
     let mut sim = members(&[]);
     sim.add_faces(&[Index(0)], 4, Family::Ipv6, false).expect("no check objects");
     sim.add_faces(&[Index(3)], 4, Family::Ipv6, true).expect("no check objects");
@@ -66,7 +66,7 @@ fn a_member_in_another_network_joins_through_the_address_there() {
 }
 
 #[test]
-fn a_member_behind_a_translator_joins_at_the_port_that_others_see() {
+fn member_behind_nat_adopts_its_public_address() {
     let mut sim = members(&[]);
     sim.translate(Index(3), Translation::Cone).expect("no check objects");
     sim.spawn(Spawn::new()).expect("no check objects");
@@ -89,17 +89,19 @@ impl Check<Cluster<Node>> for Forged {
 }
 
 #[test]
-fn a_thief_speaks_for_a_member_and_answers_if_it_is_to() {
+fn spoofer_pings_peers_and_optionally_responds() {
     let count = |answers| {
         let mut sim = members(&[]);
-        assert!(know_each_other(&mut sim));
+        assert!(converges(&mut sim));
         let forged = std::rc::Rc::default();
         sim.check(Forged(std::rc::Rc::clone(&forged)));
+
         sim.apply(Op::Thief { node: Index(1), lasts: 5 * SECOND, answers }).expect("no check objects");
         sim.run_for(10 * SECOND).expect("no check objects");
         assert_eq!(sim.applied().forged, u64::from(forged.get()));
         forged.get()
     };
+
     assert_eq!(count(false), 8, "two others are pinged four times");
     assert!(count(true) >= 8);
 }
@@ -121,21 +123,22 @@ impl Process for Listener {
 }
 
 #[test]
-fn a_datagram_that_is_sent_anew_shows_another_port_and_is_answered_there() {
+fn send_anew_uses_new_source_port_that_receives_replies() {
     let mut sim = Sim::new(1, |_| Listener::default());
     sim.add_faces(&[Index(0)], 1, Family::Ipv4, false).expect("no check objects");
     for _ in 0..2 {
         sim.spawn(Spawn::new().join(Join::Never)).expect("no check objects");
     }
-    let mut send = |from: u32, again| {
+
+    let mut send = |from: u32, reuse_port| {
         let to = Index(1 - from);
         let addr = match sim.cluster().process(Index(from)).and_then(|listener| listener.0.last()) {
-            Some(heard) => *heard,
+            Some(source) => *source,
             None => sim.cluster().addr(to),
         };
         let sent = sim.at(Index(from), |_, _, io| {
             if from == 0 {
-                io.send_anew(addr, b"?", again)
+                io.send_anew(addr, b"?", reuse_port)
             } else {
                 io.send(crate::network::BRUIT_PORT, addr, b"!")
             }
@@ -144,6 +147,7 @@ fn a_datagram_that_is_sent_anew_shows_another_port_and_is_answered_there() {
         sim.run_for(SECOND).expect("no check objects");
         sim.cluster().process(to).and_then(|listener| listener.0.last()).map(SocketAddr::port)
     };
+
     assert_eq!(send(0, false), Some(7_570));
     assert_eq!(send(1, false), Some(7_569), "the answer arrives at the new port");
     assert_eq!(send(0, true), Some(7_570));

@@ -1,4 +1,4 @@
-//! Multicast groups, and filters.
+//! Tests of multicast and of message filters.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -36,35 +36,42 @@ fn counters(link: Link) -> Sim<Counter> {
     sim
 }
 
-fn sends(sim: &mut Sim<Counter>, from: u32, times: usize) -> Vec<usize> {
+fn multicast(sim: &mut Sim<Counter>, from: u32, times: usize) -> Vec<usize> {
     let group: SocketAddr = "239.7.5.69:7569".parse().expect("an address");
-    sim.at(Index(from), |_, _, io| (0..times).for_each(|_| io.send(Port(9), group, b"hello")))
-        .expect("no check objects");
+    sim.at(Index(from), |_, _, io| {
+    for _ in 0..times {
+    io.send(Port(9), group, b"hello");
+    }
+    })
+    .expect("no check objects");
+
     sim.run_for(Duration::from_secs(1)).expect("no check objects");
     sim.cluster().indices().map(|index| sim.cluster().process(index).map_or(0, |counter| counter.0)).collect()
 }
 
 #[test]
-fn a_datagram_to_a_group_reaches_all_other_processes() {
+fn multicast_reaches_all_connected_processes() {
     let mut sim = counters(Link::default());
-    assert_eq!(sends(&mut sim, 2, 1), [1, 1, 0, 1, 1]);
+    assert_eq!(multicast(&mut sim, 2, 1), [1, 1, 0, 1, 1]);
     assert_eq!((sim.cluster().counters().sent, sim.cluster().counters().fanned_out), (1, 3));
+
     sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(2)]] }).expect("no check objects");
-    assert_eq!(sends(&mut sim, 2, 1), [2, 1, 0, 1, 1]);
+    assert_eq!(multicast(&mut sim, 2, 1), [2, 1, 0, 1, 1]);
+
     sim.crash(Index(0)).expect("no check objects");
-    sends(&mut sim, 2, 1);
+    multicast(&mut sim, 2, 1);
     assert_eq!(sim.cluster().counters().dropped(DropReason::Crashed), 1);
 }
 
 #[test]
-fn each_copy_to_a_group_is_lost_independently() {
+fn multicast_copies_are_lost_independently() {
     let mut sim = counters(Link::default().with_loss(500_000));
-    let received = sends(&mut sim, 0, 1_000);
+    let received = multicast(&mut sim, 0, 1_000);
     assert!(received[1..].iter().all(|count| (400..600).contains(count)), "{received:?}");
 }
 
 #[test]
-fn a_filter_removes_messages_from_datagrams() {
+fn filter_removes_messages_from_datagrams() {
     let node = |boot| Node::new(boot, Config::lan("filter"), Time::ZERO).expect("valid");
     let mut sim = Sim::new(2, node);
     sim.check(Checks::of_the_simulator());
@@ -73,6 +80,7 @@ fn a_filter_removes_messages_from_datagrams() {
     let joined = sim.run_until(Duration::from_secs(10), Cluster::all_know_all);
     assert_eq!(joined.expect("no check objects"), None, "no address is validated");
     assert!(sim.cluster().counters().dropped(DropReason::Filtered) > 0);
+
     sim.set_filter(None);
     let joined = sim.run_until(Duration::from_secs(10), Cluster::all_know_all);
     assert!(joined.expect("no check objects").is_some());

@@ -1,22 +1,22 @@
-//! The entries of the next four seconds: one unordered list for each slot, in a ring that time goes round.
+//! A timer wheel for the next four seconds, with one unordered linked list per time slot.
 
 use std::collections::BinaryHeap;
 
 use super::Entry;
 
-/// The number of slots: as many as 64 words of 64 bits can mark as used.
+/// The number of slots, which is the capacity of the two-level bitmap.
 const SLOTS: u64 = 64 * 64;
-const END: u32 = u32::MAX;
+const NIL: u32 = u32::MAX;
 
 #[derive(Clone, Debug)]
 pub(super) struct Ring {
-    /// The slot before those that are in the ring.
+    /// The current slot. The wheel holds only later slots.
     present: u64,
     /// The first entry of each slot, as a position in `links`.
-    first: Vec<u32>,
+    heads: Vec<u32>,
     /// The entries of all lists, each with the position of the next one.
     links: Vec<(Entry, u32)>,
-    /// The first unused position of `links`.
+    /// The head of the free list in `links`.
     free: u32,
     /// One bit for each slot that has entries.
     used: [u64; 64],
@@ -28,17 +28,17 @@ impl Default for Ring {
     fn default() -> Self {
         Self {
             present: 0,
-            first: vec![END; 64 * 64],
+            heads: vec![NIL; 64 * 64],
             links: Vec::new(),
-            free: END,
+            free: NIL,
             used: [0; 64],
             used_words: 0,
         }
     }
 }
 
-/// The place of a slot in the ring.
-const fn place(slot: u64) -> usize {
+/// Returns the index of a slot in the wheel.
+const fn wheel_index(slot: u64) -> usize {
     (slot % SLOTS) as usize
 }
 
@@ -47,34 +47,37 @@ impl Ring {
         self.present
     }
 
-    /// Whether a slot after the present one has a place in the ring.
+    /// Returns whether a future slot is within the wheel's range.
     pub(super) const fn reaches(&self, slot: u64) -> bool {
         slot - self.present < SLOTS
     }
 
-    /// Adds an entry of a slot that the ring reaches.
+    /// Adds an entry, whose slot must be within the wheel's range.
     pub(super) fn push(&mut self, entry: Entry) {
-        let place = place(entry.slot());
-        let link = (entry, self.first[place]);
-        self.first[place] = self.free;
+        let index = wheel_index(entry.slot());
+        let link = (entry, self.heads[index]);
+        self.heads[index] = self.free;
         match self.links.get_mut(self.free as usize) {
             Some(unused) => {
                 self.free = unused.1;
                 *unused = link;
             }
             None => {
-                self.first[place] = u32::try_from(self.links.len()).expect("fewer than 2^32 entries");
+                self.heads[index] = u32::try_from(self.links.len()).expect("fewer than 2^32 entries");
                 self.links.push(link);
             }
         }
-        self.used[place / 64] |= 1 << (place % 64);
-        self.used_words |= 1 << (place / 64);
+
+        self.used[index / 64] |= 1 << (index % 64);
+        self.used_words |= 1 << (index / 64);
     }
 
-    /// The first slot after the present one that has entries.
+    /// Returns the next non-empty slot after the current slot.
     pub(super) fn next(&self) -> Option<u64> {
-        let soonest = self.present + 1;
-        let start = place(soonest);
+        let next_slot = self.present + 1;
+        let start = wheel_index(next_slot);
+
+        // Search the rest of this bitmap word, then the later words, and finally wrap around.
         let rest_of_word = self.used[start / 64] & (!0 << (start % 64));
         let found = if rest_of_word != 0 {
             (start / 64, rest_of_word)
@@ -84,25 +87,28 @@ impl Ring {
             let word = words.trailing_zeros() as usize;
             (word, *self.used.get(word)?)
         };
+
         let found = found.0 as u64 * 64 + u64::from(found.1.trailing_zeros());
-        Some(soonest + (found + SLOTS - start as u64) % SLOTS)
+        Some(next_slot + (found + SLOTS - start as u64) % SLOTS)
     }
 
-    /// Makes a slot the present one, and moves its entries into `present`. No slot before it has any.
+    /// Advances to `slot`, and moves its entries into `present`. All earlier slots must be empty.
     pub(super) fn open(&mut self, slot: u64, present: &mut BinaryHeap<Entry>) {
         self.present = slot;
-        let place = place(slot);
-        let mut next = core::mem::replace(&mut self.first[place], END);
-        while next != END {
+        let index = wheel_index(slot);
+
+        let mut next = core::mem::replace(&mut self.heads[index], NIL);
+        while next != NIL {
             let (entry, after) = &mut self.links[next as usize];
             present.push(*entry);
             let taken = next;
             next = core::mem::replace(after, self.free);
             self.free = taken;
         }
-        self.used[place / 64] &= !(1 << (place % 64));
-        if self.used[place / 64] == 0 {
-            self.used_words &= !(1 << (place / 64));
+
+        self.used[index / 64] &= !(1 << (index % 64));
+        if self.used[index / 64] == 0 {
+            self.used_words &= !(1 << (index / 64));
         }
     }
 }

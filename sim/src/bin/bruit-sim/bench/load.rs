@@ -1,4 +1,4 @@
-//! The loads of the benchmark: processes that only send datagrams, and real members.
+//! The benchmark's workloads: processes that only send datagrams, and real members.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -7,9 +7,9 @@ use std::time::Instant;
 use bruit_core::{Boot, Config, Node, Time};
 use bruit_sim::{Delay, Input, Io, Join, Link, NetworkConfig, Port, Process, Random, Sim, Spawn, Violation};
 
-/// The result of one load.
+/// The result of running one workload.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Measured {
+pub(crate) struct Measurement {
     /// The number of processes.
     pub(crate) nodes: u32,
     /// The simulated time.
@@ -22,7 +22,7 @@ pub(crate) struct Measured {
     pub(crate) hash: u64,
 }
 
-impl Measured {
+impl Measurement {
     /// The datagrams per second of CPU time.
     pub(crate) fn rate(&self) -> u64 {
         let nanos = self.cpu.as_nanos().max(1);
@@ -35,8 +35,8 @@ impl Measured {
 struct Chatter {
     random: Random,
     nodes: u32,
-    next: Time,
-    heard: u64,
+    next_send: Time,
+    received_bytes: u64,
 }
 
 const CHATTER_PORT: Port = Port(1);
@@ -45,29 +45,30 @@ const CHATTER_INTERVAL: Duration = Duration::from_millis(200);
 impl Process for Chatter {
     fn handle(&mut self, input: Input<'_>, now: Time, io: &mut Io<'_>) {
         match input {
-            Input::Start => self.next = now + Duration::from_nanos(self.random.below(200_000_000)),
+            Input::Start => self.next_send = now + Duration::from_nanos(self.random.below(200_000_000)),
             Input::Tick => {
-                self.next = now + CHATTER_INTERVAL;
+                self.next_send = now + CHATTER_INTERVAL;
                 let peer = self.random.below(self.nodes.into()) + 1;
                 let [.., a, b, c] = peer.to_be_bytes();
                 io.send(CHATTER_PORT, SocketAddr::from(([10, a, b, c], 7_569)), &[0x5a; 64]);
             }
-            Input::Datagram { bytes, .. } => self.heard += bytes.len() as u64,
+            Input::Datagram { bytes, .. } => self.received_bytes += bytes.len() as u64,
             Input::Command(_) | Input::Stored { .. } => {}
         }
     }
 
     fn next_wake(&self) -> Option<Time> {
-        Some(self.next)
+        Some(self.next_send)
     }
 }
 
 /// Runs processes that only send datagrams, over links of 10 to 50 ms.
-pub(crate) fn chatter(nodes: u32, simulated: Duration) -> Result<Measured, Violation> {
+pub(crate) fn chatter(nodes: u32, simulated: Duration) -> Result<Measurement, Violation> {
     let mut sim = Sim::new(1, move |boot: Boot| {
         let random = Random::new(u64::from_le_bytes(*boot.seed.first_chunk().expect("32 bytes")), 1, 0);
-        Chatter { random, nodes, next: Time::MAX, heard: 0 }
+        Chatter { random, nodes, next_send: Time::MAX, received_bytes: 0 }
     });
+
     let delay = Delay::Uniform { min: Duration::from_millis(10), max: Duration::from_millis(50) };
     sim.set_network(NetworkConfig::uniform(Link::with_delay(delay)))?;
     for _ in 0..nodes {
@@ -77,8 +78,8 @@ pub(crate) fn chatter(nodes: u32, simulated: Duration) -> Result<Measured, Viola
     measure(&mut sim, nodes, simulated)
 }
 
-/// Runs a settled cluster of real members with the preset `lan`, over links of 1 to 10 ms.
-pub(crate) fn members(nodes: u32, simulated: Duration) -> Result<Measured, Violation> {
+/// Runs a converged cluster of real members with the `lan` preset, over links with a delay of 1 to 10 ms.
+pub(crate) fn members(nodes: u32, simulated: Duration) -> Result<Measurement, Violation> {
     let config = Config::lan("bench");
     let mut sim =
         Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a preset is valid"));
@@ -88,13 +89,13 @@ pub(crate) fn members(nodes: u32, simulated: Duration) -> Result<Measured, Viola
     measure(&mut sim, nodes, simulated)
 }
 
-fn measure<P: Process>(sim: &mut Sim<P>, nodes: u32, simulated: Duration) -> Result<Measured, Violation> {
+fn measure<P: Process>(sim: &mut Sim<P>, nodes: u32, simulated: Duration) -> Result<Measurement, Violation> {
     let before = sim.cluster().counters().sent;
     let started = CpuClock::start();
     sim.run_for(simulated)?;
     let cpu = started.elapsed();
     let datagrams = sim.cluster().counters().sent - before;
-    Ok(Measured { nodes, simulated, datagrams, cpu, hash: sim.trace_hash() })
+    Ok(Measurement { nodes, simulated, datagrams, cpu, hash: sim.trace_hash() })
 }
 
 /// Measures the CPU time of the current thread as Linux reports it, or else the wall-clock time.
@@ -110,7 +111,7 @@ impl CpuClock {
 
     fn thread_nanos() -> Option<u64> {
         let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-        schedstat.split_whitespace().next()?.parse().ok()
+        schedstat.split_whitespace().next_send()?.parse().ok()
     }
 
     fn elapsed(&self) -> Duration {

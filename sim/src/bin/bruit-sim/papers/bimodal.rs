@@ -19,8 +19,8 @@ use bruit_core::{
     broadcast::{FirstPhase, Ratio, Repair, Rounds},
 };
 
-use super::counts::{Counts, Fit};
-use super::recorder::{self, Recorder, UNCHECKED};
+use super::counts::{Histogram, Fit};
+use super::recorder::{self, Recorder, NO_CHECKS};
 use super::recurrence::Model;
 use super::{Options, Report, in_parallel};
 use crate::svg::{self, Axis, Mark, Panel, Scale, Series};
@@ -31,8 +31,8 @@ const BROADCASTS: u64 = 100_000;
 const LOSS_PPM: u32 = 50_000;
 const FAILURE_PPM: u32 = 1_000;
 const PERIOD: Duration = Duration::from_millis(10);
-/// The time after which a broadcast must have ended.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time limit for one broadcast.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Case {
     name: &'static str,
@@ -55,6 +55,7 @@ fn config(case: &Case) -> Config {
         period: PERIOD,
         rounds: case.rounds,
     };
+
     let broadcast = BroadcastConfig {
         first: if case.multicast { FirstPhase::Multicast { group: None } } else { FirstPhase::None },
         repair: Repair::Tell(rounds),
@@ -76,9 +77,10 @@ fn model(case: &Case, members: u32) -> Model {
 pub(super) fn run(options: &Options) -> Report {
     let members = options.members.unwrap_or(MEMBERS);
     let broadcasts = options.broadcasts.unwrap_or(BROADCASTS / u64::from(options.one_in.max(1))).max(1);
-    let groups = broadcasts.div_ceil(members.into());
+    let clusters = broadcasts.div_ceil(members.into());
+
     let jobs: Vec<(usize, u64, u32)> = (0..CASES.len())
-        .flat_map(|case| (0..groups).map(move |group| (case, group)))
+        .flat_map(|case| (0..clusters).map(move |group| (case, group)))
         .map(|(case, group)| {
             (
                 case,
@@ -88,66 +90,72 @@ pub(super) fn run(options: &Options) -> Report {
         })
         .collect();
     let results = in_parallel(&jobs, options, "bimodal", |(case, group, count)| {
-        broadcasts_of_a_group(options.seed.wrapping_add(*group), members, *count, &CASES[*case])
+        run_cluster(options.seed.wrapping_add(*group), members, *count, &CASES[*case])
     });
-    let mut measured: Vec<Counts> = CASES.iter().map(|_| Counts::new(members as usize + 1)).collect();
+
+    let mut measured: Vec<Histogram> = CASES.iter().map(|_| Histogram::new(members as usize + 1)).collect();
     for ((case, ..), counts) in jobs.iter().zip(&results) {
         measured[*case].merge(counts);
     }
     report(members, broadcasts, &measured)
 }
 
-/// Makes `count` broadcasts in one group, each from another member, and counts the members that delivered each.
-fn broadcasts_of_a_group(seed: u64, members: u32, count: u32, case: &Case) -> Counts {
+/// Sends `count` broadcasts in one cluster, each from a different member, and counts their deliveries.
+fn run_cluster(seed: u64, members: u32, count: u32, case: &Case) -> Histogram {
     let mut random = Random::new(seed, 0x4249, 0);
-    let mut sim = recorder::group(seed, members, &config(case), 0);
+    let mut sim = recorder::cluster(seed, members, &config(case), 0);
+
     let delay = Delay::Uniform { min: Duration::from_micros(100), max: Duration::from_micros(500) };
     let network = NetworkConfig::uniform(Link::with_delay(delay).with_loss(LOSS_PPM));
-    sim.set_network(network).expect(UNCHECKED);
-    sim.run_for(Duration::from_secs(2)).expect(UNCHECKED);
-    let mut counts = Counts::new(members as usize + 1);
+    sim.set_network(network).expect(NO_CHECKS);
+    sim.run_for(Duration::from_secs(2)).expect(NO_CHECKS);
+
+    let mut counts = Histogram::new(members as usize + 1);
     for origin in (0..count).map(Index) {
         let failed: Vec<Index> = (0..members).map(Index).filter(|_| random.chance(FAILURE_PPM)).collect();
-        counts.add(one(&mut sim, origin, &failed, case.rounds));
+        counts.add(broadcast_once(&mut sim, origin, &failed, case.rounds));
+
         for index in &failed {
-            sim.restart(*index, Memory::Amnesia).expect(UNCHECKED);
+            sim.restart(*index, Memory::Amnesia).expect(NO_CHECKS);
         }
-        let whole = sim.run_until(PATIENCE, Cluster::all_know_all).expect(UNCHECKED);
-        assert!(whole.is_some(), "seed {seed}: a restarted member does not join again");
+        let rejoined = sim.run_until(TIMEOUT, Cluster::all_know_all).expect(NO_CHECKS);
+        assert!(rejoined.is_some(), "seed {seed}: a restarted member does not join again");
         recorder::clear(&mut sim);
     }
     counts
 }
 
-/// Makes one broadcast while some members have failed. Returns the number of other members that deliver it.
-fn one(sim: &mut Sim<Recorder>, origin: Index, failed: &[Index], rounds: u8) -> usize {
+/// Crashes the `failed` members and sends one broadcast. Returns how many surviving members deliver it.
+fn broadcast_once(sim: &mut Sim<Recorder>, origin: Index, failed: &[Index], rounds: u8) -> usize {
     let others = failed.iter().filter(|index| **index != origin);
-    others.for_each(|index| sim.crash(*index).expect(UNCHECKED));
+    others.for_each(|index| sim.crash(*index).expect(NO_CHECKS));
     let id = recorder::broadcast(sim, origin, b"bimodal".to_vec(), None);
     if failed.contains(&origin) {
-        sim.crash(origin).expect(UNCHECKED);
+        sim.crash(origin).expect(NO_CHECKS);
     }
+
     let delivered = |cluster: &Cluster<Recorder>| {
         let recorders = cluster.running().filter_map(|index| cluster.process(index));
         recorders.filter(|recorder| recorder.deliveries.iter().any(|delivery| delivery.id == id)).count()
     };
-    // All rounds of the last member that got the message, each at most a tenth longer than the period, and one more.
+
+    // Allow for all rounds of the last receiver, each with up to 10 % jitter, plus a margin.
     let span = (PERIOD + PERIOD / 10) * (u32::from(rounds) + 2);
-    let end = sim.now() + PATIENCE;
+    let end = sim.now() + TIMEOUT;
     let mut count = 0;
     loop {
-        sim.run_for(span).expect(UNCHECKED);
-        let now = delivered(sim.cluster());
-        let is_missed = || sim.cluster().nodes().any(|(_, node)| node.usage().gaps > 0);
-        if now == count && !is_missed() {
+        sim.run_for(span).expect(NO_CHECKS);
+        let new_count = delivered(sim.cluster());
+        let has_gaps = || sim.cluster().nodes().any(|(_, node)| node.usage().gaps > 0);
+        if new_count == count && !has_gaps() {
             return count;
         }
-        assert!(sim.now() < end, "a member asks forever");
-        count = now;
+        assert!(sim.now() < end, "a gap is never repaired");
+        count = new_count;
     }
 }
 
-fn report(members: u32, broadcasts: u64, measured: &[Counts]) -> Report {
+fn report(members: u32, broadcasts: u64, measured: &[Histogram]) -> Report {
     let mut text = format!(
         "Bimodal multicast: {broadcasts} broadcasts per row to {members} members, {} % loss, {}.{} % \
          failures, fan-out 1\n",
@@ -160,17 +168,19 @@ fn report(members: u32, broadcasts: u64, measured: &[Counts]) -> Report {
         "{:<26} | {:>8} {:>8} {:>8} {:>8} | {:>9} {:>9} | {:>6} {:>6} {:>4} {:>8} | verdict",
         "", "<= 10 %", "middle", ">= 90 %", "all", "expected", "in middle", "chi2", "limit", "df", "outside"
     );
+
     let (mut panels, mut rows) = (Vec::new(), Vec::new());
     for (case, counts) in CASES.iter().zip(measured) {
         let expected = model(case, members).distribution();
         let fit = counts.compare(&expected);
-        line(case, counts, &expected, &fit, &mut text);
+        write_row(case, counts, &expected, &fit, &mut text);
         panels.push(panel(case, members, counts, &expected));
         rows.push(serde_json::json!({
             "case": case.name, "counts": counts.counts(), "expected": expected,
             "chi_square": fit.chi_square, "degrees": fit.degrees, "outside": fit.outside, "within": fit.holds(),
         }));
     }
+
     let _ = writeln!(
         text,
         "Shares of the broadcasts, by the number of members that deliver; failed members do not. \
@@ -179,19 +189,21 @@ fn report(members: u32, broadcasts: u64, measured: &[Counts]) -> Report {
          outside: bins whose probability is outside their\nClopper-Pearson interval, with one false \
          alarm in a thousand rows."
     );
+
     let numbers =
         serde_json::json!({ "paper": "bimodal", "members": members, "broadcasts": broadcasts, "rows": rows });
     Report { text, figure: Some(svg::figure(&panels)), numbers: Some(numbers) }
 }
 
 /// Writes one row of the table.
-fn line(case: &Case, counts: &Counts, expected: &[f64], fit: &Fit, text: &mut String) {
+fn write_row(case: &Case, counts: &Histogram, expected: &[f64], fit: &Fit, text: &mut String) {
     let members = expected.len() - 1;
     let is_low = |count: usize| count * 10 <= members;
     let is_high = |count: usize| count * 10 >= members * 9;
     let is_middle = |count: usize| !is_low(count) && !is_high(count);
     let share = |mass: u64| mass as f64 / counts.total().max(1) as f64;
     let middle: f64 = expected.iter().enumerate().filter(|(k, _)| is_middle(*k)).map(|(_, p)| p).sum();
+
     let _ = writeln!(
         text,
         "{:<26} | {:>8.5} {:>8.5} {:>8.5} {:>8.5} | {:>9.5} {:>9.1e} | {:>6.1} {:>6.1} {:>4} {:>8} | {}",
@@ -211,18 +223,20 @@ fn line(case: &Case, counts: &Counts, expected: &[f64], fit: &Fit, text: &mut St
 }
 
 /// The panel of one case: the measured shares with their intervals, and the curve of the recurrence.
-fn panel(case: &Case, members: u32, counts: &Counts, expected: &[f64]) -> Panel {
+fn panel(case: &Case, members: u32, counts: &Histogram, expected: &[f64]) -> Panel {
     let percent = |count: usize| 100.0 * count as f64 / f64::from(members);
     let curve = expected.iter().enumerate().map(|(count, p)| (percent(count), *p)).collect();
     let total = counts.total() as f64;
     let seen = counts.counts().iter().zip(counts.bands()).enumerate().filter(|(_, (count, _))| **count > 0);
     let (points, bands) = seen.map(|(k, (count, band))| ((percent(k), *count as f64 / total), band)).unzip();
+
     let series = vec![
         Series { name: "recurrence".to_owned(), mark: Mark::Line, points: curve, bands: Vec::new() },
         Series { name: "core, with its interval".to_owned(), mark: Mark::Dots, points, bands },
     ];
+
     let x = Axis { label: "members that deliver, %", from: 0.0, to: 100.0, scale: Scale::Linear };
-    // What is rarer than one broadcast in ten such runs is not shown: no run could tell it from nothing.
+    // Omit probabilities below one broadcast in ten runs, which a run cannot distinguish from zero.
     let y = Axis {
         label: "share of the broadcasts",
         from: 0.1 / total.max(1.0),
@@ -238,11 +252,11 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn the_core_follows_the_recurrence() {
+    fn delivery_distribution_matches_recurrence() {
         for (number, case) in CASES.iter().enumerate() {
-            let mut counts = Counts::new(13);
+            let mut counts = Histogram::new(13);
             for seed in 0..25 {
-                counts.merge(&broadcasts_of_a_group(seed + 100 * number as u64, 12, 12, case));
+                counts.merge(&run_cluster(seed + 100 * number as u64, 12, 12, case));
             }
             let fit = counts.compare(&model(case, 12).distribution());
             assert!(fit.holds(), "{}: {counts:?} {fit:?}", case.name);
@@ -251,9 +265,9 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn a_core_that_sends_more_does_not_follow_the_recurrence() {
-        let mut counts = Counts::new(13);
-        (0..25).for_each(|seed| counts.merge(&broadcasts_of_a_group(seed, 12, 12, &CASES[2])));
+    fn recurrence_with_too_few_rounds_is_rejected() {
+        let mut counts = Histogram::new(13);
+        (0..25).for_each(|seed| counts.merge(&run_cluster(seed, 12, 12, &CASES[2])));
         let wrong = Model { rounds: 2, ..model(&CASES[2], 12) };
         assert!(!counts.compare(&wrong.distribution()).holds());
     }

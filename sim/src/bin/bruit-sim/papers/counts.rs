@@ -1,12 +1,13 @@
-//! Counts of whole numbers, and two tests whether they fit given probabilities.
+//! A histogram with two goodness-of-fit tests.
 //!
-//! Each test has one false alarm in a thousand. The first is χ² over all bins, where neighbours are pooled until five counts
-//! are expected. The second compares each probability with the interval of Clopper and Pearson (Biometrika 26, 1934) at one
-//! thousandth divided by the number of bins, and so also judges bins in which almost nothing is expected.
+//! Each test has a significance level of 0.001. The first is a χ² test in which adjacent bins are pooled
+//! until five counts are expected. The second compares each probability with its Clopper-Pearson interval
+//! (Biometrika 26, 1934) at 0.001 divided by the number of bins, so it also covers bins with tiny expected
+//! counts.
 
-/// The number of times that each number from 0 on was observed.
+/// A histogram of non-negative integers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counts {
+pub(super) struct Histogram {
     counts: Vec<u64>,
 }
 
@@ -14,7 +15,7 @@ pub(super) struct Counts {
 #[derive(Clone, Debug)]
 pub(super) struct Fit {
     pub(super) chi_square: f64,
-    /// One of a thousand samples that fit has a χ² above this.
+    /// The critical value of χ².
     pub(super) limit: f64,
     pub(super) degrees: usize,
     /// The bins whose probability lies outside their interval.
@@ -27,14 +28,14 @@ impl Fit {
     }
 }
 
-/// The probability of a false alarm of each test.
-const ALARM: f64 = 1e-3;
-/// The normal quantile for that probability.
+/// The significance level of each test.
+const ALPHA: f64 = 1e-3;
+/// The standard normal quantile for [`ALPHA`].
 const QUANTILE: f64 = 3.090_232;
-/// The least expected count of a pooled bin.
+/// The minimum expected count of a pooled bin.
 const EXPECTED_MIN: f64 = 5.0;
 
-impl Counts {
+impl Histogram {
     pub(super) fn new(bins: usize) -> Self {
         Self { counts: vec![0; bins] }
     }
@@ -55,55 +56,57 @@ impl Counts {
         self.counts.iter().sum()
     }
 
-    /// The total count of the bins for which `of` is true.
-    pub(super) fn mass(&self, of: impl Fn(usize) -> bool) -> u64 {
-        self.counts.iter().enumerate().filter(|(bin, _)| of(*bin)).map(|(_, count)| count).sum()
+    /// The total count of the bins for which `predicate` is true.
+    pub(super) fn mass(&self, predicate: impl Fn(usize) -> bool) -> u64 {
+        self.counts.iter().enumerate().filter(|(bin, _)| predicate(*bin)).map(|(_, count)| count).sum()
     }
 
-    /// The interval of Clopper and Pearson of each bin.
+    /// Returns the Clopper-Pearson interval of each bin.
     pub(super) fn bands(&self) -> Vec<(f64, f64)> {
-        let alarm = ALARM / self.counts.len() as f64;
-        self.counts.iter().map(|count| clopper_pearson(*count, self.total(), alarm)).collect()
+        let alpha = ALPHA / self.counts.len() as f64;
+        self.counts.iter().map(|count| clopper_pearson(*count, self.total(), alpha)).collect()
     }
 
     /// Tests whether the counts fit these probabilities.
     pub(super) fn compare(&self, probabilities: &[f64]) -> Fit {
         let total = self.total();
-        let alarm = ALARM / self.counts.len() as f64;
+        let alpha = ALPHA / self.counts.len() as f64;
         let fits = |(count, probability): (&u64, &f64)| {
             let (below, above) = tails(total, *probability, *count);
-            below >= alarm / 2.0 && above >= alarm / 2.0
+            below >= alpha / 2.0 && above >= alpha / 2.0
         };
         let pairs = || self.counts.iter().zip(probabilities);
         let outside = pairs().enumerate().filter(|(_, pair)| !fits(*pair)).map(|(bin, _)| bin).collect();
+
         let groups = self.pooled(probabilities);
         let chi_square =
-            groups.iter().map(|(seen, expected)| (seen - expected) * (seen - expected) / expected).sum();
+            groups.iter().map(|(observed, expected)| (observed - expected) * (observed - expected) / expected).sum();
         let degrees = groups.len().saturating_sub(1);
         Fit { chi_square, limit: chi_square_limit(degrees), degrees, outside }
     }
 
-    /// The observed and the expected counts, with neighbours pooled until enough is expected.
+    /// Returns the observed and expected counts, with adjacent bins pooled until they reach [`EXPECTED_MIN`].
     fn pooled(&self, probabilities: &[f64]) -> Vec<(f64, f64)> {
         let total = self.total() as f64;
         let mut groups: Vec<(f64, f64)> = Vec::new();
-        let mut open = (0.0, 0.0);
+        let mut pending = (0.0, 0.0);
         for (count, probability) in self.counts.iter().zip(probabilities).rev() {
-            open = (open.0 + *count as f64, open.1 + probability * total);
-            if open.1 >= EXPECTED_MIN {
-                groups.push(core::mem::take(&mut open));
+            pending = (pending.0 + *count as f64, pending.1 + probability * total);
+            if pending.1 >= EXPECTED_MIN {
+                groups.push(core::mem::take(&mut pending));
             }
         }
+
         match groups.last_mut() {
-            Some(last) => *last = (last.0 + open.0, last.1 + open.1),
-            None => groups.push((open.0, open.1.max(f64::MIN_POSITIVE))),
+            Some(last) => *last = (last.0 + pending.0, last.1 + pending.1),
+            None => groups.push((pending.0, pending.1.max(f64::MIN_POSITIVE))),
         }
         groups
     }
 }
 
-/// The value that χ² exceeds once in a thousand samples (approximation of Wilson and Hilferty). With 0 degrees of freedom
-/// there is no limit.
+/// Returns the critical value of χ² (Wilson-Hilferty approximation), which is unbounded for zero degrees of
+/// freedom.
 fn chi_square_limit(degrees: usize) -> f64 {
     if degrees == 0 {
         return f64::MAX;
@@ -123,6 +126,7 @@ fn tails(trials: u64, probability: f64, x: u64) -> (f64, f64) {
     if probability >= 1.0 {
         return (if x == trials { 1.0 } else { 0.0 }, 1.0);
     }
+
     let odds = probability / (1.0 - probability);
     let mode = mode(trials, probability);
     let (mut below, mut above, mut total) = (0.0, 0.0, 0.0);
@@ -131,6 +135,7 @@ fn tails(trials: u64, probability: f64, x: u64) -> (f64, f64) {
         below += if k <= x { weight } else { 0.0 };
         above += if k >= x { weight } else { 0.0 };
     };
+
     const NEGLIGIBLE: f64 = 1e-25;
     let (mut k, mut weight) = (mode, 1.0);
     while weight > NEGLIGIBLE {
@@ -141,6 +146,7 @@ fn tails(trials: u64, probability: f64, x: u64) -> (f64, f64) {
         weight *= (trials - k) as f64 / (k + 1) as f64 * odds;
         k += 1;
     }
+
     (k, weight) = (mode, 1.0);
     while k > 0 {
         weight *= k as f64 / (trials - k + 1) as f64 / odds;
@@ -150,17 +156,18 @@ fn tails(trials: u64, probability: f64, x: u64) -> (f64, f64) {
         }
         count(k, weight);
     }
+
     (below / total, above / total)
 }
 
-/// The likeliest number of successes.
+/// Returns the most likely number of successes.
 #[expect(clippy::cast_possible_truncation, reason = "the whole part is wanted, and it is below 2^53")]
 fn mode(trials: u64, probability: f64) -> u64 {
     (((trials + 1) as f64 * probability) as u64).min(trials)
 }
 
-/// The probabilities under which `x` of `trials` is not unusual: each tail at least half of `alarm`.
-fn clopper_pearson(x: u64, trials: u64, alarm: f64) -> (f64, f64) {
+/// Returns the Clopper-Pearson interval for `x` successes in `trials`, at the significance level `alpha`.
+fn clopper_pearson(x: u64, trials: u64, alpha: f64) -> (f64, f64) {
     let bisect = |is_low: &dyn Fn(f64) -> bool| {
         let (mut low, mut high) = (0.0, 1.0);
         for _ in 0..60 {
@@ -169,8 +176,8 @@ fn clopper_pearson(x: u64, trials: u64, alarm: f64) -> (f64, f64) {
         }
         (low + high) / 2.0
     };
-    let low = if x == 0 { 0.0 } else { bisect(&|p| tails(trials, p, x).1 < alarm / 2.0) };
-    let high = if x == trials { 1.0 } else { bisect(&|p| tails(trials, p, x).0 >= alarm / 2.0) };
+    let low = if x == 0 { 0.0 } else { bisect(&|p| tails(trials, p, x).1 < alpha / 2.0) };
+    let high = if x == trials { 1.0 } else { bisect(&|p| tails(trials, p, x).0 >= alpha / 2.0) };
     (low, high)
 }
 
@@ -179,20 +186,20 @@ mod tests {
     use super::*;
     use bruit_sim::Random;
 
-    fn close(left: f64, right: f64) -> bool {
+    fn approx_eq(left: f64, right: f64) -> bool {
         (left - right).abs() < 1e-4 * right.abs().max(1e-9)
     }
 
     #[test]
-    fn binomial_tails() {
+    fn binomial_tails_match_known_values() {
         let (below, above) = tails(10, 0.5, 3);
-        assert!(close(below, 176.0 / 1024.0) && close(above, 968.0 / 1024.0));
+        assert!(approx_eq(below, 176.0 / 1024.0) && approx_eq(above, 968.0 / 1024.0));
         assert!(tails(100_000, 0.9, 80_000).0 < 1e-20, "far out in the tail");
         assert_eq!(tails(5, 0.0, 0), (1.0, 1.0));
     }
 
     #[test]
-    fn intervals_of_clopper_and_pearson() {
+    fn clopper_pearson_matches_known_values() {
         // The rule of three, and a textbook value: 4 of 20 at 95 %.
         let (low, high) = clopper_pearson(0, 1_000, 0.05);
         assert!(low == 0.0 && (high - 0.003_682).abs() < 1e-5, "{high}");
@@ -201,14 +208,15 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_fits_its_own_probabilities_and_no_others() {
+    fn sample_fits_only_its_own_distribution() {
         let probabilities = [0.001, 0.004, 0.095, 0.4, 0.5];
         let mut random = Random::new(1, 0x4849, 0);
-        let mut counts = Counts::new(5);
+        let mut counts = Histogram::new(5);
         for _ in 0..20_000 {
             let draw = random.below(1_000);
             counts.add([1, 5, 100, 500].iter().filter(|limit| draw >= **limit).count());
         }
+
         assert!(counts.compare(&probabilities).holds());
         assert!(!counts.compare(&[0.001, 0.004, 0.105, 0.4, 0.49]).holds(), "χ²");
         let rare = counts.compare(&[1e-9, 0.005 - 1e-9, 0.095, 0.4, 0.5]);

@@ -1,6 +1,6 @@
-//! One member of a settled group crashes: the experiment measures when the first member and when all members hold it Down,
-//! and how many running members are called Down at different rates of loss. Then large groups start at once, and heal after a
-//! cut.
+//! Crashes one member of a converged cluster, and measures when the first and the last member mark it down.
+//! Also measures false positives at several loss rates, and how fast large clusters converge after a
+//! simultaneous start and after a partition.
 //!
 //! SWIM §4.3 expects the first *suspicion* after e/(e−1) = 1.58 periods. The last column has the times of foca, serf and
 //! chitchat for the same work, measured on one machine.
@@ -10,28 +10,28 @@ use core::time::Duration;
 
 use bruit_core::{Config, MemberChange, MemberState, Time};
 
-use super::subject::{Begins, Subject};
+use super::subject::{NetworkStart, Subject};
 use super::{Options, in_parallel, percentile, seconds, subject};
 use bruit_sim::{Cluster, Delay, Link, NetworkConfig, Random, Sim};
 
 const MEMBERS: u32 = 128;
 const CRASHES: u64 = 500;
-const STRAGGLER: Duration = Duration::from_secs(20);
-/// The length of a run that counts false alarms.
-const WATCH: Duration = Duration::from_secs(600);
-const WATCHES: u64 = 60;
-/// The sizes of the groups that start at once, and how often each does.
+const STRAGGLER_THRESHOLD: Duration = Duration::from_secs(20);
+/// The duration of a run that counts false positives.
+const OBSERVATION_TIME: Duration = Duration::from_secs(600);
+const OBSERVATION_RUNS: u64 = 60;
+/// The cluster size and number of runs for each simultaneous start.
 const STARTS: [(u32, u64); 2] = [(1_000, 12), (4_000, 1)];
-/// The size of the group that is cut into two halves, and the length of the cut.
+/// The cluster size and the duration of the partition into halves.
 const HALVES: (u32, Duration) = (1_000, Duration::from_secs(600));
-/// The size of a large group under loss, for how long it is watched, and the loss.
+/// The cluster size, duration and loss rate of the large lossy run.
 const LOSSY: (u32, Duration, u32) = (1_000, Duration::from_secs(60), 250_000);
 
 struct Case {
     name: &'static str,
     config: Config,
     loss_ppm: u32,
-    begins: Begins,
+    network_start: NetworkStart,
     peers: &'static str,
 }
 
@@ -40,7 +40,7 @@ fn cases() -> Vec<Case> {
         name,
         config: config("detection"),
         loss_ppm,
-        begins: Begins::AtStart,
+        network_start: NetworkStart::AtStart,
         peers,
     };
     vec![
@@ -65,19 +65,21 @@ pub(super) fn run(options: &Options) -> String {
     let product = |count: u64| -> Vec<(usize, u64)> {
         (0..cases.len()).flat_map(|case| (0..count).map(move |seed| (case, seed))).collect()
     };
+
     let crashes = product(share(CRASHES));
     let times = in_parallel(&crashes, options, "detection, crashes", |(case, seed)| {
-        let Case { config, loss_ppm, begins, .. } = &cases[*case];
+        let Case { config, loss_ppm, network_start, .. } = &cases[*case];
         let sim =
-            subject::settled(options.seed.wrapping_add(*seed), members, config, network(*loss_ppm), *begins);
+            subject::converged(options.seed.wrapping_add(*seed), members, config, network(*loss_ppm), *network_start);
         crash(sim, options.seed.wrapping_add(*seed), 180)
     });
-    let watches = product(share(WATCHES));
-    let alarms = in_parallel(&watches, options, "detection, false alarms", |(case, seed)| {
-        let Case { config, loss_ppm, begins, .. } = &cases[*case];
+
+    let observations = product(share(OBSERVATION_RUNS));
+    let alarms = in_parallel(&observations, options, "detection, false alarms", |(case, seed)| {
+        let Case { config, loss_ppm, network_start, .. } = &cases[*case];
         let sim =
-            subject::settled(options.seed.wrapping_add(*seed), members, config, network(*loss_ppm), *begins);
-        false_alarms(sim, WATCH)
+            subject::converged(options.seed.wrapping_add(*seed), members, config, network(*loss_ppm), *network_start);
+        count_false_positives(sim, OBSERVATION_TIME)
     });
 
     let mut text = String::new();
@@ -85,29 +87,32 @@ pub(super) fn run(options: &Options) -> String {
         text,
         "One crash among {members}: {} crashes per row; {} s observed in {} runs per row",
         share(CRASHES),
-        WATCH.as_secs(),
-        share(WATCHES)
+        OBSERVATION_TIME.as_secs(),
+        share(OBSERVATION_RUNS)
     );
     let _ = writeln!(
         text,
         "{:<18} {:>5} | {:>9} {:>9} {:>9} {:>9} | {:>12} {:>12} | peers",
         "", "loss", "first", "all", "all 99 %", "> 20 s", "false/node-h", "B/node/s"
     );
+
     for (number, case) in cases.iter().enumerate() {
-        let of_case = |which: usize| {
-            let of = crashes.iter().zip(&times).filter(|((case, _), _)| *case == number);
+        let sorted_times = |column: usize| {
+            let results = crashes.iter().zip(&times).filter(|((case, _), _)| *case == number);
             let mut times: Vec<Duration> =
-                of.map(|(_, times)| times[which].unwrap_or(Duration::MAX)).collect();
+                results.map(|(_, times)| times[column].unwrap_or(Duration::MAX)).collect();
             times.sort_unstable();
             times
         };
-        let (first, all) = (of_case(0), of_case(1));
+        let (first, all) = (sorted_times(0), sorted_times(1));
         let known = |duration: Option<Duration>| duration.filter(|duration| *duration != Duration::MAX);
-        let stragglers = all.iter().filter(|time| **time > STRAGGLER).count();
-        let of = watches.iter().zip(&alarms).filter(|((case, _), _)| *case == number);
+        let stragglers = all.iter().filter(|time| **time > STRAGGLER_THRESHOLD).count();
+
+        let results = observations.iter().zip(&alarms).filter(|((case, _), _)| *case == number);
         let (runs, downs, bytes) =
-            of.fold((0, 0, 0), |sum, (_, alarms)| (sum.0 + 1, sum.1 + alarms.0, sum.2 + alarms.1));
-        let node_seconds = runs * u64::from(members) * WATCH.as_secs();
+            results.fold((0, 0, 0), |sum, (_, alarms)| (sum.0 + 1, sum.1 + alarms.0, sum.2 + alarms.1));
+        let node_seconds = runs * u64::from(members) * OBSERVATION_TIME.as_secs();
+
         let _ = writeln!(
             text,
             "{:<18} {:>3} % | {:>9} {:>9} {:>9} {:>9} | {:>12} {:>12} | {}",
@@ -122,95 +127,104 @@ pub(super) fn run(options: &Options) -> String {
             case.peers
         );
     }
+
     if options.members.is_none() {
-        large_groups(options, &mut text);
+        large_clusters(options, &mut text);
     }
     text
 }
 
-fn large_groups(options: &Options, text: &mut String) {
+fn large_clusters(options: &Options, text: &mut String) {
     for (members, runs) in STARTS {
         let seeds: Vec<u64> = (0..runs).map(|run| options.seed.wrapping_add(run)).collect();
         let times = in_parallel(&seeds, options, "detection, starts", |seed| start(*seed, members));
-        let (least, most) = (times.iter().min().copied(), times.iter().max().copied());
-        let (least, most) = (seconds(least), seconds(most));
+        let (min, max) = (times.iter().min().copied(), times.iter().max().copied());
+        let (min, max) = (seconds(min), seconds(max));
         let _ = writeln!(
             text,
-            "{members} members join through one seed, {runs} runs: converged after {least} to {most}"
+            "{members} members join through one seed, {runs} runs: converged after {min} to {max}"
         );
     }
-    let (members, lasts, loss_ppm) = LOSSY;
-    let sim = subject::group(options.seed, members, &Config::lan("detection"), network(loss_ppm));
-    let (downs, bytes) = false_alarms(sim, lasts);
+
+    let (members, duration, loss_ppm) = LOSSY;
+    let sim = subject::cluster(options.seed, members, &Config::lan("detection"), network(loss_ppm));
+    let (downs, bytes) = count_false_positives(sim, duration);
     let _ = writeln!(
         text,
         "{members} members at {} % loss, {} s: {} bytes per second per member, {downs} false Downs",
         loss_ppm / 10_000,
-        lasts.as_secs(),
-        bytes / (u64::from(members) * lasts.as_secs())
+        duration.as_secs(),
+        bytes / (u64::from(members) * duration.as_secs())
     );
-    let (members, lasts) = HALVES;
-    let (merged, wrong) = halves(options.seed, members, lasts);
+
+    let (members, duration) = HALVES;
+    let (merged, false_downs) = halves(options.seed, members, duration);
     let _ = writeln!(
         text,
-        "a partition of {} s into two halves of {members}: converged after {}; {wrong} were marked \
+        "a partition of {} s into two halves of {members}: converged after {}; {false_downs} were marked \
          down by their own side",
-        lasts.as_secs(),
+        duration.as_secs(),
         seconds(Some(merged))
     );
 }
 
-/// The time in which a group that starts at once lists itself on every member.
+/// Returns the convergence time of a cluster whose members all start simultaneously.
 fn start(seed: u64, members: u32) -> Duration {
-    const UNCHECKED: &str = "no check is there to object";
-    let mut sim = subject::nobody(seed, &Config::lan("detection"));
-    sim.set_network(network(0)).expect(UNCHECKED);
-    sim.spawn_many(members).expect(UNCHECKED);
-    let all = sim.run_until(Duration::from_secs(120), Cluster::all_know_all).expect(UNCHECKED);
+    const NO_CHECKS: &str = "the experiment has no checks that can fail";
+    let mut sim = subject::empty_sim(seed, &Config::lan("detection"));
+    sim.set_network(network(0)).expect(NO_CHECKS);
+    sim.spawn_many(members).expect(NO_CHECKS);
+    let all = sim.run_until(Duration::from_secs(120), Cluster::all_know_all).expect(NO_CHECKS);
     all.expect("a group of healthy members joins")
 }
 
-/// The time from the end of a cut into two halves until all list all, and how often a member was called Down on its own side.
-fn halves(seed: u64, members: u32, lasts: Duration) -> (Duration, usize) {
-    const UNCHECKED: &str = "no check is there to object";
-    let mut sim = subject::group(seed, members, &Config::lan("detection"), network(0));
+/// Partitions a cluster into halves and heals it. Returns the convergence time, and how often a member was
+/// marked down by its own side.
+fn halves(seed: u64, members: u32, duration: Duration) -> (Duration, usize) {
+    const NO_CHECKS: &str = "the experiment has no checks that can fail";
+    let mut sim = subject::cluster(seed, members, &Config::lan("detection"), network(0));
+
     let is_first = |index: bruit_sim::Index| index.0 < members / 2;
     let first = sim.cluster().indices().filter(|index| is_first(*index)).collect();
-    let cut = sim.partition(&bruit_sim::Partition::Split { groups: vec![first] }).expect(UNCHECKED);
-    sim.run_for(lasts).expect(UNCHECKED);
-    sim.heal(cut).expect(UNCHECKED);
-    let merged = sim.run_until(Duration::from_secs(600), Cluster::all_know_all).expect(UNCHECKED);
+    let cut = sim.partition(&bruit_sim::Partition::Split { groups: vec![first] }).expect(NO_CHECKS);
+    sim.run_for(duration).expect(NO_CHECKS);
+    sim.heal(cut).expect(NO_CHECKS);
+    let merged = sim.run_until(Duration::from_secs(600), Cluster::all_know_all).expect(NO_CHECKS);
+
     let cluster = sim.cluster();
     let side = |id| cluster.indices().find(|index| cluster.id(*index) == id).map(is_first);
-    let wrong = |index| {
+    let false_downs = |index| {
         let changes = cluster.process(index).map(|subject| subject.changes.as_slice()).unwrap_or_default();
         let downs = changes.iter().filter(|(_, change, _)| *change == MemberChange::Down);
         downs.filter(|(.., id)| side(*id) == Some(is_first(index))).count()
     };
-    (merged.expect("the halves merge"), cluster.indices().map(wrong).sum())
+    (merged.expect("the halves merge"), cluster.indices().map(false_downs).sum())
 }
 
 fn thousandths(value: u64) -> String {
     format!("{}.{:03}", value / 1_000, value % 1_000)
 }
 
-/// Crashes one member of a settled group at a random time. Returns the times until the first member and until all members hold
-/// it Down; `None` if that takes more than `patience` seconds.
-pub(super) fn crash(mut sim: Sim<Subject>, seed: u64, patience: u64) -> [Option<Duration>; 2] {
-    const UNCHECKED: &str = "no check is there to object";
+/// Crashes one member of a converged cluster at a random time. Returns the delays until the first and the
+/// last member mark it down, or `None` for a delay above `timeout_secs` seconds.
+pub(super) fn crash(mut sim: Sim<Subject>, seed: u64, timeout_secs: u64) -> [Option<Duration>; 2] {
+    const NO_CHECKS: &str = "the experiment has no checks that can fail";
     let members = sim.cluster().len();
     let mut random = Random::new(seed, 0x4352, 0);
-    sim.run_for(Duration::from_millis(random.below(2_000))).expect(UNCHECKED);
+    sim.run_for(Duration::from_millis(random.below(2_000))).expect(NO_CHECKS);
+
     let victim = bruit_sim::Index::new(random.position(members));
     let id = sim.cluster().id(victim);
-    sim.crash(victim).expect(UNCHECKED);
+    sim.crash(victim).expect(NO_CHECKS);
     let crashed = sim.now();
-    let holds = |cluster: &Cluster<Subject>, index: bruit_sim::Index| {
+
+    let has_detected = |cluster: &Cluster<Subject>, index: bruit_sim::Index| {
         let state = cluster.node(index).and_then(|node| node.member(id)).map(|member| member.state);
         matches!(state, None | Some(MemberState::Down | MemberState::Left))
     };
-    let all = |cluster: &Cluster<Subject>| cluster.running().all(|index| holds(cluster, index));
-    let all = sim.run_until(Duration::from_secs(patience), all).expect(UNCHECKED);
+    let all = |cluster: &Cluster<Subject>| cluster.running().all(|index| has_detected(cluster, index));
+    let all = sim.run_until(Duration::from_secs(timeout_secs), all).expect(NO_CHECKS);
+
     let first: Option<Time> = sim
         .cluster()
         .running()
@@ -218,19 +232,19 @@ pub(super) fn crash(mut sim: Sim<Subject>, seed: u64, patience: u64) -> [Option<
             let changes = &sim.cluster().process(index)?.changes;
             changes
                 .iter()
-                .find(|(at, change, of)| *at >= crashed && *change == MemberChange::Down && *of == id)
+                .find(|(at, change, subject)| *at >= crashed && *change == MemberChange::Down && *subject == id)
                 .map(|change| change.0)
         })
         .min();
     [first.map(|first| first.since(crashed)), all]
 }
 
-/// The notices of Down in a group without failures, and the bytes that the group sent.
-fn false_alarms(mut sim: Sim<Subject>, watch: Duration) -> (u64, u64) {
+/// Runs a cluster without failures. Returns the number of `Down` notices and the bytes sent.
+fn count_false_positives(mut sim: Sim<Subject>, duration: Duration) -> (u64, u64) {
     let bytes =
         |sim: &Sim<Subject>| sim.cluster().nodes().map(|(_, node)| node.stats().bytes_sent).sum::<u64>();
     let before = bytes(&sim);
-    sim.run_for(watch).expect("no check is there to object");
+    sim.run_for(duration).expect("the experiment has no checks that can fail");
     let changes =
         sim.cluster().indices().filter_map(|index| sim.cluster().process(index)).flat_map(|s| &s.changes);
     let downs = changes.filter(|(_, change, _)| *change == MemberChange::Down).count();

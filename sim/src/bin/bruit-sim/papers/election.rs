@@ -1,9 +1,8 @@
-//! Elections by leases: the time until there is a leader after a start, after the crash of a leader, and after one that resigns; and the messages that
-//! each election takes, beside the formula.
+//! Measures lease elections after a start, a leader crash and a resignation: the time without a leader, and
+//! the message count compared with its formula.
 //!
-//! Of v voters the leader crashes. The candidate asks the others up to three times, and each answers: whether they would agree, whether they refuse earlier
-//! rounds, and whether they grant the lease. One of the v − 1 others has failed and is not asked. A leader that resigns names the next one, which does not
-//! have to ask whether the others would agree.
+//! After a crash, the candidate runs up to three request-response phases (pre-vote, prepare and propose) with
+//! the v − 2 other running voters. A resigning leader names its successor, which skips the pre-vote.
 
 use core::fmt::Write as _;
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -14,16 +13,16 @@ use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::wire::{Kind, describe};
 use bruit_core::{Command, Config, ElectionMode, Estimate, Node};
 
-use super::recorder::UNCHECKED;
+use super::recorder::NO_CHECKS;
 use super::{Options, in_parallel, percentile, seconds};
 use bruit_sim::faults::trial;
 use bruit_sim::{Check, Cluster, Delay, Happening, Index, Link, NetworkConfig, Sim, Violation};
 
-/// The members, and how many of them vote.
-const GROUPS: [(u32, u32); 6] = [(3, 3), (5, 5), (7, 7), (32, 7), (100, 7), (1_000, 7)];
+/// The number of members and of voters in each cluster.
+const CLUSTERS: [(u32, u32); 6] = [(3, 3), (5, 5), (7, 7), (32, 7), (100, 7), (1_000, 7)];
 const RUNS: u32 = 200;
-/// The time in which every election must end.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The time limit for an election.
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The delay of each link: half of a round trip.
 const DELAY: Duration = Duration::from_millis(5);
 
@@ -55,41 +54,45 @@ impl Run {
         let mut sim = trial::nodes(seed, config.clone());
         let count = Arc::new(AtomicU64::new(0));
         sim.check(Counter(Arc::clone(&count)));
-        sim.set_network(NetworkConfig::uniform(Link::with_delay(Delay::Constant(DELAY)))).expect(UNCHECKED);
-        sim.spawn_many(members).expect(UNCHECKED);
-        sim.run_until(PATIENCE, Cluster::all_know_all).expect(UNCHECKED).expect("nothing is lost");
+        sim.set_network(NetworkConfig::uniform(Link::with_delay(Delay::Constant(DELAY)))).expect(NO_CHECKS);
+
+        sim.spawn_many(members).expect(NO_CHECKS);
+        sim.run_until(TIMEOUT, Cluster::all_know_all).expect(NO_CHECKS).expect("nothing is lost");
+
         let nodes = (0..voters).map(|index| sim.cluster().id(Index(index)));
         let nodes = nodes.map(|id| (id, Seat::voter(id.to_string()))).collect();
         let roster = RosterChange::Replace(Roster { nodes, ..Roster::default() });
-        sim.command(Index(0), Command::ChangeRoster(roster)).expect(UNCHECKED);
+        sim.command(Index(0), Command::ChangeRoster(roster)).expect(NO_CHECKS);
         Self { sim, count, voters }
     }
 
     /// Runs until there is a leader other than `former`.
     fn elect(&mut self, former: Option<Index>) -> (Duration, u64) {
         let before = self.count.load(Ordering::Relaxed);
-        // Only voters lead. To ask all members after each event would take longer than the simulation.
+        // Only voters can lead. Polling all members after each event would dominate the run time.
         let leads = |cluster: &Cluster<Node>| {
             let voters = (0..self.voters).map(Index).filter(|index| Some(*index) != former);
             voters.into_iter().any(|index| cluster.leads(index))
         };
-        let took = self.sim.run_until(PATIENCE, leads).expect(UNCHECKED).expect("a majority runs");
+        let took = self.sim.run_until(TIMEOUT, leads).expect(NO_CHECKS).expect("a majority runs");
         (took, self.count.load(Ordering::Relaxed) - before)
     }
 
     fn leader(&self) -> Index {
-        self.sim.cluster().leaders().next().expect("it was elected")
+        self.sim.cluster().leaders().next().expect("a leader was elected")
     }
 
     fn measure(mut self) -> Elections {
         let first = self.elect(None);
-        self.sim.run_for(Duration::from_secs(10)).expect(UNCHECKED);
+
+        self.sim.run_for(Duration::from_secs(10)).expect(NO_CHECKS);
         let leader = self.leader();
-        self.sim.command(leader, Command::Resign).expect(UNCHECKED);
+        self.sim.command(leader, Command::Resign).expect(NO_CHECKS);
         let handed_over = self.elect(Some(leader));
-        self.sim.run_for(Duration::from_secs(10)).expect(UNCHECKED);
+
+        self.sim.run_for(Duration::from_secs(10)).expect(NO_CHECKS);
         let leader = self.leader();
-        self.sim.crash(leader).expect(UNCHECKED);
+        self.sim.crash(leader).expect(NO_CHECKS);
         let crashed = self.elect(Some(leader));
         [first, crashed, handed_over]
     }
@@ -98,7 +101,8 @@ impl Run {
 pub(super) fn run(options: &Options) -> String {
     let mut config = Config::lan("election");
     config.election.mode = ElectionMode::Lease;
-    let groups = options.members.map_or(GROUPS.to_vec(), |members| vec![(members, members.min(7))]);
+    let groups = options.members.map_or(CLUSTERS.to_vec(), |members| vec![(members, members.min(7))]);
+
     let mut jobs = Vec::new();
     for (group, (members, _)) in groups.iter().enumerate() {
         let runs = (RUNS / options.one_in.max(1)).min(10_000 / members).max(2);
@@ -108,6 +112,7 @@ pub(super) fn run(options: &Options) -> String {
         let (members, voters) = groups[*group];
         Run::new(*seed, members, voters, &config).measure()
     });
+
     let mut text = String::new();
     let _ = writeln!(
         text,
@@ -136,15 +141,17 @@ pub(super) fn run(options: &Options) -> String {
         "messages",
         "5 (v-1)"
     );
+
     for (group, (members, voters)) in groups.iter().enumerate() {
-        let of = || jobs.iter().zip(&measured).filter(|((of, _), _)| *of == group).map(|(_, run)| run);
-        let times = |which: usize| {
-            let mut times: Vec<Duration> = of().map(|run| run[which].0).collect();
+        let runs = || jobs.iter().zip(&measured).filter(|((job_group, _), _)| *job_group == group).map(|(_, run)| run);
+        let times = |election: usize| {
+            let mut times: Vec<Duration> = runs().map(|run| run[election].0).collect();
             times.sort_unstable();
             (percentile(&times, 50), percentile(&times, 100))
         };
-        let messages = |which: usize| of().map(|run| run[which].1).max().unwrap_or(0);
+        let messages = |election: usize| runs().map(|run| run[election].1).max().unwrap_or(0);
         let (first, crashed, resigned) = (times(0), times(1), times(2));
+
         let _ = writeln!(
             text,
             "{members:>7} {voters:>6} | {:>8} {:>8} | {:>13} {:>8} {:>8} {:>8} {:>8} | {:>12} {:>8} {:>8}",

@@ -1,24 +1,25 @@
-//! Lifeguard (Dadgar, Phillips, Currey; arXiv 1707.00788v2), §V: C of 128 members stand still for a time D, run for a time I,
-//! and so on for two minutes. A false positive (FP) is an event "X has failed" at any member about a healthy X; FP⁻ counts
-//! those at healthy members.
+//! Lifeguard (Dadgar, Phillips, Currey; arXiv 1707.00788v2), §V: for two minutes, C of 128 members alternate
+//! between being blocked for a duration D and running for an interval I. A false positive (FP) occurs when
+//! any member marks a healthy member down. FP⁻ counts only the false positives at healthy members.
 //!
-//! The gate of [`subject`] blocks the loops of a member as the paper does. The links are like those of a loopback interface:
-//! 0.05 to 0.3 ms, without loss. The first five detectors have the settings of memberlist, so they believe a Down that they
-//! hear. They differ from memberlist as it ran for the paper in these points:
+//! The gate in [`subject`] blocks a member's loops as the paper does. The links model a loopback interface,
+//! with a delay of 0.05 to 0.3 ms and no loss. The first five detectors use memberlist's settings, so they
+//! accept a second-hand `Down`. They differ from the paper's memberlist as follows:
 //!
-//! - Roots on each ping replace push-pull over TCP every 30 s. There is no TCP ping after a failed UDP probe.
-//! - A member that is wrongly held Down is told so in the answer to its next ping (rule A4). memberlist goes on gossiping to
-//!   a member for 30 s after its death, which it learns from as well.
-//! - With LHA-Probe the whole protocol period grows with the health multiplier, as the paper says; in memberlist only the wait
-//!   for an answer grows, and a probe that is answered is followed by the next one after 1 s. So LHA-Probe sends less here.
-//! - A member that has had nothing to gossip for 200 ms sends an update at once, and memberlist waits for its next tick. So a
-//!   refutation may come back within milliseconds here, and not within several ticks.
-//! - S is 8, as in memberlist's code; the paper's text has 9.
-//! - The inbox is read in no time, and a member runs on in the moment in which an anomaly ends. The paper ran 128 agents in
-//!   one virtual machine, whose scheduler may well need longer than the shortest intervals of 1 to 4 ms.
+//! - Root hashes on each ping replace the TCP push-pull every 30 s. No TCP ping follows a failed UDP probe.
+//! - A member that is wrongly marked down learns this from the response to its next ping (rule A4).
+//!   memberlist achieves the same by gossiping to a dead member for another 30 s.
+//! - With LHA-Probe, the health multiplier scales the whole protocol period, as the paper specifies.
+//!   memberlist scales only the response timeout, and sends the next probe 1 s after a successful one.
+//!   LHA-Probe therefore sends fewer messages here.
+//! - After 200 ms without gossip, a member sends an update immediately, whereas memberlist waits for its next
+//!   tick. A refutation can therefore arrive within milliseconds instead of several ticks.
+//! - S is 8, as in memberlist's code. The paper's text says 9.
+//! - Reading the inbox takes no time, and a member resumes as soon as an anomaly ends. The paper ran 128
+//!   agents in one virtual machine, whose scheduling latency may exceed the shortest intervals of 1 to 4 ms.
 //!
-//! `lan()` stands still behind the same gate. Its rule B7 is on, so it notices that it is called late. memberlist has no such
-//! rule, and the first five detectors are without it.
+//! `lan()` is blocked by the same gate, but detects its own pauses (rule B7). memberlist has no such rule, so
+//! the first five detectors disable it.
 
 use core::fmt::Write as _;
 use core::time::Duration;
@@ -33,7 +34,7 @@ const CONCURRENT: [u32; 9] = [1, 4, 8, 12, 16, 20, 24, 28, 32];
 const DURATIONS_MS: [u64; 6] = [128, 512, 2_048, 8_192, 16_384, 32_768];
 const INTERVALS_MS: [u64; 8] = [1, 4, 16, 64, 256, 1_024, 4_096, 16_384];
 const REPEATS: u64 = 10;
-const LENGTH: Duration = Duration::from_secs(120);
+const RUN_DURATION: Duration = Duration::from_secs(120);
 
 /// A detector, and its numbers in tables IV and VI of the paper: FP, FP⁻, millions of messages, GiB.
 struct Detector {
@@ -42,7 +43,7 @@ struct Detector {
     paper: Option<(u32, u32, f64, f64)>,
 }
 
-/// The settings of memberlist in the paper: α = 5, β = 6, K = 3, and each of the three parts on or off.
+/// Returns the paper's memberlist settings (α = 5, β = 6, K = 3), with the selected Lifeguard components.
 fn memberlist(probe: bool, suspicion: bool, buddy: bool) -> Config {
     let mut config = Config::memberlist_lan("lifeguard");
     let settings = &mut config.membership;
@@ -51,7 +52,7 @@ fn memberlist(probe: bool, suspicion: bool, buddy: bool) -> Config {
     settings.suspicion_max_mult = if suspicion { 6 } else { 1 };
     settings.health_max = if probe { 8 } else { 1 };
     settings.buddy = buddy;
-    // memberlist does not notice that its process stood still.
+    // memberlist does not detect its own pauses.
     settings.late_slack = Duration::from_secs(24 * 3_600);
     config
 }
@@ -84,8 +85,8 @@ struct Job {
 #[derive(Clone, Debug, Default)]
 struct Tally {
     runs: u64,
-    positives: u64,
-    positives_healthy: u64,
+    false_positives: u64,
+    false_positives_at_healthy: u64,
     datagrams: u64,
     bytes: u64,
 }
@@ -93,8 +94,8 @@ struct Tally {
 impl Tally {
     const fn add(&mut self, other: &Self) {
         self.runs += other.runs;
-        self.positives += other.positives;
-        self.positives_healthy += other.positives_healthy;
+        self.false_positives += other.false_positives;
+        self.false_positives_at_healthy += other.false_positives_at_healthy;
         self.datagrams += other.datagrams;
         self.bytes += other.bytes;
     }
@@ -105,7 +106,8 @@ pub(super) fn run(options: &Options) -> String {
     let detectors = detectors();
     let jobs = jobs(&detectors, options, members);
     let results =
-        in_parallel(&jobs, options, "lifeguard", |job| one(&detectors[job.detector].config, members, job));
+        in_parallel(&jobs, options, "lifeguard", |job| run_job(&detectors[job.detector].config, members, job));
+
     let mut tallies = vec![Tally::default(); detectors.len()];
     for (job, result) in jobs.iter().zip(results) {
         tallies[job.detector].add(&result);
@@ -114,7 +116,7 @@ pub(super) fn run(options: &Options) -> String {
     report(&detectors, &tallies, &crashes, members)
 }
 
-/// The jobs: an even selection of the cells of the grid, the same for every detector.
+/// Samples the parameter grid evenly. Every detector gets the same cells.
 fn jobs(detectors: &[Detector], options: &Options, members: u32) -> Vec<Job> {
     let (mut jobs, mut cell) = (Vec::new(), 0_u64);
     for repeat in 0..REPEATS {
@@ -122,10 +124,11 @@ fn jobs(detectors: &[Detector], options: &Options, members: u32) -> Vec<Job> {
             for (d, duration) in (0_u64..).zip(DURATIONS_MS) {
                 for (i, interval) in (0_u64..).zip(INTERVALS_MS) {
                     cell += 1;
-                    // A diagonal order, so that a tenth of the cells still has every C, D and I equally often.
+                    // Sample diagonally, so that a tenth of the cells still covers C, D and I evenly.
                     if (cell + 3 * d + 7 * i + repeat) % u64::from(options.one_in.max(1)) != 0 {
                         continue;
                     }
+
                     let (duration, interval) =
                         (Duration::from_millis(duration), Duration::from_millis(interval));
                     let seed = options.seed.wrapping_mul(1_000_003) + cell;
@@ -143,45 +146,49 @@ fn loopback() -> NetworkConfig {
     NetworkConfig::uniform(Link::with_delay(delay))
 }
 
-fn one(config: &Config, members: u32, job: &Job) -> Tally {
-    const UNCHECKED: &str = "no check is there to object";
-    let mut sim = subject::group(job.seed, members, config, loopback());
+fn run_job(config: &Config, members: u32, job: &Job) -> Tally {
+    const NO_CHECKS: &str = "the experiment has no checks that can fail";
+    let mut sim = subject::cluster(job.seed, members, config, loopback());
     let mut random = Random::new(job.seed, 0x4c47, 0);
     let mut order: Vec<Index> = sim.cluster().indices().collect();
     random.shuffle(&mut order);
     let anomalous = &order[..job.concurrent as usize];
+
     let sent = |sim: &bruit_sim::Sim<subject::Subject>| {
         let stats = sim.cluster().nodes().map(|(_, node)| *node.stats());
         stats.fold((0, 0), |sum, stats| (sum.0 + stats.datagrams_sent, sum.1 + stats.bytes_sent))
     };
+
     let before = sent(&sim);
-    let end = sim.now() + LENGTH;
+    let end = sim.now() + RUN_DURATION;
     while sim.now() < end {
         anomalous.iter().for_each(|index| subject::close(&mut sim, *index));
-        sim.run_for(job.duration).expect(UNCHECKED);
+        sim.run_for(job.duration).expect(NO_CHECKS);
         anomalous.iter().for_each(|index| subject::open(&mut sim, *index));
-        sim.run_for(job.interval).expect(UNCHECKED);
+        sim.run_for(job.interval).expect(NO_CHECKS);
     }
+
     let after = sent(&sim);
     let mut tally =
         Tally { runs: 1, datagrams: after.0 - before.0, bytes: after.1 - before.1, ..Tally::default() };
+
     let healthy: Vec<_> =
         order[job.concurrent as usize..].iter().map(|index| sim.cluster().id(*index)).collect();
     for index in sim.cluster().indices() {
         let changes = &sim.cluster().process(index).expect("no member crashes").changes;
-        let wrong = changes
+        let false_downs = changes
             .iter()
             .filter(|(_, change, id)| *change == MemberChange::Down && healthy.contains(id))
             .count();
-        tally.positives += wrong as u64;
+        tally.false_positives += false_downs as u64;
         if !anomalous.contains(&index) {
-            tally.positives_healthy += wrong as u64;
+            tally.false_positives_at_healthy += false_downs as u64;
         }
     }
     tally
 }
 
-/// The times, for each detector, until the first member and until all members hold a crashed one Down.
+/// Returns each detector's median delays until the first and the last member mark a crashed member down.
 fn crash_times(detectors: &[Detector], options: &Options, members: u32) -> Vec<[Option<Duration>; 2]> {
     let seeds = (200 / u64::from(options.one_in.max(1))).max(3);
     let jobs: Vec<(usize, u64)> =
@@ -189,18 +196,19 @@ fn crash_times(detectors: &[Detector], options: &Options, members: u32) -> Vec<[
     let results = in_parallel(&jobs, options, "lifeguard, crashes", |(detector, seed)| {
         let config = &detectors[*detector].config;
         let seed = options.seed.wrapping_add(*seed);
-        super::detection::crash(subject::group(seed, members, config, loopback()), seed, 180)
+        super::detection::crash(subject::cluster(seed, members, config, loopback()), seed, 180)
     });
-    let median = |detector: usize, which: usize| {
-        let of = jobs.iter().zip(&results).filter(|((d, _), _)| *d == detector);
-        let mut times: Vec<Duration> = of.filter_map(|(_, times)| times[which]).collect();
+
+    let median = |detector: usize, column: usize| {
+        let samples = jobs.iter().zip(&results).filter(|((d, _), _)| *d == detector);
+        let mut times: Vec<Duration> = samples.filter_map(|(_, times)| times[column]).collect();
         times.sort_unstable();
         percentile(&times, 50)
     };
     (0..detectors.len()).map(|detector| [median(detector, 0), median(detector, 1)]).collect()
 }
 
-#[expect(clippy::cast_precision_loss, reason = "percentages for people")]
+#[expect(clippy::cast_precision_loss, reason = "the percentage is only displayed")]
 fn percent(part: u64, whole: u64) -> String {
     if whole == 0 { "-".to_owned() } else { format!("{:.2}", part as f64 * 100.0 / whole as f64) }
 }
@@ -214,6 +222,7 @@ fn report(
     let mut text = String::new();
     let (base, runs) = (&tallies[0], tallies[0].runs);
     let paper_base = detectors[0].paper.expect("the paper's baseline comes first");
+
     let _ = writeln!(
         text,
         "Lifeguard, tables IV and VI: {members} members, {runs} of the paper's 4320 runs each"
@@ -223,20 +232,21 @@ fn report(
         "{:<14} {:>8} {:>8} | {:>8} {:>8} | {:>8} {:>8} | {:>8} {:>8} | {:>8} {:>8}",
         "", "FP", "FP-", "FP %", "paper", "FP- %", "paper", "msgs %", "paper", "bytes %", "paper"
     );
+
     for (detector, tally) in detectors.iter().zip(tallies) {
-        let paper = |of: fn(&(u32, u32, f64, f64)) -> f64| {
-            let ratio = detector.paper.as_ref().map(|paper| of(paper) * 100.0 / of(&paper_base));
+        let paper = |metric: fn(&(u32, u32, f64, f64)) -> f64| {
+            let ratio = detector.paper.as_ref().map(|paper| metric(paper) * 100.0 / metric(&paper_base));
             ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.2}"))
         };
         let _ = writeln!(
             text,
             "{:<14} {:>8} {:>8} | {:>8} {:>8} | {:>8} {:>8} | {:>8} {:>8} | {:>8} {:>8}",
             detector.name,
-            tally.positives,
-            tally.positives_healthy,
-            percent(tally.positives, base.positives),
+            tally.false_positives,
+            tally.false_positives_at_healthy,
+            percent(tally.false_positives, base.false_positives),
             paper(|paper| f64::from(paper.0)),
-            percent(tally.positives_healthy, base.positives_healthy),
+            percent(tally.false_positives_at_healthy, base.false_positives_at_healthy),
             paper(|paper| f64::from(paper.1)),
             percent(tally.datagrams, base.datagrams),
             paper(|paper| paper.2),
@@ -244,6 +254,7 @@ fn report(
             paper(|paper| paper.3),
         );
     }
+
     let _ = writeln!(text, "\nOne crash, median over seeds (table V of the paper is not available)");
     let _ = writeln!(text, "{:<14} {:>10} {:>10}", "", "first", "all");
     for (detector, times) in detectors.iter().zip(crashes) {
@@ -258,21 +269,22 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn healthy_members_fail_at_the_paused_ones_and_less_with_the_suspicion_time_of_lifeguard() {
+    fn lifeguard_reduces_false_positives_at_paused_members() {
         let (duration, interval) = (Duration::from_millis(16_384), Duration::from_millis(1));
         let job = |seed| Job { detector: 0, concurrent: 8, duration, interval, seed };
         // The false positives of a single run vary by a factor of two.
         let tally = |config: Config| {
             let mut total = Tally::default();
-            (1..=4).for_each(|seed| total.add(&one(&config, 64, &job(seed))));
+            (1..=4).for_each(|seed| total.add(&run_job(&config, 64, &job(seed))));
             total
         };
+
         let swim = tally(memberlist(false, false, false));
         let suspicion = tally(memberlist(false, true, false));
         let lifeguard = tally(memberlist(true, true, true));
-        assert!(swim.positives >= 10 * swim.runs, "{swim:?}");
-        assert!(swim.positives_healthy * 10 <= swim.positives, "{swim:?}");
-        assert!(suspicion.positives * 4 <= swim.positives, "{suspicion:?} {swim:?}");
-        assert!(lifeguard.positives * 4 <= swim.positives, "{lifeguard:?} {swim:?}");
+        assert!(swim.false_positives >= 10 * swim.runs, "{swim:?}");
+        assert!(swim.false_positives_at_healthy * 10 <= swim.false_positives, "{swim:?}");
+        assert!(suspicion.false_positives * 4 <= swim.false_positives, "{suspicion:?} {swim:?}");
+        assert!(lifeguard.false_positives * 4 <= swim.false_positives, "{lifeguard:?} {swim:?}");
     }
 }

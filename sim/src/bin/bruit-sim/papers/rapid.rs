@@ -2,11 +2,11 @@
 //! for 20 s, then nothing for 20 s, and so on. (ii) 80 % of what they send, or of what is sent to them, is lost. memberlist
 //! oscillates for the whole experiment; Rapid removes exactly the ten, once.
 //!
-//! bruit has no consensus on its views, and it contacts Down members forever, so the ten may come and go here too. Two
-//! settings limit that (rule B14): damping (`flap_half_life`) makes the verdict on a member slower each time that it has
-//! returned, and probation (`probation_returns`) shows a member that goes on returning as Down until it is quiet. The
-//! experiment runs with both, without probation, and without both. It counts how many changes a healthy member reports a
-//! minute, when it reports the last one, how often views have different sizes, and the healthy members that are called Down.
+//! bruit has no consensus on views and keeps contacting down members, so the ten may flap here too. Two
+//! settings limit flapping (rule B14). `flap_half_life` delays the failure verdict more each time that a
+//! member returns. `probation_returns` keeps a flapping member down until it is stable. The experiment runs
+//! with both settings, without the second, and without either. It measures the changes per minute at a
+//! healthy member, the time of the last change, how often view sizes differ, and the false positives.
 
 use core::fmt::Write as _;
 use core::time::Duration;
@@ -17,9 +17,9 @@ use super::{Options, in_parallel, subject};
 use bruit_sim::{Delay, Flap, Gray, InFlight, Index, Link, NetworkConfig, Partition};
 
 const MEMBERS: u32 = 1_000;
-const LENGTH: Duration = Duration::from_secs(900);
-/// The time within which all members know each other after the fault: longer than the longest probation (rule B14).
-const QUIET: Duration = Duration::from_secs(720);
+const FAULT_DURATION: Duration = Duration::from_secs(900);
+/// The time limit for convergence after the fault. It exceeds the longest flap damping period (rule B14).
+const HEAL_TIMEOUT: Duration = Duration::from_secs(720);
 
 /// The settings that are compared.
 fn configs() -> [(&'static str, Config); 4] {
@@ -39,7 +39,7 @@ fn configs() -> [(&'static str, Config); 4] {
 struct Fault {
     name: &'static str,
     paper: &'static str,
-    cut: fn(Vec<Index>) -> Partition,
+    partition: fn(Vec<Index>) -> Partition,
     flap: Option<Flap>,
     gray: Option<Gray>,
 }
@@ -52,28 +52,28 @@ fn faults() -> [Fault; 4] {
         Fault {
             name: "ingress lost 20 s of 40",
             paper: "memberlist: 991 to 1000 for 900 s, never all removed; Rapid: the ten, once",
-            cut: ingress,
+            partition: ingress,
             flap: Some(flap),
             gray: None,
         },
         Fault {
             name: "80 % of egress lost",
             paper: "memberlist: 992 to 1000, inconsistent views; Rapid: the ten, once",
-            cut: egress,
+            partition: egress,
             flap: None,
             gray: Some(gray),
         },
         Fault {
             name: "80 % of ingress lost",
             paper: "the caption's variant",
-            cut: ingress,
+            partition: ingress,
             flap: None,
             gray: Some(gray),
         },
         Fault {
             name: "all ingress lost",
             paper: "control: removed once, permanently",
-            cut: ingress,
+            partition: ingress,
             flap: None,
             gray: None,
         },
@@ -81,32 +81,33 @@ fn faults() -> [Fault; 4] {
 }
 
 /// The result of one run.
-struct Seen {
-    /// The changes of faulty members at healthy observers.
+struct Outcome {
+    /// The number of state changes of faulty members that healthy members observe.
     changes: u64,
-    /// The notices of Down about healthy members, at healthy and at faulty observers.
-    wrong: [u64; 2],
-    /// How often a healthy member holds a healthy one Down at the end of the faults.
-    lost: usize,
-    /// The least and the greatest size of a view at the end of the faults.
+    /// The false positives at healthy observers and at faulty observers.
+    false_downs: [u64; 2],
+    /// The pairs of healthy members in which one considers the other down when the fault ends.
+    still_down: usize,
+    /// The minimum and maximum view size when the fault ends.
     sizes: [usize; 2],
     /// The seconds in which two healthy members had views of different sizes.
-    unequal: u64,
+    divergent_secs: u64,
     /// The time from the start to the last change before the end.
-    last: Duration,
+    last_change: Duration,
     /// The time from the end of the faults until all members know each other, if that happened.
-    healed: Option<Duration>,
+    healed_in: Option<Duration>,
 }
 
 pub(super) fn run(options: &Options) -> String {
     let members = options.members.unwrap_or(MEMBERS);
     let faulty = (members / 100).max(1);
-    let length = if options.one_in <= 1 { LENGTH } else { LENGTH / options.one_in.min(5) };
+    let length = if options.one_in <= 1 { FAULT_DURATION } else { FAULT_DURATION / options.one_in.min(5) };
     let (faults, configs) = (faults(), configs());
+
     let jobs: Vec<(usize, usize)> =
         (0..faults.len()).flat_map(|f| (0..configs.len()).map(move |c| (f, c))).collect();
     let results = in_parallel(&jobs, options, "rapid", |(fault, config)| {
-        one(options.seed, members, faulty, length, &configs[*config].1, &faults[*fault])
+        run_once(options.seed, members, faulty, length, &configs[*config].1, &faults[*fault])
     });
 
     let mut text = String::new();
@@ -120,27 +121,30 @@ pub(super) fn run(options: &Options) -> String {
         "{:<20} | {:>8} {:>9} {:>9} | {:>6} {:>6} {:>5} | {:>9} {:>8}",
         "", "chg/min", "last", "unequal s", "wrong", "at bad", "lost", "sizes", "healed"
     );
-    for ((fault, config), seen) in jobs.iter().zip(results) {
+
+    for ((fault, config), outcome) in jobs.iter().zip(results) {
         if *config == 0 {
             let Fault { name, paper, .. } = &faults[*fault];
             let _ = writeln!(text, "{name} ({paper})");
         }
+
         let healthy = u64::from(members - faulty).max(1);
-        let tenths = seen.changes * 600 / healthy / length.as_secs().max(1);
+        let tenths = outcome.changes * 600 / healthy / length.as_secs().max(1);
         let _ = writeln!(
             text,
             "{:<20} | {:>8} {:>9} {:>9} | {:>6} {:>6} {:>5} | {:>9} {:>8}",
             configs[*config].0,
             format!("{}.{}", tenths / 10, tenths % 10),
-            super::seconds(Some(seen.last)),
-            seen.unequal,
-            seen.wrong[0],
-            seen.wrong[1],
-            seen.lost,
-            format!("{}-{}", seen.sizes[0], seen.sizes[1]),
-            super::seconds(seen.healed),
+            super::seconds(Some(outcome.last_change)),
+            outcome.divergent_secs,
+            outcome.false_downs[0],
+            outcome.false_downs[1],
+            outcome.still_down,
+            format!("{}-{}", outcome.sizes[0], outcome.sizes[1]),
+            super::seconds(outcome.healed_in),
         );
     }
+
     let _ = writeln!(
         text,
         "chg/min: state changes of faulty members that a healthy member reports per minute. last: \
@@ -152,45 +156,50 @@ pub(super) fn run(options: &Options) -> String {
     text
 }
 
-fn one(seed: u64, members: u32, faulty: u32, length: Duration, config: &Config, fault: &Fault) -> Seen {
-    const UNCHECKED: &str = "no check is there to object";
+fn run_once(seed: u64, members: u32, faulty: u32, length: Duration, config: &Config, fault: &Fault) -> Outcome {
+    const NO_CHECKS: &str = "the experiment has no checks that can fail";
     let delay = Delay::Uniform { min: Duration::from_micros(200), max: Duration::from_millis(2) };
-    let mut sim = subject::group(seed, members, config, NetworkConfig::uniform(Link::with_delay(delay)));
+    let mut sim = subject::cluster(seed, members, config, NetworkConfig::uniform(Link::with_delay(delay)));
+
     let healthy = members - faulty;
-    let bad: Vec<Index> = (healthy..members).map(Index).collect();
+    let faulty_nodes: Vec<Index> = (healthy..members).map(Index).collect();
     let start = sim.now();
-    sim.partition_with(&(fault.cut)(bad), InFlight::Drop, fault.flap, fault.gray).expect(UNCHECKED);
-    let mut unequal = 0;
+    sim.partition_with(&(fault.partition)(faulty_nodes), InFlight::Drop, fault.flap, fault.gray).expect(NO_CHECKS);
+
+    let mut divergent_secs = 0;
     let mut sizes = [0, 0];
     for _ in 0..length.as_secs() {
-        sim.run_for(Duration::from_secs(1)).expect(UNCHECKED);
+        sim.run_for(Duration::from_secs(1)).expect(NO_CHECKS);
         let cluster = sim.cluster();
         let counts =
             (0..healthy).filter_map(|index| cluster.node(Index(index))).map(bruit_core::Node::member_count);
-        let (least, greatest) = counts.fold((usize::MAX, 0), |(low, high), n| (low.min(n), high.max(n)));
-        sizes = [least, greatest];
-        unequal += u64::from(least != greatest);
+        let (min, max) = counts.fold((usize::MAX, 0), |(low, high), n| (low.min(n), high.max(n)));
+        sizes = [min, max];
+        divergent_secs += u64::from(min != max);
     }
+
     let end = sim.now();
     let is_healthy = |id: bruit_core::NodeId| id.0 <= u64::from(healthy);
     let changes_at = |range: core::ops::Range<u32>| {
         let subjects = range.filter_map(|index| sim.cluster().process(Index(index)));
         subjects.flat_map(|subject| subject.changes.iter().copied())
     };
-    let wrong = |range| {
+    let false_downs = |range| {
         changes_at(range).filter(|(_, change, id)| *change == MemberChange::Down && is_healthy(*id)).count()
             as u64
     };
+
     let changes = changes_at(0..healthy).filter(|(_, _, id)| !is_healthy(*id)).count() as u64;
-    let last = changes_at(0..healthy).map(|(at, ..)| at).max().unwrap_or(start);
-    let wrong = [wrong(0..healthy), wrong(healthy..members)];
-    let lost = (0..healthy)
+    let last_change = changes_at(0..healthy).map(|(at, ..)| at).max().unwrap_or(start);
+    let false_downs = [false_downs(0..healthy), false_downs(healthy..members)];
+    let still_down = (0..healthy)
         .filter_map(|index| sim.cluster().node(Index(index)))
         .flat_map(bruit_core::Node::members)
         .filter(|member| is_healthy(member.id) && member.state == bruit_core::MemberState::Down)
         .count();
-    sim.heal_all().expect(UNCHECKED);
-    let healed = sim.run_until(QUIET, bruit_sim::Cluster::all_know_all).expect(UNCHECKED);
+
+    sim.heal_all().expect(NO_CHECKS);
+    let healed_in = sim.run_until(HEAL_TIMEOUT, bruit_sim::Cluster::all_know_all).expect(NO_CHECKS);
     debug_assert!(end > Time::ZERO);
-    Seen { changes, wrong, lost, sizes, unequal, last: last.since(start), healed }
+    Outcome { changes, false_downs, still_down, sizes, divergent_secs, last_change: last_change.since(start), healed_in }
 }

@@ -1,5 +1,4 @@
-//! The process of the broadcast experiments: a node that records its deliveries, and the datagrams that it sends by kind of
-//! message.
+//! The process type of the broadcast experiments: a node that records its deliveries and its traffic.
 
 use std::collections::BTreeMap;
 
@@ -11,25 +10,25 @@ use bruit_core::{
 
 use bruit_sim::{BRUIT_PORT, Cluster, Index, Input, Io, Join, Process, Sim, Spawn};
 
-/// The message of every `expect` here: the experiments run without checks.
-pub(super) const UNCHECKED: &str = "no check is there to object";
+/// The `expect` message for simulator calls, which can fail only if a check is installed.
+pub(super) const NO_CHECKS: &str = "the experiment has no checks that can fail";
 
 /// One delivery.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delivery {
-    /// The time of the delivery. Local time is true time here.
+    /// The time of the delivery. Clocks do not drift in these experiments.
     pub(super) at: Time,
     pub(super) id: MessageId,
     pub(super) hops: u8,
 }
 
-/// The datagrams that were sent, and the bytes of each kind of message in them. The bytes of envelopes belong to no kind.
+/// Counters of sent traffic. Envelope bytes are not attributed to any message type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Traffic {
     pub(super) datagrams: u64,
     pub(super) bytes: u64,
-    /// The bytes to members of another zone.
-    pub(super) far_bytes: u64,
+    /// The bytes sent to members in other zones.
+    pub(super) cross_zone_bytes: u64,
     /// The messages of each kind, and their bytes.
     pub(super) kinds: BTreeMap<Kind, (u64, u64)>,
 }
@@ -38,20 +37,22 @@ impl Traffic {
     pub(super) fn add(&mut self, other: &Self) {
         self.datagrams += other.datagrams;
         self.bytes += other.bytes;
-        self.far_bytes += other.far_bytes;
+        self.cross_zone_bytes += other.cross_zone_bytes;
         for (kind, (count, bytes)) in &other.kinds {
             let sum = self.kinds.entry(*kind).or_default();
             *sum = (sum.0 + count, sum.1 + bytes);
         }
     }
 
-    fn count(&mut self, bytes: &[u8], tag: u64, far: impl Fn(NodeId) -> bool) {
+    fn count(&mut self, bytes: &[u8], tag: u64, is_cross_zone: impl Fn(NodeId) -> bool) {
         self.datagrams += 1;
         self.bytes += bytes.len() as u64;
+
         let Ok(datagram) = open(bytes, tag) else { return };
-        if far(datagram.header.receiver) {
-            self.far_bytes += bytes.len() as u64;
+        if is_cross_zone(datagram.header.receiver) {
+            self.cross_zone_bytes += bytes.len() as u64;
         }
+
         let mut encoded = Vec::new();
         for message in datagram.messages.map_while(Result::ok) {
             encoded.clear();
@@ -62,7 +63,7 @@ impl Traffic {
     }
 }
 
-/// A node with its records.
+/// A node with its recorded deliveries and traffic.
 #[derive(Clone, Debug)]
 pub(super) struct Recorder {
     node: Node,
@@ -70,7 +71,7 @@ pub(super) struct Recorder {
     tag: u64,
     /// The number of members in each zone; 0 if there are no zones.
     zone_len: u64,
-    /// `None` while the traffic is not measured, because that takes as long as the protocol itself.
+    /// `None` unless traffic is being measured, which costs as much CPU time as the protocol itself.
     pub(super) traffic: Option<Traffic>,
     pub(super) deliveries: Vec<Delivery>,
     /// The number of messages that were reported as lost.
@@ -86,13 +87,13 @@ impl Recorder {
 
     fn count(&mut self, out: &Outbox) {
         let Some(traffic) = &mut self.traffic else { return };
-        let (me, zone_len) = (self.node.id(), self.zone_len);
-        let far = |id: NodeId| {
-            id != NodeId::NOBODY && zone_len > 0 && zone_of(id, zone_len) != zone_of(me, zone_len)
+        let (local, zone_len) = (self.node.id(), self.zone_len);
+        let is_cross_zone = |id: NodeId| {
+            id != NodeId::NOBODY && zone_len > 0 && zone_of(id, zone_len) != zone_of(local, zone_len)
         };
         for action in out.iter() {
             if let Action::Send { bytes, .. } = action {
-                traffic.count(&bytes, self.tag, far);
+                traffic.count(&bytes, self.tag, is_cross_zone);
             }
         }
     }
@@ -109,6 +110,7 @@ impl Process for Recorder {
         let mut out = core::mem::take(&mut self.out);
         self.node.handle_into(event, now, &mut out);
         self.count(&out);
+
         for notice in io.perform(BRUIT_PORT, &out) {
             if let Notice::Delivered { id, hops, .. } = notice {
                 self.deliveries.push(Delivery { at: now, id, hops });
@@ -116,6 +118,7 @@ impl Process for Recorder {
                 self.lost += last - first + 1;
             }
         }
+
         out.clear();
         self.out = out;
     }
@@ -129,15 +132,17 @@ impl Process for Recorder {
     }
 }
 
-/// A group that has joined over good links, in zones of `zone_len` members unless that is 0.
-pub(super) fn group(seed: u64, members: u32, config: &Config, zone_len: u64) -> Sim<Recorder> {
+/// Returns a cluster that has converged over lossless links. Each zone has `zone_len` members; 0 disables
+/// zones.
+pub(super) fn cluster(seed: u64, members: u32, config: &Config, zone_len: u64) -> Sim<Recorder> {
     let config = config.clone();
     let mut sim = Sim::new(seed, move |boot: Boot| Recorder::new(boot, config.clone(), zone_len));
     for number in 1..=u64::from(members) {
         let zone = if zone_len > 0 { zone_name(zone_of(NodeId(number), zone_len)) } else { String::new() };
-        sim.spawn(Spawn::new().zone(zone).join(Join::First(3))).expect(UNCHECKED);
+        sim.spawn(Spawn::new().zone(zone).join(Join::First(3))).expect(NO_CHECKS);
     }
-    let joined = sim.run_until(core::time::Duration::from_secs(120), Cluster::all_know_all).expect(UNCHECKED);
+
+    let joined = sim.run_until(core::time::Duration::from_secs(120), Cluster::all_know_all).expect(NO_CHECKS);
     assert!(joined.is_some(), "seed {seed}: a cluster of {members} does not form");
     sim
 }
@@ -146,7 +151,7 @@ pub(super) fn zone_name(number: u64) -> String {
     format!("z{number}")
 }
 
-/// Lets a member broadcast, and returns the id of the message.
+/// Broadcasts from a member, and returns the message id.
 pub(super) fn broadcast(
     sim: &mut Sim<Recorder>,
     index: Index,
@@ -155,21 +160,22 @@ pub(super) fn broadcast(
 ) -> MessageId {
     let mut message = Broadcast::new("", payload);
     message.first = first;
-    sim.command(index, Command::Broadcast(message)).expect(UNCHECKED);
+    sim.command(index, Command::Broadcast(message)).expect(NO_CHECKS);
+
     let id = sim.cluster().id(index);
-    let own = sim.cluster().process(index).and_then(|recorder| recorder.deliveries.last());
-    own.filter(|delivery| delivery.id.origin == id)
-        .expect("a broadcast is delivered to its own application at once")
+    let latest = sim.cluster().process(index).and_then(|recorder| recorder.deliveries.last());
+    latest.filter(|delivery| delivery.id.origin == id)
+        .expect("the origin delivers its own broadcast immediately")
         .id
 }
 
 /// Starts or stops measuring the traffic of all members. Returns what was measured so far.
-pub(super) fn measure(sim: &mut Sim<Recorder>, on: bool) -> Traffic {
+pub(super) fn measure(sim: &mut Sim<Recorder>, enabled: bool) -> Traffic {
     let mut sum = Traffic::default();
     for index in sim.cluster().running().collect::<Vec<_>>() {
         let traffic = sim
-            .at(index, |recorder, _, _| core::mem::replace(&mut recorder.traffic, on.then(Traffic::default)));
-        sum.add(&traffic.expect(UNCHECKED).unwrap_or_default());
+            .at(index, |recorder, _, _| core::mem::replace(&mut recorder.traffic, enabled.then(Traffic::default)));
+        sum.add(&traffic.expect(NO_CHECKS).unwrap_or_default());
     }
     sum
 }
@@ -177,6 +183,6 @@ pub(super) fn measure(sim: &mut Sim<Recorder>, on: bool) -> Traffic {
 /// Clears the deliveries of all members.
 pub(super) fn clear(sim: &mut Sim<Recorder>) {
     for index in sim.cluster().running().collect::<Vec<_>>() {
-        sim.at(index, |recorder, _, _| recorder.deliveries.clear()).expect(UNCHECKED);
+        sim.at(index, |recorder, _, _| recorder.deliveries.clear()).expect(NO_CHECKS);
     }
 }

@@ -1,48 +1,49 @@
-//! The time in which a broadcast reaches all members, and its cost beyond the traffic of a silent group. The simulation is
-//! forked, one branch broadcasts nothing, and the difference of the traffic is the cost.
+//! Measures the latency and traffic of broadcasts. The simulation is forked, and the traffic of an idle
+//! branch is subtracted as the baseline.
 
 use core::time::Duration;
 
 use bruit_core::{Config, MessageId, Time};
 
-use super::recorder::{self, Recorder, Traffic, UNCHECKED};
+use super::recorder::{self, Recorder, Traffic, NO_CHECKS};
 use bruit_sim::{Cluster, Index, NetworkConfig, Random, Sim};
 
 /// The broadcasts of a measurement.
 #[derive(Clone, Debug)]
-pub(super) struct Talk {
-    /// The number of messages before those that count, from which the members learn the tree.
+pub(super) struct Workload {
+    /// The number of unmeasured initial messages, from which the members build the broadcast tree.
     pub(super) warm_up: usize,
-    /// The number of messages that count.
+    /// The number of measured messages.
     pub(super) messages: usize,
     /// The time from one message to the next.
-    pub(super) every: Duration,
+    pub(super) interval: Duration,
     pub(super) payload: usize,
-    /// Whether one member sends all messages, or each time a random one.
+    /// Whether one member sends all messages. Otherwise each message has a random origin.
     pub(super) one_origin: bool,
     /// The time to wait for late deliveries after the last message.
-    pub(super) patience: Duration,
+    pub(super) drain_time: Duration,
 }
 
 /// The deliveries of one message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Course {
+pub(super) struct DeliveryStats {
     /// The time from the submission to the last delivery.
     pub(super) last: Duration,
-    /// The time from the submission until 99 % of the members had it.
-    pub(super) most: Duration,
-    /// The greatest number of hops of a delivery.
+    /// The time from the submission until 99 % of the members have delivered the message.
+    pub(super) p99: Duration,
+    /// The maximum hop count of any delivery.
     pub(super) hops: u8,
-    /// The number of running members that never got it.
+    /// The number of running members that never delivered the message.
     pub(super) missed: usize,
 }
 
 /// The result of a measurement.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
-    pub(super) courses: Vec<Course>,
-    /// The traffic of the branch with broadcasts, and that of the silent branch.
+    pub(super) message_stats: Vec<DeliveryStats>,
+    /// The traffic of the branch with broadcasts.
     pub(super) busy: Traffic,
+    /// The traffic of the baseline branch.
     pub(super) idle: Traffic,
     /// The number of payloads that were received.
     pub(super) received: u64,
@@ -50,118 +51,121 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    fn of_each(&self, value: u64) -> f64 {
-        value as f64 / (self.courses.len().max(1) * self.members.max(1)) as f64
+    fn per_member_and_message(&self, value: u64) -> f64 {
+        value as f64 / (self.message_stats.len().max(1) * self.members.max(1)) as f64
     }
 
-    /// The bytes for each member and message beyond those of the silent branch.
+    /// Returns the bytes per member and message, above the baseline.
     pub(super) fn bytes(&self) -> f64 {
-        self.of_each(self.busy.bytes.saturating_sub(self.idle.bytes))
+        self.per_member_and_message(self.busy.bytes.saturating_sub(self.idle.bytes))
     }
 
-    /// The bytes between zones, for each member and message beyond those of the silent branch.
-    pub(super) fn far_bytes(&self) -> f64 {
-        self.of_each(self.busy.far_bytes.saturating_sub(self.idle.far_bytes))
+    /// Returns the cross-zone bytes per member and message, above the baseline.
+    pub(super) fn cross_zone_bytes(&self) -> f64 {
+        self.per_member_and_message(self.busy.cross_zone_bytes.saturating_sub(self.idle.cross_zone_bytes))
     }
 
-    /// The datagrams for each member and message beyond those of the silent branch.
+    /// Returns the datagrams per member and message, above the baseline.
     pub(super) fn datagrams(&self) -> f64 {
-        self.of_each(self.busy.datagrams.saturating_sub(self.idle.datagrams))
+        self.per_member_and_message(self.busy.datagrams.saturating_sub(self.idle.datagrams))
     }
 
-    /// The relative message redundancy (Plumtree §4): the payloads received for each receiver, less the one that it needs.
+    /// Returns the relative message redundancy (Plumtree §4): payloads received per receiver, minus one.
     pub(super) fn redundancy(&self) -> f64 {
-        let needed: usize = self.courses.iter().map(|course| self.members - 1 - course.missed).sum();
+        let needed: usize = self.message_stats.iter().map(|stats| self.members - 1 - stats.missed).sum();
         self.received as f64 / needed.max(1) as f64 - 1.0
     }
 
-    pub(super) fn most(&self) -> Vec<Duration> {
-        let mut times: Vec<Duration> = self.courses.iter().map(|course| course.most).collect();
+    pub(super) fn p99_latencies(&self) -> Vec<Duration> {
+        let mut times: Vec<Duration> = self.message_stats.iter().map(|stats| stats.p99).collect();
         times.sort_unstable();
         times
     }
 
-    pub(super) fn last(&self) -> Vec<Duration> {
-        let mut times: Vec<Duration> = self.courses.iter().map(|course| course.last).collect();
+    pub(super) fn max_latencies(&self) -> Vec<Duration> {
+        let mut times: Vec<Duration> = self.message_stats.iter().map(|stats| stats.last).collect();
         times.sort_unstable();
         times
     }
 
     pub(super) fn hops(&self) -> (f64, u8) {
-        let sum: f64 = self.courses.iter().map(|course| f64::from(course.hops)).sum();
-        let most = self.courses.iter().map(|course| course.hops).max().unwrap_or(0);
-        (sum / self.courses.len().max(1) as f64, most)
+        let sum: f64 = self.message_stats.iter().map(|stats| f64::from(stats.hops)).sum();
+        let max = self.message_stats.iter().map(|stats| stats.hops).max().unwrap_or(0);
+        (sum / self.message_stats.len().max(1) as f64, max)
     }
 
     pub(super) fn missed(&self) -> usize {
-        self.courses.iter().map(|course| course.missed).sum()
+        self.message_stats.iter().map(|stats| stats.missed).sum()
     }
 
-    /// Each kind of message with its messages and bytes for each member and broadcast beyond those of the silent branch.
+    /// Returns each message type's count and bytes per member and broadcast, above the baseline.
     pub(super) fn kinds(&self) -> Vec<(&'static str, f64, f64)> {
         let mut kinds = Vec::new();
         for (kind, (count, bytes)) in &self.busy.kinds {
             let idle = self.idle.kinds.get(kind).copied().unwrap_or_default();
             let (count, bytes) = (count.saturating_sub(idle.0), bytes.saturating_sub(idle.1));
             if count > 0 {
-                kinds.push((kind.name(), self.of_each(count), self.of_each(bytes)));
+                kinds.push((kind.name(), self.per_member_and_message(count), self.per_member_and_message(bytes)));
             }
         }
         kinds
     }
 }
 
-/// A settled group over this network.
-pub(super) fn settled(
+/// Returns a converged cluster on this network.
+pub(super) fn converged(
     seed: u64,
     members: u32,
     config: &Config,
     network: NetworkConfig,
     zone_len: u64,
 ) -> Sim<Recorder> {
-    let mut sim = recorder::group(seed, members, config, zone_len);
-    sim.set_network(network).expect(UNCHECKED);
-    sim.run_for(Duration::from_secs(5)).expect(UNCHECKED);
+    let mut sim = recorder::cluster(seed, members, config, zone_len);
+    sim.set_network(network).expect(NO_CHECKS);
+    sim.run_for(Duration::from_secs(5)).expect(NO_CHECKS);
     sim
 }
 
-/// Lets a group broadcast. The silent branch runs only if `measured` asks for the traffic, because it takes the memory of the
-/// group a second time.
-pub(super) fn talk(sim: &mut Sim<Recorder>, talk: &Talk, seed: u64, measured: bool) -> Outcome {
+/// Runs a workload. The baseline branch doubles memory use, so it runs only if `with_traffic` is set.
+pub(super) fn measure(sim: &mut Sim<Recorder>, workload: &Workload, seed: u64, with_traffic: bool) -> Outcome {
     let mut random = Random::new(seed, 0x5350, 0);
     let running: Vec<Index> = sim.cluster().running().collect();
     let fixed = running[random.position(running.len())];
-    let mut sender = || if talk.one_origin { fixed } else { running[random.position(running.len())] };
-    for _ in 0..talk.warm_up {
-        recorder::broadcast(sim, sender(), vec![b'w'; talk.payload], None);
-        sim.run_for(talk.every.min(Duration::from_millis(200))).expect(UNCHECKED);
+    let mut sender = || if workload.one_origin { fixed } else { running[random.position(running.len())] };
+
+    for _ in 0..workload.warm_up {
+        recorder::broadcast(sim, sender(), vec![b'w'; workload.payload], None);
+        sim.run_for(workload.interval.min(Duration::from_millis(200))).expect(NO_CHECKS);
     }
-    if talk.warm_up > 0 {
-        sim.run_for(Duration::from_secs(10)).expect(UNCHECKED);
+    if workload.warm_up > 0 {
+        sim.run_for(Duration::from_secs(10)).expect(NO_CHECKS);
     }
     recorder::clear(sim);
-    let length = talk.every * u32::try_from(talk.messages).expect("few messages") + talk.patience;
-    let idle = if measured {
-        let mut silent = sim.clone();
-        recorder::measure(&mut silent, true);
-        silent.run_for(length).expect(UNCHECKED);
-        recorder::measure(&mut silent, false)
+
+    let length = workload.interval * u32::try_from(workload.messages).expect("the count fits in u32") + workload.drain_time;
+    let idle = if with_traffic {
+        let mut baseline = sim.clone();
+        recorder::measure(&mut baseline, true);
+        baseline.run_for(length).expect(NO_CHECKS);
+        recorder::measure(&mut baseline, false)
     } else {
         Traffic::default()
     };
+
     let before = payloads(sim.cluster());
-    recorder::measure(sim, measured);
+    recorder::measure(sim, with_traffic);
     let mut sent_messages = Vec::new();
-    for _ in 0..talk.messages {
+    for _ in 0..workload.messages {
         let at = sim.now();
-        sent_messages.push((at, recorder::broadcast(sim, sender(), vec![b'm'; talk.payload], None)));
-        sim.run_for(talk.every).expect(UNCHECKED);
+        sent_messages.push((at, recorder::broadcast(sim, sender(), vec![b'm'; workload.payload], None)));
+        sim.run_for(workload.interval).expect(NO_CHECKS);
     }
-    sim.run_for(talk.patience).expect(UNCHECKED);
+    sim.run_for(workload.drain_time).expect(NO_CHECKS);
+
     let busy = recorder::measure(sim, false);
     let after = payloads(sim.cluster());
-    let courses = courses(sim.cluster(), &sent_messages);
-    Outcome { courses, busy, idle, received: after - before, members: running.len() }
+    let message_stats = message_stats(sim.cluster(), &sent_messages);
+    Outcome { message_stats, busy, idle, received: after - before, members: running.len() }
 }
 
 /// The number of payloads that all members have received.
@@ -169,8 +173,8 @@ fn payloads(cluster: &Cluster<Recorder>) -> u64 {
     cluster.nodes().map(|(_, node)| node.stats().broadcasts_received).sum()
 }
 
-/// The deliveries of these messages, each with the time of its submission, at the members that run now.
-pub(super) fn courses(cluster: &Cluster<Recorder>, sent_messages: &[(Time, MessageId)]) -> Vec<Course> {
+/// Returns the delivery statistics of each message, over the members that are running.
+pub(super) fn message_stats(cluster: &Cluster<Recorder>, sent_messages: &[(Time, MessageId)]) -> Vec<DeliveryStats> {
     let mut deliveries: std::collections::BTreeMap<MessageId, Vec<(Duration, u8)>> = Default::default();
     let started: std::collections::BTreeMap<MessageId, Time> =
         sent_messages.iter().map(|(at, id)| (*id, *at)).collect();
@@ -183,16 +187,17 @@ pub(super) fn courses(cluster: &Cluster<Recorder>, sent_messages: &[(Time, Messa
             }
         }
     }
-    let course = |(_, id): &(_, MessageId)| {
+
+    let stats = |(_, id): &(_, MessageId)| {
         let mut times = deliveries.remove(id).unwrap_or_default();
         times.sort_unstable();
-        let at = |place: usize| times.get(place).map_or(Duration::ZERO, |delivery| delivery.0);
-        Course {
+        let at = |rank: usize| times.get(rank).map_or(Duration::ZERO, |delivery| delivery.0);
+        DeliveryStats {
             last: at(times.len().saturating_sub(1)),
-            most: at((recorders * 99).div_ceil(100).saturating_sub(1)),
+            p99: at((recorders * 99).div_ceil(100).saturating_sub(1)),
             hops: times.iter().map(|delivery| delivery.1).max().unwrap_or(0),
             missed: recorders - times.len(),
         }
     };
-    sent_messages.iter().map(course).collect()
+    sent_messages.iter().map(stats).collect()
 }

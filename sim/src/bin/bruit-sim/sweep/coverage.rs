@@ -6,7 +6,7 @@ use bruit_sim::faults::coverage::{Coverage, Row, Section};
 
 use crate::Failure;
 
-/// The rows of a sweep of plans; none for a sweep of a scenario.
+/// Returns the table's rows. A sweep of a scenario has no rows.
 pub(super) fn rows(coverage: &Coverage) -> Vec<Row> {
     if coverage.seeds() == 0 { Vec::new() } else { coverage.rows().collect() }
 }
@@ -24,6 +24,7 @@ pub(super) fn print(rows: &[Row], out: &mut impl Write) -> Result<(), Failure> {
             };
             writeln!(out, "{title:<36} {:>7} {:>10} {:>12}", "plans", "in seeds", "times")?;
         }
+
         let Row { name, plans, seeds, total, .. } = row;
         let plans = if matches!(row.section, Section::Effect | Section::Drop) {
             String::new()
@@ -32,6 +33,7 @@ pub(super) fn print(rows: &[Row], out: &mut impl Write) -> Result<(), Failure> {
         };
         writeln!(out, "  {name:<34} {plans:>7} {seeds:>10} {total:>12}")?;
     }
+
     if !rows.is_empty() {
         writeln!(out)?;
     }

@@ -1,4 +1,4 @@
-//! `merge`: puts the lines of the parts of a sweep together, as if one machine had run all seeds.
+//! `merge`: combines the outputs of a sweep's shards into the output of an unsharded sweep.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use bruit_sim::faults::coverage::Row;
 use serde_json::Value;
 
 use super::Rerun;
-use super::result::{Result, Total};
+use super::result::{SeedResult, SweepSummary};
 use crate::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
@@ -28,32 +28,36 @@ pub(crate) struct Arguments {
     scenario: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::Result<Exit, Failure> {
-    let (mut results, mut total) = (Vec::new(), Total::default());
+pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, Failure> {
+    let (mut results, mut total) = (Vec::new(), SweepSummary::default());
     for path in &arguments.files {
-        let refuse = |reason: String| Failure::Usage(format!("{}: {reason}", path.display()));
-        let text = crate::read(path).map_err(refuse)?;
+        let usage_error = |reason: String| Failure::Usage(format!("{}: {reason}", path.display()));
+        let text = crate::read_text(path).map_err(usage_error)?;
+
         let mut is_complete = false;
         for (number, line) in (1..).zip(text.lines()) {
-            let refuse = |what: &str| refuse(format!("line {number} {what}"));
-            let value: Value = serde_json::from_str(line).map_err(|_| refuse("is not a JSON object"))?;
+            let usage_error = |problem: &str| usage_error(format!("line {number} {problem}"));
+            let value: Value = serde_json::from_str(line).map_err(|_| usage_error("is not a JSON object"))?;
             if let Some(rows) = value.get("coverage") {
                 let rows: Vec<Row> = serde_json::from_value(rows.clone())
-                    .map_err(|_| refuse("has an incompatible coverage table"))?;
+                    .map_err(|_| usage_error("has an incompatible coverage table"))?;
                 let seeds = value.get("seeds").and_then(Value::as_u64).unwrap_or_default();
                 total.add_coverage(if rows.is_empty() { 0 } else { seeds }, &rows);
             } else if value.get("judged_nothing").is_some() {
                 is_complete = true;
             } else {
                 let result =
-                    Result::read(line, &value).ok_or_else(|| refuse("is not output of `sweep --json`"))?;
+                    SeedResult::read(line, &value).ok_or_else(|| usage_error("is not output of `sweep --json`"))?;
                 results.push(result);
             }
         }
+
         if !is_complete {
-            return Err(refuse("the totals at the end are missing, so the sweep was interrupted".into()));
+            return Err(usage_error("the totals at the end are missing, so the sweep was interrupted".into()));
         }
     }
+
+    // The shards must cover one contiguous range of seeds, without overlap.
     results.sort_by_key(|result| result.seed);
     if let Some(pair) = results.windows(2).find(|pair| pair[1].seed != pair[0].seed + 1) {
         let (last, next) = (pair[0].seed, pair[1].seed);
@@ -67,12 +71,14 @@ pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::
         };
         return Err(Failure::Usage(text));
     }
+
     for result in &results {
         if arguments.json {
             writeln!(out, "{}", result.line)?;
         }
         total.add(result);
     }
+
     let rerun = Rerun { scenario: arguments.scenario.clone(), plans: arguments.plans };
     total.print(arguments.json, &rerun, out)?;
     Ok(total.exit())

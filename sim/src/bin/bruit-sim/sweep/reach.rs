@@ -1,16 +1,16 @@
-//! Coverage as a result: in how many runs each check had something to verify, and each limit was reached.
+//! Counts the runs in which each check had something to verify, and in which each limit was reached.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-/// The main checks of each feature, by the counter that shows that a run used the feature.
+/// For each feature, the counter that shows its use, and its main checks.
 const MAIN_CHECKS: [(&str, &[&str]); 2] =
     [("locks", &["CE4", "CE7", "CE8", "CE10"]), ("kv_writes", &["CK4", "CK5", "CK7", "CK8"])];
 
-/// The prefix of the counters of limits.
-const LIMIT: &str = "limit_";
+/// The name prefix of the counters that track limits.
+const LIMIT_PREFIX: &str = "limit_";
 
 /// The number of runs in which each check and each counter was above zero.
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(super) struct Reach {
 
 impl Reach {
     /// Reads the JSON line of one run.
-    pub(super) fn of_run(line: &Value) -> Self {
+    pub(super) fn from_json(line: &Value) -> Self {
         let flags = |name: &str| -> BTreeMap<String, u64> {
             let counts = line[name].as_object().into_iter().flatten();
             counts.filter_map(|(name, count)| Some((name.clone(), count.as_u64()?.min(1)))).collect()
@@ -48,7 +48,7 @@ impl Reach {
     }
 
     fn limits(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.counters.iter().filter_map(|(name, runs)| Some((name.strip_prefix(LIMIT)?, *runs)))
+        self.counters.iter().filter_map(|(name, runs)| Some((name.strip_prefix(LIMIT_PREFIX)?, *runs)))
     }
 
     /// Returns each main check with the runs in which it applied, and the runs that used its feature.
@@ -58,7 +58,7 @@ impl Reach {
         })
     }
 
-    /// Returns what `--require-coverage` rejects.
+    /// Returns the coverage gaps that make `--require-coverage` fail.
     pub(super) fn gaps(&self) -> Vec<String> {
         let rare = self.main_checks().filter(|(_, applied, used)| *used == 0 || applied * 2 < *used);
         let rare = rare.map(|(id, applied, used)| {
@@ -98,13 +98,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rare_main_check_and_an_unreached_limit_are_gaps() {
+    fn rare_check_and_unreached_limit_are_coverage_gaps() {
         let mut reach = Reach::default();
         for (locks, ce8) in [(3, 9), (1, 0), (2, 0), (0, 4)] {
             let judged =
                 json!({ "CE4": 1, "CE7": 1, "CE8": ce8, "CE10": 1, "CK4": 1, "CK5": 1, "CK7": 1, "CK8": 1 });
             let applied = json!({ "locks": locks, "kv_writes": 5, "limit_quota": 0, "limit_queries": ce8 });
-            reach.add(&Reach::of_run(&json!({ "judged": judged, "applied": applied })));
+            reach.add(&Reach::from_json(&json!({ "judged": judged, "applied": applied })));
         }
         assert_eq!(
             reach.gaps(),

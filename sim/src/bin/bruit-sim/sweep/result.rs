@@ -1,4 +1,4 @@
-//! The results of the seeds of a sweep, one by one and together. Each can be written as a line of JSON, and read again.
+//! The result of each seed, which round-trips through a JSON line, and the summary of a sweep.
 
 use std::io::Write;
 
@@ -8,78 +8,80 @@ use bruit_sim::faults::trial::{self, Outcome, Verdict};
 use serde_json::{Value, json};
 
 use super::reach::Reach;
-use super::totals::{Part, Totals};
+use super::totals::{RunStats, Totals};
 use super::{Rerun, coverage};
-use crate::run::about;
+use crate::run::summarise_plan;
 use crate::{Exit, Failure};
 
 /// The result of one seed.
-pub(super) struct Result {
+pub(super) struct SeedResult {
     pub(super) seed: u64,
-    /// The kinds of fault and the settings of the plan, in words; empty for a scenario.
-    about: String,
+    /// A summary of the plan's fault kinds and settings. Empty for a scenario.
+    plan_summary: String,
     coverage: Coverage,
     pub(super) line: String,
-    ending: Ending,
+    verdict: VerdictText,
     datagrams: u64,
     hash: u64,
-    part: Part,
+    stats: RunStats,
     reach: Reach,
 }
 
-/// The verdict on a seed, in words.
-enum Ending {
+/// A seed's verdict, with its details as text.
+enum VerdictText {
     Passed,
     Violated(String),
     Inconclusive(String),
 }
 
-impl Result {
+impl SeedResult {
     pub(super) fn of(seed: u64, plan: Option<&Plan>, outcome: &Outcome) -> Self {
         let mut coverage = Coverage::default();
         if let Some(plan) = plan {
             coverage.add(plan, outcome);
         }
-        let (about, part) = (plan.map(about).unwrap_or_default(), Part::of(outcome));
+
+        let (plan_summary, stats) = (plan.map(summarise_plan).unwrap_or_default(), RunStats::of(outcome));
         let mut line = json!(outcome.summary(seed));
-        line["plan"] = about.clone().into();
-        line["healed_by"] = part.expected_json();
-        let ending = match &outcome.verdict {
-            Verdict::Passed => Ending::Passed,
-            Verdict::Violated(violation) => Ending::Violated(violation.to_string()),
-            Verdict::Inconclusive(kinds) => Ending::Inconclusive(trial::names(kinds)),
+        line["plan"] = plan_summary.clone().into();
+        line["healed_by"] = stats.expected_json();
+
+        let verdict = match &outcome.verdict {
+            Verdict::Passed => VerdictText::Passed,
+            Verdict::Violated(violation) => VerdictText::Violated(violation.to_string()),
+            Verdict::Inconclusive(kinds) => VerdictText::Inconclusive(trial::names(kinds)),
         };
         let (datagrams, hash) = (outcome.counters.sent, outcome.trace.value());
-        let reach = Reach::of_run(&line);
-        Self { seed, about, coverage, line: line.to_string(), ending, datagrams, hash, part, reach }
+        let reach = Reach::from_json(&line);
+        Self { seed, plan_summary, coverage, line: line.to_string(), verdict, datagrams, hash, stats, reach }
     }
 
-    /// Reads the line of a seed. `None` if it is another one.
+    /// Parses a seed's JSON line. Returns `None` for any other line.
     pub(super) fn read(line: &str, value: &Value) -> Option<Self> {
         let text = |name: &str| value.get(name).and_then(Value::as_str);
         let detail = || text("detail").unwrap_or_default().to_owned();
         Some(Self {
             seed: value.get("seed")?.as_u64()?,
-            about: text("plan")?.to_owned(),
+            plan_summary: text("plan")?.to_owned(),
             coverage: Coverage::default(),
             line: line.to_owned(),
-            ending: match text("verdict")? {
-                "passed" => Ending::Passed,
-                "violated" => Ending::Violated(detail()),
-                "inconclusive" => Ending::Inconclusive(detail()),
+            verdict: match text("verdict")? {
+                "passed" => VerdictText::Passed,
+                "violated" => VerdictText::Violated(detail()),
+                "inconclusive" => VerdictText::Inconclusive(detail()),
                 _ => return None,
             },
             datagrams: value.get("counters")?.get("sent")?.as_u64()?,
             hash: u64::from_str_radix(text("hash")?, 16).ok()?,
-            part: Part::read(value)?,
-            reach: Reach::of_run(value),
+            stats: RunStats::read(value)?,
+            reach: Reach::from_json(value),
         })
     }
 }
 
-/// The results of all seeds together, added in the order of the seeds.
+/// The combined results of all seeds, which must be added in seed order.
 #[derive(Default)]
-pub(super) struct Total {
+pub(super) struct SweepSummary {
     seeds: u64,
     datagrams: u64,
     hash: u64,
@@ -90,24 +92,25 @@ pub(super) struct Total {
     pub(super) reach: Reach,
 }
 
-impl Total {
-    pub(super) fn add(&mut self, result: &Result) {
+impl SweepSummary {
+    pub(super) fn add(&mut self, result: &SeedResult) {
         self.seeds += 1;
         self.datagrams += result.datagrams;
         self.hash = self.hash.rotate_left(7) ^ result.hash;
         self.coverage.merge(&result.coverage);
-        self.totals.add(&result.part);
+        self.totals.add(&result.stats);
         self.reach.add(&result.reach);
-        match &result.ending {
-            Ending::Passed => {}
-            Ending::Violated(text) => {
-                self.violations.push((result.seed, result.about.clone(), text.clone()));
+
+        match &result.verdict {
+            VerdictText::Passed => {}
+            VerdictText::Violated(text) => {
+                self.violations.push((result.seed, result.plan_summary.clone(), text.clone()));
             }
-            Ending::Inconclusive(kinds) => self.inconclusive.push((result.seed, kinds.clone())),
+            VerdictText::Inconclusive(kinds) => self.inconclusive.push((result.seed, kinds.clone())),
         }
     }
 
-    /// Adds the coverage that another machine has counted for this many seeds.
+    /// Adds the coverage table of a shard that ran `seeds` seeds.
     pub(super) fn add_coverage(&mut self, seeds: u64, rows: &[Row]) {
         self.coverage.add_rows(seeds, rows);
     }
@@ -116,19 +119,19 @@ impl Total {
         if !self.violations.is_empty() || !self.totals.too_slow().is_empty() {
             Exit::Violated
         } else if self.inconclusive.is_empty() {
-            Exit::Held
+            Exit::Passed
         } else {
             Exit::Inconclusive
         }
     }
 
-    /// Prints everything that only all seeds together show.
+    /// Prints the coverage table and the totals.
     pub(super) fn print(
         &self,
         as_json: bool,
         rerun: &Rerun,
         out: &mut impl Write,
-    ) -> core::result::Result<(), Failure> {
+    ) -> Result<(), Failure> {
         let rows = coverage::rows(&self.coverage);
         if as_json {
             writeln!(out, "{}", json!({ "seeds": self.seeds, "coverage": rows }))?;
@@ -137,15 +140,16 @@ impl Total {
             writeln!(out, "{totals}")?;
             return Ok(());
         }
+
         coverage::print(&rows, out)?;
         self.describe(rerun, out)
     }
 
-    fn describe(&self, rerun: &Rerun, out: &mut impl Write) -> core::result::Result<(), Failure> {
-        for (seed, about, violation) in &self.violations {
+    fn describe(&self, rerun: &Rerun, out: &mut impl Write) -> Result<(), Failure> {
+        for (seed, plan_summary, violation) in &self.violations {
             writeln!(out, "seed {seed}: {violation}")?;
-            if !about.is_empty() {
-                writeln!(out, "    {about}")?;
+            if !plan_summary.is_empty() {
+                writeln!(out, "    {plan_summary}")?;
             }
             writeln!(out, "    {}", rerun.command(*seed))?;
         }
@@ -153,11 +157,13 @@ impl Total {
             let command = rerun.command(*seed);
             writeln!(out, "seed {seed}: inconclusive, these faults had no effect: {kinds}\n    {command}")?;
         }
-        let (seeds, failed, open) = (self.seeds, self.violations.len(), self.inconclusive.len());
-        writeln!(out, "{seeds} seeds, {} datagrams: {failed} failed, {open} inconclusive", self.datagrams)?;
-        if open > 0 {
+
+        let (seeds, failed, inconclusive) = (self.seeds, self.violations.len(), self.inconclusive.len());
+        writeln!(out, "{seeds} seeds, {} datagrams: {failed} failed, {inconclusive} inconclusive", self.datagrams)?;
+        if inconclusive > 0 {
             writeln!(out, "Inconclusive means that all checks passed, but a kind of fault had no effect.")?;
         }
+
         self.totals.describe(out)?;
         self.reach.describe(rerun.scenario.is_none(), out)?;
         writeln!(out, "traces {}", trial::hash_text(self.hash))?;

@@ -1,9 +1,9 @@
-//! One part of the seeds of a sweep, for one of several machines.
+//! Splits the seeds of a sweep between several hosts.
 
 use core::ops::Range;
 use core::str::FromStr;
 
-/// The part `number` of `count` parts, counted from 1.
+/// Shard `number` of `count`, numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Shard {
     number: u64,
@@ -23,14 +23,14 @@ impl FromStr for Shard {
 }
 
 impl Shard {
-    /// The seeds of this part: neighbours, so that the lines of all parts one after the other are in order.
+    /// Returns this shard's seeds. The range is contiguous, so concatenated outputs are in seed order.
     pub(super) fn of(self, seeds: &Range<u64>) -> Range<u64> {
         let len = u128::from(seeds.end - seeds.start);
-        let border = |number: u64| {
+        let boundary = |number: u64| {
             let before = len * u128::from(number) / u128::from(self.count);
-            seeds.start + u64::try_from(before).expect("at most all seeds")
+            seeds.start + u64::try_from(before).expect("the offset is within the range")
         };
-        border(self.number - 1)..border(self.number)
+        boundary(self.number - 1)..boundary(self.number)
     }
 }
 
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_seed_is_in_one_part() {
+    fn shards_cover_each_seed_exactly_once() {
         for (seeds, count) in [(0..10, 3), (5..8, 8), (0..u64::MAX, 7), (7..8, 1)] {
             let parts = (1..=count).map(|number| Shard { number, count }.of(&seeds));
             let end = parts.fold(seeds.start, |start, part| {
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_written_as_the_first_of_some() {
+    fn shard_parses_from_k_slash_n() {
         assert_eq!("2/3".parse(), Ok(Shard { number: 2, count: 3 }));
         for text in ["0/3", "4/3", "1/0", "1", "a/b", ""] {
             assert!(text.parse::<Shard>().is_err(), "{text}");

@@ -1,4 +1,4 @@
-//! What only many runs together show: how long healing takes (check CM7), and how much each check has judged.
+//! Statistics over a whole sweep: convergence times (check CM7) and each check's number of evaluations.
 
 use core::fmt;
 use core::time::Duration;
@@ -7,62 +7,63 @@ use std::io::{self, Write};
 use bruit_sim::faults::trial::Outcome;
 use serde_json::{Value, json};
 
-/// The number of runs below which the times of healing are printed and not judged.
+/// With fewer runs, convergence times are printed but not checked.
 const RUNS_MIN: usize = 20;
 
 fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The times from healing to agreement of all runs, each with the times within which half of the runs and nineteen of
-/// twenty must agree.
+/// The convergence times and evaluation counts of all runs.
 #[derive(Default)]
 pub(super) struct Totals {
-    healed: Vec<Healed>,
-    judged: Vec<(&'static str, u64)>,
+    convergence: Vec<Convergence>,
+    evaluations: Vec<(&'static str, u64)>,
 }
 
+/// A run's convergence time after healing, and the bounds that 50 % and 95 % of all runs must meet.
 #[derive(Clone, Copy)]
-struct Healed {
+struct Convergence {
     took: Duration,
-    soon: Duration,
-    usual: Duration,
+    median_bound: Duration,
+    p95_bound: Duration,
 }
 
 /// The results of one run that are added to the totals.
-pub(super) struct Part {
-    healed: Option<Healed>,
-    judged: Vec<(&'static str, u64)>,
+pub(super) struct RunStats {
+    convergence: Option<Convergence>,
+    evaluations: Vec<(&'static str, u64)>,
 }
 
-impl Part {
-    /// The times within which a run heals, in nanoseconds: soon, and usually. Null for a run that did not heal.
+impl RunStats {
+    /// Returns the median and 95th percentile bounds in nanoseconds, or null if the run did not converge.
     pub(super) fn expected_json(&self) -> Value {
-        self.healed.map_or(Value::Null, |healed| json!([nanos(healed.soon), nanos(healed.usual)]))
+        self.convergence.map_or(Value::Null, |convergence| json!([nanos(convergence.median_bound), nanos(convergence.p95_bound)]))
     }
 
-    /// Reads what the line of a seed has of this.
+    /// Extracts the statistics from a seed's JSON line.
     pub(super) fn read(line: &Value) -> Option<Self> {
         let time = |value: &Value| value.as_u64().map(Duration::from_nanos);
         let expected = line.get("healed_by")?;
-        let healed = expected.as_array().and_then(|expected| {
-            let (soon, usual) = (time(expected.first()?)?, time(expected.get(1)?)?);
-            Some(Healed { took: time(line.get("healed_in")?)?, soon, usual })
+        let convergence = expected.as_array().and_then(|expected| {
+            let (median_bound, p95_bound) = (time(expected.first()?)?, time(expected.get(1)?)?);
+            Some(Convergence { took: time(line.get("healed_in")?)?, median_bound, p95_bound })
         });
+
         let counts = line.get("judged")?.as_object()?;
-        let judged =
+        let evaluations =
             bruit_sim::checks::promises().filter_map(|(id, _)| Some((id, counts.get(id)?.as_u64()?)));
-        Some(Self { healed, judged: judged.collect() })
+        Some(Self { convergence, evaluations: evaluations.collect() })
     }
 
     pub(super) fn of(outcome: &Outcome) -> Self {
-        let healed = outcome.healed_in.zip(outcome.expected);
-        let healed = healed.map(|(took, (soon, usual))| Healed { took, soon, usual });
-        Self { healed, judged: outcome.judged.clone() }
+        let convergence = outcome.healed_in.zip(outcome.expected);
+        let convergence = convergence.map(|(took, (median_bound, p95_bound))| Convergence { took, median_bound, p95_bound });
+        Self { convergence, evaluations: outcome.judged.clone() }
     }
 }
 
-/// A rate of the whole sweep that does not hold.
+/// A convergence bound that too many runs have exceeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TooSlow {
     late: usize,
@@ -82,72 +83,73 @@ impl fmt::Display for TooSlow {
 }
 
 impl Totals {
-    pub(super) fn add(&mut self, part: &Part) {
-        self.healed.extend(part.healed);
-        if self.judged.is_empty() {
-            self.judged.clone_from(&part.judged);
+    pub(super) fn add(&mut self, stats: &RunStats) {
+        self.convergence.extend(stats.convergence);
+        if self.evaluations.is_empty() {
+            self.evaluations.clone_from(&stats.evaluations);
             return;
         }
-        for ((_, total), (_, count)) in self.judged.iter_mut().zip(&part.judged) {
+        for ((_, total), (_, count)) in self.evaluations.iter_mut().zip(&stats.evaluations) {
             *total += count;
         }
     }
 
-    /// The rates of healing that do not hold: half of the runs must agree soon, and nineteen of twenty within the usual
-    /// time.
+    /// Returns the violated bounds, out of those for the median and the 95th percentile.
     pub(super) fn too_slow(&self) -> Vec<TooSlow> {
-        let runs = self.healed.len();
+        let runs = self.convergence.len();
         if runs < RUNS_MIN {
             return Vec::new();
         }
-        let late = |limit: fn(&Healed) -> Duration| {
-            self.healed.iter().filter(|healed| healed.took > limit(healed)).count()
+
+        let late = |limit: fn(&Convergence) -> Duration| {
+            self.convergence.iter().filter(|convergence| convergence.took > limit(convergence)).count()
         };
         let rates = [
-            (late(|healed| healed.soon), runs / 2, "half of all runs"),
-            (late(|healed| healed.usual), runs / 20, "19 of 20 runs"),
+            (late(|convergence| convergence.median_bound), runs / 2, "half of all runs"),
+            (late(|convergence| convergence.p95_bound), runs / 20, "19 of 20 runs"),
         ];
         let over = rates.into_iter().filter(|(late, allowed, _)| late > allowed);
         over.map(|(late, allowed, rate)| TooSlow { late, runs, allowed, rate }).collect()
     }
 
-    /// The checks that have judged nothing in the whole sweep.
-    pub(super) fn idle(&self) -> Vec<&'static str> {
-        self.judged.iter().filter(|(_, count)| *count == 0).map(|(id, _)| *id).collect()
+    /// Returns the checks that were never evaluated in the sweep.
+    pub(super) fn unevaluated(&self) -> Vec<&'static str> {
+        self.evaluations.iter().filter(|(_, count)| *count == 0).map(|(id, _)| *id).collect()
     }
 
-    /// The times of healing: the median, the 99th of 100, and the longest.
+    /// Returns the median, 99th percentile and maximum convergence time.
     fn quantiles(&self) -> Option<[Duration; 3]> {
-        let mut took: Vec<Duration> = self.healed.iter().map(|healed| healed.took).collect();
+        let mut took: Vec<Duration> = self.convergence.iter().map(|convergence| convergence.took).collect();
         took.sort_unstable();
         let at = |percent: usize| took.get((took.len() * percent / 100).min(took.len().saturating_sub(1)));
         Some([*at(50)?, *at(99)?, *took.last()?])
     }
 
     pub(super) fn describe(&self, out: &mut impl Write) -> io::Result<()> {
-        if let Some([median, most, longest]) = self.quantiles() {
-            writeln!(out, "converged in {median:.1?} (median), {most:.1?} (99 %), {longest:.1?} (maximum)")?;
+        if let Some([median, p99, longest]) = self.quantiles() {
+            writeln!(out, "converged in {median:.1?} (median), {p99:.1?} (99 %), {longest:.1?} (maximum)")?;
         }
         for slow in self.too_slow() {
             writeln!(out, "{slow}")?;
         }
-        let judged: Vec<String> = self.judged.iter().map(|(id, count)| format!("{id} {count}")).collect();
-        writeln!(out, "cases checked: {}", judged.join(", "))?;
-        let idle = self.idle();
-        if !idle.is_empty() {
-            writeln!(out, "never applied: {}", idle.join(", "))?;
+
+        let evaluations: Vec<String> = self.evaluations.iter().map(|(id, count)| format!("{id} {count}")).collect();
+        writeln!(out, "cases checked: {}", evaluations.join(", "))?;
+        let unevaluated = self.unevaluated();
+        if !unevaluated.is_empty() {
+            writeln!(out, "never applied: {}", unevaluated.join(", "))?;
         }
         Ok(())
     }
 
     /// The totals as one JSON object.
     pub(super) fn json(&self) -> Value {
-        let judged: serde_json::Map<_, _> =
-            self.judged.iter().map(|(id, count)| ((*id).to_owned(), (*count).into())).collect();
+        let evaluations: serde_json::Map<_, _> =
+            self.evaluations.iter().map(|(id, count)| ((*id).to_owned(), (*count).into())).collect();
         let too_slow: Vec<String> = self.too_slow().iter().map(TooSlow::to_string).collect();
         json!({
-            "judged": judged,
-            "judged_nothing": self.idle(),
+            "judged": evaluations,
+            "judged_nothing": self.unevaluated(),
             "healed_in": self.quantiles().map(|quantiles| quantiles.map(nanos)),
             "too_slow": too_slow,
         })
@@ -161,18 +163,18 @@ mod tests {
     fn totals(seconds: impl IntoIterator<Item = u64>) -> Totals {
         let mut totals = Totals::default();
         for took in seconds {
-            let healed = Healed {
+            let convergence = Convergence {
                 took: Duration::from_secs(took),
-                soon: Duration::from_secs(2),
-                usual: Duration::from_secs(9),
+                median_bound: Duration::from_secs(2),
+                p95_bound: Duration::from_secs(9),
             };
-            totals.add(&Part { healed: Some(healed), judged: vec![("CM1", took), ("CM2", 0)] });
+            totals.add(&RunStats { convergence: Some(convergence), evaluations: vec![("CM1", took), ("CM2", 0)] });
         }
         totals
     }
 
     #[test]
-    fn a_sweep_in_which_more_than_a_twentieth_heals_late_is_found() {
+    fn sweep_fails_if_p95_convergence_is_late() {
         assert_eq!(totals((0..100).map(|run| if run < 5 { 60 } else { 1 })).too_slow(), []);
         let slow = totals((0..100).map(|run| if run < 6 { 60 } else { 1 })).too_slow();
         assert_eq!(slow.len(), 1);
@@ -183,22 +185,23 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_in_which_half_heals_late_is_found() {
+    fn sweep_fails_if_median_convergence_is_late() {
         assert_eq!(totals((0..100).map(|run| run % 2 * 5)).too_slow(), []);
         assert_eq!(totals((0..100).map(|run| if run < 51 { 5 } else { 0 })).too_slow().len(), 1);
     }
 
     #[test]
-    fn few_runs_are_not_judged() {
+    fn convergence_bounds_are_skipped_for_small_sweeps() {
         assert_eq!(totals([60; 19]).too_slow(), []);
     }
 
     #[test]
-    fn judgements_are_added_and_a_check_that_judged_nothing_is_named() {
+    fn summary_adds_evaluations_and_lists_unused_checks() {
         let totals = totals([1, 2, 3]);
-        assert_eq!((totals.idle(), totals.judged[0]), (vec!["CM2"], ("CM1", 6)));
+        assert_eq!((totals.unevaluated(), totals.evaluations[0]), (vec!["CM2"], ("CM1", 6)));
+
         let mut text = Vec::new();
-        totals.describe(&mut text).expect("it can be written");
+        totals.describe(&mut text).expect("writing to a Vec cannot fail");
         let text = String::from_utf8(text).expect("it is text");
         assert_eq!(
             text,

@@ -1,4 +1,4 @@
-//! The lines of the tour. None is longer than a terminal of 80 columns.
+//! Formats the tour's output for an 80-column terminal.
 
 use core::fmt::Display;
 use core::time::Duration;
@@ -10,8 +10,8 @@ use clap::builder::styling::{AnsiColor, Style};
 
 pub(super) const WIDTH: usize = 80;
 /// The width of the text between the time and the numbers.
-const TEXT: usize = 43;
-const BAR: usize = 12;
+const TEXT_WIDTH: usize = 43;
+const BAR_WIDTH: usize = 12;
 
 const DIM: Style = Style::new().dimmed();
 const BOLD: Style = Style::new().bold();
@@ -19,20 +19,20 @@ pub(super) const GOOD: Style = AnsiColor::Green.on_default();
 pub(super) const BAD: Style = AnsiColor::Red.on_default().bold();
 const PARTIAL: Style = AnsiColor::Yellow.on_default();
 
-/// What a line tells, which decides how it looks.
+/// The kind of a line, which determines its style.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Something is done to the cluster.
+    /// An operation on the cluster.
     Event,
-    /// The cluster has reached a state, and the line shows how many members each one sees.
+    /// A milestone, shown with the members' view sizes.
     Reached,
-    /// A detail on the way there.
+    /// An intermediate step.
     Detail,
 }
 
 /// Prints the heading of the table.
 pub(super) fn heading(out: &mut impl Write) -> io::Result<()> {
-    let line = format!("{:>7}  {:<TEXT$} running  each sees", "time", "what happens");
+    let line = format!("{:>7}  {:<TEXT_WIDTH$} running  each sees", "time", "what happens");
     writeln!(out, "{DIM}{line}{DIM:#}")
 }
 
@@ -49,31 +49,32 @@ pub(super) fn line(
     match kind {
         Kind::Detail => writeln!(out, "{DIM}{time}{DIM:#}    {text}"),
         Kind::Reached => {
-            writeln!(out, "{DIM}{time}{DIM:#}    {text:<width$} {}", views(cluster), width = TEXT - 2)
+            writeln!(out, "{DIM}{time}{DIM:#}    {text:<width$} {}", views(cluster), width = TEXT_WIDTH - 2)
         }
-        Kind::Event => writeln!(out, "{DIM}{time}{DIM:#}  {BOLD}{text:<TEXT$}{BOLD:#} {}", views(cluster)),
+        Kind::Event => writeln!(out, "{DIM}{time}{DIM:#}  {BOLD}{text:<TEXT_WIDTH$}{BOLD:#} {}", views(cluster)),
     }
 }
 
-/// How many members run, and how many each of them sees alive, as numbers and as a bar.
+/// Formats the number of running members, and their view sizes as a range and a bar.
 fn views(cluster: &Cluster<Node>) -> String {
     let is_gone = |node: &&Node| matches!(node.phase(), Phase::Leaving | Phase::Left | Phase::Ended);
     let members = cluster.running().filter_map(|index| cluster.node(index)).filter(|node| !is_gone(node));
-    let seen: Vec<usize> = members.map(Node::member_count).collect();
-    let (least, most) = (seen.iter().min().unwrap_or(&0), seen.iter().max().unwrap_or(&0));
-    let range = if least == most { most.to_string() } else { format!("{least}-{most}") };
-    let eighths = (seen.iter().sum::<usize>() * BAR * 8 / seen.len().pow(2).max(1)).min(BAR * 8);
-    let style = if eighths == BAR * 8 { GOOD } else { PARTIAL };
-    format!("{:>7}  {range:>5} {style}{}{style:#}", seen.len(), bar(eighths))
+    let view_sizes: Vec<usize> = members.map(Node::member_count).collect();
+
+    let (min, max) = (view_sizes.iter().min().unwrap_or(&0), view_sizes.iter().max().unwrap_or(&0));
+    let range = if min == max { max.to_string() } else { format!("{min}-{max}") };
+    let eighths = (view_sizes.iter().sum::<usize>() * BAR_WIDTH * 8 / view_sizes.len().pow(2).max(1)).min(BAR_WIDTH * 8);
+    let style = if eighths == BAR_WIDTH * 8 { GOOD } else { PARTIAL };
+    format!("{:>7}  {range:>5} {style}{}{style:#}", view_sizes.len(), bar(eighths))
 }
 
 fn bar(eighths: usize) -> String {
     let partial = ["", "▏", "▎", "▍", "▌", "▋", "▊", "▉"][eighths % 8];
     let used = eighths / 8 + usize::from(!partial.is_empty());
-    format!("{}{partial}{}", "█".repeat(eighths / 8), "·".repeat(BAR - used))
+    format!("{}{partial}{}", "█".repeat(eighths / 8), "·".repeat(BAR_WIDTH - used))
 }
 
-/// A duration as people say it: `27 ms`, `5.3 s`.
+/// Formats a duration such as `27 ms` or `5.3 s`.
 pub(super) fn span(duration: Duration) -> String {
     if duration < Duration::from_secs(1) { format!("{} ms", duration.as_millis()) } else { seconds(duration) }
 }
@@ -82,7 +83,7 @@ fn seconds(duration: Duration) -> String {
     format!("{}.{} s", duration.as_secs(), duration.subsec_millis() / 100)
 }
 
-/// Prints a text in lines that fit the terminal.
+/// Prints `text`, wrapped to the terminal width.
 pub(super) fn paragraph(out: &mut impl Write, text: &str) -> io::Result<()> {
     let mut used = 0;
     for word in text.split_whitespace() {
@@ -102,18 +103,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_has_the_same_width_whatever_it_shows() {
-        for eighths in 0..=BAR * 8 {
-            assert_eq!(bar(eighths).chars().count(), BAR, "{eighths}");
+    fn bar_has_constant_width() {
+        for eighths in 0..=BAR_WIDTH * 8 {
+            assert_eq!(bar(eighths).chars().count(), BAR_WIDTH, "{eighths}");
         }
-        assert_eq!(bar(BAR * 4), "██████······");
+        assert_eq!(bar(BAR_WIDTH * 4), "██████······");
     }
 
     #[test]
-    fn a_paragraph_fits_the_terminal_and_keeps_every_word() {
+    fn paragraph_wraps_without_losing_words() {
         let text = "one two three ".repeat(40);
         let mut out = Vec::new();
-        paragraph(&mut out, &text).expect("memory takes everything");
+        paragraph(&mut out, &text).expect("writing to a Vec cannot fail");
         let out = String::from_utf8(out).expect("it is text");
         assert!(out.lines().all(|line| line.len() <= WIDTH), "{out}");
         assert!(out.split_whitespace().eq(text.split_whitespace()));

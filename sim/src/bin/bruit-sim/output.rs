@@ -1,4 +1,4 @@
-//! The files that a run is drawn to.
+//! Output files for images and reports.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -11,53 +11,53 @@ use bruit_sim::{Check, Cluster};
 
 use super::Failure;
 
-/// The file of a picture or a report. It is opened before the run, so that a wrong path is told at once.
+/// An image or report file. It is created before the run, so that an invalid path fails early.
 #[derive(Debug)]
-pub(crate) struct Canvas<'a> {
+pub(crate) struct OutputFile<'a> {
     path: &'a Path,
     file: File,
 }
 
-impl<'a> Canvas<'a> {
+impl<'a> OutputFile<'a> {
     pub(crate) fn open(path: &'a Path) -> Result<Self, Failure> {
         let file = File::create(path).map_err(|error| cannot_write(path, &error))?;
         Ok(Self { path, file })
     }
 
     /// Writes the whole file.
-    pub(crate) fn fill(mut self, text: &str) -> Result<(), Failure> {
+    pub(crate) fn write(mut self, text: &str) -> Result<(), Failure> {
         self.file.write_all(text.as_bytes()).map_err(|error| cannot_write(self.path, &error))
     }
 }
 
-/// The file of a report, and the record that it is made of.
+/// A report file and the recording from which the report is rendered.
 #[derive(Debug)]
-pub(crate) struct Page<'a> {
-    canvas: Canvas<'a>,
+pub(crate) struct ReportFile<'a> {
+    file: OutputFile<'a>,
     report: Report,
 }
 
-impl<'a> Page<'a> {
-    /// Opens the file for a run of so many members. One that the page could not show is refused.
+impl<'a> ReportFile<'a> {
+    /// Creates the file. Fails if the run has more members than a report can show.
     pub(crate) fn open(path: &'a Path, members: u32) -> Result<Self, Failure> {
         if members as usize > MEMBERS_MAX {
             let text = format!("--report shows at most {MEMBERS_MAX} members, and {members} start");
             return Err(Failure::Usage(text));
         }
-        Ok(Self { canvas: Canvas::open(path)?, report: Report::new() })
+        Ok(Self { file: OutputFile::open(path)?, report: Report::new() })
     }
 
-    /// What must observe the run.
+    /// Returns the check that records the run.
     pub(crate) fn observer(&self) -> Box<dyn Check<Cluster<Node>>> {
         Box::new(self.report.clone())
     }
 
-    /// Writes the report of a run that the command `again` repeats.
-    pub(crate) fn fill(self, title: &str, again: &str, outcome: &Outcome) -> Result<(), Failure> {
+    /// Writes the report. `command` is the command line that reproduces the run.
+    pub(crate) fn write(self, title: &str, command: &str, outcome: &Outcome) -> Result<(), Failure> {
         let violation =
             if let Verdict::Violated(violation) = &outcome.verdict { Some(violation) } else { None };
-        let about = About::new(title, Time::ZERO + outcome.simulated).again(again);
-        self.canvas.fill(&self.report.page(&about.violation(violation).judged(&outcome.judged)))
+        let about = About::new(title, Time::ZERO + outcome.simulated).again(command);
+        self.file.write(&self.report.page(&about.violation(violation).judged(&outcome.judged)))
     }
 }
 

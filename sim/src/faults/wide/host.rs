@@ -1,33 +1,35 @@
-//! Machines and networks: disks, inboxes, late ticks, narrow links, small faults and early ones.
+//! Host and link faults: disk failures, full inboxes, late ticks, small MTUs, short pauses and early faults.
 
 use core::time::Duration;
 
 use bruit_core::broadcast::PersistSeen;
 
-use super::Wide;
+use super::WideBuilder;
 use crate::base::Index;
 use crate::kernel::{Memory, Op, Release};
 use crate::network::{InFlight, Link, PairLink, Partition};
 
-impl Wide {
-    /// Disks refuse all writes for a while. The members persist what they have delivered, so that there are writes.
+impl WideBuilder {
+    /// Makes disks fail all writes for a while. Enables `persist_seen`, so that there are writes to fail.
     pub(super) fn disk_failures(&mut self) {
         if self.plan.broadcast.persist_seen == PersistSeen::Never {
             let interval = self.millis(100, 2_000);
             let settings = [PersistSeen::BeforeDelivery, PersistSeen::Every(interval)];
             self.plan.broadcast.persist_seen = settings[self.random().position(2)];
         }
+
         for _ in 0..self.number(1, 3) {
             let lasts = self.millis(1_000, 15_000);
-            let Some((node, at)) = self.drawing.idle(lasts) else { continue };
+            let Some((node, at)) = self.builder.reserve_any(lasts) else { continue };
             self.act(at, Op::Disk { node, fails: true });
             self.act(at + lasts, Op::Disk { node, fails: false });
-            let said = at + lasts / 3;
-            self.broadcast(said, node, 100);
+
+            let sent_at = at + lasts / 3;
+            self.broadcast(sent_at, node, 100);
             if self.random().chance(300_000) {
-                let (crash, back) = (at + lasts / 2, self.millis(1, 400));
+                let (crash, downtime) = (at + lasts / 2, self.millis(1, 400));
                 self.act(crash, Op::Crash { node });
-                self.act(crash + back, Op::Restart { node, memory: Memory::Disk });
+                self.act(crash + downtime, Op::Restart { node, memory: Memory::Disk });
             }
         }
     }
@@ -39,30 +41,33 @@ impl Wide {
 
     pub(super) fn short_pause(&mut self) {
         let lasts = Duration::from_millis(200);
-        let Some((node, at)) = self.drawing.idle(lasts) else { return };
+        let Some((node, at)) = self.builder.reserve_any(lasts) else { return };
         self.act(at, Op::Pause { node });
         self.act(at + lasts, Op::Resume { node, release: Release::InboxFirst });
     }
 
-    /// A crash, a pause and a cut in the first seconds.
+    /// Adds a crash, a pause and a partition in the first seconds.
     pub(super) fn early_faults(&mut self) {
         let mut nodes: Vec<Index> = (0..self.plan.nodes).map(Index).collect();
         self.random().shuffle(&mut nodes);
         let times = [0, 1, 2].map(|_| (self.millis(10, 1_500), self.millis(100, 1_500)));
-        let [(crash, down), (pause, paused), (cut, cut_off)] = times;
-        if self.drawing.reserve(nodes[0], crash, crash + down) {
+        let [(crash, down), (pause, paused), (cut, isolated)] = times;
+
+        if self.builder.reserve(nodes[0], crash, crash + down) {
             self.act(crash, Op::Crash { node: nodes[0] });
             self.act(crash + down, Op::Restart { node: nodes[0], memory: Memory::Disk });
         }
-        if self.drawing.reserve(nodes[1], pause, pause + paused) {
+
+        if self.builder.reserve(nodes[1], pause, pause + paused) {
             self.act(pause, Op::Pause { node: nodes[1] });
             self.act(pause + paused, Op::Resume { node: nodes[1], release: Release::Random });
         }
+
         let shape = Partition::Isolate { nodes: vec![nodes[2 % nodes.len()]] };
-        self.cut(cut, shape, cut_off);
+        self.add_partition(cut, shape, isolated);
     }
 
-    fn cut(&mut self, at: Duration, cut: Partition, lasts: Duration) {
+    fn add_partition(&mut self, at: Duration, cut: Partition, lasts: Duration) {
         let (in_flight, lasts) = (InFlight::Drop, Some(lasts));
         self.act(at, Op::Cut { cut, in_flight, flap: None, lasts, gray: None });
     }
@@ -75,37 +80,38 @@ impl Wide {
             let size = nodes.len() / (groups as usize + 1);
             let groups = nodes.chunks(size.max(1)).take(groups as usize).map(<[Index]>::to_vec);
             let (groups, lasts) = (groups.collect(), self.millis(3_000, 15_000));
-            let at = self.drawing.moment(lasts);
-            self.cut(at, Partition::Split { groups }, lasts);
+            let at = self.builder.random_start(lasts);
+            self.add_partition(at, Partition::Split { groups }, lasts);
         }
     }
 
     pub(super) fn long_late_ticks(&mut self) {
         for _ in 0..self.number(1, 2) {
-            // Early in the run, so that it has time to have an effect.
-            let (node, at) = (self.drawing.node(), self.millis(1_500, 4_000));
+            // Apply the fault early, so that it has time to take effect.
+            let (node, at) = (self.builder.node(), self.millis(1_500, 4_000));
             let by = self.millis(500, 3_000);
             self.act(at, Op::LateTicks { node, by });
         }
     }
 
-    /// All links, or some of them, do not carry the pieces of long payloads.
-    pub(super) fn narrow_links(&mut self) {
+    /// Lowers the MTU of all links, or of one member's links, below the size of a fragment.
+    pub(super) fn small_mtus(&mut self) {
         let mtu = self.number(500, 1_000);
         let all = self.random().chance(500_000);
         if all {
             self.plan.network.link.mtu = mtu;
         } else {
             let link = Link { mtu, ..self.plan.network.link.clone() };
-            let narrow = self.drawing.node();
+            let narrow = self.builder.node();
             for other in (0..self.plan.nodes).map(Index).filter(|other| *other != narrow) {
                 for (from, to) in [(narrow, other), (other, narrow)] {
                     self.plan.network.links.push(PairLink { from, to, link: link.clone() });
                 }
             }
         }
+
         for _ in 0..3 {
-            let (node, at) = (self.drawing.node(), self.drawing.moment(Duration::from_secs(2)));
+            let (node, at) = (self.builder.node(), self.builder.random_start(Duration::from_secs(2)));
             let bytes = self.number(2_000, 6_000);
             self.broadcast(at, node, bytes);
         }
@@ -114,14 +120,15 @@ impl Wide {
     /// A member with a small inbox is paused while others broadcast.
     pub(super) fn full_inboxes(&mut self) {
         let lasts = self.millis(4_000, 9_000);
-        let Some((node, at)) = self.drawing.idle(lasts) else { return };
+        let Some((node, at)) = self.builder.reserve_any(lasts) else { return };
         let bytes = self.number(150, 1_000);
         let others = self.plan.nodes - 1;
+
         self.act(at, Op::Inbox { node, bytes });
         self.act(at + Duration::from_millis(1), Op::Pause { node });
-        for turn in 1..4 {
+        for step in 1..4 {
             let other = Index((node.0 + self.number(1, others)) % self.plan.nodes);
-            self.broadcast(at + lasts * turn / 4, other, 1_500);
+            self.broadcast(at + lasts * step / 4, other, 1_500);
         }
         self.act(at + lasts, Op::Resume { node, release: Release::Random });
     }

@@ -1,4 +1,4 @@
-//! What the members of the tour have told: their verdicts about each other, and the broadcasts that they got.
+//! Records the membership changes and broadcast deliveries of the tour.
 
 use core::cell::RefCell;
 use std::rc::Rc;
@@ -6,16 +6,16 @@ use std::rc::Rc;
 use bruit_core::{MemberChange, MessageId, Node, NodeId, Notice, Time};
 use bruit_sim::{Check, Cluster, Happening, Index, Violation};
 
-/// A verdict of one member about another.
+/// A change of one member's state in another member's view.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Verdict {
     pub(super) at: Time,
-    pub(super) by: Index,
+    pub(super) observer: Index,
     pub(super) change: MemberChange,
-    pub(super) about: NodeId,
+    pub(super) subject: NodeId,
 }
 
-/// A broadcast at one of its receivers.
+/// The delivery of a broadcast at one member.
 #[derive(Clone, Copy, Debug)]
 struct Delivery {
     to: Index,
@@ -28,39 +28,39 @@ struct Records {
     deliveries: Vec<Delivery>,
 }
 
-/// The records, which the simulation and the story share.
+/// A check that records notices. Clones share the recording.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Witness(Rc<RefCell<Records>>);
+pub(super) struct Recorder(Rc<RefCell<Records>>);
 
-impl Check<Cluster<Node>> for Witness {
+impl Check<Cluster<Node>> for Recorder {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
         let Happening::Notice { node, notice } = happening else { return Ok(()) };
-        let (at, by) = (cluster.now(), *node);
+        let (at, observer) = (cluster.now(), *node);
         if let Notice::Member { change, member } = notice {
-            let verdict = Verdict { at, by, change: *change, about: member.id };
+            let verdict = Verdict { at, observer, change: *change, subject: member.id };
             self.0.borrow_mut().verdicts.push(verdict);
         } else if let Notice::Delivered { id, .. } = notice {
-            self.0.borrow_mut().deliveries.push(Delivery { to: by, id: *id });
+            self.0.borrow_mut().deliveries.push(Delivery { to: observer, id: *id });
         }
         Ok(())
     }
 }
 
-impl Witness {
-    /// The verdicts of a kind since a time.
+impl Recorder {
+    /// Returns the changes of one kind at or after `since`.
     pub(super) fn verdicts(&self, since: Time, change: MemberChange) -> Vec<Verdict> {
         let records = self.0.borrow();
         let wanted = |verdict: &&Verdict| verdict.at >= since && verdict.change == change;
         records.verdicts.iter().filter(wanted).copied().collect()
     }
 
-    /// The latest broadcast that a member has delivered to itself or received.
+    /// Returns the latest broadcast that a member has delivered, which may be its own.
     pub(super) fn latest_at(&self, member: Index) -> Option<MessageId> {
         let records = self.0.borrow();
         records.deliveries.iter().rev().find(|delivery| delivery.to == member).map(|delivery| delivery.id)
     }
 
-    /// How many members have a broadcast.
+    /// Returns the number of members that have delivered a broadcast.
     pub(super) fn receivers(&self, id: MessageId) -> usize {
         self.0.borrow().deliveries.iter().filter(|delivery| delivery.id == id).count()
     }
