@@ -121,8 +121,8 @@ impl Plans {
             Self::Basic => draw::basic(seed),
             Self::Wide => wide::plan(seed, &[]),
             Self::Elections => wide::plan(seed, &[Kind::Elections]),
-            Self::Lives => wide::lives(seed),
-            Self::Roads => wide::roads(seed),
+            Self::Lives => wide::generations(seed),
+            Self::Roads => wide::topology(seed),
             Self::Store => wide::store(seed),
             Self::Locks => wide::plan(seed, &[Kind::Elections, Kind::Locks]),
         }
@@ -197,7 +197,7 @@ impl Act {
 }
 
 impl<P: Process> Sim<P> {
-    /// Schedules the acts of a plan or scenario. What decides how processes start is done now if its time is
+    /// Schedules the acts of a plan or scenario. Acts that affect startup apply immediately if their time is
     /// zero.
     pub(crate) fn schedule_all(&mut self, acts: &[Act]) -> Result<(), Violation> {
         let (before, later): (Vec<&Act>, Vec<&Act>) =
@@ -221,7 +221,7 @@ impl Plan {
     /// Returns the further settings of the member with this id. The plan must be [valid](Self::validate).
     #[must_use]
     pub fn extended_config(&self, id: NodeId) -> ExtendedConfig {
-        overrides::ExtendedConfigs::new(self.acts.iter().map(|act| &act.op)).unwrap_or_default().of(id)
+        overrides::ExtendedConfigs::new(self.acts.iter().map(|act| &act.op)).unwrap_or_default().for_member(id)
     }
 
     /// Returns the configuration without [`Op::Set`]. The playground uses it, to stay free of the serde code.
@@ -309,63 +309,69 @@ impl Plan {
     pub fn healing(&self) -> Vec<Op> {
         let mut ops =
             vec![Op::HealAll, Op::Network { network: NetworkConfig::uniform(Link::with_delay(DELAY)) }];
-        let touched = |is_it: fn(&Op) -> Option<Index>| {
-            let mut nodes: Vec<Index> = self.acts.iter().filter_map(|act| is_it(&act.op)).collect();
+        let targets = |target_of: fn(&Op) -> Option<Index>| {
+            let mut nodes: Vec<Index> = self.acts.iter().filter_map(|act| target_of(&act.op)).collect();
             nodes.sort_unstable();
             nodes.dedup();
             nodes
         };
-        ops.extend(touched(paused).into_iter().map(|node| Op::Resume { node, release: Release::InboxFirst }));
-        ops.extend(touched(skewed).into_iter().map(|node| Op::ClockRate { node, ppm: 0 }));
-        ops.extend(touched(late).into_iter().map(|node| Op::LateTicks { node, by: Duration::ZERO }));
-        ops.extend(touched(with_disk).into_iter().map(|node| Op::Disk { node, fails: false }));
+
+        ops.extend(targets(paused).into_iter().map(|node| Op::Resume { node, release: Release::InboxFirst }));
+        ops.extend(targets(skewed).into_iter().map(|node| Op::ClockRate { node, ppm: 0 }));
+        ops.extend(targets(late).into_iter().map(|node| Op::LateTicks { node, by: Duration::ZERO }));
+        ops.extend(targets(with_disk).into_iter().map(|node| Op::Disk { node, fails: false }));
         ops.extend(
-            touched(with_slow_disk).into_iter().map(|node| Op::DiskDelay { node, delay: Duration::ZERO }),
+            targets(with_slow_disk).into_iter().map(|node| Op::DiskDelay { node, delay: Duration::ZERO }),
         );
-        for node in touched(limited) {
+        for node in targets(limited) {
             ops.push(Op::LinkRate { node, kbit: 0, queue_bytes: QUEUE_BYTES });
             ops.push(Op::EventCost { node, cost: Duration::ZERO });
         }
         let bytes = INBOX_BYTES;
-        ops.extend(touched(with_inbox).into_iter().map(|node| Op::Inbox { node, bytes }));
+        ops.extend(targets(with_inbox).into_iter().map(|node| Op::Inbox { node, bytes }));
+
         ops.extend(self.admissions());
-        let back = touched(crashed).into_iter().filter(|node| !self.stay_down.contains(node));
-        ops.extend(back.map(|node| Op::Restart { node, memory: Memory::Disk }));
+        let restarted = targets(crashed).into_iter().filter(|node| !self.stay_down.contains(node));
+        ops.extend(restarted.map(|node| Op::Restart { node, memory: Memory::Disk }));
         ops.extend(self.introductions());
+
         let stays_broken = |op: &&Op| matches!(op, Op::BreakLink { until, .. } if *until > self.safety);
         ops.extend(self.acts.iter().map(|act| &act.op).filter(stays_broken).cloned());
         ops
     }
 
-    /// A process that may know nobody who runs is told of all first members. One was started alone, and the member that was told
-    /// of it has forgotten it in a restart; another one has a new id or that of a member, and its seeds have left or moved.
+    /// Gives the addresses of all initial members to each process that may know no running peer. Such a
+    /// process either started alone and was forgotten in its peer's restart, or is a replacement or duplicate
+    /// whose seeds have left or moved.
     fn introductions(&self) -> impl Iterator<Item = Op> {
-        let mut born = self.nodes;
-        let strangers = self.acts.iter().filter_map(move |act| {
-            let first = Index(born);
-            born += act.op.births();
+        let mut spawned = self.nodes;
+        let isolated = self.acts.iter().filter_map(move |act| {
+            let first = Index(spawned);
+            spawned += act.op.births();
             if let Op::Spawn { through: Some(node), .. } = act.op {
                 return (node.0 >= self.nodes).then_some(node);
             }
-            let is_stranger =
+            let is_isolated =
                 matches!(act.op, Op::Replace { .. } | Op::Clone { .. } | Op::Spawn { seeds: 0, .. });
-            is_stranger.then_some(first)
+            is_isolated.then_some(first)
         });
-        strangers.flat_map(|node| (0..self.nodes).map(move |peer| Op::AddPeer { node, peer: Index(peer) }))
+        isolated.flat_map(|node| (0..self.nodes).map(move |peer| Op::AddPeer { node, peer: Index(peer) }))
     }
 
-    /// If operators were asked, they admit everybody in the end.
+    /// Returns the operations that admit every member, if the plan uses admission.
     fn admissions(&self) -> Vec<Op> {
         let operators = self.acts.iter().filter_map(|act| {
             if let Op::Answers { node, .. } | Op::Admit { node, .. } = act.op { Some(node) } else { None }
         });
         let mut operators: Vec<Index> = operators.collect();
-        // The copy of a process refuses whom that process has refused.
+
+        // A copy inherits the vetoes of its original.
         if !operators.is_empty() {
             operators.extend((self.nodes..self.processes()).map(Index));
         }
         operators.sort_unstable();
         operators.dedup();
+
         let all = (0..self.processes()).map(Index);
         let accepts = |node: Index| {
             let others = all.clone().filter(move |peer| *peer != node);
@@ -375,7 +381,7 @@ impl Plan {
     }
 }
 
-/// The length and the number of the payloads that an operation broadcasts or writes.
+/// Returns the size and the number of the payloads that an operation broadcasts or writes.
 const fn broadcast(op: &Op) -> Option<(u32, u32)> {
     if let Op::Broadcast { bytes, count, .. } | Op::Write { bytes, count, .. } = op {
         Some((*bytes, *count))

@@ -1,7 +1,7 @@
-// The map: where a member and a time lie on the screen, and what is drawn there.
+// Lays out and draws the heat map.
 
 const marks = part("marks");
-/** What is shown: a time span, the place of the cursor, and a datagram or a track. */
+/** The visible time span, the cursor position, and the selected datagram or track. */
 const state = { from: 0, to: run.end || 1, member: -1, at: 0, datagram: -1, track: null };
 const concerned = run.concerned.slice();
 const LANE = 18, LANES_MAX = 5, WRONG = 30, AXIS = 20, TALL = 22, ARROWS_MAX = 220;
@@ -13,13 +13,13 @@ const time = (px) => Math.round(state.from + ((px - left) / wide) * (state.to - 
 const middle = (member) => rows[member].y + rows[member].high / 2;
 const isVisible = (from, until) => until >= state.from && from <= state.to;
 
-/** A time for people, as exact as the span that is shown needs it. */
+/** Formats a time with the precision that the visible span needs. */
 function clock(at, span = state.to - state.from) {
   const digits = span < 2e4 ? 6 : span < 2e7 ? 3 : 2;
   return `${(at / 1e6).toFixed(digits)} s`;
 }
 
-/** Up to 60 members have rows of one height. Of more, the concerned ones come first and are tall. */
+/** Up to 60 members get rows of equal height. With more, the affected members come first and get tall rows. */
 function layOut() {
   const width = Math.max(map.clientWidth, 280);
   const longest = Math.max(...run.names.map((name, i) => (name ? Math.min(name.length, 14) : short(i).length)), 3);
@@ -51,7 +51,7 @@ function layOut() {
 
 const cuts = run.faults.filter((fault) => fault.kind === "cut");
 
-/** Gives each cut a lane of its own as long as others last. */
+/** Assigns lanes to partitions, so that concurrent partitions do not overlap. */
 function packLanes() {
   const free = [];
   for (const cut of cuts) {
@@ -132,7 +132,7 @@ function paintCuts() {
   }
 }
 
-/** How many members have an outdated view, as a curve. */
+/** Plots the number of members with an outdated view. */
 function paintWrong() {
   const high = Math.max(...run.wrong, 1);
   const [base, width] = [top_ - AXIS - 3, run.end / run.wrong.length];
@@ -145,7 +145,7 @@ function paintWrong() {
 
 const steps = new Map();
 
-/** The marks of one tall row: faults, leases, and how many members it sees. */
+/** Draws the faults, leases and member counts of a tall row. */
 function paintRow(member) {
   const { y, high } = rows[member];
   for (const fault of run.faults) {
@@ -170,7 +170,7 @@ function paintRow(member) {
   if (high >= 20) paintSeen(member);
 }
 
-/** Says where a process is no member any more, although it has not crashed: it has left, or its node has stopped. */
+/** Labels the periods in which a running process is not a member, because it has left or stopped. */
 function paintAbsence(member) {
   const { y, high } = rows[member];
   const times = run.present[member];
@@ -183,7 +183,7 @@ function paintAbsence(member) {
   }
 }
 
-/** Writes into wide cells of a member that is wrong how many members it sees, and how many there are. */
+/** Labels the wide cells of an outdated view with its member count and the true count. */
 function paintSeen(member) {
   if (!steps.has(member)) steps.set(member, seen(member));
   const own = steps.get(member);
@@ -219,7 +219,7 @@ function paintFailure() {
   draw(part("over"), "text", { ...place, "font-size": 14 }, `✗ ${failed.check} failed`);
 }
 
-/** The datagrams between tall rows in the time that is shown, if there is room for them. The list beside has all. */
+/** Draws the visible datagrams between tall rows, if they fit. The list beside the map has all of them. */
 function visible() {
   const begin = first(datagrams.length, (i) => datagrams.sent[i] >= state.from);
   const shown = [];

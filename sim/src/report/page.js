@@ -1,4 +1,4 @@
-// The page: the verdict, what is told about a cell or a datagram, and the keys and buttons.
+// The verdict, the details of the selected cell or datagram, and the keyboard and mouse controls.
 
 function describe(which) {
   const text = run.texts[datagrams.text[which]] || "(content not recorded)";
@@ -15,7 +15,7 @@ function item(list, at, text, which) {
   return row;
 }
 
-/** What a member is and does at a time, in a few words. */
+/** Summarises the state of a member at a time. */
 function condition(member, at) {
   const holds = (fault) => fault.nodes.includes(member) && fault.from <= at && (fault.until ?? Infinity) > at;
   const faults = run.faults.filter(holds).map((fault) => fault.text);
@@ -143,7 +143,7 @@ function scaleBy(factor) {
   show();
 }
 
-/** Puts the cursor on a cell, and moves the span of time if that lies outside. */
+/** Selects a cell, and scrolls to it if it is not visible. */
 function choose(member, at, track = null) {
   state.track = track;
   state.member = clamp(member, 0, count - 1);
@@ -164,7 +164,7 @@ function chooseDatagram(which) {
   part("said").textContent = describe(which);
 }
 
-/** The member that the failed check names, or else one that is wrong then. */
+/** Returns the member that the violation names, or else a member whose view was outdated at that time. */
 const culprit = (() => {
   if (!run.violation) return 0;
   const { at, node } = run.violation;
@@ -255,7 +255,7 @@ part("member").onchange = (event) => {
   choose(member, state.member < 0 ? state.to : state.at);
 };
 
-/** What most members are wrong about at a time: the cause of many failures. */
+/** Finds the most common error in the members' views at a time, which often explains the failure. */
 function tellMistakes(parent, at) {
   const members = run.names.map((_, member) => member).filter((member) => isMember(member, at) && run.opinions[member]);
   const wrong = new Map();
@@ -273,7 +273,7 @@ function tellMistakes(parent, at) {
   tell("Running, but not seen as alive at that time:", all.filter(([other]) => isMember(other, at)));
 }
 
-/** How it came to the failure. A long story is folded. */
+/** Shows the events that led to the failure. A long list is collapsed. */
 function tellCauses(parent) {
   if (!run.causes.length) return;
   const story = html(parent, "details", undefined, { open: run.causes.length <= 12 });

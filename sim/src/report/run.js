@@ -1,10 +1,10 @@
-// The run: what was recorded, and questions about it. Times are in microseconds, members are numbers from 0.
+// Queries over the recorded run. Times are in microseconds, and members are numbered from 0.
 
 const run = JSON.parse(document.getElementById("data").textContent);
 const count = run.names.length;
 const VERBS = ["sees", "suspects", "marks down", "sees the leave of", "forgets"];
 
-/** The first position at which `after` holds, in an order in which it holds from some position on. */
+/** Returns the first position at which the monotonic predicate `after` is true. */
 function first(length, after) {
   let [low, high] = [0, length];
   while (low < high) {
@@ -15,7 +15,7 @@ function first(length, after) {
   return low;
 }
 
-/** Columns of numbers, the first of which holds distances. */
+/** Columns of numbers. The first column is delta-encoded. */
 const datagrams = (() => {
   const { sent, from, to, took, lost, text } = run.datagrams;
   const all = { length: sent.length, from, to, text, lost: Uint8Array.from(lost) };
@@ -52,7 +52,7 @@ function changes(member, until, change) {
   }
 }
 
-/** What a member held of each other one at a time. */
+/** Returns a member's view at a time. */
 function view(member, at) {
   const held = new Uint8Array(count).fill(UNKNOWN);
   changes(member, at, (_, opinion, members) => {
@@ -62,7 +62,7 @@ function view(member, at) {
   return held;
 }
 
-/** How many members a member saw, itself included, since when. */
+/** Returns the changes of a member's member count, which includes itself. */
 function seen(member) {
   const steps = [];
   const held = new Uint8Array(count).fill(UNKNOWN);
@@ -84,7 +84,7 @@ function seen(member) {
   return steps;
 }
 
-/** How many processes were members, since when. */
+/** The changes of the true member count. */
 const running = (() => {
   const turns = run.present.flatMap((times) => times.map((at, i) => [at, i % 2 ? -1 : 1]));
   turns.sort((one, other) => one[0] - other[0]);
@@ -108,7 +108,7 @@ function isSeparated(member, other, at) {
 /** The members about which a view is outdated. It is correct to miss a member that is behind a partition. */
 const outdated = (member, at, held) => mistakes(member, at, held).filter((other) => !isSeparated(member, other, at));
 
-/** Who can know of a datagram, since when, and by which datagram: the future of it. */
+/** Returns a datagram's causal future: which members it can have affected, when, and by which datagram. */
 function future(which) {
   const known = new Map([[datagrams.from[which], { at: datagrams.sent[which], by: -1 }]]);
   const reach = (i) => {
@@ -119,7 +119,7 @@ function future(which) {
   reach(which);
   for (let i = which + 1; i < datagrams.length; i++) {
     const from = known.get(datagrams.from[i]);
-    // Its sender knows of itself from the start, but says so only in this datagram.
+    // Follow only this datagram from the sender, not its other datagrams.
     if (from && from.by >= 0 && from.at <= datagrams.sent[i]) reach(i);
   }
   known.delete(datagrams.from[which]);
@@ -131,7 +131,7 @@ const byEnd = (() => {
   return () => (order ||= Uint32Array.from(datagrams.sent.keys()).sort((a, b) => datagrams.ended[b] - datagrams.ended[a]));
 })();
 
-/** Until when each member could still tell the sender of a datagram something, and by which datagram: its past. */
+/** Returns a datagram's causal past: each member's latest datagram that can have affected the sender. */
 function past(which) {
   const told = new Map([[datagrams.from[which], { at: datagrams.sent[which], by: -1 }]]);
   for (const i of byEnd()) {
