@@ -125,7 +125,8 @@ impl Playground {
 
     /// Applies a user action, and discards all actions that were scheduled after the current time.
     fn click(&mut self, action: &Action) -> Result<(), String> {
-        let (now, at) = (self.now(), self.now() + CLICK_DELAY);
+        let now = self.now();
+        let at = self.now() + CLICK_DELAY;
         let mut run = self.run.clone();
         run.actions.retain(|(at, _)| *at <= now);
         let was_last = run.actions.len() == self.run.actions.len();

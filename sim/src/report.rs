@@ -1,4 +1,5 @@
-//! HTML reports that show each member's view over time, its locks and shards, the faults, and any failed check.
+//! HTML reports that show each member's view over time, its locks and shards, the faults, and any failed
+//! check.
 //!
 //! A [`Report`] is a check that never fails. Add a clone of the report to the simulation before the other
 //! checks, so that the report also records the event on which another check fails:

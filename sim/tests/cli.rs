@@ -167,7 +167,8 @@ fn svg_is_deterministic_and_self_contained() {
         std::fs::read_to_string(&file).expect("the picture was written")
     };
 
-    let (one, two) = (draw(), draw());
+    let one = draw();
+    let two = draw();
     std::fs::remove_file(&file).expect("it was there");
 
     assert_eq!(one, two);
@@ -210,7 +211,8 @@ fn svg_write_error_names_the_file() {
 #[ignore = "long"]
 fn sweep_output_is_independent_of_thread_count() {
     let sweep = |jobs| bruit_sim(&["sweep", "--plans", "wide", "--seeds", "0..30", "-j", jobs]);
-    let (one, three) = (sweep("1"), sweep("3"));
+    let one = sweep("1");
+    let three = sweep("3");
     assert_eq!(String::from_utf8_lossy(&one.stdout), String::from_utf8_lossy(&three.stdout));
     assert_eq!(one.status.code(), three.status.code());
 }
@@ -232,7 +234,8 @@ fn saved_plan_replays_like_its_seed() {
     std::fs::write(&file, &printed.stdout).expect("the file is written");
     let path = file.to_str().expect("the path is UTF-8");
 
-    let (generated, read) = (bruit_sim(&["replay", "11"]), bruit_sim(&["replay", "--from", path]));
+    let generated = bruit_sim(&["replay", "11"]);
+    let read = bruit_sim(&["replay", "--from", path]);
     assert_eq!(String::from_utf8_lossy(&generated.stdout), String::from_utf8_lossy(&read.stdout));
     assert_eq!(generated.status.code(), read.status.code());
 
@@ -320,7 +323,8 @@ that = { held-alive = "n3" }
 #[test]
 #[ignore = "long"]
 fn failing_scenario_is_shrunk_and_explained() {
-    let (file, small) = (temp_path("wrong.toml"), temp_path("small.toml"));
+    let file = temp_path("wrong.toml");
+    let small = temp_path("small.toml");
     std::fs::write(&file, FAILING_SCENARIO).expect("the file is written");
 
     let output = bruit_sim(&["shrink", &file, "--out", &small]);
@@ -380,7 +384,9 @@ fn merged_shards_equal_unsharded_sweep() {
     assert_usage_error(&["merge", &parts[0], &parts[2]], "the seeds 7..15 are missing");
     assert_usage_error(&["merge", &parts[0], &parts[0]], "appears twice");
     assert_usage_error(&["sweep", "--shard", "4/3"], "use for example 1/8");
-    parts.iter().for_each(|file| std::fs::remove_file(file).expect("it was there"));
+    for file in &parts {
+        std::fs::remove_file(file).expect("it was there");
+    }
 }
 
 #[test]
@@ -418,7 +424,8 @@ fn paper_command_outputs_table_json_and_svg() {
 #[test]
 #[ignore = "long"]
 fn data_crosses_a_healed_partition_within_three_seconds() {
-    let (text, file) = (include_str!("../scenarios/heal.toml"), temp_path("heal.toml"));
+    let text = include_str!("../scenarios/heal.toml");
+    let file = temp_path("heal.toml");
     for nodes in [32, 128] {
         // Each member marks the other half down.
         let text = text.replace("false_downs_max = 1000", &format!("false_downs_max = {}", nodes * nodes));

@@ -46,7 +46,9 @@ fn page(name: &str, text: &str, code: i32) -> String {
     assert_eq!(output.status.code(), Some(code), "{output:?}");
 
     let page = std::fs::read_to_string(&file).expect("the page was written");
-    [scenario, file].iter().for_each(|path| std::fs::remove_file(path).expect("it was there"));
+    for path in &[scenario, file] {
+        std::fs::remove_file(path).expect("it was there");
+    }
     page
 }
 

@@ -54,7 +54,8 @@ pub(super) fn exponential(bits: u64, mean: u64) -> u64 {
     let fraction = (position >> 23) & 0xffff_ffff;
 
     // Interpolate linearly between two table entries.
-    let (high, low) = (TABLE[step], TABLE[step + 1]);
+    let high = TABLE[step];
+    let low = TABLE[step + 1];
     let interpolated = high - mul_fixed(high - low, fraction);
     let minus_ln = u64::from(halvings) * LN_2 + interpolated;
     mul_fixed(minus_ln, mean)
@@ -75,7 +76,9 @@ mod tests {
 
     #[test]
     fn samples_have_expected_mean_and_quantiles() {
-        let (mut random, mean, n) = (Random::new(3, 100, 0), 1_000_000_u64, 200_000_u32);
+        let mut random = Random::new(3, 100, 0);
+        let mean = 1_000_000_u64;
+        let n = 200_000_u32;
         let samples: Vec<u64> = (0..n).map(|_| exponential(random.next_u64(), mean)).collect();
 
         let average = samples.iter().sum::<u64>() as f64 / f64::from(n);

@@ -1,5 +1,5 @@
-//! The trace hash: a fast hash over 64-bit words (multiply and fold) that is chained over all events of a run and
-//! recorded at the end of each simulated second.
+//! The trace hash: a fast hash over 64-bit words (multiply and fold) that is chained over all events of a run
+//! and recorded at the end of each simulated second.
 //!
 //! The hash is not cryptographic. Bytes are read as little-endian and lengths as 64 bits, so the value is the
 //! same on every platform.
@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn diverges_returns_first_differing_second() {
-        let (mut a, mut b) = (TraceHash::new(1), TraceHash::new(1));
+        let mut a = TraceHash::new(1);
+        let mut b = TraceHash::new(1);
         for second in 1..=5 {
             a.add(second);
             b.add(if second == 3 { 99 } else { second });

@@ -50,7 +50,8 @@ pub(crate) fn parse_group(text: &str) -> Option<Vec<Index>> {
     let mut group = Vec::new();
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         let (first, last) = part.split_once("..").unwrap_or((part, part));
-        let (first, last) = (parse(first)?, parse(last)?);
+        let first = parse(first)?;
+        let last = parse(last)?;
         if last.0 >= GROUP_MAX {
             return None;
         }

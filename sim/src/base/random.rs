@@ -1,5 +1,5 @@
-//! Seeded randomness: ChaCha8, of which only `next_u64` is used, with a separate stream for each purpose and node. The
-//! key of a stream is the hash of the seed, the purpose and a number.
+//! Seeded randomness: ChaCha8, of which only `next_u64` is used, with a separate stream for each purpose and
+//! node. The key of a stream is the hash of the seed, the purpose and a number.
 //!
 //! Streams are independent, so adding a node, a check or a trace line does not change any other stream.
 

@@ -39,8 +39,8 @@ pub(super) fn basic(seed: u64) -> Plan {
     plan
 }
 
-/// Generates the basic plan of a seed, with only the fault kinds that `is_allowed` accepts. The acts are not yet
-/// sorted, and the returned builder can add more.
+/// Generates the basic plan of a seed, with only the fault kinds that `is_allowed` accepts. The acts are not
+/// yet sorted, and the returned builder can add more.
 pub(super) fn plan(seed: u64, mut is_allowed: impl FnMut(Kind) -> bool) -> (Plan, PlanBuilder) {
     let mut random = Random::of(seed, Purpose::Plan, 0);
     let preset = if random.chance(300_000) { Preset::Local } else { Preset::Lan };
@@ -62,13 +62,17 @@ pub(super) fn plan(seed: u64, mut is_allowed: impl FnMut(Kind) -> bool) -> (Plan
     let network = NetworkConfig::uniform(builder.link(&kinds));
     // Generate crashes last, because other faults have no effect on a member that stays down.
     let (crashes, others): (Vec<Kind>, Vec<Kind>) = kinds.iter().partition(|kind| **kind == Kind::Crashes);
-    others.into_iter().chain(crashes).for_each(|kind| builder.add_acts(kind));
+    for kind in others.into_iter().chain(crashes) {
+        builder.add_acts(kind);
+    }
 
     let Workload { settings: broadcast, zones, acts: broadcasts } = workload::generate(seed, nodes, safety);
-    let (stay_down, mut acts) = (builder.stay_down.clone(), builder.acts.clone());
+    let stay_down = builder.stay_down.clone();
+    let mut acts = builder.acts.clone();
     acts.extend(broadcasts);
 
-    let (settings, epochs) = (Vec::new(), Epochs::Boots);
+    let settings = Vec::new();
+    let epochs = Epochs::Boots;
     let plan = Plan {
         seed,
         nodes,
@@ -222,7 +226,8 @@ impl PlanBuilder {
     fn add_partition(&mut self, kind: Kind) {
         // Leave at least two processes on the other side, because a bridge needs them. The partition lasts
         // long enough to block at least one datagram.
-        let (mut group, lasts) = (self.random_group(), Duration::from_millis(self.random.between(4_000, 15_000)));
+        let mut group = self.random_group();
+        let lasts = Duration::from_millis(self.random.between(4_000, 15_000));
         group.truncate(self.nodes as usize - 2);
         let others: Vec<Index> = (0..self.nodes).map(Index).filter(|node| !group.contains(node)).collect();
         let cut = self.shape(kind, group, &others);

@@ -208,7 +208,8 @@ impl Builder {
         self.set("store.quota_bytes", json!(quota));
         let at = self.duration(self.plan.safety / 2, self.plan.safety - Duration::from_millis(10));
         for number in 0..3 {
-            let (node, key) = (Index(number), OVER_QUOTA_KEYS + number * 4);
+            let node = Index(number);
+            let key = OVER_QUOTA_KEYS + number * 4;
             self.act(at, Op::Kv { node, key, count: 4, bytes: quota / 9, ttl: None, if_absent: false });
         }
     }
@@ -216,10 +217,11 @@ impl Builder {
     /// Appends a pause that can exceed every timeout. With leases, it targets a leader that has had time to
     /// grant locks.
     fn long_pause(&mut self) {
-        let (start, release) = (self.plan.safety, release(&mut self.random));
+        let start = self.plan.safety;
+        let release = release(&mut self.random);
         if !self.has_leases() {
-            let (node, lasts) =
-                (self.node(), self.duration(Duration::from_secs(15), Duration::from_secs(50)));
+            let node = self.node();
+            let lasts = self.duration(Duration::from_secs(15), Duration::from_secs(50));
             self.act(start, Op::Pause { node });
             self.act(start + lasts, Op::Resume { node, release });
             self.plan.safety += lasts + Duration::from_secs(1);
@@ -267,7 +269,8 @@ impl Builder {
         let other = Index((endpoint.0 + self.number(1, self.plan.nodes - 1)) % self.plan.nodes);
 
         let (from, to) = if self.random.chance(500_000) { (endpoint, other) } else { (other, endpoint) };
-        let (at, one_way) = (self.duration(WARM_UP, self.plan.safety - WARM_UP), self.random.chance(500_000));
+        let at = self.duration(WARM_UP, self.plan.safety - WARM_UP);
+        let one_way = self.random.chance(500_000);
         self.act(at, Op::BreakLink { from, to, one_way, until });
     }
 
@@ -317,7 +320,8 @@ impl Builder {
     fn load(&mut self, ops: Vec<Op>, end: Duration, count_max: u32) {
         let shortest = Duration::from_millis(2 << self.random.below(12));
         let mut period = self.duration(shortest, shortest * 2);
-        let (mut at, mut until) = (WARM_UP + self.duration(Duration::ZERO, period.min(WARM_UP)), end);
+        let mut at = WARM_UP + self.duration(Duration::ZERO, period.min(WARM_UP));
+        let mut until = end;
 
         if period * count_max < end - at {
             if self.random.chance(700_000) {
@@ -332,7 +336,8 @@ impl Builder {
     }
 
     fn kv_write(&mut self) -> Op {
-        let (node, key) = (self.node(), LOAD_KEYS + self.number(0, 9));
+        let node = self.node();
+        let key = LOAD_KEYS + self.number(0, 9);
         let bytes = match self.random.below(10) {
             0 => 0,
             1 => self.number(1_000, 3_000),
@@ -352,13 +357,15 @@ impl Builder {
     }
 
     fn broadcast(&mut self) -> Op {
-        let (node, bytes) = (self.node(), self.number(24, 1_500));
+        let node = self.node();
+        let bytes = self.number(24, 1_500);
         Op::Broadcast { node, topic: String::new(), text: None, bytes, count: 1, report: None }
     }
 
     fn query(&mut self) -> Op {
         let within = self.duration(Duration::from_secs(1), Duration::from_secs(12));
-        let (node, bytes) = (self.node(), self.number(24, 200));
+        let node = self.node();
+        let bytes = self.number(24, 200);
         if self.random.chance(500_000) {
             return Op::Query { node, bytes, within };
         }

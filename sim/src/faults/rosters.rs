@@ -33,7 +33,8 @@ pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
         (Act { at, op: Op::Roster { node, voters, others, domains } }, next_at)
     };
 
-    let (mut acts, mut next) = (Vec::new(), Some(Duration::ZERO));
+    let mut acts = Vec::new();
+    let mut next = Some(Duration::ZERO);
     while let Some(at) = next {
         let (act, next_at) = change(at);
         acts.push(act);

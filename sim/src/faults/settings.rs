@@ -60,7 +60,8 @@ macro_rules! fields {
             pub fn apply(self, config: &mut Config) {
                 match self.field {
                     $(Field::$field => {
-                        let ($config, $value) = (config, self.value);
+                        let $config = config;
+                        let $value = self.value;
                         $apply;
                     })*
                 }

@@ -183,7 +183,9 @@ fn simulation(plan: &Plan) -> Sim<Node> {
 
 fn run_in(sim: &mut Sim<Node>, plan: &Plan, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
     let config = plan.config();
-    extra_checks.into_iter().for_each(|check| sim.check(check));
+    for check in extra_checks {
+        sim.check(check);
+    }
     let checks = Checks::new(&config, ROUND_TRIP, 0);
     let audit = checks.audit();
     sim.check(checks);
@@ -204,8 +206,10 @@ fn run_in(sim: &mut Sim<Node>, plan: &Plan, extra_checks: Vec<Box<dyn Check<Clus
         },
     };
 
-    let (trace, simulated) = (sim.trace().clone(), sim.now().since(Time::ZERO));
-    let (counters, judged) = (*sim.cluster().counters(), audit.counts().collect());
+    let trace = sim.trace().clone();
+    let simulated = sim.now().since(Time::ZERO);
+    let counters = *sim.cluster().counters();
+    let judged = audit.counts().collect();
     let bounds = Bounds::new(&config, plan.nodes, ROUND_TRIP, 0);
     let expected = Some((bounds.soon, bounds.usual));
     Outcome { verdict, trace, simulated, healed_in, counters, applied, expected, judged }
@@ -277,7 +281,9 @@ fn send_final_broadcasts(sim: &mut Sim<Node>) -> Result<(), Violation> {
     for (position, node) in senders.into_iter().enumerate() {
         let bytes = if position == 0 { LARGE_PAYLOAD_BYTES } else { SMALL_PAYLOAD_BYTES };
         let report = Some(Duration::from_secs(2));
-        let (topic, text, count) = (String::new(), None, 2);
+        let topic = String::new();
+        let text = None;
+        let count = 2;
         sim.apply(Op::Broadcast { node, topic, text, bytes, count, report })?;
     }
     Ok(())
@@ -342,13 +348,15 @@ fn describe_root_mismatch(cluster: &Cluster<Node>) -> String {
         1 => ("maps", maps),
         _ => ("marks", marks),
     };
-    let (ours, theirs) = (describe(one), describe(other));
+    let ours = describe(one);
+    let theirs = describe(other);
 
     let difference = |entries: &[String], others: &[String]| {
         let entries = entries.iter().filter(|text| !others.contains(text)).map(String::as_str);
         entries.collect::<Vec<_>>().join(", ")
     };
-    let (ours, theirs) = (difference(&ours, &theirs), difference(&theirs, &ours));
+    let ours = difference(&ours, &theirs);
+    let theirs = difference(&theirs, &ours);
     format!("{table}: only {first} has {ours}; only {second} has {theirs}")
 }
 

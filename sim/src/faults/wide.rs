@@ -202,7 +202,8 @@ impl WideBuilder {
 
     /// Picks a process that may be removed permanently. Avoids the seeds if there are other processes.
     fn removable_node(&mut self) -> Index {
-        let (nodes, seeds) = (self.plan.nodes, SEEDS.min(self.plan.nodes - 1));
+        let nodes = self.plan.nodes;
+        let seeds = SEEDS.min(self.plan.nodes - 1);
         Index(self.number(seeds, nodes - 1))
     }
 
@@ -277,7 +278,8 @@ impl WideBuilder {
                 self.act(introduced_at, Op::AddPeer { node, peer });
             }
             FollowUp::IntroduceLate(peer) => {
-                let (introduced_at, write) = (at + self.millis(500, 15_000), at + self.millis(1, 15_000));
+                let introduced_at = at + self.millis(500, 15_000);
+                let write = at + self.millis(1, 15_000);
                 let key = self.number(0, 9);
                 self.act(write, Op::Kv { node, key, count: 1, bytes: 30, ttl: None, if_absent: true });
                 self.act(introduced_at, Op::AddPeer { node, peer });
@@ -288,7 +290,8 @@ impl WideBuilder {
                 self.act(crash + lasts, Op::Restart { node, memory: crate::kernel::Memory::Disk });
             }
             FollowUp::Leave => {
-                let (leave, within) = (at + self.millis(100, 2_000), self.millis(0, 2_000));
+                let leave = at + self.millis(100, 2_000);
+                let within = self.millis(0, 2_000);
                 self.act(leave, Op::Leave { node, within });
             }
         }
@@ -373,7 +376,9 @@ impl WideBuilder {
         acts.extend(keys::generate(plan.seed, plan.nodes, plan.safety, &plan.kinds));
 
         let last = plan.safety - Duration::from_millis(10);
-        acts.iter_mut().for_each(|act| act.at = act.at.min(last));
+        for act in &mut acts {
+            act.at = act.at.min(last);
+        }
         acts.sort_by_key(|act| act.at);
 
         let spawns: u32 = acts.iter().map(|act| act.op.births()).sum();

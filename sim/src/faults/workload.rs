@@ -112,7 +112,9 @@ impl WorkloadBuilder {
             [Self::trickle, Self::bursts, Self::large, Self::simultaneous, Self::last_broadcasts];
         self.random.shuffle(&mut patterns);
         let count = 1 + self.random.position(patterns.len());
-        patterns[..count].iter().for_each(|pattern| pattern(self));
+        for pattern in &patterns[..count] {
+            pattern(self);
+        }
     }
 
     fn node(&mut self) -> Index {
@@ -127,7 +129,8 @@ impl WorkloadBuilder {
     fn broadcast(&mut self, at: Duration, node: Index, bytes: u32, count: u32) {
         let topic = if self.random.chance(300_000) { "news" } else { "" };
         let report = self.random.chance(100_000).then(|| millis(&mut self.random, 1_000, 20_000));
-        let (topic, text) = (topic.to_owned(), None);
+        let topic = topic.to_owned();
+        let text = None;
         self.acts.push(Act { at, op: Op::Broadcast { node, topic, text, bytes, count, report } });
     }
 
@@ -135,7 +138,8 @@ impl WorkloadBuilder {
     fn trickle(&mut self) {
         let mut at = self.random_start();
         for _ in 0..self.random.between(5, 40) {
-            let (node, bytes) = (self.node(), random_u32(&mut self.random, 24, 400));
+            let node = self.node();
+            let bytes = random_u32(&mut self.random, 24, 400);
             self.broadcast(at, node, bytes, 1);
             at += millis(&mut self.random, 10, 2_000);
             if at >= self.safety {
@@ -147,8 +151,10 @@ impl WorkloadBuilder {
     /// Adds bursts of broadcasts, each from one member.
     fn bursts(&mut self) {
         for _ in 0..self.random.between(1, 3) {
-            let (at, node) = (self.random_start(), self.node());
-            let (bytes, count) = (random_u32(&mut self.random, 24, 300), random_u32(&mut self.random, 5, 80));
+            let at = self.random_start();
+            let node = self.node();
+            let bytes = random_u32(&mut self.random, 24, 300);
+            let count = random_u32(&mut self.random, 5, 80);
             self.broadcast(at, node, bytes, count);
         }
     }
@@ -156,7 +162,8 @@ impl WorkloadBuilder {
     /// Adds payloads of about one datagram, of several datagrams, and of up to the maximum size.
     fn large(&mut self) {
         for _ in 0..self.random.between(1, 6) {
-            let (at, node) = (self.random_start(), self.node());
+            let at = self.random_start();
+            let node = self.node();
             let bytes = match self.random.below(8) {
                 0..=3 => random_u32(&mut self.random, 900, 1_500),
                 4..=6 => random_u32(&mut self.random, 1_500, 12_000),
@@ -177,7 +184,8 @@ impl WorkloadBuilder {
     /// Adds broadcasts after which their origins stay silent, and one broadcast just before the final heal.
     fn last_broadcasts(&mut self) {
         for _ in 0..self.random.between(1, 4) {
-            let (at, node) = (self.random_start(), self.node());
+            let at = self.random_start();
+            let node = self.node();
             self.broadcast(at, node, 100, 1);
             self.acts.retain(|act| {
                 act.at <= at || !matches!(act.op, Op::Broadcast { node: origin, .. } if origin == node)

@@ -24,7 +24,9 @@ pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
         let mut patterns = [WritesBuilder::single, WritesBuilder::bursts, WritesBuilder::large_values, WritesBuilder::before_join, WritesBuilder::before_heal];
         builder.random.shuffle(&mut patterns);
         let count = 1 + builder.random.position(patterns.len());
-        patterns[..count].iter().for_each(|pattern| pattern(&mut builder));
+        for pattern in &patterns[..count] {
+            pattern(&mut builder);
+        }
     }
     builder.acts
 }
@@ -52,7 +54,9 @@ impl WritesBuilder {
     /// Adds single writes by random members.
     fn single(&mut self) {
         for _ in 0..self.random.between(5, 60) {
-            let (at, node, bytes) = (self.random_start(), self.node(), self.number(24, 300));
+            let at = self.random_start();
+            let node = self.node();
+            let bytes = self.number(24, 300);
             self.write(at, node, 1, bytes);
         }
     }
@@ -60,9 +64,11 @@ impl WritesBuilder {
     /// Adds bursts of writes by one member, including multi-key batches.
     fn bursts(&mut self) {
         for _ in 0..self.random.between(1, 3) {
-            let (mut at, node) = (self.random_start(), self.node());
+            let mut at = self.random_start();
+            let node = self.node();
             for _ in 0..self.random.between(10, 80) {
-                let (count, bytes) = (self.number(1, 4), self.number(24, 200));
+                let count = self.number(1, 4);
+                let bytes = self.number(24, 200);
                 self.write(at, node, count, bytes);
                 at += Duration::from_millis(self.random.below(20));
             }
@@ -72,14 +78,18 @@ impl WritesBuilder {
     /// Adds values that need several fragments.
     fn large_values(&mut self) {
         for _ in 0..self.random.between(1, 5) {
-            let (at, node, bytes) = (self.random_start(), self.node(), self.number(1_200, 30_000));
+            let at = self.random_start();
+            let node = self.node();
+            let bytes = self.number(1_200, 30_000);
             self.write(at, node, 1, bytes);
         }
     }
 
     /// Adds a write by every member before it has joined.
     fn before_join(&mut self) {
-        (0..self.nodes).map(Index).for_each(|node| self.write(Duration::ZERO, node, 3, 40));
+        for node in (0..self.nodes).map(Index) {
+            self.write(Duration::ZERO, node, 3, 40);
+        }
     }
 
     /// Adds writes just before the final heal.

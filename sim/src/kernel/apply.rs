@@ -258,7 +258,8 @@ impl<P: Process> Sim<P> {
     }
 
     fn hand_over(&mut self, leaves: bool, lasts: Duration) -> Result<(), Violation> {
-        let (node, now) = (self.target_leader(), self.cluster.now);
+        let node = self.target_leader();
+        let now = self.cluster.now;
         if !leaves {
             self.schedule(now + lasts, Op::Command { node, command: Command::Stand });
             return self.command(node, Command::Resign);
@@ -293,8 +294,10 @@ impl<P: Process> Sim<P> {
     fn roster(&self, Index(first): Index, voters: u32, others: u32, domains: u32) -> Roster {
         let seat = |index: u32| {
             let domain = if domains > 0 { format!("d{}", index % domains) } else { String::new() };
-            let (id, addr) = (self.cluster.id(Index(index)), self.cluster.addr(Index(index)));
-            let (name, voter) = (id.to_string(), index < first + voters);
+            let id = self.cluster.id(Index(index));
+            let addr = self.cluster.addr(Index(index));
+            let name = id.to_string();
+            let voter = index < first + voters;
             (id, Seat { voter, ..Seat::new(name).domain(domain).addr(addr) })
         };
 

@@ -14,7 +14,8 @@ use crate::process::Process;
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Assertion {
-    /// All running members have the same value for the KV key with this number (see [`Op::Kv`](crate::Op::Kv)).
+    /// All running members have the same value for the KV key with this number (see
+    /// [`Op::Kv`](crate::Op::Kv)).
     KvPresent(u32),
     /// No running member has a value for the KV key with this number.
     KvAbsent(u32),

@@ -50,7 +50,9 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn clone_with_clock(&mut self, index: Index, clock: WallClock) -> Result<Index, Violation> {
         let host = &self.cluster.places[index.get()].host;
-        let (id, name, zone) = (host.id, host.name.clone(), host.zone.clone());
+        let id = host.id;
+        let name = host.name.clone();
+        let zone = host.zone.clone();
         let duplicate = self.place(Spawn::new().id(id).name(name).zone(zone).join(Join::First(3)));
         self.cluster.places[duplicate.get()].host.wall = clock;
 
@@ -129,7 +131,10 @@ impl<P: Process> Sim<P> {
         let host = &self.cluster.places[original.get()].host;
         let Some(saved) = host.saved.clone() else { return self.clone_process(original) };
 
-        let (id, name, zone, clock) = (host.id, host.name.clone(), host.zone.clone(), host.clock);
+        let id = host.id;
+        let name = host.name.clone();
+        let zone = host.zone.clone();
+        let clock = host.clock;
         let copy = self.place(Spawn::new().id(id).name(name).zone(zone).join(Join::First(3)));
         self.cluster.places[copy.get()].host.clock = clock;
 
@@ -168,7 +173,8 @@ impl<P: Process> Sim<P> {
         place.process = Some(process);
         let host = &mut place.host;
         host.disk = saved.disk.clone();
-        (host.status, host.started) = (Status::Running, now);
+        host.status = Status::Running;
+        host.started = now;
         // The disk ignores writes from earlier boots, so the boot count must exceed the original's.
         host.boots = host.boots.max(saved.boots) + 1;
         host.unschedule();

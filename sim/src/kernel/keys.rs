@@ -57,7 +57,8 @@ impl Keys {
         let key = Key::new(secret).expect("a random secret has a valid key id");
 
         self.secrets.push(secret);
-        let (added, all) = (Keyring::of(key.clone()), self.all.take());
+        let added = Keyring::of(key.clone());
+        let all = self.all.take();
         self.all = Some(all.map_or_else(|| added.clone(), |all| all.and(&added)));
         key
     }

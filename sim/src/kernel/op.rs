@@ -523,8 +523,8 @@ pub enum Op {
         #[serde(default, with = "crate::base::span")]
         within: Duration,
     },
-    /// Gives every process the list of the initial voters, now and at each later start. The voters then create
-    /// the first roster themselves.
+    /// Gives every process the list of the initial voters, now and at each later start. The voters then
+    /// create the first roster themselves.
     NameVoters {
         /// How many of the first processes are voters.
         voters: u32,
@@ -554,8 +554,8 @@ pub enum Op {
         #[serde(with = "crate::base::span")]
         lasts: Duration,
     },
-    /// Makes about half of all process starts vote and lead like version 0.1.1, which has no lock summaries and
-    /// ignores the TTL of a lock. It applies to the whole run.
+    /// Makes about half of all process starts vote and lead like version 0.1.1, which has no lock summaries
+    /// and ignores the TTL of a lock. It applies to the whole run.
     Downgrades,
     /// Makes every process open a shard set, now and at each later start. The simulator acts as the
     /// application: it releases a shard within 100 ms of a request, and a lost shard within the grace period.

@@ -34,7 +34,8 @@ pub fn payload(origin: NodeId, serial: u64, len: usize) -> Vec<u8> {
 #[must_use]
 pub(crate) fn stamp(payload: &[u8]) -> Option<(NodeId, u64)> {
     let word = |at: usize| Some(u64::from_le_bytes(payload.get(at..at + 8)?.try_into().ok()?));
-    let (origin, serial) = (NodeId(word(0)?), word(8)?);
+    let origin = NodeId(word(0)?);
+    let serial = word(8)?;
     (word(16)? == digest(payload)).then_some((origin, serial))
 }
 

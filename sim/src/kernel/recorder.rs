@@ -41,7 +41,8 @@ impl Recorder {
             return;
         }
 
-        let (from, bytes) = (datagram.source.addr(), datagram.bytes.clone());
+        let from = datagram.source.addr();
+        let bytes = datagram.bytes.clone();
         let Datagram { target, port, digest, .. } = *datagram;
         self.samples.truncate(SAMPLES_MAX);
         let recorded = Recorded { from, target, port, digest, bytes };

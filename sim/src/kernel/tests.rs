@@ -26,7 +26,8 @@ use crate::process::{Input, Io, Join, Process, Spawn};
 const TOY_PORT: Port = Port(9);
 const MS: Duration = Duration::from_millis(1);
 
-/// A process that sends a numbered datagram to a random peer at each interval, and records the datagrams that it receives.
+/// A process that sends a numbered datagram to a random peer at each interval, and records the datagrams that
+/// it receives.
 #[derive(Clone, Debug)]
 struct Toy {
     random: Random,
@@ -106,8 +107,10 @@ fn run(sim: &mut Sim<Toy>, seconds: u64) {
 
 #[track_caller]
 fn assert_within_4_sigma(hits: u64, trials: u64, ppm: u32) {
-    let (n, p) = (trials as f64, f64::from(ppm) / 1e6);
-    let (expected, sigma) = (n * p, (n * p * (1.0 - p)).sqrt());
+    let n = trials as f64;
+    let p = f64::from(ppm) / 1e6;
+    let expected = n * p;
+    let sigma = (n * p * (1.0 - p)).sqrt();
     assert!(
         (hits as f64 - expected).abs() <= 4.0 * sigma,
         "{hits} of {trials}, expected {expected:.0} ± {sigma:.1}"
@@ -225,7 +228,8 @@ fn loss_duplication_and_corruption_match_configured_rates() {
 #[test]
 fn burst_loss_matches_configured_rate_and_length() {
     let link = Link { loss: Loss::Bursts { ppm: 100_000, mean_burst: 5 }, ..constant(1) };
-    let (mut sim, n) = (with_link(12, 1, link), 400_000_u64);
+    let mut sim = with_link(12, 1, link);
+    let n = 400_000_u64;
     let network = &mut sim.cluster.network;
     let lost: Vec<bool> = (0..n)
         .map(|i| {
@@ -236,7 +240,8 @@ fn burst_loss_matches_configured_rate_and_length() {
 
     let total = lost.iter().filter(|lost| **lost).count() as f64;
     let bursts = lost.windows(2).filter(|pair| !pair[0] && pair[1]).count() as f64;
-    let (length, rate) = (total / bursts, total / n as f64);
+    let length = total / bursts;
+    let rate = total / n as f64;
 
     // The variance of a two-state chain is that of single draws times (1 + c)/(1 − c), c = 1 − p − r.
     let correlation = 1.0 - 0.2 - 0.2 * 0.1 / 0.9;
@@ -247,7 +252,8 @@ fn burst_loss_matches_configured_rate_and_length() {
 
 #[test]
 fn uniform_delay_is_bounded_and_evenly_distributed() {
-    let (min, max) = (10 * MS, 50 * MS);
+    let min = 10 * MS;
+    let max = 50 * MS;
     let mut sim = with_link(13, 1, Link::with_delay(Delay::Uniform { min, max }));
     let network = &mut sim.cluster.network;
     let n = 100_000_u64;

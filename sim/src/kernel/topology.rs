@@ -143,8 +143,11 @@ impl<P: Process> Sim<P> {
     /// Sends a spoofed ping from `victim` to every other running process.
     fn send_spoofed_pings(&mut self, victim: Index) -> Result<(), Violation> {
         let Some(node) = self.cluster.node(victim) else { return Ok(()) };
-        let (id, incarnation, boot) = (node.id(), node.incarnation(), node.boot());
-        let (cluster, roots) = (cluster_tag(&node.config().cluster), node.roots());
+        let id = node.id();
+        let incarnation = node.incarnation();
+        let boot = node.boot();
+        let cluster = cluster_tag(&node.config().cluster);
+        let roots = node.roots();
         let seq = u32::MAX - victim.0;
 
         let others: Vec<Index> = self.cluster.running().filter(|other| *other != victim).collect();

@@ -14,7 +14,8 @@ use crate::network::{InFlight, Partition};
 /// The maximum length of a message, a value or a name, in bytes.
 const TEXT_MAX: usize = 100;
 
-/// A run with a fixed number of members and no shards. [`Run`](crate::playground::Run) reads every URL of the playground.
+/// A run with a fixed number of members and no shards. [`Run`](crate::playground::Run) reads every URL of the
+/// playground.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     /// The number of members, from 1 to 100.

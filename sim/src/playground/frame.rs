@@ -102,7 +102,8 @@ fn view(cluster: &Cluster<Member>, index: Index) -> String {
 }
 
 fn share(cluster: &Cluster<Member>, index: Index) -> Option<Share> {
-    let (set, now) = (cluster.node(index)?.shards(SET)?, cluster.local_now(index));
+    let set = cluster.node(index)?.shards(SET)?;
+    let now = cluster.local_now(index);
     let owns = (0..set.options().count).filter(|shard| set.final_token(*shard, now).is_some());
     Some(Share { weight: set.options().weight, owns: owns.collect() })
 }

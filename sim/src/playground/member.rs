@@ -24,7 +24,9 @@ impl Member {
         let wants_seed = self.out.iter().any(|action| matches!(action, Action::Reseed));
         self.out.clear();
 
-        self.node.sends_anew().for_each(|(to, bytes, resend)| io.send_anew(to, bytes, resend));
+        for (to, bytes, resend) in self.node.sends_anew() {
+            io.send_anew(to, bytes, resend);
+        }
         if wants_seed {
             let seed = io.seed();
             self.drive(Event::Seed(seed), now, io);

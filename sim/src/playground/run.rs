@@ -1,4 +1,5 @@
-//! A run as the playground's URL describes it, such as `nodes=10&seed=7&shards=30&12s=crash:n4&30s=join&until=1m`.
+//! A run as the playground's URL describes it, such as
+//! `nodes=10&seed=7&shards=30&12s=crash:n4&30s=join&until=1m`.
 
 use core::fmt;
 use core::str::FromStr;
@@ -164,7 +165,8 @@ impl Run {
             return Err(format!("too many joins: a run is limited to {NODES_MAX} members"));
         }
 
-        let (mut joins, mut members) = (joins.peekable(), self.nodes);
+        let mut joins = joins.peekable();
+        let mut members = self.nodes;
         for (at, action) in &self.actions {
             // Actions with the same time run in any order.
             while joins.next_if(|(joined, _)| joined < at).is_some() {
@@ -181,8 +183,8 @@ impl Run {
         Ok(())
     }
 
-    /// Returns the run as a fault plan, which [`trial::run`](crate::faults::trial::run) runs with all checks. At
-    /// its end all faults heal, and the members must converge.
+    /// Returns the run as a fault plan, which [`trial::run`](crate::faults::trial::run) runs with all checks.
+    /// At its end all faults heal, and the members must converge.
     #[must_use]
     pub fn plan(&self) -> Plan {
         let mut config = Preset::Lan.config("playground");
@@ -190,7 +192,9 @@ impl Run {
         if self.shards > 0 {
         settings.push(Setting { field: Field::DurableVotes, value: 1 });
         }
-        settings.iter().for_each(|setting| setting.apply(&mut config));
+        for setting in &settings {
+            setting.apply(&mut config);
+        }
 
         let mut acts = self.setup_acts();
         acts.extend(self.actions.iter().map(|(at, action)| Act { at: *at, op: self.op(action) }));
@@ -220,7 +224,8 @@ impl Run {
     fn setup_acts(&self) -> Vec<Act> {
         let voters = self.voters();
         if self.shards == 0 {
-            let (node, first) = (Index(0), Index(0));
+            let node = Index(0);
+            let first = Index(0);
             return vec![Act { at: ROSTER_AT, op: Op::Voters { node, first, voters, force: false } }];
         }
         let open =

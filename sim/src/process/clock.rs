@@ -22,7 +22,8 @@ impl Clock {
 
     /// Resets the clock to zero at the true time `now`.
     pub(crate) const fn begin(&mut self, now: Time) {
-        (self.true_base, self.local_base) = (now.as_nanos(), 0);
+        self.true_base = now.as_nanos();
+        self.local_base = 0;
     }
 
     /// Changes the drift from `now` on, without a jump in local time.

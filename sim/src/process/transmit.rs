@@ -120,8 +120,10 @@ impl Io<'_> {
 
     /// Multicasts one copy to each other process, over that process's link. Every process is in every group.
     fn multicast(&mut self, datagram: Outgoing<'_>) -> Fate {
-        let (addresses, me) = (self.addresses, self.me);
-        let (mut carried, mut dropped) = (0, 0);
+        let addresses = self.addresses;
+        let me = self.me;
+        let mut carried = 0;
+        let mut dropped = 0;
         let roads = self.network.roads().cloned();
         let in_lan = |node| roads.as_ref().is_none_or(|roads| roads.is_usual(node));
         let others = addresses.owned().filter(|(_, owner)| *owner != me && in_lan(me) && in_lan(*owner));

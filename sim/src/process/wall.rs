@@ -54,7 +54,8 @@ const START_UNIX_NANOS: u64 = 1_790_000_000 * 1_000_000_000;
 const BOOT_NANOS: u64 = 20 * 1_000_000_000;
 
 impl WallClock {
-    /// The clock in nanoseconds since 1970, at least 1. `now` is the true time, and `boot` the number of the boot.
+    /// The clock in nanoseconds since 1970, at least 1. `now` is the true time, and `boot` the number of the
+    /// boot.
     pub(crate) fn nanos(self, now: Time, boot: u32) -> u64 {
         let nanos = |span: Duration| u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         let correct = START_UNIX_NANOS.saturating_add(now.as_nanos());
@@ -74,7 +75,8 @@ mod tests {
 
     #[test]
     fn wall_clock_applies_its_error() {
-        let (now, hour) = (Time::from_secs(60), Duration::from_secs(3_600));
+        let now = Time::from_secs(60);
+        let hour = Duration::from_secs(3_600);
         let correct = WallClock::Right.nanos(now, 1);
         assert_eq!(WallClock::Ahead(hour).nanos(now, 1) - correct, 3_600_000_000_000);
         assert_eq!(correct - WallClock::Behind(hour).nanos(now, 1), 3_600_000_000_000);

@@ -198,7 +198,8 @@ fn draw_caption(group: &Range<usize>, x: usize, y: usize, svg: &mut String) {
 
 /// Returns the column of `at`, on an axis where `columns` columns span the time up to `end`.
 fn column(at: Time, end: Time, columns: usize) -> usize {
-    let (at, end) = (u128::from(at.as_nanos()), u128::from(end.as_nanos().max(1)));
+    let at = u128::from(at.as_nanos());
+    let end = u128::from(end.as_nanos().max(1));
     usize::try_from(at * columns as u128 / end).unwrap_or(columns).min(columns)
 }
 
@@ -292,7 +293,9 @@ mod tests {
 
     #[test]
     fn undetected_crash_lowers_level() {
-        let (start, crash, noticed) = (Time::ZERO, Time::from_secs(4), Time::from_secs(6));
+        let start = Time::ZERO;
+        let crash = Time::from_secs(4);
+        let noticed = Time::from_secs(6);
         let rows = [vec![(start, 2), (noticed, 1)], vec![(start, 2), (crash, 0)]];
         let levels = levels(&rows, &Reach::default(), Time::from_secs(10), COLUMNS);
 

@@ -57,7 +57,9 @@ impl Opinions {
             Happening::Started { node } | Happening::Restarted { node, .. } => {
                 self.push(*node, Change { at: cluster.now(), subject: *node, to: Opinion::Blank });
                 let members = cluster.node(*node).into_iter().flat_map(|node| node.members());
-                members.for_each(|member| self.record(*node, member.id, member.state.into(), cluster));
+                for member in members {
+                    self.record(*node, member.id, member.state.into(), cluster);
+                }
             }
             Happening::Notice { node, notice: Notice::Member { change, member } } => {
                 let to = match change {

@@ -30,7 +30,8 @@ impl Axis {
             Scale::Linear => value,
             Scale::Logarithmic => value.max(f64::MIN_POSITIVE).log10(),
         };
-        let (from, to) = (scaled(self.from), scaled(self.to));
+        let from = scaled(self.from);
+        let to = scaled(self.to);
         ((scaled(value) - from) / (to - from)).clamp(0.0, 1.0)
     }
 

@@ -41,7 +41,8 @@ impl Views {
     pub fn picture(&self, title: &str, note: &str, end: Time) -> String {
         let history = self.0.borrow();
         let splits: Vec<Split> = history.splits.iter().map(|(_, split)| split.clone()).collect();
-        let (rows, events) = (&history.rows, &history.events);
+        let rows = &history.rows;
+        let events = &history.events;
         HeatMap { title, note, end, rows, events, splits: &splits }.draw()
     }
 
@@ -65,7 +66,9 @@ fn row_ranges(groups: &[Vec<Index>], processes: usize) -> Vec<Range<usize>> {
     let rest = (0..processes).filter(|position| !groups.iter().flatten().any(|named| named == position)).collect();
     groups.push(rest);
     groups.retain(|group| !group.is_empty());
-    groups.iter_mut().for_each(|group| group.sort_unstable());
+    for group in &mut groups {
+        group.sort_unstable();
+    }
 
     let is_contiguous = |group: &Vec<usize>| group.windows(2).all(|pair| pair[0] + 1 == pair[1]);
     if !groups.iter().all(is_contiguous) {

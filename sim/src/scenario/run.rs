@@ -54,7 +54,9 @@ fn simulation(scenario: &Scenario, seed: u64) -> Sim<Node> {
 
 fn run_in(sim: &mut Sim<Node>, scenario: &Scenario, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
     let config = config(scenario);
-    extra_checks.into_iter().for_each(|check| sim.check(check));
+    for check in extra_checks {
+        sim.check(check);
+    }
 
     let without: Vec<&str> = scenario.without.iter().map(String::as_str).collect();
     let (round_trip, loss_ppm) = assumed_link_quality(&scenario.network.link);
@@ -74,8 +76,10 @@ fn run_in(sim: &mut Sim<Node>, scenario: &Scenario, extra_checks: Vec<Box<dyn Ch
     let result = result.unwrap_or_else(|text| Err(Violation::new("panic", sim.now(), text)));
     let verdict = result.map_or_else(Verdict::Violated, |()| Verdict::Passed);
 
-    let (trace, simulated) = (sim.trace().clone(), sim.now().since(Time::ZERO));
-    let (counters, judged) = (*sim.cluster().counters(), audit.counts().collect());
+    let trace = sim.trace().clone();
+    let simulated = sim.now().since(Time::ZERO);
+    let counters = *sim.cluster().counters();
+    let judged = audit.counts().collect();
     Outcome {
         verdict,
         trace,
@@ -163,7 +167,8 @@ impl ExpectationCheck {
 
     fn fail(&self, at: Time) -> Result<(), Violation> {
         let Expectation { after, within, that } = &self.expectation;
-        let (after, within) = (span::print(*after), span::print(*within));
+        let after = span::print(*after);
+        let within = span::print(*within);
         Err(Violation::new(
             "expect",
             at,

@@ -125,7 +125,8 @@ impl<'a, S: Subject> Search<'a, S> {
 
         let fails = failed.is_some();
         if let Some(failed) = failed {
-            (self.best, self.failed) = (candidate, failed);
+            self.best = candidate;
+            self.failed = failed;
         }
 
         let progress = Progress { runs: self.runs, size: self.size() };

@@ -122,7 +122,8 @@ pub(super) fn op(op: &Op) -> Vec<Op> {
         Op::Resume { node, .. } => candidates.push(Op::Resume { node: *node, release: Release::InboxFirst }),
         Op::Broadcast { node, topic, text, bytes, count, report } => {
             let make = |topic: &str, bytes, count, report| {
-                let (topic, text) = (topic.to_owned(), text.clone());
+                let topic = topic.to_owned();
+                let text = text.clone();
                 Op::Broadcast { node: *node, topic, text, bytes, count, report }
             };
             candidates.push(make(topic, *bytes, 1, *report));

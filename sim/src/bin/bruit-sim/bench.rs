@@ -50,8 +50,10 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
 
 fn print_row(name: &str, measured: &Measurement, out: &mut impl Write) -> Result<(), Failure> {
     let Measurement { nodes, simulated, datagrams, cpu, hash } = measured;
-    let (seconds, cpu, rate, hash) =
-        (simulated.as_secs(), cpu.as_secs_f64(), measured.rate(), hash_text(*hash));
+    let seconds = simulated.as_secs();
+    let cpu = cpu.as_secs_f64();
+    let rate = measured.rate();
+    let hash = hash_text(*hash);
     writeln!(out, "{name:<8} {nodes:>7} {seconds:>10}s {datagrams:>11} {cpu:>7.3} {rate:>17}   {hash}")?;
     Ok(())
 }

@@ -184,7 +184,8 @@ const FILE_MIB_MAX: u64 = 32;
 
 /// Reads and decodes a text file of at most [`FILE_MIB_MAX`].
 fn read_text(path: &Path) -> Result<String, String> {
-    let (max, mut bytes) = (FILE_MIB_MAX << 20, Vec::new());
+    let max = FILE_MIB_MAX << 20;
+    let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(max + 1).read_to_end(&mut bytes));
     if read.map_err(|error| error.to_string())? as u64 > max {
         return Err(format!(

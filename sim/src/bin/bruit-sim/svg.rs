@@ -56,7 +56,8 @@ pub(crate) fn figure(panels: &[Panel]) -> String {
 impl Panel {
     fn to_pixels(&self, x: f64, y: f64) -> (f64, f64) {
         let [left, right, above, below] = MARGINS;
-        let (width, height) = (WIDTH - left - right, HEIGHT - above - below);
+        let width = WIDTH - left - right;
+        let height = HEIGHT - above - below;
         (left + width * self.x.place(x), above + height * (1.0 - self.y.place(y)))
     }
 
@@ -126,7 +127,8 @@ impl Panel {
     fn draw_series(&self, series: &Series, colour: &str, svg: &mut String) {
         let pixels: Vec<(f64, f64)> = series.points.iter().map(|(x, y)| self.to_pixels(*x, *y)).collect();
         for ((x, _), (low, high)) in series.points.iter().zip(&series.bands) {
-            let ((x, low), (_, high)) = (self.to_pixels(*x, *low), self.to_pixels(*x, *high));
+            let (x, low) = self.to_pixels(*x, *low);
+            let (_, high) = self.to_pixels(*x, *high);
             let _ = writeln!(svg, "<path d=\"M{x:.1} {low:.1}V{high:.1}\" stroke=\"{colour}\"/>");
         }
 
@@ -156,7 +158,8 @@ mod tests {
     fn figure_is_well_formed_and_escapes_text() {
         let points = vec![(1.0, 1.0), (2.0, 0.0)];
         let series = Series { name: "s & t".into(), mark: Mark::Both, points, bands: vec![(0.1, 1.0)] };
-        let (x, y) = (axis(0.0, 2.0, Scale::Linear), axis(1e-6, 1.0, Scale::Logarithmic));
+        let x = axis(0.0, 2.0, Scale::Linear);
+        let y = axis(1e-6, 1.0, Scale::Logarithmic);
         let svg = figure(&[Panel { title: "t".into(), x, y, series: vec![series] }]);
 
         assert!(svg.starts_with("<svg") && svg.trim_end().ends_with("</svg>"));

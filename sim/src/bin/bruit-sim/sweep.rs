@@ -72,13 +72,17 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     let seeds =
         arguments.shard.map_or_else(|| arguments.seeds.0.clone(), |shard| shard.of(&arguments.seeds.0));
     let bar = progress(seeds.end - seeds.start);
-    let (next, stop) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
+    let next = AtomicU64::new(seeds.start);
+    let stop = AtomicBool::new(false);
     let mut total = SweepSummary::default();
 
     thread::scope(|scope| {
         let (sender, receiver) = mpsc::channel();
         for _ in 0..arguments.jobs.count() {
-            let (sender, next, stop, run_one) = (sender.clone(), &next, &stop, &run_one);
+            let sender = sender.clone();
+            let next = &next;
+            let stop = &stop;
+            let run_one = &run_one;
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);

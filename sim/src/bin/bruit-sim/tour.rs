@@ -103,7 +103,8 @@ fn list_checks(violation: Option<&Violation>, out: &mut impl Write) -> io::Resul
 }
 
 fn print_summary(tour: &Tour, seed: u64, out: &mut impl Write) -> io::Result<()> {
-    let (sim, counters) = (tour.sim(), tour.sim().cluster().counters());
+    let sim = tour.sim();
+    let counters = tour.sim().cluster().counters();
     let seconds = (sim.now().as_millis() / 1_000).max(1);
     let rate = counters.sent_bytes / u64::from(NODES) / seconds;
     let text = format!(

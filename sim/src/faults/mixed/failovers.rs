@@ -13,7 +13,8 @@ use crate::network::{Gray, InFlight, Partition};
 impl Builder {
     /// Picks the default TTL half of the time, and otherwise a random valid TTL.
     pub(super) fn ttl(&mut self) -> Option<Duration> {
-        let (shortest, longest) = (self.config.membership.probe_timeout * 4, self.config.election.lock_ttl());
+        let shortest = self.config.membership.probe_timeout * 4;
+        let longest = self.config.election.lock_ttl();
         let longest = if self.random.chance(500_000) { self.lease() } else { longest };
         self.random.chance(500_000).then(|| self.duration(shortest, longest))
     }
@@ -85,10 +86,11 @@ impl Builder {
         }
     }
 
-    /// All members share a shard set, and some change their weights. Without faults, the changes are far enough
-    /// apart for check CH5.
+    /// All members share a shard set, and some change their weights. Without faults, the changes are far
+    /// enough apart for check CH5.
     fn shards(&mut self, has_faults: bool) {
-        let (count, ttl) = (1 << self.number(1, 6), self.ttl());
+        let count = 1 << self.number(1, 6);
+        let ttl = self.ttl();
         let count = count - u16::from(self.random.chance(500_000));
         self.act(Duration::ZERO, Op::OpenShards { name: "work".to_owned(), count, min_members: 1, ttl });
 
@@ -98,7 +100,8 @@ impl Builder {
             } else {
                 self.lease() * (8 + change * 2)
             };
-            let (node, weight) = (self.node(), [0, 0, 1, 2, 5][self.random.position(5)]);
+            let node = self.node();
+            let weight = [0, 0, 1, 2, 5][self.random.position(5)];
             self.act(at, Op::ShardWeight { node, weight });
             self.plan.safety = self.plan.safety.max(at + self.lease() * 2 * u32::from(!has_faults));
         }
@@ -110,8 +113,8 @@ impl Builder {
         let lasts = self.lease() + Duration::from_secs(2);
         self.act(at, Op::HandOver { leaves: false, lasts });
 
-        let (node, after) =
-            (self.node(), self.duration(Duration::from_millis(1), Duration::from_millis(500)));
+        let node = self.node();
+        let after = self.duration(Duration::from_millis(1), Duration::from_millis(500));
         let op = self.toggle(node, "unused");
         self.act(at + after, op);
         self.plan.safety = at + lasts + Duration::from_secs(1);
@@ -145,7 +148,8 @@ impl Builder {
 
     /// Changes the leader or the roster, or makes a voter lose its summary or receive old renewals.
     fn disturb_voters(&mut self, at: Duration) {
-        let (lease, node) = (self.lease(), Index(self.number(0, self.plan.nodes.min(5) - 1)));
+        let lease = self.lease();
+        let node = Index(self.number(0, self.plan.nodes.min(5) - 1));
         let lasts = self.duration(Duration::from_millis(200), lease * 3 / 2);
 
         match self.random.below(10) {
@@ -159,12 +163,14 @@ impl Builder {
             }
             8 => {
                 let gray = Some(Gray { loss_ppm: 0, delay: self.duration(lease, lease * 3 / 2) });
-                let (cut, lasts) = (Partition::Isolate { nodes: vec![node] }, Some(lasts));
+                let cut = Partition::Isolate { nodes: vec![node] };
+                let lasts = Some(lasts);
                 self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray });
             }
             // Only the leader accepts the change, and only if it adds or removes at most one voter.
             _ => {
-                let (nodes, voters) = (self.plan.nodes, self.number(1, self.plan.nodes.min(5)));
+                let nodes = self.plan.nodes;
+                let voters = self.number(1, self.plan.nodes.min(5));
                 for node in (0..nodes.min(7)).map(Index) {
                     self.act(at, Op::Roster { node, voters, others: nodes - voters, domains: 0 });
                 }

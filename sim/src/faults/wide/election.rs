@@ -38,7 +38,8 @@ impl WideBuilder {
                 1 => Command::SetPriority(self.number(0, 2)),
                 _ => Command::Stand,
             };
-            let (at, node) = (self.builder.random_start(Duration::ZERO), self.builder.node());
+            let at = self.builder.random_start(Duration::ZERO);
+            let node = self.builder.node();
             self.act(at, Op::Command { node, command });
         }
 

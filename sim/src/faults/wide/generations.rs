@@ -72,7 +72,8 @@ impl WideBuilder {
     /// Backs up a disk, and later restarts the member from the stale backup.
     fn old_disks(&mut self) {
         for _ in 0..self.number(1, 2) {
-            let (lasts, down) = (self.millis(4_000, 15_000), self.millis(1, 4_000));
+            let lasts = self.millis(4_000, 15_000);
+            let down = self.millis(1, 4_000);
             let Some((node, at)) = self.builder.reserve_any(lasts + down) else { continue };
             if node == OPERATOR {
                 continue;
@@ -86,8 +87,10 @@ impl WideBuilder {
 
     /// Each side of a partition sets a first roster, either of its own members or of all members.
     fn first_rosters(&mut self) {
-        let (nodes, lasts) = (self.plan.nodes, self.millis(4_000, 15_000));
-        let (at, boundary) = (self.builder.random_start(lasts), self.number(1, nodes - 1));
+        let nodes = self.plan.nodes;
+        let lasts = self.millis(4_000, 15_000);
+        let at = self.builder.random_start(lasts);
+        let boundary = self.number(1, nodes - 1);
         let cut = Partition::Split { groups: vec![(boundary..nodes).map(Index).collect()] };
         self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None });
 
@@ -106,7 +109,8 @@ impl WideBuilder {
 
     fn forced_rosters(&mut self) {
         for _ in 0..self.number(1, 3) {
-            let (at, voters) = (self.builder.random_start(Duration::ZERO), self.number(1, self.plan.nodes));
+            let at = self.builder.random_start(Duration::ZERO);
+            let voters = self.number(1, self.plan.nodes);
             let first = self.number(0, self.plan.nodes - voters);
             self.act(at, roster(OPERATOR, first, voters, true));
         }
@@ -117,7 +121,8 @@ impl WideBuilder {
         for _ in 0..self.number(1, 2) {
             let has_disk_loss = self.random().chance(300_000);
             let wiped = if has_disk_loss { self.builder.random_group() } else { Vec::new() };
-            let (down, jitter) = (self.millis(1_000, 3_000), self.millis(1, 6_000));
+            let down = self.millis(1_000, 3_000);
+            let jitter = self.millis(1, 6_000);
             let at = self.builder.random_start(down + jitter);
             self.stop_all(at, down, jitter, |node| {
                 if wiped.contains(&node) { Memory::Amnesia } else { Memory::Disk }
@@ -127,11 +132,13 @@ impl WideBuilder {
 
     /// Restarts all members, most with empty disks, and gives one of those a new first roster.
     fn rebuilds(&mut self) {
-        let (down, jitter) = (self.millis(1_000, 3_000), self.millis(1, 6_000));
+        let down = self.millis(1_000, 3_000);
+        let jitter = self.millis(1, 6_000);
         let at = self.builder.random_start(down + jitter + Duration::from_secs(4));
         let wiped = self.plan.nodes - self.number(0, (self.plan.nodes - 1) / 2);
         self.stop_all(at, down, jitter, |node| if node.0 < wiped { Memory::Amnesia } else { Memory::Disk });
-        let (set_at, voters) = (at + down + self.millis(500, 9_000), self.number(1, self.plan.nodes));
+        let set_at = at + down + self.millis(500, 9_000);
+        let voters = self.number(1, self.plan.nodes);
         self.act(set_at, roster(Index(0), 0, voters, false));
     }
 
@@ -146,7 +153,8 @@ impl WideBuilder {
     ) {
         let jitter = u64::try_from(jitter.as_millis()).expect("a plan lasts minutes");
         for node in (0..self.plan.nodes).map(Index) {
-            let (stop, start) = (self.millis(0, 900), self.millis(0, jitter));
+            let stop = self.millis(0, 900);
+            let start = self.millis(0, jitter);
             self.act(at + stop, Op::Crash { node });
             if !self.builder.stay_down.contains(&node) {
                 self.act(at + down + start, Op::Restart { node, memory: memory(node) });

@@ -27,7 +27,8 @@ impl WideBuilder {
             let sent_at = at + lasts / 3;
             self.broadcast(sent_at, node, 100);
             if self.random().chance(300_000) {
-                let (crash, downtime) = (at + lasts / 2, self.millis(1, 400));
+                let crash = at + lasts / 2;
+                let downtime = self.millis(1, 400);
                 self.act(crash, Op::Crash { node });
                 self.act(crash + downtime, Op::Restart { node, memory: Memory::Disk });
             }
@@ -35,7 +36,9 @@ impl WideBuilder {
     }
 
     fn broadcast(&mut self, at: Duration, node: Index, bytes: u32) {
-        let (topic, text, report) = (String::new(), None, None);
+        let topic = String::new();
+        let text = None;
+        let report = None;
         self.act(at, Op::Broadcast { node, topic, text, bytes, count: 1, report });
     }
 
@@ -68,7 +71,8 @@ impl WideBuilder {
     }
 
     fn add_partition(&mut self, at: Duration, cut: Partition, lasts: Duration) {
-        let (in_flight, lasts) = (InFlight::Drop, Some(lasts));
+        let in_flight = InFlight::Drop;
+        let lasts = Some(lasts);
         self.act(at, Op::Cut { cut, in_flight, flap: None, lasts, gray: None });
     }
 
@@ -79,7 +83,8 @@ impl WideBuilder {
             let groups = self.number(2, 3).min(self.plan.nodes - 1);
             let size = nodes.len() / (groups as usize + 1);
             let groups = nodes.chunks(size.max(1)).take(groups as usize).map(<[Index]>::to_vec);
-            let (groups, lasts) = (groups.collect(), self.millis(3_000, 15_000));
+            let groups = groups.collect();
+            let lasts = self.millis(3_000, 15_000);
             let at = self.builder.random_start(lasts);
             self.add_partition(at, Partition::Split { groups }, lasts);
         }
@@ -88,7 +93,8 @@ impl WideBuilder {
     pub(super) fn long_late_ticks(&mut self) {
         for _ in 0..self.number(1, 2) {
             // Apply the fault early, so that it has time to take effect.
-            let (node, at) = (self.builder.node(), self.millis(1_500, 4_000));
+            let node = self.builder.node();
+            let at = self.millis(1_500, 4_000);
             let by = self.millis(500, 3_000);
             self.act(at, Op::LateTicks { node, by });
         }
@@ -111,7 +117,8 @@ impl WideBuilder {
         }
 
         for _ in 0..3 {
-            let (node, at) = (self.builder.node(), self.builder.random_start(Duration::from_secs(2)));
+            let node = self.builder.node();
+            let at = self.builder.random_start(Duration::from_secs(2));
             let bytes = self.number(2_000, 6_000);
             self.broadcast(at, node, bytes);
         }

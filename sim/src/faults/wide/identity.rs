@@ -82,7 +82,8 @@ impl WideBuilder {
     pub(super) fn copies(&mut self) {
         let lasts = self.millis(10, 8_000);
         let found = (0..8).find_map(|_| {
-            let (node, at) = (self.removable_node(), self.builder.random_start(lasts + Duration::from_secs(2)));
+            let node = self.removable_node();
+            let at = self.builder.random_start(lasts + Duration::from_secs(2));
             self.builder.reserve(node, at, at + lasts).then_some((node, at))
         });
         let Some((node, at)) = found else { return };
@@ -98,13 +99,15 @@ impl WideBuilder {
     /// Takes a snapshot of a member, lets it run on, then crashes it and restores the snapshot.
     pub(super) fn snapshots(&mut self) {
         for _ in 0..self.number(1, 2) {
-            let (uptime, down) = (self.millis(10, 6_000), self.millis(1, 8_000));
+            let uptime = self.millis(10, 6_000);
+            let down = self.millis(1, 8_000);
             let lasts = uptime + down;
             let Some((node, at)) = self.builder.reserve_any(lasts + Duration::from_millis(200)) else { continue };
 
             self.act(at, Op::Save { node });
             for _ in 0..self.number(0, 3) {
-                let (later, bytes) = (uptime * self.number(1, 8) / 9, self.number(24, 200));
+                let later = uptime * self.number(1, 8) / 9;
+                let bytes = self.number(24, 200);
                 self.act(at + later, Op::SetMeta { node, bytes });
             }
             self.act(at + uptime, Op::Crash { node });

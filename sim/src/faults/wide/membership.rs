@@ -26,7 +26,8 @@ impl WideBuilder {
 
     pub(super) fn rejoins(&mut self) {
         for _ in 0..self.number(1, 3) {
-            let (within, away) = (self.millis(0, 1_500), self.millis(20, 8_000));
+            let within = self.millis(0, 1_500);
+            let away = self.millis(20, 8_000);
             let lasts = within + away;
             let Some((node, at)) = self.builder.reserve_any(lasts + Duration::from_secs(1)) else { continue };
             self.act(at, Op::Leave { node, within });
@@ -73,7 +74,8 @@ impl WideBuilder {
                 self.act(at, Op::Crash { node: peer });
                 self.builder.stay_down.push(peer);
             } else if self.random().chance(500_000) {
-                let (exit_at, lasts) = (at + self.millis(500, 4_000), self.millis(100, 5_000));
+                let exit_at = at + self.millis(500, 4_000);
+                let lasts = self.millis(100, 5_000);
                 let memory = if self.random().chance(500_000) { Memory::Disk } else { Memory::Amnesia };
                 self.act(exit_at, Op::Crash { node: peer });
                 self.act(exit_at + lasts, Op::Restart { node: peer, memory });
@@ -101,7 +103,8 @@ impl WideBuilder {
         for node in (0..self.plan.nodes).map(Index) {
             let answers =
                 [Answers::Silence, Answers::Accept, Answers::Veto, Answers::Mixed][self.random().position(4)];
-            let (at, after) = (self.millis(0, 3_000), self.millis(0, 2_000));
+            let at = self.millis(0, 3_000);
+            let after = self.millis(0, 2_000);
             self.act(at, Op::Answers { node, answers, after });
             let end = self.plan.safety - ADMIT_BEFORE_END;
             self.act(end, Op::Answers { node, answers: Answers::Accept, after });

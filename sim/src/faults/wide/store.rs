@@ -40,13 +40,15 @@ impl WideBuilder {
     pub(super) fn last_writes(&mut self) {
         for _ in 0..self.number(1, 2) {
             let Some((writer, at)) = self.reserve_victim(Duration::from_secs(6)) else { continue };
-            let (write, lasts) = (at + self.millis(0, 1_000), self.millis(2_000, 9_000));
+            let write = at + self.millis(0, 1_000);
+            let lasts = self.millis(2_000, 9_000);
 
             let mut gone: Vec<Index> = self.builder.random_group();
             gone.retain(|node| *node != writer);
             gone.truncate(self.plan.nodes as usize / 2);
             let cut = Partition::Isolate { nodes: gone };
-            let (in_flight, lasts) = (InFlight::Drop, Some(lasts));
+            let in_flight = InFlight::Drop;
+            let lasts = Some(lasts);
             self.act(at, Op::Cut { cut, in_flight, flap: None, lasts, gray: None });
 
             let key = self.number(0, 9);

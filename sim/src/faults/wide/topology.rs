@@ -55,7 +55,8 @@ const INCOMPATIBLE_PAIRS: [(Kind, Kind); 6] = [
 /// Picks one kind of topology fault, or two compatible kinds.
 pub(super) fn kinds(random: &mut Random) -> Vec<Kind> {
     let mut draw = || Kind::ROADS[random.position(Kind::ROADS.len())];
-    let (one, other) = (draw(), draw());
+    let one = draw();
+    let other = draw();
     let mut kinds = vec![one];
     if other != one && !INCOMPATIBLE_PAIRS.contains(&(one, other)) && !INCOMPATIBLE_PAIRS.contains(&(other, one)) {
         kinds.push(other);
@@ -104,7 +105,8 @@ impl WideBuilder {
     /// Moves some members to a second network for the whole run. The first member, and sometimes others, has
     /// an interface in both networks. The first member may have to learn its address from its peers.
     fn interfaces(&mut self) {
-        let (others, network) = (self.random_non_gateways(2), u8::try_from(self.number(0, 3)).expect("the value is small"));
+        let others = self.random_non_gateways(2);
+        let network = u8::try_from(self.number(0, 3)).expect("the value is small");
         let is_ipv6 = network == 0 || self.random().chance(300_000);
         let family = if is_ipv6 { Family::Ipv6 } else { Family::Ipv4 };
 
@@ -157,7 +159,8 @@ impl WideBuilder {
     /// A spoofer impersonates a member. In half of the plans the member changed its address earlier: the
     /// first sender after such a change is indistinguishable from the member.
     fn spoofers(&mut self) {
-        let (lasts, discovery_time) = (self.millis(5_000, 15_000), Duration::from_secs(12));
+        let lasts = self.millis(5_000, 15_000);
+        let discovery_time = Duration::from_secs(12);
         let Some((node, at)) = self.builder.reserve_any(lasts + discovery_time) else { return };
         if self.random().chance(500_000) {
             self.move_silently(at, node);

@@ -31,7 +31,8 @@ fn restart_from_snapshot_restores_saved_state() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     let n3 = Index(2);
     sim.apply(Op::Save { node: n3 })?;
-    let (boot, saved) = (node(&sim, 2).boot(), node(&sim, 2).incarnation());
+    let boot = node(&sim, 2).boot();
+    let saved = node(&sim, 2).incarnation();
 
     sim.apply(Op::SetMeta { node: n3, bytes: 30 })?;
     assert!(node(&sim, 2).incarnation() > saved, "the state changed after the snapshot");
@@ -59,7 +60,8 @@ fn copy_has_same_identity_and_new_address() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     sim.apply(Op::Save { node: Index(1) })?;
     sim.apply(Op::Copy { node: Index(1) })?;
-    let (original, copy) = (node(&sim, 1), node(&sim, 4));
+    let original = node(&sim, 1);
+    let copy = node(&sim, 4);
     assert_eq!((original.id(), original.boot()), (copy.id(), copy.boot()));
     assert_ne!(original.addr(), copy.addr());
     assert_eq!(copy.addr(), sim.cluster().addr(Index(4)));

@@ -33,7 +33,8 @@ fn diverging_clone_is_detected() {
 fn comparison_covers_state_and_actions() {
     let sim = two_nodes();
     let node = sim.cluster().node(Index(0)).expect("it runs");
-    let (mut other, mut out) = (node.clone(), Outbox::new());
+    let mut other = node.clone();
+    let mut out = Outbox::new();
     assert!(is_same((node, &Outbox::new()), (&other, &Outbox::new())));
     other.handle_into(Event::Command(Command::SetMeta(vec![1])), Time::from_secs(1), &mut out);
     assert!(!is_same((node, &Outbox::new()), (&other, &Outbox::new())), "another state");

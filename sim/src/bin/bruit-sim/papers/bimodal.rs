@@ -70,7 +70,8 @@ fn config(case: &Case) -> Config {
 
 fn model(case: &Case, members: u32) -> Model {
     let share = |ppm: u32| f64::from(ppm) / f64::from(bruit_sim::MILLION);
-    let (loss, failure) = (share(LOSS_PPM), share(FAILURE_PPM));
+    let loss = share(LOSS_PPM);
+    let failure = share(FAILURE_PPM);
     Model { members: members as usize, loss, failure, multicast: case.multicast, rounds: case.rounds.into() }
 }
 
@@ -128,7 +129,9 @@ fn run_cluster(seed: u64, members: u32, count: u32, case: &Case) -> Histogram {
 /// Crashes the `failed` members and sends one broadcast. Returns how many surviving members deliver it.
 fn broadcast_once(sim: &mut Sim<Recorder>, origin: Index, failed: &[Index], rounds: u8) -> usize {
     let others = failed.iter().filter(|index| **index != origin);
-    others.for_each(|index| sim.crash(*index).expect(NO_CHECKS));
+    for index in others {
+        sim.crash(*index).expect(NO_CHECKS);
+    }
     let id = recorder::broadcast(sim, origin, b"bimodal".to_vec(), None);
     if failed.contains(&origin) {
         sim.crash(origin).expect(NO_CHECKS);
@@ -169,7 +172,8 @@ fn report(members: u32, broadcasts: u64, measured: &[Histogram]) -> Report {
         "", "<= 10 %", "middle", ">= 90 %", "all", "expected", "in middle", "chi2", "limit", "df", "outside"
     );
 
-    let (mut panels, mut rows) = (Vec::new(), Vec::new());
+    let mut panels = Vec::new();
+    let mut rows = Vec::new();
     for (case, counts) in CASES.iter().zip(measured) {
         let expected = model(case, members).distribution();
         let fit = counts.compare(&expected);
@@ -267,7 +271,9 @@ mod tests {
     #[ignore = "long"]
     fn recurrence_with_too_few_rounds_is_rejected() {
         let mut counts = Histogram::new(13);
-        (0..25).for_each(|seed| counts.merge(&run_cluster(seed, 12, 12, &CASES[2])));
+        for seed in 0..25 {
+            counts.merge(&run_cluster(seed, 12, 12, &CASES[2]));
+        }
         let wrong = Model { rounds: 2, ..model(&CASES[2], 12) };
         assert!(!counts.compare(&wrong.distribution()).holds());
     }

@@ -49,7 +49,8 @@ fn config(broadcast: BroadcastConfig) -> Config {
 }
 
 const fn workload(warm_up: usize, messages: usize, one_origin: bool) -> Workload {
-    let (interval, drain_time) = (Duration::from_secs(3), Duration::from_secs(10));
+    let interval = Duration::from_secs(3);
+    let drain_time = Duration::from_secs(10);
     Workload { warm_up, messages, interval, payload: 64, one_origin, drain_time }
 }
 
@@ -67,9 +68,11 @@ pub(super) fn run(options: &Options) -> Report {
 
 /// Formats a [`spread`] measurement as a table row.
 fn row(name: &str, members: u32, outcome: &Outcome, measured: bool, goal: &str, met: Option<bool>) -> Row {
-    let (last, p99) = (outcome.max_latencies(), outcome.p99_latencies());
+    let last = outcome.max_latencies();
+    let p99 = outcome.p99_latencies();
     let (mean, deepest) = outcome.hops();
-    let (median, worst) = (percentile(&last, 50), last.last().copied());
+    let median = percentile(&last, 50);
+    let worst = last.last().copied();
 
     let mut cells = format!(
         "{:>7} {:>7} {:>7} | {mean:>5.1} {deepest:>3} | {:>7.4} {:>6} |",
@@ -96,7 +99,8 @@ fn row(name: &str, members: u32, outcome: &Outcome, measured: bool, goal: &str, 
 }
 
 fn small_cluster_rows(options: &Options, members: u32) -> Vec<Row> {
-    let (relay, push) = (BroadcastConfig::relay(), BroadcastConfig::push_ack());
+    let relay = BroadcastConfig::relay();
+    let push = BroadcastConfig::push_ack();
     let jobs = [
         ("relay, first message", relay.clone(), 0, workload(0, 1, true)),
         ("relay, one origin", relay.clone(), 0, workload(20, 10, true)),

@@ -51,7 +51,9 @@ pub(super) fn collapse(sim: &mut Sim<Recorder>, percent: usize, seed: u64, bound
     }
 
     sim.run_for(INTERVAL / 10).expect(NO_CHECKS);
-    members.iter().for_each(|index| sim.crash(*index).expect(NO_CHECKS));
+    for index in &members {
+        sim.crash(*index).expect(NO_CHECKS);
+    }
     let crashed_at = sim.now();
 
     for _ in 0..MESSAGES {
@@ -78,7 +80,9 @@ fn summarise(
         }
     }
 
-    let (mut missing, mut late, mut slowest) = (0, 0, [Duration::ZERO; 2]);
+    let mut missing = 0;
+    let mut late = 0;
+    let mut slowest = [Duration::ZERO; 2];
     for (at, id) in sent_messages {
         let Some(times) = delivery_times.get(id) else { continue };
         missing += survivors.len() - times.len();

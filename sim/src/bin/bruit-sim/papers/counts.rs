@@ -45,7 +45,9 @@ impl Histogram {
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        self.counts.iter_mut().zip(&other.counts).for_each(|(sum, count)| *sum += count);
+        for (sum, count) in self.counts.iter_mut().zip(&other.counts) {
+            *sum += count;
+        }
     }
 
     pub(super) fn counts(&self) -> &[u64] {
@@ -117,8 +119,8 @@ fn chi_square_limit(degrees: usize) -> f64 {
     degrees * root * root * root
 }
 
-/// P(X ≤ x) and P(X ≥ x) of a binomial variable. Terms are summed relative to the mode and outwards from it, so that no
-/// relevant term underflows.
+/// P(X ≤ x) and P(X ≥ x) of a binomial variable. Terms are summed relative to the mode and outwards from it,
+/// so that no relevant term underflows.
 fn tails(trials: u64, probability: f64, x: u64) -> (f64, f64) {
     if probability <= 0.0 {
         return (1.0, if x == 0 { 1.0 } else { 0.0 });
@@ -129,7 +131,9 @@ fn tails(trials: u64, probability: f64, x: u64) -> (f64, f64) {
 
     let odds = probability / (1.0 - probability);
     let mode = mode(trials, probability);
-    let (mut below, mut above, mut total) = (0.0, 0.0, 0.0);
+    let mut below = 0.0;
+    let mut above = 0.0;
+    let mut total = 0.0;
     let mut count = |k: u64, weight: f64| {
         total += weight;
         below += if k <= x { weight } else { 0.0 };
@@ -137,7 +141,8 @@ fn tails(trials: u64, probability: f64, x: u64) -> (f64, f64) {
     };
 
     const NEGLIGIBLE: f64 = 1e-25;
-    let (mut k, mut weight) = (mode, 1.0);
+    let mut k = mode;
+    let mut weight = 1.0;
     while weight > NEGLIGIBLE {
         count(k, weight);
         if k == trials {
@@ -147,7 +152,8 @@ fn tails(trials: u64, probability: f64, x: u64) -> (f64, f64) {
         k += 1;
     }
 
-    (k, weight) = (mode, 1.0);
+    k = mode;
+    weight = 1.0;
     while k > 0 {
         weight *= k as f64 / (trials - k + 1) as f64 / odds;
         k -= 1;
@@ -169,7 +175,8 @@ fn mode(trials: u64, probability: f64) -> u64 {
 /// Returns the Clopper-Pearson interval for `x` successes in `trials`, at the significance level `alpha`.
 fn clopper_pearson(x: u64, trials: u64, alpha: f64) -> (f64, f64) {
     let bisect = |is_low: &dyn Fn(f64) -> bool| {
-        let (mut low, mut high) = (0.0, 1.0);
+        let mut low = 0.0;
+        let mut high = 1.0;
         for _ in 0..60 {
             let middle = (low + high) / 2.0;
             if is_low(middle) { low = middle } else { high = middle }

@@ -2,8 +2,8 @@
 //! Also measures false positives at several loss rates, and how fast large clusters converge after a
 //! simultaneous start and after a partition.
 //!
-//! SWIM §4.3 expects the first *suspicion* after e/(e−1) = 1.58 periods. The last column has the times of foca, serf and
-//! chitchat for the same work, measured on one machine.
+//! SWIM §4.3 expects the first *suspicion* after e/(e−1) = 1.58 periods. The last column has the times of
+//! foca, serf and chitchat for the same work, measured on one machine.
 
 use core::fmt::Write as _;
 use core::time::Duration;
@@ -104,7 +104,8 @@ pub(super) fn run(options: &Options) -> String {
             times.sort_unstable();
             times
         };
-        let (first, all) = (sorted_times(0), sorted_times(1));
+        let first = sorted_times(0);
+        let all = sorted_times(1);
         let known = |duration: Option<Duration>| duration.filter(|duration| *duration != Duration::MAX);
         let stragglers = all.iter().filter(|time| **time > STRAGGLER_THRESHOLD).count();
 
@@ -138,8 +139,10 @@ fn large_clusters(options: &Options, text: &mut String) {
     for (members, runs) in STARTS {
         let seeds: Vec<u64> = (0..runs).map(|run| options.seed.wrapping_add(run)).collect();
         let times = in_parallel(&seeds, options, "detection, starts", |seed| start(*seed, members));
-        let (min, max) = (times.iter().min().copied(), times.iter().max().copied());
-        let (min, max) = (seconds(min), seconds(max));
+        let min = times.iter().min().copied();
+        let max = times.iter().max().copied();
+        let min = seconds(min);
+        let max = seconds(max);
         let _ = writeln!(
             text,
             "{members} members join through one seed, {runs} runs: converged after {min} to {max}"

@@ -150,7 +150,9 @@ pub(super) fn run(options: &Options) -> String {
             (percentile(&times, 50), percentile(&times, 100))
         };
         let messages = |election: usize| runs().map(|run| run[election].1).max().unwrap_or(0);
-        let (first, crashed, resigned) = (times(0), times(1), times(2));
+        let first = times(0);
+        let crashed = times(1);
+        let resigned = times(2);
 
         let _ = writeln!(
             text,

@@ -118,7 +118,8 @@ pub(super) fn run(options: &Options) -> String {
 
 /// Samples the parameter grid evenly. Every detector gets the same cells.
 fn jobs(detectors: &[Detector], options: &Options, members: u32) -> Vec<Job> {
-    let (mut jobs, mut cell) = (Vec::new(), 0_u64);
+    let mut jobs = Vec::new();
+    let mut cell = 0_u64;
     for repeat in 0..REPEATS {
         for concurrent in CONCURRENT.into_iter().filter(|concurrent| *concurrent < members / 2) {
             for (d, duration) in (0_u64..).zip(DURATIONS_MS) {
@@ -129,8 +130,8 @@ fn jobs(detectors: &[Detector], options: &Options, members: u32) -> Vec<Job> {
                         continue;
                     }
 
-                    let (duration, interval) =
-                        (Duration::from_millis(duration), Duration::from_millis(interval));
+                    let duration = Duration::from_millis(duration);
+                    let interval = Duration::from_millis(interval);
                     let seed = options.seed.wrapping_mul(1_000_003) + cell;
                     let job = |detector| Job { detector, concurrent, duration, interval, seed };
                     jobs.extend((0..detectors.len()).map(job));
@@ -162,9 +163,13 @@ fn run_job(config: &Config, members: u32, job: &Job) -> Tally {
     let before = sent(&sim);
     let end = sim.now() + RUN_DURATION;
     while sim.now() < end {
-        anomalous.iter().for_each(|index| subject::close(&mut sim, *index));
+        for index in anomalous {
+            subject::close(&mut sim, *index);
+        }
         sim.run_for(job.duration).expect(NO_CHECKS);
-        anomalous.iter().for_each(|index| subject::open(&mut sim, *index));
+        for index in anomalous {
+            subject::open(&mut sim, *index);
+        }
         sim.run_for(job.interval).expect(NO_CHECKS);
     }
 
@@ -220,7 +225,8 @@ fn report(
     members: u32,
 ) -> String {
     let mut text = String::new();
-    let (base, runs) = (&tallies[0], tallies[0].runs);
+    let base = &tallies[0];
+    let runs = tallies[0].runs;
     let paper_base = detectors[0].paper.expect("the paper's baseline comes first");
 
     let _ = writeln!(
@@ -270,12 +276,15 @@ mod tests {
     #[test]
     #[ignore = "long"]
     fn lifeguard_reduces_false_positives_at_paused_members() {
-        let (duration, interval) = (Duration::from_millis(16_384), Duration::from_millis(1));
+        let duration = Duration::from_millis(16_384);
+        let interval = Duration::from_millis(1);
         let job = |seed| Job { detector: 0, concurrent: 8, duration, interval, seed };
         // The false positives of a single run vary by a factor of two.
         let tally = |config: Config| {
             let mut total = Tally::default();
-            (1..=4).for_each(|seed| total.add(&run_job(&config, 64, &job(seed))));
+            for seed in 1..=4 {
+                total.add(&run_job(&config, 64, &job(seed)));
+            }
             total
         };
 

@@ -51,8 +51,8 @@ impl Schedule {
     }
 }
 
-/// The share of the offered messages that healthy members receive, and its coefficient of variation over members and
-/// seconds.
+/// The share of the offered messages that healthy members receive, and its coefficient of variation over
+/// members and seconds.
 #[derive(Clone, Copy, Debug)]
 struct Throughput {
     share: f64,

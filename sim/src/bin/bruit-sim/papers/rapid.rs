@@ -1,6 +1,7 @@
-//! Rapid (Suresh et al., USENIX ATC 2018), §7: ten of a thousand members have a bad link. (i) Everything sent to them is lost
-//! for 20 s, then nothing for 20 s, and so on. (ii) 80 % of what they send, or of what is sent to them, is lost. memberlist
-//! oscillates for the whole experiment; Rapid removes exactly the ten, once.
+//! Rapid (Suresh et al., USENIX ATC 2018), §7: ten of a thousand members have a bad link. (i) Everything sent
+//! to them is lost for 20 s, then nothing for 20 s, and so on. (ii) 80 % of what they send, or of what is
+//! sent to them, is lost. memberlist oscillates for the whole experiment; Rapid removes exactly the ten,
+//! once.
 //!
 //! bruit has no consensus on views and keeps contacting down members, so the ten may flap here too. Two
 //! settings limit flapping (rule B14). `flap_half_life` delays the failure verdict more each time that a
@@ -47,7 +48,8 @@ struct Fault {
 fn faults() -> [Fault; 4] {
     let flap = Flap { down: Duration::from_secs(20), up: Duration::from_secs(20) };
     let gray = Gray { loss_ppm: 800_000, delay: Duration::ZERO };
-    let (ingress, egress) = (|nodes| Partition::Ingress { nodes }, |nodes| Partition::Egress { nodes });
+    let ingress = |nodes| Partition::Ingress { nodes };
+    let egress = |nodes| Partition::Egress { nodes };
     [
         Fault {
             name: "ingress lost 20 s of 40",
@@ -102,7 +104,8 @@ pub(super) fn run(options: &Options) -> String {
     let members = options.members.unwrap_or(MEMBERS);
     let faulty = (members / 100).max(1);
     let length = if options.one_in <= 1 { FAULT_DURATION } else { FAULT_DURATION / options.one_in.min(5) };
-    let (faults, configs) = (faults(), configs());
+    let faults = faults();
+    let configs = configs();
 
     let jobs: Vec<(usize, usize)> =
         (0..faults.len()).flat_map(|f| (0..configs.len()).map(move |c| (f, c))).collect();

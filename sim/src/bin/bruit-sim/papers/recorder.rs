@@ -87,7 +87,8 @@ impl Recorder {
 
     fn count(&mut self, out: &Outbox) {
         let Some(traffic) = &mut self.traffic else { return };
-        let (local, zone_len) = (self.node.id(), self.zone_len);
+        let local = self.node.id();
+        let zone_len = self.zone_len;
         let is_cross_zone = |id: NodeId| {
             id != NodeId::NOBODY && zone_len > 0 && zone_of(id, zone_len) != zone_of(local, zone_len)
         };

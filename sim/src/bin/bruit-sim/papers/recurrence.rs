@@ -1,5 +1,6 @@
-//! The exact distribution of the number of members that a broadcast reaches: the analysis of pbcast (Birman et al., TOCS
-//! 17(2), 1999, §5) as a Markov chain on (members that have the message, digests that they have yet to send).
+//! The exact distribution of the number of members that a broadcast reaches: the analysis of pbcast (Birman
+//! et al., TOCS 17(2), 1999, §5) as a Markov chain on (members that have the message, digests that they have
+//! yet to send).
 //!
 //! The model has `members` processes. Each fails independently with probability `failure` when the message is
 //! submitted, and the others do not detect the failure. A failed origin still completes the first phase,
@@ -8,10 +9,10 @@
 //! probability `loss`. A process that receives a digest always gets the message, because it retries its
 //! request.
 //!
-//! The result depends on the number of digests and not on their times, so they can be taken one at a time in any order. If
-//! `i` of the `c` working processes have the message, a digest reaches a new one with probability (c − i) / (n − 1) · (1 −
-//! loss), and each new one adds `rounds` digests. The chain ends when no digest is left. All terms are positive, so even
-//! probabilities of 1e−30 are right to about twelve digits.
+//! The result depends on the number of digests and not on their times, so they can be taken one at a time in
+//! any order. If `i` of the `c` working processes have the message, a digest reaches a new one with
+//! probability (c − i) / (n − 1) · (1 − loss), and each new one adds `rounds` digests. The chain ends when no
+//! digest is left. All terms are positive, so even probabilities of 1e−30 are right to about twelve digits.
 
 /// The parameters of the model.
 #[derive(Clone, Copy, Debug, PartialEq)]

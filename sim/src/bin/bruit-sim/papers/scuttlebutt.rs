@@ -147,11 +147,14 @@ impl Participant {
             while budget > 0 && taken.iter().zip(&owners).any(|(taken, (_, pending))| *taken < pending.len()) {
                 for (taken, (_, pending)) in taken.iter_mut().zip(&owners) {
                     if budget > 0 && *taken < pending.len() {
-                        (*taken, budget) = (*taken + 1, budget - 1);
+                        *taken = *taken + 1;
+                        budget = budget - 1;
                     }
                 }
             }
-            owners.iter_mut().zip(taken).for_each(|((_, pending), taken)| pending.truncate(taken));
+            for ((_, pending), taken) in owners.iter_mut().zip(taken) {
+                pending.truncate(taken);
+            }
         }
 
         owners.retain(|(_, pending)| !pending.is_empty());
@@ -162,7 +165,8 @@ impl Participant {
         for (owner, changes) in deltas {
             let (known, keys) = &mut self.0[owner];
             for (version, key) in changes {
-                (*known, keys[key]) = (version, version);
+                *known = version;
+                keys[key] = version;
             }
         }
     }
@@ -173,7 +177,8 @@ fn model(seed: u64, members: usize, order: Order) -> Measurement {
     let mut random = Random::new(seed, 0x5343, 0);
     let mut written = WriteLog::new(members);
     let mut participants = vec![Participant(vec![(0, vec![0; KEYS]); members]); members];
-    let (mut measurement, mut bytes) = (Measurement::default(), 0);
+    let mut measurement = Measurement::default();
+    let mut bytes = 0;
 
     for second in 0..RUN_SECONDS {
         for (owner, key) in changes(members, second, &mut random) {
@@ -223,7 +228,8 @@ fn measure(seed: u64, members: usize) -> Measurement {
     sim.run_for(Duration::from_secs(20)).expect(NO_CHECKS);
 
     let mut random = Random::new(seed, 0x5343, 0);
-    let (mut written, mut measurement) = (WriteLog::new(members), Measurement::default());
+    let mut written = WriteLog::new(members);
+    let mut measurement = Measurement::default();
     let ids: Vec<_> = sim.cluster().indices().map(|index| sim.cluster().id(index)).collect();
     let sent = |sim: &Sim<Node>| sim.cluster().nodes().map(|(_, node)| node.stats().bytes_sent).sum::<u64>();
     let mut bytes = 0;
@@ -252,9 +258,11 @@ fn measure(seed: u64, members: usize) -> Measurement {
         let now = second as f64 + 1.0;
         let readers = sim.cluster().nodes().take(READERS);
         let staleness = readers.flat_map(|(_, node)| {
-            let (ids, written) = (&ids, &written);
+            let ids = &ids;
+            let written = &written;
             (0..members * KEYS).filter_map(move |position| {
-                let (owner, key) = (position / KEYS, position % KEYS);
+                let owner = position / KEYS;
+                let key = position % KEYS;
                 let value = node.store().get(ids[owner], &format!("{key:02}"));
                 written.staleness(owner, key, value.map_or(0, |value| value.version.number), now)
             })
@@ -264,7 +272,9 @@ fn measure(seed: u64, members: usize) -> Measurement {
 
     // Extrapolate from the sampled readers to all members, for comparison with the model.
     let share = members as f64 / READERS.min(members) as f64;
-    measurement.staleness.iter_mut().for_each(|(_, count)| *count *= share);
+    for (_, count) in &mut measurement.staleness {
+        *count *= share;
+    }
     measurement
 }
 
@@ -306,7 +316,8 @@ fn table(members: usize, rows: &[(&str, &Measurement)]) -> String {
 
     for (name, measurement) in rows {
         let (second, peak) = measurement.peak();
-        let (baseline, recovery_secs) = (measurement.baseline(), measurement.recovery_secs());
+        let baseline = measurement.baseline();
+        let recovery_secs = measurement.recovery_secs();
         let _ = writeln!(
             text,
             "{name:<16} | {baseline:>6.1} s | {peak:>6.1} s | {second:>4} s | {recovery_secs:>18} s | {:.0} kB/s",
@@ -351,7 +362,9 @@ mod tests {
         let mut local = Participant(vec![(0, vec![0; KEYS]); 4]);
         let other = local.clone();
         for (owner, count) in [(0, 60), (1, 50), (2, 10)] {
-            (0..count).for_each(|key| local.0[owner].1[key] = key as u64 + 1);
+            for key in 0..count {
+                local.0[owner].1[key] = key as u64 + 1;
+            }
             local.0[owner].0 = count as u64;
         }
 

@@ -103,7 +103,8 @@ impl Outcome {
         let mut kinds = Vec::new();
         for (kind, (count, bytes)) in &self.busy.kinds {
             let idle = self.idle.kinds.get(kind).copied().unwrap_or_default();
-            let (count, bytes) = (count.saturating_sub(idle.0), bytes.saturating_sub(idle.1));
+            let count = count.saturating_sub(idle.0);
+            let bytes = bytes.saturating_sub(idle.1);
             if count > 0 {
                 kinds.push((kind.name(), self.per_member_and_message(count), self.per_member_and_message(bytes)));
             }

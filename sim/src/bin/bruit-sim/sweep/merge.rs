@@ -29,7 +29,8 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, Failure> {
-    let (mut results, mut total) = (Vec::new(), SweepSummary::default());
+    let mut results = Vec::new();
+    let mut total = SweepSummary::default();
     for path in &arguments.files {
         let usage_error = |reason: String| Failure::Usage(format!("{}: {reason}", path.display()));
         let text = crate::read_text(path).map_err(usage_error)?;
@@ -60,7 +61,8 @@ pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     // The shards must cover one contiguous range of seeds, without overlap.
     results.sort_by_key(|result| result.seed);
     if let Some(pair) = results.windows(2).find(|pair| pair[1].seed != pair[0].seed + 1) {
-        let (last, next) = (pair[0].seed, pair[1].seed);
+        let last = pair[0].seed;
+        let next = pair[1].seed;
         let text = if last == next {
             format!("seed {last} appears twice")
         } else {

@@ -29,7 +29,8 @@ impl Reach {
             let counts = line[name].as_object().into_iter().flatten();
             counts.filter_map(|(name, count)| Some((name.clone(), count.as_u64()?.min(1)))).collect()
         };
-        let (checks, counters) = (flags("judged"), flags("applied"));
+        let checks = flags("judged");
+        let counters = flags("applied");
         let used = MAIN_CHECKS.iter().filter(|(feature, _)| count(&counters, feature) > 0);
         let main = used.flat_map(|(_, ids)| *ids).map(|id| ((*id).to_owned(), count(&checks, id))).collect();
         Self { runs: 1, checks, counters, main }
@@ -43,7 +44,9 @@ impl Reach {
             (&mut self.main, &other.main),
         ];
         for (sums, counts) in pairs {
-            counts.iter().for_each(|(name, count)| *sums.entry(name.clone()).or_default() += count);
+            for (name, count) in counts {
+                *sums.entry(name.clone()).or_default() += count;
+            }
         }
     }
 

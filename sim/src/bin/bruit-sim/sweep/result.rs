@@ -41,7 +41,8 @@ impl SeedResult {
             coverage.add(plan, outcome);
         }
 
-        let (plan_summary, stats) = (plan.map(summarise_plan).unwrap_or_default(), RunStats::of(outcome));
+        let plan_summary = plan.map(summarise_plan).unwrap_or_default();
+        let stats = RunStats::of(outcome);
         let mut line = json!(outcome.summary(seed));
         line["plan"] = plan_summary.clone().into();
         line["healed_by"] = stats.expected_json();
@@ -51,7 +52,8 @@ impl SeedResult {
             Verdict::Violated(violation) => VerdictText::Violated(violation.to_string()),
             Verdict::Inconclusive(kinds) => VerdictText::Inconclusive(trial::names(kinds)),
         };
-        let (datagrams, hash) = (outcome.counters.sent, outcome.trace.value());
+        let datagrams = outcome.counters.sent;
+        let hash = outcome.trace.value();
         let reach = Reach::from_json(&line);
         Self { seed, plan_summary, coverage, line: line.to_string(), verdict, datagrams, hash, stats, reach }
     }
@@ -158,7 +160,9 @@ impl SweepSummary {
             writeln!(out, "seed {seed}: inconclusive, these faults had no effect: {kinds}\n    {command}")?;
         }
 
-        let (seeds, failed, inconclusive) = (self.seeds, self.violations.len(), self.inconclusive.len());
+        let seeds = self.seeds;
+        let failed = self.violations.len();
+        let inconclusive = self.inconclusive.len();
         writeln!(out, "{seeds} seeds, {} datagrams: {failed} failed, {inconclusive} inconclusive", self.datagrams)?;
         if inconclusive > 0 {
             writeln!(out, "Inconclusive means that all checks passed, but a kind of fault had no effect.")?;

@@ -46,7 +46,8 @@ impl RunStats {
         let time = |value: &Value| value.as_u64().map(Duration::from_nanos);
         let expected = line.get("healed_by")?;
         let convergence = expected.as_array().and_then(|expected| {
-            let (median_bound, p95_bound) = (time(expected.first()?)?, time(expected.get(1)?)?);
+            let median_bound = time(expected.first()?)?;
+            let p95_bound = time(expected.get(1)?)?;
             Some(Convergence { took: time(line.get("healed_in")?)?, median_bound, p95_bound })
         });
 

@@ -35,7 +35,8 @@ pub(super) struct Recorder(Rc<RefCell<Records>>);
 impl Check<Cluster<Node>> for Recorder {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
         let Happening::Notice { node, notice } = happening else { return Ok(()) };
-        let (at, observer) = (cluster.now(), *node);
+        let at = cluster.now();
+        let observer = *node;
         if let Notice::Member { change, member } = notice {
             let verdict = Verdict { at, observer, change: *change, subject: member.id };
             self.0.borrow_mut().verdicts.push(verdict);

@@ -61,7 +61,8 @@ fn views(cluster: &Cluster<Node>) -> String {
     let members = cluster.running().filter_map(|index| cluster.node(index)).filter(|node| !is_gone(node));
     let view_sizes: Vec<usize> = members.map(Node::member_count).collect();
 
-    let (min, max) = (view_sizes.iter().min().unwrap_or(&0), view_sizes.iter().max().unwrap_or(&0));
+    let min = view_sizes.iter().min().unwrap_or(&0);
+    let max = view_sizes.iter().max().unwrap_or(&0);
     let range = if min == max { max.to_string() } else { format!("{min}-{max}") };
     let eighths = (view_sizes.iter().sum::<usize>() * BAR_WIDTH * 8 / view_sizes.len().pow(2).max(1)).min(BAR_WIDTH * 8);
     let style = if eighths == BAR_WIDTH * 8 { GOOD } else { PARTIAL };

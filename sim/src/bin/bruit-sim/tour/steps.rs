@@ -171,7 +171,8 @@ impl Tour {
         let at = self.sim.now();
         self.line(out, Kind::Event, "the partition heals")?;
 
-        let (all_have, all_know) = (self.delivered_by(id, NODES), Cluster::all_know_all);
+        let all_have = self.delivered_by(id, NODES);
+        let all_know = Cluster::all_know_all;
         let reaches = format!("{SENDER}'s message reaches the other half");
         let repaired = (Kind::Detail, reaches.as_str());
         let agreed = (Kind::Reached, "all know each other again");
@@ -191,7 +192,8 @@ impl Tour {
 
     fn crash(&mut self, out: &mut impl Write) -> Result<(), Stop> {
         self.sim.crash(CRASHING_MEMBER)?;
-        let (at, id) = (self.sim.now(), id_of(CRASHING_MEMBER));
+        let at = self.sim.now();
+        let id = id_of(CRASHING_MEMBER);
         self.line(out, Kind::Event, &format!("{CRASHING_MEMBER} crashes"))?;
 
         self.sim.run_until(secs(30), |cluster| is_removed_everywhere(cluster, id))?;
@@ -224,7 +226,9 @@ impl Tour {
     /// Prints the first membership change of this kind at or after `since`.
     fn print_first_change(&self, out: &mut impl Write, since: Time, change: MemberChange) -> Result<(), Stop> {
         let Some(verdict) = self.recorder.verdicts(since, change).first().copied() else { return Ok(()) };
-        let (observer, subject, took) = (verdict.observer, verdict.subject, span(verdict.at.since(since)));
+        let observer = verdict.observer;
+        let subject = verdict.subject;
+        let took = span(verdict.at.since(since));
         let text = if change == MemberChange::Suspected {
             format!("{observer} is the first to suspect {subject}, after {took}")
         } else {
