@@ -317,7 +317,7 @@ fn shorten(lines: Vec<Line>) -> Vec<Line> {
     }
 
     let is_key_event = |line: &Line| {
-        matches!(line.kind, "crash" | "restart" | "pause" | "resume" | "cut" | "heal")
+        matches!(line.kind, "crash" | "restart" | "pause" | "resume" | "cut" | "heal" | "signal")
             || ["holds the lock", "has lost the lock"].iter().any(|words| line.text.starts_with(words))
     };
     let key_events = (0..lines.len()).rev().filter(|at| is_key_event(&lines[*at]));
