@@ -13,6 +13,6 @@ pub use hash::TraceHash;
 pub use names::Index;
 pub use random::{MILLION, Random};
 
-pub(crate) use hash::{mix, of_bytes};
+pub(crate) use hash::{hash_bytes, mix};
 pub(crate) use lookup::Lookup;
 pub(crate) use random::{Purpose, Streams, scale};

@@ -64,7 +64,7 @@ use world::World;
 
 pub use audit::Audit;
 pub use bounds::{Bounds, BroadcastBounds};
-pub(crate) use nodes::rests;
+pub(crate) use nodes::is_quiescent;
 pub use nodes::{Nodes, Traffic};
 
 pub(crate) use context::CheckContext;

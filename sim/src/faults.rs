@@ -8,12 +8,11 @@
 //! must recover within time bounds that are computed from its configuration.
 
 pub(crate) mod app;
+mod basic;
 pub mod coverage;
 mod deployment;
-mod draw;
 mod effect;
 mod generator;
-mod given_up;
 mod keys;
 mod kind;
 mod kv;
@@ -23,11 +22,12 @@ mod mixed;
 pub(crate) mod overrides;
 mod preset;
 mod queries;
-mod renewal;
+mod replacement;
 mod rosters;
 mod settings;
 pub mod trial;
 pub(crate) mod validate;
+mod vote_removal;
 mod wide;
 mod workload;
 mod writes;
@@ -119,7 +119,7 @@ impl Plans {
     #[must_use]
     pub fn draw(self, seed: u64) -> Plan {
         match self {
-            Self::Basic => draw::basic(seed),
+            Self::Basic => basic::generate(seed),
             Self::Wide => wide::plan(seed, &[]),
             Self::Elections => wide::plan(seed, &[Kind::Elections]),
             Self::Lives => wide::generations(seed),
@@ -184,7 +184,7 @@ impl Act {
     /// Returns the payload bytes that the act broadcasts or writes to a member map.
     fn bytes(&self) -> u64 {
         let bytes = |(bytes, count): (u32, u32)| {
-            u64::from(bytes).max(crate::kernel::payload::STAMP_BYTES as u64) * u64::from(count)
+            u64::from(bytes).max(crate::kernel::payload::HEADER_BYTES as u64) * u64::from(count)
         };
         let Op::Every { period, until, ops } = &self.op else { return broadcast(&self.op).map_or(0, bytes) };
         let round = period.as_nanos() * ops.len() as u128;
@@ -202,9 +202,11 @@ impl<P: Process> Sim<P> {
     /// zero.
     pub(crate) fn schedule_all(&mut self, acts: &[Act]) -> Result<(), Violation> {
         let (before, later): (Vec<&Act>, Vec<&Act>) =
-            acts.iter().partition(|act| act.at.is_zero() && act.op.is_for_starts());
+            acts.iter().partition(|act| act.at.is_zero() && act.op.affects_startup());
         before.into_iter().try_for_each(|act| (self.applier)(self, act.op.clone()))?;
-        later.into_iter().for_each(|act| self.schedule(Time::ZERO + act.at, act.op.clone()));
+        for act in later {
+            self.schedule(Time::ZERO + act.at, act.op.clone());
+        }
         Ok(())
     }
 }
@@ -222,13 +224,17 @@ impl Plan {
     /// Returns the further settings of the member with this id. The plan must be [valid](Self::validate).
     #[must_use]
     pub fn extended_config(&self, id: NodeId) -> ExtendedConfig {
-        overrides::ExtendedConfigs::new(self.acts.iter().map(|act| &act.op)).unwrap_or_default().for_member(id)
+        overrides::ExtendedConfigs::new(self.acts.iter().map(|act| &act.op))
+            .unwrap_or_default()
+            .for_member(id)
     }
 
     /// Returns the configuration without [`Op::Set`]. The playground uses it, to stay free of the serde code.
     pub(crate) fn base_config(&self) -> Config {
         let mut config = Config { broadcast: self.broadcast.clone(), ..self.preset.config("sim") };
-        self.settings.iter().for_each(|setting| setting.apply(&mut config));
+        for setting in &self.settings {
+            setting.apply(&mut config);
+        }
         config
     }
 

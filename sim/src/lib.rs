@@ -11,7 +11,8 @@
 //! use bruit_sim::{Cluster, Partition, Index, Sim};
 //!
 //! let config = Config::lan("example");
-//! let mut sim = Sim::new(7, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a preset is valid"));
+//! let mut sim =
+//!     Sim::new(7, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a preset is valid"));
 //! sim.spawn_many(4)?;
 //! let joined = sim.run_until(Duration::from_secs(10), Cluster::all_know_all)?;
 //! assert!(joined.is_some());

@@ -41,7 +41,7 @@ pub(crate) use address::{AddressBook, AddressNumber};
 pub(crate) use damage::Damage;
 pub(crate) use endpoint::{Endpoint, Lan};
 pub(crate) use pool::{Datagram, DatagramId, Datagrams};
-pub(crate) use topology::{Destination, End, Topology};
+pub(crate) use topology::{Destination, Recipient, Topology};
 
 use crate::base::{Index, Lookup, Purpose, Streams};
 use link::Profile;
@@ -93,11 +93,11 @@ impl NetworkConfig {
     }
 }
 
-/// Whether a datagram is dropped, or carried with a delay. `again` is the delay of a duplicate.
+/// Whether a datagram is dropped, or carried with a delay. `duplicate_delay` is the delay of a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Drop(DropReason),
-    Carry { delay: u64, again: Option<u64>, damage: Option<Damage> },
+    Carry { delay: u64, duplicate_delay: Option<u64>, damage: Option<Damage> },
 }
 
 /// The state of the network.
@@ -200,13 +200,13 @@ impl Network {
         &mut self.counters
     }
 
-    pub(crate) fn roads(&self) -> Option<&Topology> {
+    pub(crate) fn topology(&self) -> Option<&Topology> {
         self.topology.as_deref()
     }
 
     /// Returns the topology for modification, creating it if needed. From then on, every datagram is routed
     /// through it.
-    pub(crate) fn roads_mut(&mut self) -> &mut Topology {
+    pub(crate) fn topology_mut(&mut self) -> &mut Topology {
         self.topology.get_or_insert_default()
     }
 
@@ -218,7 +218,7 @@ impl Network {
         }
     }
 
-    pub(crate) const fn has_roads(&self) -> bool {
+    pub(crate) const fn has_topology(&self) -> bool {
         self.topology.is_some()
     }
 
@@ -280,8 +280,8 @@ impl Network {
             to.map_or(Verdict::Drop(DropReason::Unreachable), |to| self.apply_link(now, from, to, len));
         match verdict {
             Verdict::Drop(reason) => self.counters.count_drop(reason),
-            Verdict::Carry { again, damage, .. } => {
-                self.counters.duplicated += u64::from(again.is_some());
+            Verdict::Carry { duplicate_delay, damage, .. } => {
+                self.counters.duplicated += u64::from(duplicate_delay.is_some());
                 self.counters.damaged += u64::from(damage.is_some());
             }
         }
@@ -299,7 +299,7 @@ impl Network {
         // Fast path: the link only delays datagrams, and no partition exists.
         if profile.only_delays && !self.partitions.any() {
             let delay = delay::draw(profile, self.streams.delay.of(sender));
-            return Verdict::Carry { delay, again: None, damage: None };
+            return Verdict::Carry { delay, duplicate_delay: None, damage: None };
         }
 
         let profile = *profile;
@@ -323,8 +323,9 @@ impl Network {
         let is_duplicated =
             profile.duplicate_ppm > 0 && self.streams.duplicate.of(sender).chance(profile.duplicate_ppm);
         let delay = extra + self.delay(now, &profile, from, to);
-        let again = if is_duplicated { Some(extra + self.delay(now, &profile, from, to)) } else { None };
-        Verdict::Carry { delay, again, damage }
+        let duplicate_delay =
+            if is_duplicated { Some(extra + self.delay(now, &profile, from, to)) } else { None };
+        Verdict::Carry { delay, duplicate_delay, damage }
     }
 
     /// Returns whether a datagram is lost at random. The random number is always consumed, so that scripted
@@ -337,12 +338,12 @@ impl Network {
     }
 
     /// Drops these datagrams instead of randomly chosen datagrams.
-    pub(crate) fn lose(&mut self, datagrams: &[Lost]) {
+    pub(crate) fn script_losses(&mut self, datagrams: &[Lost]) {
         self.loss_log.get_or_insert_default().script(datagrams);
     }
 
     /// Starts recording random losses for [`losses`](Self::losses).
-    pub(crate) fn list_losses(&mut self) {
+    pub(crate) fn record_losses(&mut self) {
         self.loss_log.get_or_insert_default();
     }
 
@@ -376,7 +377,7 @@ impl Network {
         if self.partitions.any() { self.partitions.arrival(now, sent, from, to) } else { Arrival::Passes }
     }
 
-    pub(crate) fn cut(&mut self, now: Time, cut: &Partition, in_flight: InFlight) -> CutId {
+    pub(crate) fn partition(&mut self, now: Time, cut: &Partition, in_flight: InFlight) -> CutId {
         let nodes = self.zones.len();
         let zone = match cut {
             Partition::Zone { zone } => self.in_zone(zone),
@@ -404,18 +405,18 @@ impl Network {
         self.partitions.heal(id)
     }
 
-    pub(crate) fn cut_ids(&self) -> Vec<CutId> {
+    pub(crate) fn partition_ids(&self) -> Vec<CutId> {
         self.partitions.ids()
     }
 
     /// Returns the number of datagrams that each partition of the run has blocked or delayed.
-    pub(crate) fn cut_hits(&self) -> impl Iterator<Item = (CutId, u64)> {
+    pub(crate) fn partition_hits(&self) -> impl Iterator<Item = (CutId, u64)> {
         self.partitions.hits()
     }
 
     /// Returns whether `from` has a route to `to` that no active partition affects.
     pub(crate) fn untouched(&self, from: Index, to: Index) -> bool {
-        self.partitions.untouched(from, to) && self.roads().is_none_or(|topology| topology.link(from, to))
+        self.partitions.untouched(from, to) && self.topology().is_none_or(|topology| topology.link(from, to))
     }
 
     /// Returns whether a datagram sent now would pass all partitions. Gray partitions count as open.

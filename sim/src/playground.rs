@@ -90,9 +90,10 @@ impl Playground {
         let (verb, rest) = request.split_once(' ').unwrap_or((request, ""));
         let result = match verb {
             "open" => rest.parse().map(|run| *self = Self::start(run)),
-            "run" => {
-                rest.parse().map_err(|_| invalid_request(request)).and_then(|at| self.run(Duration::from_millis(at)))
-            }
+            "run" => rest
+                .parse()
+                .map_err(|_| invalid_request(request))
+                .and_then(|at| self.run(Duration::from_millis(at))),
             "click" => rest.parse().and_then(|action| self.click(&action)),
             _ => Err(invalid_request(request)),
         };

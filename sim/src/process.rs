@@ -25,12 +25,12 @@ use crate::network::{BRUIT_PORT, Port};
 
 pub(crate) use files::Files;
 pub use host::{Answers, Status};
-pub(crate) use io::Heard;
+pub(crate) use io::NodeOutputs;
 #[cfg(test)]
 pub(crate) use io::is_same;
 pub use io::{Io, Note};
 pub use spawn::{Join, Spawn};
-pub(crate) use wall::NO_DISTANCE;
+pub(crate) use wall::ZERO_OFFSET_SEED;
 pub use wall::{Epochs, WallClock};
 
 /// An input of a process.
@@ -164,6 +164,6 @@ impl Process for Node {
     }
 
     fn unlock(&mut self, keys: &Keyring) {
-        Self::unlock(self, keys).expect("every key of the run is there");
+        Self::unlock(self, keys).expect("the keyring has every key of the run");
     }
 }

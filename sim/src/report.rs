@@ -11,7 +11,8 @@
 //! use bruit_sim::report::{About, Report};
 //!
 //! let config = Config::lan("report");
-//! let mut sim = Sim::new(7, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a preset is valid"));
+//! let mut sim =
+//!     Sim::new(7, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a preset is valid"));
 //! let report = Report::new();
 //! sim.check(report.clone());
 //! sim.spawn_many(3)?;

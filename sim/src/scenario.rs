@@ -49,7 +49,7 @@ use crate::network::NetworkConfig;
 pub use crate::faults::validate::{LASTS_MAX, NODES_MAX};
 pub use rejections::Rejections;
 pub use run::run;
-pub(crate) use run::run_listed;
+pub(crate) use run::run_recording_losses;
 
 /// The built-in scenarios, by name.
 #[cfg(feature = "toml")]
@@ -264,7 +264,8 @@ impl Scenario {
     /// Fails if a key is unknown or missing, or if a value is out of range.
     #[cfg(feature = "toml")]
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
-        let scenario: Self = toml::from_str(text).map_err(|error| ScenarioError(format_toml_error(text, &error)))?;
+        let scenario: Self =
+            toml::from_str(text).map_err(|error| ScenarioError(format_toml_error(text, &error)))?;
         scenario.validate()?;
         Ok(scenario)
     }
@@ -356,7 +357,8 @@ mod tests {
         let roster = "[[step]]\nat = '2s'\nop = 'roster'\nnode = 'n1'\nvoters = 3\n";
         let former = "[[step]]\nat = '0s'\nop = 'former'\nnodes = 'n1..n3'\n";
         for (steps, knows) in [(roster.to_owned(), true), (format!("{former}{roster}"), false)] {
-            let scenario = Scenario::parse(&format!("{HEAD}nodes = 3\n{steps}")).expect("it is valid");
+            let scenario =
+                Scenario::parse(&format!("{HEAD}nodes = 3\n{steps}")).expect("the scenario is valid");
             let outcome = run(&scenario, 1, vec![Box::new(KnowsGeneration(knows))]);
             assert_eq!(outcome.verdict, Verdict::Passed);
         }
@@ -381,6 +383,7 @@ mod tests {
     fn errors_name_the_key_the_value_and_the_limit() {
         assert_invalid("nodes = 0", "`nodes` is 0, and must be 1 to 100000");
         assert_invalid("nodes = 3\ncolour = 1", "unknown field `colour`");
+
         assert_invalid(
             "nodes = 3\n[[step]]\nat = '11s'\nop = 'heal-all'",
             "step 1 (heal-all): `at` is 11s, and must be at most 10s",
@@ -397,12 +400,17 @@ mod tests {
             "nodes = 3\n[[step]]\nat = '1s'\nop = 'face'\nnodes = 'n1'\nnetwork = 81",
             "step 1 (face): `network` is 81, and must be at most 80",
         );
+
         assert_invalid("nodes = 3\nharmed = 'n4'", "`harmed` is n4, and must be n1 to n3");
         assert_invalid(
             "nodes = 3\n[[expect]]\nafter = '1s'\nwithin = '1s'\nthat = { not-alive = 'n7' }",
             "`expect 1` is n7, and must be n1 to n3",
         );
-        assert_invalid("nodes = 3\n[network.link]\nduplicate_ppm = 2000000", "`link.duplicate_ppm` is 2000000");
+
+        assert_invalid(
+            "nodes = 3\n[network.link]\nduplicate_ppm = 2000000",
+            "`link.duplicate_ppm` is 2000000",
+        );
         assert_invalid(
             "nodes = 3\n[network.link]\ndelay = { uniform = { min = '2ms', max = '1ms' } }",
             "`link.delay.uniform.min` is 2ms, and must be at most max, 1ms",
@@ -417,7 +425,7 @@ mod tests {
     fn any_scenario_name_is_accepted() {
         for name in ["", "one crash", &"a sentence is a name, too; ".repeat(9), &"ü".repeat(40)] {
             let text = format!("name = '{name}'\nabout = ''\nfor = '1s'\nnodes = 2");
-            let scenario = Scenario::parse(&text).expect("valid");
+            let scenario = Scenario::parse(&text).expect("the scenario is valid");
             assert_eq!(run(&scenario, 1, Vec::new()).verdict, Verdict::Passed, "{name}");
         }
     }
@@ -427,7 +435,7 @@ mod tests {
         for preset in ["local", "lan", "wan", "memberlist-lan", "memberlist-wan"] {
             for broadcast in ["as-configured", "bimodal", "push-ack", "pull", "collected"] {
                 let text = format!("{HEAD}nodes = 2\npreset = '{preset}'\nbroadcast = '{broadcast}'");
-                let scenario = Scenario::parse(&text).expect("valid");
+                let scenario = Scenario::parse(&text).expect("the scenario is valid");
                 let config = &mut scenario.preset.config(scenario.cluster_name());
                 scenario.broadcast.apply(config);
                 assert_eq!(config.validate(), Ok(()), "{preset}, {broadcast}");

@@ -37,7 +37,7 @@ pub(crate) use subject::Subject;
 /// each run.
 pub fn plan(plan: &Plan, limit: Duration, progress: &mut dyn FnMut(&Progress)) -> Option<Shrunk<Plan>> {
     let mut shrunk = Search::run(plan.clone(), limit, progress, &mut |plan, until| {
-        let (outcome, lost) = trial::run_listed(plan, vec![Box::new(Deadline(until))]);
+        let (outcome, lost) = trial::run_recording_losses(plan, vec![Box::new(Deadline(until))]);
         Some(Failed { violation: violation_of(outcome.verdict)?, lost })
     })?;
 
@@ -69,7 +69,7 @@ pub fn scenario(
         }
 
         let checks: Vec<Box<dyn Check<Cluster<Node>>>> = vec![Box::new(Deadline(until))];
-        let (outcome, lost) = scenario::run_listed(scenario, scenario.seed, checks);
+        let (outcome, lost) = scenario::run_recording_losses(scenario, scenario.seed, checks);
         Some(Failed { violation: violation_of(outcome.verdict)?, lost })
     })
 }

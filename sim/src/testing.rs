@@ -31,13 +31,13 @@
 //! ```
 
 mod app;
-mod ends;
 mod failure;
+mod final_states;
 mod hosted;
 pub(crate) mod options;
+mod properties;
 pub(crate) mod run;
 mod target;
-mod watch;
 
 use core::fmt;
 use core::ops::{Range, RangeInclusive};
@@ -134,7 +134,7 @@ pub struct Test<A> {
     options: Options<Hosted<A>>,
     config: Config,
     extended: ExtendedConfig,
-    /// Whether the test has given its own configuration.
+    /// Whether the test has set its own configuration.
     has_config: bool,
     voters: u32,
     is_stressed: bool,
@@ -195,7 +195,8 @@ impl<A: App> Test<A> {
     /// Panics if the configuration is invalid.
     pub fn config(mut self, config: Config) -> Self {
         config.validate().unwrap_or_else(|error| panic!("the configuration is invalid: {error}"));
-        (self.config, self.has_config) = (config, true);
+        self.config = config;
+        self.has_config = true;
         self
     }
 
@@ -210,9 +211,10 @@ impl<A: App> Test<A> {
     /// fewer members than this number, all members vote. Voters grant leases and locks, as with the drivers'
     /// `voters` option.
     ///
-    /// The voters skip the start-up waits at their first start, so locks exist while faults are active. Unless you
-    /// set a [`config`](Self::config), they also use `election.durable`, so that fencing tokens keep increasing
-    /// when they restart. **In production, that needs the same setting and a state directory.**
+    /// The voters skip the start-up waits at their first start, so locks exist while faults are active.
+    /// Unless you set a [`config`](Self::config), they also use `election.durable`, so that fencing tokens
+    /// keep increasing when they restart. **In production, that needs the same setting and a state
+    /// directory.**
     pub fn voters(mut self, count: u32) -> Self {
         self.voters = count;
         self
@@ -343,7 +345,7 @@ impl<A: App> Test<A> {
 
     /// Sets the maximum time spent shrinking a failure; 30 s by default.
     pub fn shrink_for(mut self, limit: Duration) -> Self {
-        self.options.shrinks_for = limit;
+        self.options.shrink_limit = limit;
         self
     }
 

@@ -252,7 +252,7 @@ impl<S: 'static> Test<S> {
 
     /// Sets the maximum real time spent shrinking a failure; 30 s by default.
     pub const fn shrink_for(mut self, limit: Duration) -> Self {
-        self.inner.options.shrinks_for = limit;
+        self.inner.options.shrink_limit = limit;
         self
     }
 

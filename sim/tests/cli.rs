@@ -14,13 +14,13 @@ fn bruit_sim(arguments: &[&str]) -> Output {
 
 /// Runs the tour with `seed` and returns its piped output.
 fn tour(seed: &str) -> String {
-    String::from_utf8(bruit_sim(&["--seed", seed]).stdout).expect("it is text")
+    String::from_utf8(bruit_sim(&["--seed", seed]).stdout).expect("the text is UTF-8")
 }
 
 /// Returns a temporary path that is unique to this test process.
 fn temp_path(name: &str) -> String {
     let path = std::env::temp_dir().join(format!("bruit-sim-{}-{name}", std::process::id()));
-    path.into_os_string().into_string().expect("it is text")
+    path.into_os_string().into_string().expect("the text is UTF-8")
 }
 
 #[track_caller]
@@ -37,12 +37,12 @@ fn run_and_sweep_report_rejected_step() {
     let path = temp_path("rejected.toml");
     let step = "[[step]]\nat = '1s'\nop = 'toggle-lock'\nnode = 'n2'\nname = 'job'\n";
     std::fs::write(&path, format!("name = 'x'\nabout = 'y'\nnodes = 2\nfor = '2s'\n{step}{step}"))
-        .expect("written");
+        .expect("the file is written");
 
     let text = bruit_sim(&["run", &path]).stdout;
     let json = bruit_sim(&["run", &path, "--json"]).stdout;
     let sweep = bruit_sim(&["sweep", "--scenario", &path, "--seeds", "0..2"]).stderr;
-    std::fs::remove_file(&path).expect("it was there");
+    std::fs::remove_file(&path).expect("the file exists");
 
     for output in [text, json, sweep] {
         let output = String::from_utf8_lossy(&output);
@@ -72,7 +72,7 @@ fn usage_errors_state_the_cause() {
 fn similar_lines_are_collapsed_in_text_but_not_in_json() {
     let starts = |extra_args: &[&str]| {
         let output = bruit_sim(&[&["run", "many", "--nodes", "150", "--no-checks"], extra_args].concat());
-        let text = String::from_utf8(output.stdout).expect("it is text");
+        let text = String::from_utf8(output.stdout).expect("the text is UTF-8");
         let starts = text
             .split(|letter: char| !letter.is_alphabetic() && letter != '_')
             .filter(|word| *word == "starts");
@@ -98,7 +98,7 @@ fn tour_is_deterministic() {
 #[ignore = "long"]
 fn tour_lists_checks_only_on_request() {
     assert_eq!(tour("1").matches('✓').count(), 1);
-    let listed = String::from_utf8(bruit_sim(&["--checks"]).stdout).expect("it is text");
+    let listed = String::from_utf8(bruit_sim(&["--checks"]).stdout).expect("the text is UTF-8");
     assert!(bruit_sim::checks::promises().all(|(_, promise)| listed.contains(promise)), "{listed}");
 }
 
@@ -121,7 +121,7 @@ fn tour_fits_80_by_50_terminal() {
 
         let coloured =
             command(&["--seed", seed]).env("CLICOLOR_FORCE", "1").output().expect("the binary runs");
-        let coloured = String::from_utf8(coloured.stdout).expect("it is text");
+        let coloured = String::from_utf8(coloured.stdout).expect("the text is UTF-8");
         assert_ne!(coloured, plain);
         assert_eq!(without_colours(&coloured), plain);
     }
@@ -169,7 +169,7 @@ fn svg_is_deterministic_and_self_contained() {
 
     let one = draw();
     let two = draw();
-    std::fs::remove_file(&file).expect("it was there");
+    std::fs::remove_file(&file).expect("the file exists");
 
     assert_eq!(one, two);
     assert_well_formed(&one);
@@ -183,7 +183,7 @@ fn scenario_renders_as_svg() {
     let output = bruit_sim(&["run", "partition-heals", "--svg", &file]);
     assert_eq!(output.status.code(), Some(0));
     let svg = std::fs::read_to_string(&file).expect("the picture was written");
-    std::fs::remove_file(&file).expect("it was there");
+    std::fs::remove_file(&file).expect("the file exists");
     assert_well_formed(&svg);
     assert!(svg.contains("n9 to n16 see"), "{svg}");
 }
@@ -239,12 +239,12 @@ fn saved_plan_replays_like_its_seed() {
     assert_eq!(String::from_utf8_lossy(&generated.stdout), String::from_utf8_lossy(&read.stdout));
     assert_eq!(generated.status.code(), read.status.code());
 
-    let text = String::from_utf8(printed.stdout).expect("it is text");
+    let text = String::from_utf8(printed.stdout).expect("the text is UTF-8");
     let mut plan: serde_json::Value = serde_json::from_str(&text).expect("a plan");
     plan["stay_down"] = "n999".into();
     std::fs::write(&file, plan.to_string()).expect("the file is written");
     assert_usage_error(&["replay", "--from", path], "`stay_down` is n999, and must be n1 to n");
-    std::fs::remove_file(&file).expect("it was there");
+    std::fs::remove_file(&file).expect("the file exists");
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn scenario_file_may_use_bom_crlf_or_utf16() {
 
     std::fs::write(&file, &utf16[2..]).expect("the file is written");
     assert_usage_error(&["run", &file], "save it as UTF-8");
-    std::fs::remove_file(&file).expect("it was there");
+    std::fs::remove_file(&file).expect("the file exists");
 }
 
 #[test]
@@ -334,7 +334,7 @@ fn failing_scenario_is_shrunk_and_explained() {
     assert!(text.contains("\nafter:  2 members, 1 operation, "), "{text}");
     assert!(text.contains("nothing more can be removed"), "{text}");
 
-    let written = std::fs::read_to_string(&small).expect("it was written");
+    let written = std::fs::read_to_string(&small).expect("the file is written");
     assert!(written.contains("op = \"leave\"") && !written.contains("[network"), "{written}");
     assert_eq!(bruit_sim(&["run", &small]).status.code(), Some(1), "it still fails");
 
@@ -345,7 +345,7 @@ fn failing_scenario_is_shrunk_and_explained() {
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
 
     for path in [file, small] {
-    std::fs::remove_file(path).expect("it was there");
+        std::fs::remove_file(path).expect("the file exists");
     }
 }
 
@@ -385,7 +385,7 @@ fn merged_shards_equal_unsharded_sweep() {
     assert_usage_error(&["merge", &parts[0], &parts[0]], "appears twice");
     assert_usage_error(&["sweep", "--shard", "4/3"], "use for example 1/8");
     for file in &parts {
-        std::fs::remove_file(file).expect("it was there");
+        std::fs::remove_file(file).expect("the file exists");
     }
 }
 
@@ -393,7 +393,7 @@ fn merged_shards_equal_unsharded_sweep() {
 #[ignore = "long"]
 fn json_output_has_one_object_per_line() {
     let output = bruit_sim(&["run", "one-way", "--json"]);
-    let text = String::from_utf8(output.stdout).expect("it is text");
+    let text = String::from_utf8(output.stdout).expect("the text is UTF-8");
     let objects = text.lines().map(serde_json::from_str::<serde_json::Value>);
     let objects: Vec<_> = objects.map(|object| object.expect("each line is an object")).collect();
     assert!(objects.last().is_some_and(|last| last["summary"]["hash"].is_string()));
@@ -409,7 +409,7 @@ fn paper_command_outputs_table_json_and_svg() {
     assert!(String::from_utf8_lossy(&table.stdout).contains("3 rounds alone"));
 
     let svg = std::fs::read_to_string(&figure).expect("the figure was written");
-    std::fs::remove_file(&figure).expect("it was there");
+    std::fs::remove_file(&figure).expect("the file exists");
     assert!(svg.contains("recurrence"));
 
     let output = bruit_sim(&["paper", "bimodal", "--members", "8", "--broadcasts", "16", "--json"]);
@@ -431,10 +431,10 @@ fn data_crosses_a_healed_partition_within_three_seconds() {
         let text = text.replace("false_downs_max = 1000", &format!("false_downs_max = {}", nodes * nodes));
         let text = text.replace("nodes = 32", &format!("nodes = {nodes}"));
         std::fs::write(&file, text.replace("n1..n16", &format!("n1..n{}", nodes / 2)))
-            .expect("it is written");
+            .expect("the file is written");
 
         let output = bruit_sim(&["run", &file]);
         assert!(output.status.success(), "{nodes} members: {}", String::from_utf8_lossy(&output.stdout));
     }
-    std::fs::remove_file(&file).expect("it was there");
+    std::fs::remove_file(&file).expect("the file exists");
 }

@@ -39,15 +39,15 @@ fn temp_path(name: &str) -> PathBuf {
 fn page(name: &str, text: &str, code: i32) -> String {
     let scenario = temp_path(&format!("{name}.toml"));
     let file = temp_path(&format!("{name}.html"));
-    std::fs::write(&scenario, text).expect("written");
+    std::fs::write(&scenario, text).expect("the file is written");
 
-    let path = |path: &PathBuf| path.to_str().expect("it is text").to_owned();
+    let path = |path: &PathBuf| path.to_str().expect("the text is UTF-8").to_owned();
     let output = bruit_sim(&["run", &path(&scenario), "--report", &path(&file)]);
     assert_eq!(output.status.code(), Some(code), "{output:?}");
 
     let page = std::fs::read_to_string(&file).expect("the page was written");
     for path in &[scenario, file] {
-        std::fs::remove_file(path).expect("it was there");
+        std::fs::remove_file(path).expect("the file exists");
     }
     page
 }
@@ -56,17 +56,17 @@ fn page(name: &str, text: &str, code: i32) -> String {
 #[ignore = "long"]
 fn replay_writes_report() {
     let file = temp_path("replay.html");
-    let output = bruit_sim(&["replay", "5", "--report", file.to_str().expect("it is text")]);
+    let output = bruit_sim(&["replay", "5", "--report", file.to_str().expect("the text is UTF-8")]);
     assert!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");
     let page = std::fs::read_to_string(&file).expect("the page was written");
-    std::fs::remove_file(&file).expect("it was there");
+    std::fs::remove_file(&file).expect("the file exists");
     assert!(page.contains("bruit-sim replay 5 --plans mixed") && page.len() < 10_000_000);
 }
 
 #[test]
 fn oversized_or_unwritable_report_is_rejected() {
     let file = temp_path("large.html");
-    let path = file.to_str().expect("it is text");
+    let path = file.to_str().expect("the text is UTF-8");
     let output = bruit_sim(&["run", "tour", "--nodes", "1001", "--report", path]);
     assert_eq!(output.status.code(), Some(3));
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -81,12 +81,13 @@ fn oversized_or_unwritable_report_is_rejected() {
 fn render_in_browser(name: &str, page: &str) -> Option<String> {
     let file = temp_path(&format!("{name}-shown.html"));
     let profile = temp_path(&format!("{name}-profile"));
-    std::fs::write(&file, page).expect("written");
+    std::fs::write(&file, page).expect("the file is written");
 
     let mut arguments = vec!["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"];
     arguments.extend(["--disable-background-networking", "--disable-component-update", "--disable-sync"]);
     #[cfg(target_os = "linux")]
-    if std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").expect("procfs is mounted")) == 0 {
+    if std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").expect("procfs is mounted")) == 0
+    {
         // Chromium refuses to run as root without this flag.
         arguments.push("--no-sandbox");
     }
@@ -102,7 +103,7 @@ fn render_in_browser(name: &str, page: &str) -> Option<String> {
     };
 
     let output = ["chromium", "chromium-browser", "google-chrome", "chrome"].iter().find_map(run);
-    std::fs::remove_file(&file).expect("it was there");
+    std::fs::remove_file(&file).expect("the file exists");
     let _ = std::fs::remove_dir_all(&profile);
 
     let may_skip = std::env::var_os("BRUIT_NO_SKIP").is_none();
@@ -169,7 +170,8 @@ fn report_shows_holders_and_detected_partition() {
         tell(detail.textContent);
         tell(`${document.images.length} images, ${overlaps.length} overlaps, ${run.wrong.at(-1)} outdated`);
     </script></body>"#;
-    let Some(dom) = render_in_browser("takeover", &page("takeover", TAKEOVER, 0).replace("</body>", script)) else {
+    let Some(dom) = render_in_browser("takeover", &page("takeover", TAKEOVER, 0).replace("</body>", script))
+    else {
         return eprintln!("skipped: neither chromium nor google-chrome is on the PATH");
     };
 

@@ -86,7 +86,8 @@ mod tests {
         assert!((average - mean as f64).abs() < 4.0 * sigma, "mean {average}");
 
         for (quantile, factor) in [0.5, 0.9, 0.99].map(|q: f64| (q, -(1.0 - q).ln())) {
-            let below = samples.iter().filter(|&&sample| (sample as f64) < mean as f64 * factor).count() as f64;
+            let below =
+                samples.iter().filter(|&&sample| (sample as f64) < mean as f64 * factor).count() as f64;
             let expected = f64::from(n) * quantile;
             let sigma = (expected * (1.0 - quantile)).sqrt();
             assert!((below - expected).abs() < 4.0 * sigma, "quantile {quantile}: {below} of {expected}");

@@ -23,7 +23,7 @@ pub(crate) const fn mix(a: u64, b: u64) -> u64 {
 
 /// The hash of a byte string.
 #[must_use]
-pub(crate) fn of_bytes(bytes: &[u8]) -> u64 {
+pub(crate) fn hash_bytes(bytes: &[u8]) -> u64 {
     let mut state = K0 ^ bytes.len() as u64;
     let (pairs, rest) = bytes.as_chunks::<16>();
     for pair in pairs {
@@ -97,15 +97,15 @@ mod tests {
     #[test]
     fn hash_depends_on_every_byte_and_on_length() {
         let bytes = [3; 40];
-        let whole = of_bytes(&bytes);
-        assert_eq!(whole, of_bytes(&bytes));
-        assert_ne!(whole, of_bytes(&bytes[..39]));
-        assert_ne!(of_bytes(&[0; 3]), of_bytes(&[0; 4]));
+        let whole = hash_bytes(&bytes);
+        assert_eq!(whole, hash_bytes(&bytes));
+        assert_ne!(whole, hash_bytes(&bytes[..39]));
+        assert_ne!(hash_bytes(&[0; 3]), hash_bytes(&[0; 4]));
 
         for i in 0..bytes.len() {
             let mut other = bytes;
             other[i] ^= 1;
-            assert_ne!(whole, of_bytes(&other), "byte {i}");
+            assert_ne!(whole, hash_bytes(&other), "byte {i}");
         }
     }
 

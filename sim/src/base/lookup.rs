@@ -3,7 +3,7 @@
 use core::hash::{BuildHasherDefault, Hash, Hasher};
 use std::collections::HashMap;
 
-use super::hash::{mix, of_bytes};
+use super::hash::{hash_bytes, mix};
 
 /// A hash map that offers look-up and insertion, and no iteration.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl Hasher for WordHasher {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        self.0 = mix(self.0, of_bytes(bytes));
+        self.0 = mix(self.0, hash_bytes(bytes));
     }
 
     fn write_u32(&mut self, word: u32) {

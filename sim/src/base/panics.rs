@@ -1,4 +1,4 @@
-//! Panics of simulated processes. They are the failure of one run, and must not end the others.
+//! Catches the panics of simulated processes, so that a panic fails only its own run.
 
 use core::any::Any;
 use core::cell::{Cell, RefCell};
@@ -7,40 +7,41 @@ use std::panic::{catch_unwind, set_hook, take_hook};
 use std::sync::Once;
 
 thread_local! {
-    /// Whether panics of this thread are expected, and print nothing.
+    /// Whether panic messages are suppressed on this thread.
     static QUIET: Cell<bool> = const { Cell::new(false) };
-    /// The place in the source of the latest panic of this thread.
-    static PLACE: RefCell<Option<String>> = const { RefCell::new(None) };
-    /// The place and message of the first panic since `first_in` cleared it.
+    /// The source location of this thread's latest panic.
+    static LOCATION: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// The location and message of the first panic since `first_in` started.
     static FIRST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 static HOOK: Once = Once::new();
 
-/// Adds the places of panics to what the program does at a panic.
-fn watch() {
+/// Installs a panic hook that records each panic's location, and then calls the previous hook.
+fn install_hook() {
     HOOK.call_once(|| {
-        let before = take_hook();
+        let previous_hook = take_hook();
         set_hook(Box::new(move |info| {
-            let place = info.location().map(|place| format!("{}:{}", place.file(), place.line()));
+            let location = info.location().map(|location| format!("{}:{}", location.file(), location.line()));
             let describe =
-                || format!("{}: {}", place.as_deref().unwrap_or_default(), text_of(info.payload()));
+                || format!("{}: {}", location.as_deref().unwrap_or_default(), panic_message(info.payload()));
             FIRST.with_borrow_mut(|first| _ = first.get_or_insert_with(describe));
-            PLACE.with_borrow_mut(|latest| *latest = place);
+            LOCATION.with_borrow_mut(|latest| *latest = location);
+
             if !QUIET.get() {
-                before(info);
+                previous_hook(info);
             }
         }));
     });
 }
 
-/// Calls `f`. If it panics, returns the place and the text of the panic.
+/// Calls `f`. If `f` panics, returns the panic's location and message.
 pub(crate) fn catch<R>(f: impl FnOnce() -> R) -> Result<R, String> {
-    watch();
+    install_hook();
     catch_unwind(AssertUnwindSafe(f)).map_err(|panic| {
-        let place = PLACE.with_borrow_mut(Option::take);
-        let text = text_of(&*panic);
-        place.map_or_else(|| text.clone(), |place| format!("{place}: {text}"))
+        let location = LOCATION.with_borrow_mut(Option::take);
+        let text = panic_message(&*panic);
+        location.map_or_else(|| text.clone(), |location| format!("{location}: {text}"))
     })
 }
 
@@ -52,7 +53,7 @@ pub(crate) fn first_in(f: impl FnOnce()) -> Option<String> {
     FIRST.take().or(result.err())
 }
 
-/// Calls `f`, whose panics print nothing: they are expected, as when a run that panics is run again and again.
+/// Calls `f` without printing panic messages, for example to repeat a run that is known to panic.
 pub(crate) fn quietly<R>(f: impl FnOnce() -> R) -> R {
     struct Restore(bool);
     impl Drop for Restore {
@@ -60,11 +61,12 @@ pub(crate) fn quietly<R>(f: impl FnOnce() -> R) -> R {
             QUIET.set(self.0);
         }
     }
+
     let _restore = Restore(QUIET.replace(true));
     f()
 }
 
-fn text_of(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied().map(str::to_owned);
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
     text.unwrap_or_else(|| "a panic without a message".into())
@@ -75,8 +77,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_is_told_with_its_place() {
-        let text = quietly(|| catch(|| panic!("seven {}", 7)).expect_err("it panics"));
+    fn caught_panic_includes_location_and_message() {
+        let text = quietly(|| catch(|| panic!("seven {}", 7)).expect_err("the closure panics"));
         assert!(text.starts_with(file!()) && text.ends_with(": seven 7"), "{text}");
     }
 }

@@ -11,7 +11,7 @@ use super::keyring;
 use crate::base::Index;
 use crate::checks::{Bounds, Checks, Nodes};
 use crate::kernel::payload::payload;
-use crate::kernel::{Check, Happening, Memory, held_alive};
+use crate::kernel::{Check, Happening, Memory, alive_count};
 use crate::process::Epochs;
 
 /// Runs the fuzz target `cluster`. The input reorders, drops, duplicates and delays the datagrams of three to
@@ -346,6 +346,6 @@ impl World {
         let nodes = || self.members.iter().filter_map(|member| member.node.as_ref());
         let mut roots = nodes().map(Node::roots);
         let first = roots.next();
-        roots.all(|root| Some(root) == first) && nodes().all(|node| held_alive(node) == count)
+        roots.all(|root| Some(root) == first) && nodes().all(|node| alive_count(node) == count)
     }
 }

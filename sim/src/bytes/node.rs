@@ -12,7 +12,7 @@ use bruit_core::{
 
 use super::choices::Choices;
 use super::{keyring, message};
-use crate::process::NO_DISTANCE;
+use crate::process::ZERO_OFFSET_SEED;
 
 const CLUSTER: &str = "fuzz";
 const PEERS: u64 = 6;
@@ -36,7 +36,7 @@ pub fn node(bytes: &[u8]) {
     config.membership.members_max = MEMBERS_MAX;
     config.membership.tombstones_max = MEMBERS_MAX;
 
-    let boot = Boot::new(NodeId(1), "one", virtual_addr(1), 5, NO_DISTANCE);
+    let boot = Boot::new(NodeId(1), "one", virtual_addr(1), 5, ZERO_OFFSET_SEED);
     let mut harness = Harness {
         node: Node::new(boot, config, Time::ZERO).expect("the configuration is valid"),
         out: Outbox::new(),

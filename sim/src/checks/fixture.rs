@@ -18,7 +18,7 @@ use super::{Bounds, Checks, Nodes, Traffic};
 use crate::base::Index;
 use crate::kernel::{Check, Happening, Memory, Violation};
 use crate::network::{BRUIT_PORT, CutId, Fate, Partition};
-use crate::process::{NO_DISTANCE, Status};
+use crate::process::{Status, ZERO_OFFSET_SEED};
 
 pub(super) use broadcast::{mark, message};
 
@@ -168,7 +168,7 @@ pub(super) fn config() -> Config {
 
 /// Creates a node that starts exactly at `epoch`, so that tests can predict its incarnation.
 pub(super) fn node(id: u64, epoch: u64, config: Config) -> Node {
-    let boot = Boot::new(NodeId(id), format!("n{id}"), virtual_addr(id), epoch, NO_DISTANCE);
+    let boot = Boot::new(NodeId(id), format!("n{id}"), virtual_addr(id), epoch, ZERO_OFFSET_SEED);
     let node = Node::new(boot, config, Time::ZERO).expect("the fixture's boots are valid");
     assert_eq!(node.incarnation(), incarnation(epoch, 0));
     node

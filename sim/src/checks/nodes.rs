@@ -9,7 +9,7 @@ use bruit_core::{
 };
 
 use crate::base::{Index, MILLION};
-use crate::kernel::{Cluster, have_equal_keys};
+use crate::kernel::{Cluster, have_equal_kv};
 use crate::network::{Counters, Link, Loss, Topology};
 use crate::process::{Process, Status};
 
@@ -143,9 +143,9 @@ pub trait Nodes {
 
 /// Returns whether the cluster is quiescent: all members have equal tables, and no member waits for a
 /// message. A message that is missing in this state never arrives.
-pub(crate) fn rests(nodes: &dyn Nodes) -> bool {
+pub(crate) fn is_quiescent(nodes: &dyn Nodes) -> bool {
     let members = || (0..nodes.len()).map(Index::new).filter(|index| nodes.is_member(*index));
-    if !have_equal_keys(members().filter_map(|index| nodes.node(index))) {
+    if !have_equal_kv(members().filter_map(|index| nodes.node(index))) {
         return false;
     }
 
@@ -232,15 +232,15 @@ impl<P: Process> Nodes for Cluster<P> {
     }
 
     fn is_parted(&self) -> bool {
-        self.network.roads().is_some_and(|topology| !topology.link_all())
+        self.network.topology().is_some_and(|topology| !topology.is_fully_connected())
     }
 
     fn is_translated(&self) -> bool {
-        self.network.roads().is_some_and(Topology::has_translators)
+        self.network.topology().is_some_and(Topology::has_nat)
     }
 
     fn disk(&self, index: Index) -> Option<Vec<(Slot, Vec<u8>)>> {
-        Some(self.places[index.get()].host.disk.latest())
+        Some(self.entries[index.get()].host.disk.latest())
     }
 
     fn traffic(&self) -> Option<Traffic> {

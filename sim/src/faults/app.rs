@@ -1,11 +1,11 @@
-//! Drawing the plan for a test of an application: faults, and requests of clients. In the end all processes run.
+//! Generates the faults and client requests of an application test. No process stays down at the end.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use bruit_core::Config;
 
-use super::draw::{PlanBuilder, QUIET, likelihood};
+use super::basic::{PlanBuilder, WARM_UP, likelihood};
 use super::{Act, Kind, Plan, Preset, mixed};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
@@ -13,34 +13,41 @@ use crate::network::NetworkConfig;
 use crate::process::Epochs;
 
 /// The kinds of fault that need a third process.
-const FOR_THREE: [Kind; 6] =
+const NEEDS_THREE_NODES: [Kind; 6] =
     [Kind::Split, Kind::Isolation, Kind::OneWay, Kind::Bridge, Kind::Flapping, Kind::Gray];
 
 /// The probability of each kind of fault, in parts per million.
-const CHANCE: u32 = 300_000;
+const KIND_PPM: u32 = 300_000;
 
-/// Draws the plan of a seed with some of these kinds of fault.
-pub(crate) fn draw(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_requests: bool) -> Plan {
+/// Generates the plan of a seed, with a random subset of `faults`.
+pub(crate) fn generate(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_requests: bool) -> Plan {
     let mut random = Random::of(seed, Purpose::Requests, 0);
     let nodes = random.between((*nodes.start()).into(), (*nodes.end()).into());
-    let nodes = u32::try_from(nodes).expect("it is between two such numbers");
+    let nodes = u32::try_from(nodes).expect("the value fits in u32");
     let safety = Duration::from_secs(random.between(15, 40));
+
     let mut kinds: Vec<Kind> =
-        faults.iter().copied().filter(|kind| random.chance(likelihood(*kind, CHANCE))).collect();
+        faults.iter().copied().filter(|kind| random.chance(likelihood(*kind, KIND_PPM))).collect();
     if kinds.contains(&Kind::Bursts) {
         kinds.retain(|kind| *kind != Kind::Loss);
     }
     if nodes < 3 {
-        kinds.retain(|kind| !FOR_THREE.contains(kind));
+        kinds.retain(|kind| !NEEDS_THREE_NODES.contains(kind));
     }
-    let (stay_down, acts, busy) = (Vec::new(), Vec::new(), Vec::new());
-    let mut drawing = PlanBuilder { random, nodes, safety, stay_down, acts, busy };
-    let network = NetworkConfig::uniform(drawing.link(&kinds));
-    kinds.iter().for_each(|kind| drawing.application_acts_of(*kind));
+
+    let stay_down = Vec::new();
+    let acts = Vec::new();
+    let reserved = Vec::new();
+    let mut builder = PlanBuilder { random, nodes, safety, stay_down, acts, reserved };
+    let network = NetworkConfig::uniform(builder.link(&kinds));
+    for kind in &kinds {
+        builder.add_application_acts(*kind);
+    }
     if has_requests {
-        requests(&mut drawing);
+        add_requests(&mut builder);
     }
-    let mut acts = drawing.acts;
+
+    let mut acts = builder.acts;
     acts.sort_by_key(|act| act.at);
     Plan {
         seed,
@@ -75,11 +82,11 @@ pub(crate) fn adapt_to_locks(plan: &mut Plan) {
         plan.acts.retain(|act| !matches!(act.op, Op::Cut { .. }) || core::mem::take(&mut is_first));
     }
 
-    // The ordinary pauses are too short for a lock of the preset `lan` to expire. The leader is a likely holder,
-    // because its own request arrives first.
+    // The ordinary pauses are too short for a lock of the preset `lan` to expire. The leader is a likely
+    // holder, because its own request arrives first.
     if plan.kinds.contains(&Kind::Pauses) {
         let mut random = Random::of(plan.seed, Purpose::Requests, 1);
-        let at = QUIET + Duration::from_millis(random.below(10_000));
+        let at = WARM_UP + Duration::from_millis(random.below(10_000));
         let lasts = Duration::from_secs(random.between(25, 35));
         let op = if random.chance(500_000) {
             Op::PauseLeader { lasts, release: mixed::release(&mut random), isolated: None }
@@ -99,18 +106,19 @@ pub(crate) const FILLER_TOPIC: &str = "simulator-filler";
 /// Adds full caches and a long pause of the leader, each to half of the plans.
 pub(crate) fn stress(plan: &mut Plan, config: &Config, may_pause: bool) {
     let mut random = Random::of(plan.seed, Purpose::Mixed, 1);
-    let (setting, act) = mixed::full_cache(Index(0), FILLER_TOPIC, QUIET / 2, Duration::from_millis(30));
+    let (setting, act) = mixed::full_cache(Index(0), FILLER_TOPIC, WARM_UP / 2, Duration::from_millis(30));
     let mut smaller = config.clone();
     setting.apply(&mut smaller);
     if random.chance(500_000) && smaller.validate().is_ok() {
         plan.settings.push(setting);
         plan.acts.push(act);
     }
+
     if random.chance(500_000) && may_pause {
         // The first leader grants locks five leases after the start.
         let lease = config.election.lease;
         let at = lease * 6 + Duration::from_millis(random.below(10_000));
-        let lasts = lease / 100 * u32::try_from(random.between(100, 600)).expect("it is small");
+        let lasts = lease / 100 * u32::try_from(random.between(100, 600)).expect("the value is small");
         let op = Op::PauseLeader { lasts, release: mixed::release(&mut random), isolated: None };
         plan.acts.push(Act { at, op });
         plan.safety = plan.safety.max(at + lasts + lease);
@@ -118,13 +126,13 @@ pub(crate) fn stress(plan: &mut Plan, config: &Config, may_pause: bool) {
     plan.acts.sort_by_key(|act| act.at);
 }
 
-/// From a few requests to many. Each has a number, which decides its own random choices.
-fn requests(drawing: &mut PlanBuilder) {
-    let count = drawing.random.between(1, 40);
-    let room = u64::try_from((drawing.safety - QUIET).as_millis()).expect("less than a minute");
+/// Adds 1 to 40 client requests. Each request's number selects its own random stream.
+fn add_requests(builder: &mut PlanBuilder) {
+    let count = builder.random.between(1, 40);
+    let window_ms = u64::try_from((builder.safety - WARM_UP).as_millis()).expect("a plan lasts minutes");
     for number in 1..=count {
-        let at = QUIET + Duration::from_millis(drawing.random.below(room));
-        let node = Index::new(drawing.random.position(drawing.nodes as usize));
-        drawing.acts.push(Act { at, op: Op::Request { node, number } });
+        let at = WARM_UP + Duration::from_millis(builder.random.below(window_ms));
+        let node = Index::new(builder.random.position(builder.nodes as usize));
+        builder.acts.push(Act { at, op: Op::Request { node, number } });
     }
 }

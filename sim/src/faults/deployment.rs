@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::draw::PlanBuilder;
+use super::basic::PlanBuilder;
 use super::{Kind, mixed};
 use crate::base::Index;
 use crate::kernel::{LeaderFault, Memory, Op};
@@ -14,16 +14,16 @@ const GRACE: Duration = Duration::from_secs(30);
 impl PlanBuilder {
     /// Generates the operations of one kind for an application test.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other kinds are those of basic plans")]
-    pub(super) fn application_acts_of(&mut self, kind: Kind) {
+    pub(super) fn add_application_acts(&mut self, kind: Kind) {
         match kind {
             Kind::Leaves => self.rolling_restart(),
             Kind::LateJoins => self.late_join(),
             Kind::FullStops => self.power_failure(),
             Kind::DiskFailures => self.bad_disks(),
             Kind::ClockSteps => self.clock_step(),
-            Kind::NarrowLinks => self.thin_link(),
+            Kind::NarrowLinks => self.limit_bandwidth(),
             Kind::Elections => self.leader_fault(),
-            _ => self.acts_of(kind),
+            _ => self.add_acts(kind),
         }
     }
 
@@ -33,8 +33,8 @@ impl PlanBuilder {
 
     /// Schedules a fault and, some seconds later, its end.
     fn temporarily(&mut self, fault: Op, repair: Op) {
-        let lasts = self.lasting().min(self.safety / 2);
-        let at = self.moment(lasts);
+        let lasts = self.random_duration().min(self.safety / 2);
+        let at = self.random_start(lasts);
         self.act(at, fault);
         self.act(at + lasts, repair);
     }
@@ -44,21 +44,21 @@ impl PlanBuilder {
         self.random.shuffle(&mut nodes);
 
         let interval = self.millis(2_000, 8_000).min(self.safety * 3 / 4 / self.nodes);
-        let start = self.moment(interval * self.nodes);
-        for (turn, node) in (0..).zip(nodes) {
-            self.act(start + interval * turn, Op::Leave { node, within: GRACE });
+        let start = self.random_start(interval * self.nodes);
+        for (position, node) in (0..).zip(nodes) {
+            self.act(start + interval * position, Op::Leave { node, within: GRACE });
         }
     }
 
     fn late_join(&mut self) {
-        let at = self.moment(Duration::ZERO);
+        let at = self.random_start(Duration::ZERO);
         let count = 1 + u32::from(self.random.chance(300_000));
         self.act(at, Op::Spawn { count, through: None, seeds: 3 });
     }
 
     /// Crashes the initial members together, and restarts them in any order.
     fn power_failure(&mut self) {
-        let at = self.moment(Duration::from_secs(8));
+        let at = self.random_start(Duration::from_secs(8));
         for node in (0..self.nodes).map(Index) {
             let down = self.millis(500, 8_000);
             self.act(at, Op::Crash { node });
@@ -67,7 +67,7 @@ impl PlanBuilder {
     }
 
     fn bad_disks(&mut self) {
-        for node in self.some() {
+        for node in self.random_group() {
             if self.random.chance(500_000) {
                 self.temporarily(Op::Disk { node, fails: true }, Op::Disk { node, fails: false });
             } else {
@@ -87,7 +87,7 @@ impl PlanBuilder {
         self.temporarily(Op::WallClock { node, clock }, Op::WallClock { node, clock: WallClock::Right });
     }
 
-    fn thin_link(&mut self) {
+    fn limit_bandwidth(&mut self) {
         let node = self.node();
         let kbit = 64 << self.random.below(4);
         let queue_bytes = 2_048 << self.random.below(4);
@@ -105,7 +105,7 @@ impl PlanBuilder {
             _ => Op::PauseLeader { lasts, release: mixed::release(&mut self.random), isolated: None },
         };
 
-        let at = self.moment(lasts);
+        let at = self.random_start(lasts);
         self.act(at, op);
     }
 }

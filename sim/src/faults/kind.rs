@@ -141,7 +141,8 @@ kinds! {
         FirstRosters = "first-rosters",
         /// An operator forces a new roster (list of voters), without the agreement of a majority.
         ForcedRosters = "forced-rosters",
-        /// All members stop, and start in any order. Some have lost their disks, except in an application test.
+        /// All members stop, and start in any order. Some have lost their disks, except in an application
+        /// test.
         FullStops = "full-stops",
         /// All members stop, and most lose their disks. An operator creates a new first roster (list of
         /// voters). The remaining members then return with their old disks.

@@ -24,9 +24,14 @@ pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
     let mut at = random.below(end_ms);
 
     for _ in 0..random.between(5, 90) {
-        at = if random.chance(100_000) { random.below(end_ms) } else { (at + random.below(gap_ms_max)) % end_ms };
-        let number =
-            |random: &mut Random, low, high| u32::try_from(random.between(low, high)).expect("the value is small");
+        at = if random.chance(100_000) {
+            random.below(end_ms)
+        } else {
+            (at + random.below(gap_ms_max)) % end_ms
+        };
+        let number = |random: &mut Random, low, high| {
+            u32::try_from(random.between(low, high)).expect("the value is small")
+        };
         let bytes = match random.below(10) {
             0..3 => 0,
             3..9 => number(&mut random, 24, 200),

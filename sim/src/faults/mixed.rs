@@ -13,7 +13,7 @@ use core::time::Duration;
 use bruit_core::{Config, ElectionMode};
 use serde_json::json;
 
-use super::draw::WARM_UP;
+use super::basic::WARM_UP;
 use super::{Act, DELAY, Field, Kind, Plan, Setting, wide};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::{Op, Release, lock_command};
@@ -263,8 +263,8 @@ impl Builder {
         });
         let random = self.node();
         let endpoint = match first_leader {
-        Some(leader) if self.random.chance(700_000) => leader,
-        _ => random,
+            Some(leader) if self.random.chance(700_000) => leader,
+            _ => random,
         };
         let other = Index((endpoint.0 + self.number(1, self.plan.nodes - 1)) % self.plan.nodes);
 

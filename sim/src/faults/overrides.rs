@@ -56,7 +56,8 @@ impl ExtendedConfigs {
                 ));
             }
             for node in nodes {
-                let extended = by_member.entry(NodeId(u64::from(node.0) + 1)).or_insert_with(|| common.clone());
+                let extended =
+                    by_member.entry(NodeId(u64::from(node.0) + 1)).or_insert_with(|| common.clone());
                 *extended = with_setting(extended, setting, value)?;
             }
         }
@@ -78,7 +79,11 @@ fn pointer(setting: &str) -> String {
 }
 
 /// Returns a copy of `config` with one setting changed.
-fn with_setting<T: Serialize + DeserializeOwned>(config: &T, setting: &str, value: &Value) -> Result<T, String> {
+fn with_setting<T: Serialize + DeserializeOwned>(
+    config: &T,
+    setting: &str,
+    value: &Value,
+) -> Result<T, String> {
     let tree = serde_json::to_value(config).map_err(|error| error.to_string())?;
     let read = |value: Value| {
         let mut tree = tree.clone();
@@ -175,7 +180,8 @@ mod tests {
 
     #[test]
     fn agent_config_syntax_is_accepted() {
-        let set = |setting, value| with_setting(&Config::lan("x"), setting, &value).map(|config| config.broadcast);
+        let set =
+            |setting, value| with_setting(&Config::lan("x"), setting, &value).map(|config| config.broadcast);
         let first = |setting, value| set(setting, value).map(|broadcast| broadcast.first);
         let every = Duration::from_secs(2);
 
@@ -198,7 +204,10 @@ mod tests {
             set("election.lease", json!("3s")).map(|config| config.election.lease),
             Ok(Duration::from_secs(3))
         );
-        assert_eq!(set("election.mode", json!("lease")).map(|config| config.election.mode), Ok(ElectionMode::Lease));
+        assert_eq!(
+            set("election.mode", json!("lease")).map(|config| config.election.mode),
+            Ok(ElectionMode::Lease)
+        );
         assert!(set("election.mode", json!("king")).is_err_and(|error| error.contains("king")));
         assert!(set("election.leese", json!("3s")).is_err_and(|error| error.contains("unknown setting")));
     }

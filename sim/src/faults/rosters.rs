@@ -21,8 +21,9 @@ pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
         return Vec::new();
     }
 
-    let number =
-        |random: &mut Random, low: u64, high: u64| u32::try_from(random.between(low, high)).expect("the value is small");
+    let number = |random: &mut Random, low: u64, high: u64| {
+        u32::try_from(random.between(low, high)).expect("the value is small")
+    };
     let safety = u64::try_from(safety.as_millis()).expect("a plan lasts minutes");
     let mut change = |at| {
         let node = Index::new(random.position(nodes as usize));

@@ -32,9 +32,10 @@ fn spawn_times_in_a_plan_are_distinct() {
 /// If this hash changes, recorded seeds no longer produce the same plans.
 #[test]
 fn basic_plans_are_frozen() {
-    let text: String =
-        (0..50).map(|seed| serde_json::to_string(&Plan::draw(seed).acts).expect("acts can be serialized")).collect();
-    assert_eq!(crate::base::of_bytes(text.as_bytes()), 10_276_267_491_905_709_512);
+    let text: String = (0..50)
+        .map(|seed| serde_json::to_string(&Plan::draw(seed).acts).expect("acts can be serialized"))
+        .collect();
+    assert_eq!(crate::base::hash_bytes(text.as_bytes()), 10_276_267_491_905_709_512);
 }
 
 #[test]

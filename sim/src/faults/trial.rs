@@ -8,11 +8,11 @@ use bruit_core::{Boot, Command, Config, ExtendedConfig, Node, NodeId, Phase, Tim
 use serde::Serialize;
 
 use crate::base::{Index, TraceHash, panics};
-use crate::checks::{Bounds, Checks, rests};
+use crate::checks::{Bounds, Checks, is_quiescent};
 use crate::faults::limits::LimitProbe;
 use crate::faults::overrides::ExtendedConfigs;
-use crate::faults::{Kind, Plan, renewal};
-use crate::kernel::{Applied, Check, Cluster, Op, Sim, Violation, held_alive};
+use crate::faults::{Kind, Plan, replacement};
+use crate::kernel::{Applied, Check, Cluster, Op, Sim, Violation, alive_count};
 use crate::network::{Counters, Lost};
 use crate::process::{Join, Process, Spawn};
 
@@ -83,6 +83,7 @@ impl Outcome {
             Verdict::Violated(violation) => ("violated", violation.to_string()),
             Verdict::Inconclusive(kinds) => ("inconclusive", names(kinds)),
         };
+
         Summary {
             seed,
             verdict,
@@ -171,9 +172,12 @@ pub fn run(plan: &Plan, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> Out
 }
 
 /// Like [`run`], but also returns the datagrams that were lost at random.
-pub(crate) fn run_listed(plan: &Plan, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> (Outcome, Vec<Lost>) {
+pub(crate) fn run_recording_losses(
+    plan: &Plan,
+    extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>,
+) -> (Outcome, Vec<Lost>) {
     let mut sim = simulation(plan);
-    sim.list_losses();
+    sim.record_losses();
     (run_in(&mut sim, plan, extra_checks), sim.losses())
 }
 
@@ -255,12 +259,12 @@ fn run_phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Durat
     if plan.seed.is_multiple_of(FULL_WAIT_ONE_IN) {
         sim.run_for(quiet)?;
     } else {
-        sim.run_until(quiet, |cluster| rests(cluster))?;
+        sim.run_until(quiet, |cluster| is_quiescent(cluster))?;
     }
     sim.run_for(IDLE_TIME)?;
 
     if plan.kinds.contains(&Kind::Renewals) {
-        renewal::replace_all(sim)?;
+        replacement::replace_all(sim)?;
     }
     if plan.bytes() > 0 {
         send_final_broadcasts(sim)?;
@@ -312,7 +316,7 @@ fn disagreement(sim: &Sim<Node>, within: Duration) -> Violation {
     let running = cluster.members_running();
     let outlier = cluster.running().find_map(|index| {
         let node = cluster.node(index).filter(|node| node.phase() == Phase::Running)?;
-        let alive = held_alive(node);
+        let alive = alive_count(node);
         (alive != running)
             .then(|| (index, format!("{index} considers {alive} members alive, but {running} are running")))
     });
@@ -342,7 +346,8 @@ fn describe_root_mismatch(cluster: &Cluster<Node>) -> String {
         return "the KV root hashes, or those of two stopped members".into();
     };
 
-    let position = (0..3).find(|position| one.roots()[*position] != other.roots()[*position]).expect("the roots differ");
+    let position =
+        (0..3).find(|position| one.roots()[*position] != other.roots()[*position]).expect("the roots differ");
     let (table, describe): (_, fn(&Node) -> Vec<String>) = match position {
         0 => ("members", members),
         1 => ("maps", maps),
@@ -355,9 +360,9 @@ fn describe_root_mismatch(cluster: &Cluster<Node>) -> String {
         let entries = entries.iter().filter(|text| !others.contains(text)).map(String::as_str);
         entries.collect::<Vec<_>>().join(", ")
     };
-    let ours = difference(&ours, &theirs);
-    let theirs = difference(&theirs, &ours);
-    format!("{table}: only {first} has {ours}; only {second} has {theirs}")
+    let only_ours = difference(&ours, &theirs);
+    let only_theirs = difference(&theirs, &ours);
+    format!("{table}: only {first} has {only_ours}; only {second} has {only_theirs}")
 }
 
 fn maps(node: &Node) -> Vec<String> {

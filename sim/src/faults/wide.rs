@@ -4,15 +4,12 @@
 //! Processes are numbered in spawn order. The generator therefore picks all spawn times first, and only then
 //! generates the operations on the new processes.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each generation step handles only some fault kinds"
-)]
+#![expect(clippy::wildcard_enum_match_arm, reason = "each generation step handles only some fault kinds")]
 
 mod election;
-mod identity;
 mod generations;
 mod host;
+mod identity;
 mod membership;
 mod store;
 mod topology;
@@ -21,8 +18,8 @@ use core::time::Duration;
 
 use bruit_core::ElectionMode;
 
-use super::draw::{self, PlanBuilder};
-use super::{Act, DELAY, Kind, Plan, given_up, keys, kv, locks, queries, rosters, settings, writes};
+use super::basic::{self, PlanBuilder};
+use super::{Act, DELAY, Kind, Plan, keys, kv, locks, queries, rosters, settings, vote_removal, writes};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 use crate::network::{Delay, Loss};
@@ -112,8 +109,11 @@ pub(super) fn plan(seed: u64, always: &[Kind]) -> Plan {
 
 /// Independently enables the generation, topology and store faults, which wide plans otherwise omit.
 pub(super) fn optional_kinds(seed: u64, random: &mut Random) -> Vec<Kind> {
-    let groups =
-        [(150_000, generations::kinds(random)), (150_000, topology::kinds(random)), (150_000, store::kinds(seed))];
+    let groups = [
+        (150_000, generations::kinds(random)),
+        (150_000, topology::kinds(random)),
+        (150_000, store::kinds(seed)),
+    ];
     groups.into_iter().filter(|(ppm, _)| random.chance(*ppm)).flat_map(|(_, kinds)| kinds).collect()
 }
 
@@ -135,7 +135,7 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
                 && (restricted.is_empty() || topology::is_compatible(seed, kind))
     };
 
-    let (plan, builder) = draw::plan(seed, |kind| random.chance(basic_ppm) && fits(kind));
+    let (plan, builder) = basic::plan(seed, |kind| random.chance(basic_ppm) && fits(kind));
     let mut kinds = Kind::WIDE.to_vec();
     kinds.retain(|kind| (random.chance(chance) || always.contains(kind)) && fits(*kind));
     if kinds.is_empty() && plan.kinds.is_empty() && restricted.is_empty() {
@@ -146,8 +146,13 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     }
 
     let has_locks = always.contains(&Kind::Locks);
-    let mut wide =
-        WideBuilder { builder: PlanBuilder { random, ..builder }, plan, spawns: Vec::new(), generations, has_locks };
+    let mut wide = WideBuilder {
+        builder: PlanBuilder { random, ..builder },
+        plan,
+        spawns: Vec::new(),
+        generations,
+        has_locks,
+    };
     kinds.retain(|kind| wide.changes_plan(|wide| wide.add_spawns(*kind)) || !SPAWNING_KINDS.contains(kind));
     if restricted.contains(&Kind::LateNames) {
         wide.delayed_seeds();
@@ -158,7 +163,8 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     // Generation faults use a separate random stream, to keep the rest of the plan unchanged.
     let mut random = Random::of(seed, Purpose::Wide, 1);
     let loses_roster = |kind: &Kind| ROSTER_LOSS_KINDS.contains(kind);
-    let is_plain = wide.generations.is_empty() && restricted.is_empty() && !never.contains(&Kind::ForeignDisks);
+    let is_plain =
+        wide.generations.is_empty() && restricted.is_empty() && !never.contains(&Kind::ForeignDisks);
     if is_plain && random.chance(150_000) && !kinds.iter().chain(&wide.plan.kinds).any(loses_roster) {
         wide.generations.push(Kind::ForeignDisks);
     }
@@ -334,6 +340,7 @@ impl WideBuilder {
         let Delay::Uniform { max, .. } = DELAY else { return };
         let link = &mut self.plan.network.link;
         let random = &mut self.builder.random;
+
         match random.below(4) {
             0 => link.delay = Delay::Constant(Duration::from_millis(random.between(1, 10))),
             1 => link.fifo = true,
@@ -366,7 +373,7 @@ impl WideBuilder {
 
         let mut acts: Vec<Act> =
             builder.acts.into_iter().chain(broadcasts).chain(writes).chain(rosters).collect();
-        acts.extend(given_up::generate(plan.seed, plan.nodes, &acts));
+        acts.extend(vote_removal::generate(plan.seed, plan.nodes, &acts));
         acts.extend(kv::generate(plan.seed, plan.nodes, plan.safety));
         acts.extend(queries::generate(plan.seed, plan.nodes, plan.safety));
         if has_locks {

@@ -122,7 +122,8 @@ impl WorkloadBuilder {
     }
 
     fn random_start(&mut self) -> Duration {
-        let window = u64::try_from(self.safety.saturating_sub(WARM_UP).as_millis()).expect("a plan lasts minutes");
+        let window =
+            u64::try_from(self.safety.saturating_sub(WARM_UP).as_millis()).expect("a plan lasts minutes");
         WARM_UP + Duration::from_millis(self.random.below(window))
     }
 

@@ -21,7 +21,13 @@ pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
     let mut builder =
         WritesBuilder { random: Random::of(seed, Purpose::Workload, 2), nodes, safety, acts: Vec::new() };
     if !builder.random.chance(333_000) {
-        let mut patterns = [WritesBuilder::single, WritesBuilder::bursts, WritesBuilder::large_values, WritesBuilder::before_join, WritesBuilder::before_heal];
+        let mut patterns = [
+            WritesBuilder::single,
+            WritesBuilder::bursts,
+            WritesBuilder::large_values,
+            WritesBuilder::before_join,
+            WritesBuilder::before_heal,
+        ];
         builder.random.shuffle(&mut patterns);
         let count = 1 + builder.random.position(patterns.len());
         for pattern in &patterns[..count] {
@@ -41,7 +47,9 @@ impl WritesBuilder {
     }
 
     fn random_start(&mut self) -> Duration {
-        Duration::from_millis(self.random.below(u64::try_from(self.safety.as_millis()).expect("a plan lasts minutes")))
+        Duration::from_millis(
+            self.random.below(u64::try_from(self.safety.as_millis()).expect("a plan lasts minutes")),
+        )
     }
 
     fn write(&mut self, at: Duration, node: Index, count: u32, bytes: u32) {

@@ -103,7 +103,7 @@ impl Applied {
             over_mtu: counters.dropped(DropReason::Mtu),
             inbox_full: counters.dropped(DropReason::InboxFull),
             held: counters.held,
-            cuts: network.cut_hits().collect(),
+            cuts: network.partition_hits().collect(),
             ..self.clone()
         }
     }

@@ -138,7 +138,7 @@ impl<P: Process> Sim<P> {
             }
             Op::Request { node, number } => self.request(node, number),
             Op::Lose { datagrams } => {
-                self.cluster.network.lose(&datagrams);
+                self.cluster.network.script_losses(&datagrams);
                 Ok(())
             }
             Op::Every { period, until, ops } => self.repeat(period, until, ops),
@@ -250,7 +250,7 @@ impl<P: Process> Sim<P> {
     ) -> Result<(), Violation> {
         let node = self.target_leader();
         if let Some(isolated) = isolated {
-        self.partition_for(Partition::Isolate { nodes: vec![node] }, isolated)?;
+            self.partition_for(Partition::Isolate { nodes: vec![node] }, isolated)?;
         }
 
         self.schedule(self.cluster.now + lasts, Op::Resume { node, release });

@@ -1,4 +1,4 @@
-//! The cluster as checks and predicates see it: every process, its status, and which processes can reach each other.
+//! The state that checks and predicates can inspect: all processes, their status and their connectivity.
 
 use core::cell::Cell;
 use core::net::SocketAddr;
@@ -23,19 +23,19 @@ pub(crate) struct ProcessEntry<P> {
 #[derive(Clone, Debug)]
 pub struct Cluster<P> {
     pub(crate) now: Time,
-    pub(crate) places: Vec<ProcessEntry<P>>,
+    pub(crate) entries: Vec<ProcessEntry<P>>,
     pub(crate) network: Network,
     pub(crate) addresses: AddressBook,
     pub(crate) datagrams: Datagrams,
-    /// The number of visible changes so far: notices, answers, starts, cuts and the like.
+    /// The number of observable changes so far, such as notices, command results, starts and partitions.
     pub(crate) changes: u64,
     /// The lines that applications wrote into the timeline.
     pub(crate) notes: Vec<Note>,
     /// Whether two processes ever had the same id.
-    pub(crate) has_twins: bool,
-    /// The process that did not know all others when [`Cluster::all_know_all`] was last evaluated. It is asked first, as
-    /// it probably still does not.
-    pub(crate) ignorant: Cell<Index>,
+    pub(crate) has_duplicates: bool,
+    /// The process that failed the last evaluation of [`Cluster::all_know_all`]. It is tested first, because
+    /// it will probably fail again.
+    pub(crate) last_unconverged: Cell<Index>,
     pub(crate) state: Option<SharedState>,
 }
 
@@ -43,14 +43,14 @@ impl<P: Process> Cluster<P> {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             now: Time::ZERO,
-            places: Vec::new(),
+            entries: Vec::new(),
             network: Network::new(seed),
             addresses: AddressBook::default(),
             datagrams: Datagrams::default(),
             changes: 0,
             notes: Vec::new(),
-            has_twins: false,
-            ignorant: Cell::new(Index(0)),
+            has_duplicates: false,
+            last_unconverged: Cell::new(Index(0)),
             state: None,
         }
     }
@@ -81,18 +81,18 @@ impl<P: Process> Cluster<P> {
     /// Returns the number of processes that were ever spawned, including crashed ones.
     #[must_use]
     pub const fn len(&self) -> usize {
-        self.places.len()
+        self.entries.len()
     }
 
     /// Returns whether no process was ever spawned.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.entries.is_empty()
     }
 
     /// Returns the indices of all processes, regardless of status.
     pub fn indices(&self) -> impl DoubleEndedIterator<Item = Index> + use<P> {
-        (0..u32::try_from(self.places.len()).expect("fewer than 2^32 processes")).map(Index)
+        (0..u32::try_from(self.entries.len()).expect("fewer than 2^32 processes")).map(Index)
     }
 
     /// Returns the indices of the running processes, excluding paused ones.
@@ -108,13 +108,13 @@ impl<P: Process> Cluster<P> {
     /// Returns the status of a process.
     #[must_use]
     pub fn status(&self, index: Index) -> Status {
-        self.places[index.get()].host.status
+        self.entries[index.get()].host.status
     }
 
     /// Returns a process, or `None` while it is crashed.
     #[must_use]
     pub fn process(&self, index: Index) -> Option<&P> {
-        self.places[index.get()].process.as_ref()
+        self.entries[index.get()].process.as_ref()
     }
 
     /// Returns the node of a process, or `None` if the process is crashed or has no node.
@@ -149,7 +149,7 @@ impl<P: Process> Cluster<P> {
     /// Returns the id of a process. A clone has the same id as its original.
     #[must_use]
     pub fn id(&self, index: Index) -> NodeId {
-        self.places[index.get()].host.id
+        self.entries[index.get()].host.id
     }
 
     /// Returns the first process with this id.
@@ -165,29 +165,29 @@ impl<P: Process> Cluster<P> {
     /// Returns the name of a process.
     #[must_use]
     pub fn name(&self, index: Index) -> &str {
-        &self.places[index.get()].host.name
+        &self.entries[index.get()].host.name
     }
 
     /// Returns the zone of a process, or an empty string if it has none.
     #[must_use]
     pub fn zone(&self, index: Index) -> &str {
-        &self.places[index.get()].host.zone
+        &self.entries[index.get()].host.zone
     }
 
     /// Returns the current address of a process.
     #[must_use]
     pub fn addr(&self, index: Index) -> SocketAddr {
-        let number = self.places[index.get()].host.address;
-        self.network.roads().map_or_else(|| number.addr(), |roads| roads.addr(index, number))
+        let number = self.entries[index.get()].host.address;
+        self.network.topology().map_or_else(|| number.addr(), |topology| topology.addr(index, number))
     }
 
     /// Returns the address at which `observer` reaches a process. If the two share a network, the address is
     /// in that network.
     #[must_use]
     pub fn addr_for(&self, observer: Index, index: Index) -> SocketAddr {
-        let number = self.places[index.get()].host.address;
-        let roads = self.network.roads();
-        roads.map_or_else(|| number.addr(), |roads| roads.addr_for(observer, index, number))
+        let number = self.entries[index.get()].host.address;
+        let topology = self.network.topology();
+        topology.map_or_else(|| number.addr(), |topology| topology.addr_for(observer, index, number))
     }
 
     /// Returns the process that currently has this address.
@@ -199,19 +199,19 @@ impl<P: Process> Cluster<P> {
     /// Returns how many times a process was started: 1 during its first boot.
     #[must_use]
     pub fn boots(&self, index: Index) -> u32 {
-        self.places[index.get()].host.boots
+        self.entries[index.get()].host.boots
     }
 
     /// Returns the global time at which a process was last started.
     #[must_use]
     pub fn started(&self, index: Index) -> Time {
-        self.places[index.get()].host.started
+        self.entries[index.get()].host.started
     }
 
     /// Returns the time on the local clock of a process.
     #[must_use]
     pub fn local_now(&self, index: Index) -> Time {
-        self.places[index.get()].host.clock.local(self.now)
+        self.entries[index.get()].host.clock.local(self.now)
     }
 
     /// Returns false if a partition currently blocks datagrams from `from` to `to`, and true otherwise. Loss,
@@ -258,9 +258,10 @@ impl<P: Process> Cluster<P> {
     /// with the same id count once.
     #[must_use]
     pub fn members_running(&self) -> usize {
-        if !self.has_twins {
+        if !self.has_duplicates {
             return self.member_nodes().count();
         }
+
         let mut ids: Vec<NodeId> = self.member_nodes().map(Node::id).collect();
         ids.sort_unstable();
         ids.dedup();
@@ -277,19 +278,22 @@ impl<P: Process> Cluster<P> {
     pub fn all_know_all(&self) -> bool {
         let running = self.members_running();
         let knows_all = |index: &Index| {
-            let Some(node) = self.node(*index).filter(|_| self.status(*index) == Status::Running) else {
+            if self.status(*index) != Status::Running {
                 return true;
-            };
+            }
+
+            let Some(node) = self.node(*index) else { return true };
             match node.phase() {
-                Phase::Running => knows_alive(node, running),
-                // Unless another process runs under its id, it is about to be a member, and knows nobody yet.
+                Phase::Running => has_alive_count(node, running),
+                // A waiting node is about to join with an empty view, unless another process has its id.
                 Phase::Waiting => self.member_nodes().any(|other| other.id() == node.id()),
                 Phase::Idle | Phase::Leaving | Phase::Left | Phase::Ended | _ => true,
             }
         };
-        let ignorant = Some(self.ignorant.get()).filter(|index| index.get() < self.len());
-        let found = ignorant.into_iter().chain(self.indices()).find(|index| !knows_all(index));
-        self.ignorant.set(found.unwrap_or(Index(0)));
+
+        let last_unconverged = Some(self.last_unconverged.get()).filter(|index| index.get() < self.len());
+        let found = last_unconverged.into_iter().chain(self.indices()).find(|index| !knows_all(index));
+        self.last_unconverged.set(found.unwrap_or(Index(0)));
         found.is_none()
     }
 
@@ -299,31 +303,32 @@ impl<P: Process> Cluster<P> {
     pub fn agree(&self) -> bool {
         let mut roots = self.member_nodes().map(Node::roots);
         let first = roots.next();
-        roots.all(|root| Some(root) == first) && self.all_know_all() && have_equal_keys(self.member_nodes())
+        roots.all(|root| Some(root) == first) && self.all_know_all() && have_equal_kv(self.member_nodes())
     }
 }
 
 /// Returns whether all nodes that keep KV data have the same data.
-pub(crate) fn have_equal_keys<'a>(nodes: impl Iterator<Item = &'a Node>) -> bool {
+pub(crate) fn have_equal_kv<'a>(nodes: impl Iterator<Item = &'a Node>) -> bool {
     let mut roots = nodes.map(Node::kv).filter(|kv| kv.is_kept()).map(|kv| kv.fingerprint());
     let first = roots.next();
     roots.all(|root| Some(root) == first)
 }
 
-fn knows_alive(node: &Node, count: usize) -> bool {
+fn has_alive_count(node: &Node, count: usize) -> bool {
     if node.doubts_nobody() {
         return node.member_count() == count;
     }
-    node.members().all(|member| member.state != MemberState::Suspect) && held_alive(node) == count
+    node.members().all(|member| member.state != MemberState::Suspect) && alive_count(node) == count
 }
 
-/// The number of members that a node holds alive, itself included. Those on probation are alive and shown as Down.
-pub(crate) fn held_alive(node: &Node) -> usize {
-    let on_probation = |id| node.probation(id).is_some();
+/// Counts the members that a node considers alive, including itself and those that flap damping shows as
+/// down.
+pub(crate) fn alive_count(node: &Node) -> usize {
+    let is_damped = |id| node.probation(id).is_some();
     node.members()
         .filter(|member| match member.state {
             MemberState::Alive => true,
-            MemberState::Down => on_probation(member.id),
+            MemberState::Down => is_damped(member.id),
             MemberState::Suspect | MemberState::Left => false,
         })
         .count()

@@ -69,7 +69,7 @@ impl<P: Process> Sim<P> {
     }
 
     /// Applies the key changes that a node has requested to its key file.
-    pub(super) fn keep_key_file(&mut self, index: Index) -> Result<(), Violation> {
+    pub(super) fn apply_key_changes(&mut self, index: Index) -> Result<(), Violation> {
         if self.keys.all.is_none() {
             return Ok(());
         }
@@ -92,11 +92,11 @@ impl<P: Process> Sim<P> {
     }
 
     /// Passes the keyring to a starting process, before any other input.
-    pub(super) fn begin_with_keys(&mut self, index: Index) {
+    pub(super) fn load_initial_keys(&mut self, index: Index) {
         if let Some(keyring) = self.keys.keyring(index, self.cluster.now) {
             let digest = mix(5, keyring.ids().count() as u64);
             let command = Input::Command(Command::SetKeyring(keyring));
-            self.with(index, digest, |process, now, io| process.handle(command, now, io));
+            self.with_process(index, digest, |process, now, io| process.handle(command, now, io));
             // Discard the outputs, because the checks have not yet seen the process start.
             self.engine.outputs.entries.clear();
         }
@@ -138,7 +138,7 @@ impl<P: Process> Sim<P> {
         self.recorder.get_or_insert_with(|| Box::new(Recorder::new(self.seed)));
     }
 
-    pub(super) fn note_for_replay(&mut self, datagram: &Datagram, to: Index) {
+    pub(super) fn record_for_replay(&mut self, datagram: &Datagram, to: Index) {
         let Some(recorder) = &mut self.recorder else { return };
 
         // Record only datagrams that the receiver can decrypt. Replaying any other would be a late first
@@ -162,7 +162,8 @@ impl<P: Process> Sim<P> {
             let Some(recorder) = &mut self.recorder else { return Ok(()) };
             let position = recorder.random.below(recorder.samples.len() as u64);
             let position = usize::try_from(position).expect("the position is less than a usize");
-            let Some(Recorded { from, target, port, digest, bytes }) = recorder.samples.get(position).cloned()
+            let Some(Recorded { from, target, port, digest, bytes }) =
+                recorder.samples.get(position).cloned()
             else {
                 return Ok(());
             };

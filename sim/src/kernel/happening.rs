@@ -1,4 +1,4 @@
-//! The happenings of a run, as checks observe them, in order.
+//! The trace events that checks observe.
 
 use core::fmt;
 use core::net::SocketAddr;
@@ -230,7 +230,7 @@ pub enum Happening<'a> {
         /// The duration of each write, or zero for the default.
         delay: Duration,
     },
-    /// A process got a link rate or an event cost, or it has neither any more and its queues have drained.
+    /// A link rate or an event cost was set, or both were lifted and the process's queues have drained.
     Limited {
         /// The process.
         node: Index,

@@ -9,7 +9,7 @@ use super::happening::{Happening, Memory};
 use super::sim::Sim;
 use crate::base::Index;
 use crate::process::engine::Write;
-use crate::process::host::Saved;
+use crate::process::host::Snapshot;
 use crate::process::{Join, Process, Spawn, Status, WallClock};
 
 impl<P: Process> Sim<P> {
@@ -30,7 +30,7 @@ impl<P: Process> Sim<P> {
 
         let addr = self.swap_address(index, former);
         self.applied.addresses_taken += 1;
-        self.mark(10, index);
+        self.hash_operation(10, index);
         self.observe(&Happening::Moved { node: index, addr })?;
         self.command(index, Command::SetAddr(addr))
     }
@@ -49,15 +49,15 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn clone_with_clock(&mut self, index: Index, clock: WallClock) -> Result<Index, Violation> {
-        let host = &self.cluster.places[index.get()].host;
+        let host = &self.cluster.entries[index.get()].host;
         let id = host.id;
         let name = host.name.clone();
         let zone = host.zone.clone();
-        let duplicate = self.place(Spawn::new().id(id).name(name).zone(zone).join(Join::First(3)));
-        self.cluster.places[duplicate.get()].host.wall = clock;
+        let duplicate = self.add_host(Spawn::new().id(id).name(name).zone(zone).join(Join::First(3)));
+        self.cluster.entries[duplicate.get()].host.wall = clock;
 
         self.applied.clones += 1;
-        self.cluster.has_twins = true;
+        self.cluster.has_duplicates = true;
 
         self.start(duplicate, Vec::new(), Memory::Amnesia)?;
         self.observe(&Happening::Cloned { node: duplicate, id })?;
@@ -74,13 +74,13 @@ impl<P: Process> Sim<P> {
     /// Gives the address of `former` to `index`, and assigns `former` a new address. Returns the moved
     /// address.
     fn swap_address(&mut self, index: Index, former: Index) -> SocketAddr {
-        let address = self.cluster.places[former.get()].host.address;
-        self.cluster.places[former.get()].host.address = self.cluster.addresses.assign(former);
+        let address = self.cluster.entries[former.get()].host.address;
+        self.cluster.entries[former.get()].host.address = self.cluster.addresses.assign(former);
 
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
         self.cluster.addresses.release(host.address);
         host.address = address;
-        self.cluster.addresses.give(address, index);
+        self.cluster.addresses.reassign(address, index);
         self.cluster.addr(index)
     }
 
@@ -91,13 +91,13 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn replace(&mut self, former: Index) -> Result<Index, Violation> {
         let zone = self.cluster.zone(former).to_owned();
-        let index = self.place(Spawn::new().zone(zone).join(Join::First(3)));
+        let index = self.add_host(Spawn::new().zone(zone).join(Join::First(3)));
         if self.cluster.status(former) == Status::Crashed {
             self.swap_address(index, former);
             self.applied.replacements += 1;
         }
 
-        self.mark(11, index);
+        self.hash_operation(11, index);
         self.start(index, Vec::new(), Memory::Amnesia)?;
         self.observe(&Happening::Started { node: index })?;
         self.join_after_start(index)?;
@@ -109,14 +109,14 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn save(&mut self, index: Index) -> Result<(), Violation> {
-        let place = &mut self.cluster.places[index.get()];
-        let Some(process) = place.process.as_ref().and_then(P::save) else { return Ok(()) };
-        let writes = self.engine.writes.of(index, place.host.boots);
+        let entry = &mut self.cluster.entries[index.get()];
+        let Some(process) = entry.process.as_ref().and_then(P::save) else { return Ok(()) };
+        let writes = self.engine.writes.of(index, entry.host.boots);
         let writes = writes.map(|write| (write.slot, write.serial, write.bytes.clone())).collect();
-        place.host.saved =
-            Some(Saved { process, boots: place.host.boots, disk: place.host.disk.clone(), writes });
+        entry.host.saved =
+            Some(Snapshot { process, boots: entry.host.boots, disk: entry.host.disk.clone(), writes });
 
-        self.mark(12, index);
+        self.hash_operation(12, index);
         self.observe(&Happening::Saved { node: index })
     }
 
@@ -128,50 +128,50 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn copy(&mut self, original: Index) -> Result<Index, Violation> {
-        let host = &self.cluster.places[original.get()].host;
+        let host = &self.cluster.entries[original.get()].host;
         let Some(saved) = host.saved.clone() else { return self.clone_process(original) };
 
         let id = host.id;
         let name = host.name.clone();
         let zone = host.zone.clone();
         let clock = host.clock;
-        let copy = self.place(Spawn::new().id(id).name(name).zone(zone).join(Join::First(3)));
-        self.cluster.places[copy.get()].host.clock = clock;
+        let copy = self.add_host(Spawn::new().id(id).name(name).zone(zone).join(Join::First(3)));
+        self.cluster.entries[copy.get()].host.clock = clock;
 
         self.applied.copies += 1;
-        self.cluster.has_twins = true;
-        self.mark(13, copy);
+        self.cluster.has_duplicates = true;
+        self.hash_operation(13, copy);
 
         self.restore(copy, &saved);
         self.observe(&Happening::Cloned { node: copy, id })?;
         self.reschedule(copy, self.cluster.now);
         self.read_key_file(copy)?;
-        self.tell_address(copy)?;
+        self.notify_address(copy)?;
         Ok(copy)
     }
 
     /// Restores a crashed process from its latest snapshot. Does nothing if there is no snapshot.
     pub(super) fn resume_snapshot(&mut self, index: Index) -> Result<(), Violation> {
-        let Some(saved) = self.cluster.places[index.get()].host.saved.clone() else { return Ok(()) };
+        let Some(saved) = self.cluster.entries[index.get()].host.saved.clone() else { return Ok(()) };
         self.applied.snapshots += 1;
-        self.mark(14, index);
+        self.hash_operation(14, index);
 
         self.restore(index, &saved);
         self.observe(&Happening::Restarted { node: index, memory: Memory::Snapshot })?;
         self.reschedule(index, self.cluster.now);
         self.read_key_file(index)?;
-        self.tell_address(index)
+        self.notify_address(index)
     }
 
     /// Installs a saved process. Its pending writes start again.
-    fn restore(&mut self, index: Index, saved: &Saved) {
+    fn restore(&mut self, index: Index, saved: &Snapshot) {
         let now = self.cluster.now;
         let mut process = P::resume(&saved.process).expect("a process resumes from what it saved");
         self.unlock(&mut process);
 
-        let place = &mut self.cluster.places[index.get()];
-        place.process = Some(process);
-        let host = &mut place.host;
+        let entry = &mut self.cluster.entries[index.get()];
+        entry.process = Some(process);
+        let host = &mut entry.host;
         host.disk = saved.disk.clone();
         host.status = Status::Running;
         host.started = now;
@@ -186,7 +186,7 @@ impl<P: Process> Sim<P> {
     /// Submits writes on behalf of the current boot of a process.
     pub(super) fn write_all(&mut self, node: Index, writes: Vec<(bruit_core::Slot, u64, Vec<u8>)>) {
         for (slot, serial, bytes) in writes {
-            let host = &mut self.cluster.places[node.get()].host;
+            let host = &mut self.cluster.entries[node.get()].host;
             let write = Write { node, boot: host.boots, slot, serial, bytes };
             self.engine.submit_write(self.cluster.now, host, write);
         }

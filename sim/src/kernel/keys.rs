@@ -44,7 +44,7 @@ impl Keys {
     pub(super) fn init(&mut self, seed: u64) {
         if self.all.is_none() {
             for _ in 0..INITIAL_KEYS {
-            self.generate(seed);
+                self.generate(seed);
             }
         }
     }
@@ -53,7 +53,8 @@ impl Keys {
     pub(super) fn generate(&mut self, seed: u64) -> Key {
         // Rotated keys use higher stream numbers, because the plan generator uses stream 100.
         let number = self.secrets.len() as u64;
-        let secret = Random::of(seed, Purpose::Keys, number + if number < INITIAL_KEYS { 0 } else { 1_000 }).seed();
+        let secret =
+            Random::of(seed, Purpose::Keys, number + if number < INITIAL_KEYS { 0 } else { 1_000 }).seed();
         let key = Key::new(secret).expect("a random secret has a valid key id");
 
         self.secrets.push(secret);
@@ -65,10 +66,12 @@ impl Keys {
 
     /// Formats a key file that contains the keys with these numbers.
     pub(super) fn format_file(&self, numbers: &[u8], unsealed: bool) -> String {
-        let key = |number: &u8| Key::new(self.secrets[usize::from(*number)]).expect("a random secret has a valid key id");
+        let key = |number: &u8| {
+            Key::new(self.secrets[usize::from(*number)]).expect("a random secret has a valid key id")
+        };
         let mut lines: Vec<String> = numbers.iter().map(|number| key(number).reveal()).collect();
         if unsealed {
-        lines.push("unsealed".to_owned());
+            lines.push("unsealed".to_owned());
         }
         lines.join("\n")
     }

@@ -25,7 +25,7 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn spawn(&mut self, spawn: Spawn) -> Result<Index, Violation> {
-        let index = self.place(spawn);
+        let index = self.add_host(spawn);
         self.applied.late_starts += u64::from(self.cluster.now > Time::ZERO);
         self.start(index, Vec::new(), Memory::Amnesia)?;
         self.cluster.changes += 1;
@@ -42,16 +42,18 @@ impl<P: Process> Sim<P> {
         (0..count).try_for_each(|_| self.spawn(Spawn::new()).map(drop))
     }
 
-    pub(super) fn place(&mut self, spawn: Spawn) -> Index {
-        let index = Index::new(self.cluster.places.len());
+    /// Adds the host of a new process, without starting the process.
+    pub(super) fn add_host(&mut self, spawn: Spawn) -> Index {
+        let index = Index::new(self.cluster.entries.len());
         let id = spawn.id.unwrap_or(NodeId(u64::from(index.0) + 1));
         self.cluster.network.add_node(&spawn.zone);
         let mut clock = Clock::TRUE;
         clock.set_rate(self.cluster.now, spawn.clock_ppm);
+
         let host = Host {
             status: Status::Crashed,
             scheduled: Time::MAX,
-            wanted: Time::MAX,
+            requested_wake: Time::MAX,
             next_wake: Time::MAX,
             clock,
             late_max: Duration::ZERO,
@@ -78,7 +80,8 @@ impl<P: Process> Sim<P> {
             files: Files::default(),
             random: None,
         };
-        self.cluster.places.push(ProcessEntry { process: None, host });
+
+        self.cluster.entries.push(ProcessEntry { process: None, host });
         index
     }
 
@@ -91,29 +94,33 @@ impl<P: Process> Sim<P> {
     ) -> Result<(), Violation> {
         let boot = self.boot(index, restored, memory);
         let process = (self.factory)(boot);
-        let place = &mut self.cluster.places[index.get()];
-        place.host.clock.begin(self.cluster.now);
-        place.process = Some(process);
-        place.host.status = Status::Running;
-        place.host.started = self.cluster.now;
-        place.host.shutdown = None;
-        place.host.unschedule();
-        self.begin_with_keys(index);
+
+        let entry = &mut self.cluster.entries[index.get()];
+        entry.host.clock.reset(self.cluster.now);
+        entry.process = Some(process);
+        entry.host.status = Status::Running;
+        entry.host.started = self.cluster.now;
+        entry.host.shutdown = None;
+        entry.host.unschedule();
+
+        self.load_initial_keys(index);
         self.input(index, 4, Input::Start)
     }
 
-    /// The boot information that a driver would provide: an epoch that rises with each boot, and fresh randomness.
+    /// Builds the boot information that a driver would provide, including the epoch and fresh randomness.
     fn boot(&mut self, index: Index, restored: Vec<(Slot, Vec<u8>)>, memory: Memory) -> Boot {
-        let addr = self.named_addr(index);
-        let host = &mut self.cluster.places[index.get()].host;
+        let addr = self.configured_addr(index);
+        let host = &mut self.cluster.entries[index.get()].host;
         host.boots += 1;
         let number = u64::from(index.0) << 32 | u64::from(host.boots);
+
         let epoch = match (memory, self.epochs) {
             (Memory::AmnesiaClockBack, Epochs::Clock) => 1,
             (Memory::AmnesiaClockBack, Epochs::Boots) => Epochs::of_boot(1),
             (_, Epochs::Boots) => Epochs::of_boot(host.boots.into()),
             (_, Epochs::Clock) => host.wall.nanos(self.cluster.now, host.boots),
         };
+
         let mut boot = Boot {
             id: host.id,
             name: host.name.clone(),
@@ -125,15 +132,17 @@ impl<P: Process> Sim<P> {
             seed: Random::of(self.seed, Purpose::Boot, number).seed(),
             restored: Vec::new(),
         };
-        boot.restore(|slot| restored.iter().find(|(of, _)| *of == slot).map(|(_, bytes)| bytes.clone()));
+        boot.restore(|slot| {
+            restored.iter().find(|(stored, _)| *stored == slot).map(|(_, bytes)| bytes.clone())
+        });
         boot
     }
 
     pub(super) fn join_after_start(&mut self, index: Index) -> Result<(), Violation> {
-        let roads = self.cluster.network.roads();
-        let learns = roads.is_some_and(|roads| roads.learns(index));
-        let service = roads.and_then(|roads| roads.service_of(index));
-        let seeds = match (&self.cluster.places[index.get()].host.join, service) {
+        let topology = self.cluster.network.topology();
+        let learns = topology.is_some_and(|topology| topology.learns(index));
+        let service = topology.and_then(|topology| topology.service_of(index));
+        let seeds = match (&self.cluster.entries[index.get()].host.join, service) {
             (Join::Never, _) => return Ok(()),
             (Join::Later, None) => {
                 self.command(index, Command::Discovery(Discovery::Started))?;
@@ -147,6 +156,7 @@ impl<P: Process> Sim<P> {
                 first.map(|first| self.cluster.addr_for(index, first)).collect()
             }
         };
+
         let is_idle = self.cluster.node(index).is_some_and(|node| node.phase() == Phase::Idle);
         if is_idle && self.voters > 0 {
             self.name_voters(index)?;
@@ -155,6 +165,7 @@ impl<P: Process> Sim<P> {
         if is_idle && may_vote && self.is_new_cluster && self.cluster.now == Time::ZERO {
             self.command(index, Command::NewCluster)?;
         }
+
         self.command(index, Command::Join { seeds })?;
         self.set_shard_weight(index, 1)
     }
@@ -164,13 +175,15 @@ impl<P: Process> Sim<P> {
         self.command(index, Command::NameVoters(Voters::with_ids(voters)))
     }
 
-    /// Gives a process the address of a peer. For a process that waits for a lookup, this is the late result.
+    /// Gives a process the address of a peer. A process that waits for discovery receives it as a late DNS
+    /// result.
     pub(super) fn add_peer(&mut self, index: Index, peer: Index) -> Result<(), Violation> {
         let addr = self.cluster.addr_for(index, peer);
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
         if host.join != Join::Later {
             return self.command(index, Command::AddPeer(addr));
         }
+
         host.resolved.push(addr);
         let found = Discovery::Found(host.resolved.clone());
         self.command(index, Command::Discovery(found))?;
@@ -185,11 +198,14 @@ impl<P: Process> Sim<P> {
         if self.cluster.status(index) != Status::Running || !self.sends_commands {
             return Ok(());
         }
+
         self.observe(&Happening::Command { node: index, command: &command })?;
-        let counted = self.counted(index, &command);
+        let counter = self.counter_for(index, &command);
         self.engine.accepted = false;
         self.input(index, digest::command(&command), Input::Command(command))?;
-        if let Some(counter) = counted.filter(|_| self.engine.accepted) {
+        if let Some(counter) = counter
+            && self.engine.accepted
+        {
             *counter(&mut self.applied) += 1;
         }
         Ok(())
@@ -200,10 +216,11 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn crash(&mut self, index: Index) -> Result<(), Violation> {
-        let ProcessEntry { process, host } = &mut self.cluster.places[index.get()];
+        let ProcessEntry { process, host } = &mut self.cluster.entries[index.get()];
         if host.status == Status::Crashed {
             return Ok(());
         }
+
         let process = process.take();
         if let Some(crashed) = &mut self.crashed {
             crashed.extend(process);
@@ -218,10 +235,11 @@ impl<P: Process> Sim<P> {
         host.confirmed.clear();
         host.files.confirmed.clear();
         let waiting = host.inbox.drain();
+
         self.applied.crashes += 1;
-        self.mark(1, index);
+        self.hash_operation(1, index);
         for id in waiting {
-            self.lose(id, Some(index), DropReason::Crashed)?;
+            self.drop_datagram(id, Some(index), DropReason::Crashed)?;
         }
         self.observe(&Happening::Crashed { node: index })
     }
@@ -232,10 +250,11 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn restart(&mut self, index: Index, memory: Memory) -> Result<(), Violation> {
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
         if host.status != Status::Crashed {
             return Ok(());
         }
+
         let mut restored = match memory {
             Memory::Disk => host.disk.latest(),
             Memory::StaleDisk => host.disk.stale(),
@@ -244,8 +263,9 @@ impl<P: Process> Sim<P> {
             Memory::Snapshot => return self.resume_snapshot(index),
             Memory::ForeignDisk => foreign::disk(host.id, host.entropy.seed()),
         };
-        // An operator who restores a backup must leave this slot out.
+        // An operator who restores a backup must omit the lock slot.
         restored.retain(|(slot, _)| *slot != Slot::Locks || memory == Memory::Disk);
+
         match memory {
             Memory::Disk => self.applied.restarts_with_disk += 1,
             Memory::StaleDisk => self.applied.restarts_with_stale_disk += 1,
@@ -263,12 +283,14 @@ impl<P: Process> Sim<P> {
             }
             Memory::Snapshot => unreachable!("a snapshot is not started again"),
         }
+
         match memory {
             Memory::Disk | Memory::SavedDisk | Memory::Snapshot => {}
-            Memory::StaleDisk => host.files.go_back(),
+            Memory::StaleDisk => host.files.roll_back(),
             Memory::Amnesia | Memory::AmnesiaClockBack | Memory::ForeignDisk => host.files.wipe(),
         }
-        self.mark(2, index);
+
+        self.hash_operation(2, index);
         self.start(index, restored, memory)?;
         self.observe(&Happening::Restarted { node: index, memory })?;
         self.join_after_start(index)
@@ -279,14 +301,15 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn pause(&mut self, index: Index) -> Result<(), Violation> {
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
         if host.status != Status::Running {
             return Ok(());
         }
+
         host.status = Status::Paused;
         host.unschedule();
         self.applied.pauses += 1;
-        self.mark(3, index);
+        self.hash_operation(3, index);
         self.observe(&Happening::Paused { node: index })
     }
 
@@ -295,19 +318,23 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn resume(&mut self, index: Index, release: Release) -> Result<(), Violation> {
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
         if host.status != Status::Paused {
             return Ok(());
         }
+
         host.status = Status::Running;
-        let (waiting, confirmed) = (host.inbox.drain(), core::mem::take(&mut host.confirmed));
+        let waiting = host.inbox.drain();
+        let confirmed = core::mem::take(&mut host.confirmed);
         let files = core::mem::take(&mut host.files.confirmed);
-        self.mark(4, index);
+        self.hash_operation(4, index);
         self.observe(&Happening::Resumed { node: index })?;
+
         for (slot, serial) in confirmed {
             self.input(index, serial, Input::Stored { slot, serial })?;
         }
-        files.into_iter().try_for_each(|file| self.tell_written(index, &file))?;
+        files.into_iter().try_for_each(|file| self.notify_written(index, &file))?;
+
         let timers_at = match release {
             Release::TimersFirst => 0,
             Release::InboxFirst => waiting.len(),
@@ -320,15 +347,17 @@ impl<P: Process> Sim<P> {
         for id in &waiting[timers_at..] {
             self.deliver(*id, index)?;
         }
+
         self.read_key_file(index)?;
-        self.tell_address(index)
+        self.notify_address(index)
     }
 
     /// Gives the node its new address if its process moved while it was paused.
-    pub(super) fn tell_address(&mut self, index: Index) -> Result<(), Violation> {
+    pub(super) fn notify_address(&mut self, index: Index) -> Result<(), Violation> {
         let addr = self.cluster.addr(index);
-        let is_untold = self.cluster.network.roads().is_some_and(|roads| roads.is_untold(index));
-        let known = is_untold || self.cluster.node(index).is_none_or(|node| node.addr() == addr);
+        let is_address_unknown =
+            self.cluster.network.topology().is_some_and(|topology| topology.is_address_unknown(index));
+        let known = is_address_unknown || self.cluster.node(index).is_none_or(|node| node.addr() == addr);
         if known { Ok(()) } else { self.command(index, Command::SetAddr(addr)) }
     }
 
@@ -338,11 +367,12 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn move_to_new_address(&mut self, index: Index) -> Result<(), Violation> {
         let address = self.cluster.addresses.assign(index);
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
         self.cluster.addresses.release(host.address);
         host.address = address;
+
         self.applied.moves += 1;
-        self.mark(5, index);
+        self.hash_operation(5, index);
         let addr = self.cluster.addr(index);
         self.observe(&Happening::Moved { node: index, addr })?;
         self.command(index, Command::SetAddr(addr))
@@ -354,24 +384,24 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn set_clock_rate(&mut self, index: Index, ppm: i32) -> Result<(), Violation> {
         let now = self.cluster.now;
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
         host.clock.set_rate(now, ppm);
         host.unschedule();
         self.applied.clock_changes += 1;
-        self.mark(6, index);
+        self.hash_operation(6, index);
         self.reschedule(index, now);
         Ok(())
     }
 
     /// Delays each tick of a process by a random time of up to `by`.
     pub fn set_late_ticks(&mut self, index: Index, by: Duration) {
-        self.cluster.places[index.get()].host.late_max = by;
+        self.cluster.entries[index.get()].host.late_max = by;
     }
 
     /// Sets the capacity in bytes of the inbox that buffers datagrams while a process is paused or busy. The
     /// default is 212,992.
     pub fn set_inbox(&mut self, index: Index, bytes: usize) {
-        self.cluster.places[index.get()].host.inbox.set_capacity(bytes);
+        self.cluster.entries[index.get()].host.inbox.set_capacity(bytes);
     }
 
     /// Replaces the network settings.
@@ -383,7 +413,7 @@ impl<P: Process> Sim<P> {
         self.applied.round_trip_rises += u64::from(rises);
 
         self.cluster.network.configure(config);
-        self.mark(7, Index(0));
+        self.hash_operation(7, Index(0));
         self.observe(&Happening::NetworkChanged)
     }
 
@@ -416,14 +446,15 @@ impl<P: Process> Sim<P> {
         gray: Option<Gray>,
     ) -> Result<CutId, Violation> {
         let network = &mut self.cluster.network;
-        let id = network.cut(self.cluster.now, cut, in_flight);
+        let id = network.partition(self.cluster.now, cut, in_flight);
         if let Some(flap) = flap {
             network.flap(id, flap);
         }
         if let Some(gray) = gray {
             network.gray(id, gray);
         }
-        self.mark(8, Index(id.0));
+
+        self.hash_operation(8, Index(id.0));
         self.observe(&Happening::CutMade { id, cut })?;
         Ok(id)
     }
@@ -449,14 +480,15 @@ impl<P: Process> Sim<P> {
         if !self.cluster.network.heal(id) {
             return Ok(());
         }
-        self.mark(9, Index(id.0));
+
+        self.hash_operation(9, Index(id.0));
         let now = self.cluster.now;
         let (released, held) = core::mem::take(&mut self.held).into_iter().partition(|(cut, _)| *cut == id);
         self.held = held;
         let released: Vec<(CutId, DatagramId)> = released;
         for (_, id) in released {
             let from = self.cluster.datagrams.get(id).from;
-            let host = &mut self.cluster.places[from.get()].host;
+            let host = &mut self.cluster.entries[from.get()].host;
             self.engine.push(now, from, host, Due::Deliver(id));
         }
         self.observe(&Happening::Healed { id })
@@ -467,11 +499,12 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn heal_all(&mut self) -> Result<(), Violation> {
-        self.cluster.network.cut_ids().into_iter().try_for_each(|id| self.heal(id))
+        self.cluster.network.partition_ids().into_iter().try_for_each(|id| self.heal(id))
     }
 
-    /// Adds an operation to the trace hash. The numbers must never change, because every trace depends on them.
-    pub(super) fn mark(&mut self, operation: u64, subject: Index) {
+    /// Adds an operation to the trace hash. The numbers must never change, because every trace depends on
+    /// them.
+    pub(super) fn hash_operation(&mut self, operation: u64, subject: Index) {
         self.cluster.changes += 1;
         self.engine.hash.add(self.cluster.now.as_nanos());
         self.engine.hash.add(mix(operation, subject.0.into()));

@@ -714,6 +714,7 @@ mod tests {
     fn alias_parses_and_serializes_as_released_name() {
         let parse = |text: &str| serde_json::from_str::<Op>(text).expect("the operation is valid");
         let partition = r#"{"op": "cut", "cut": {"isolate": {"nodes": "n1"}}}"#;
+
         for (released, alias, text) in [
             ("cut", "partition", partition),
             ("cut", "partition", r#"{"op": "heal", "cut": 1}"#),

@@ -29,15 +29,15 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn set_wall_clock(&mut self, index: Index, clock: WallClock) -> Result<(), Violation> {
-        self.cluster.places[index.get()].host.wall = clock;
+        self.cluster.entries[index.get()].host.wall = clock;
         self.applied.wall_clock_changes += 1;
-        self.mark(15, index);
+        self.hash_operation(15, index);
         self.observe(&Happening::ClockSet { node: index, clock })?;
 
         if self.epochs == Epochs::Boots {
             return Ok(());
         }
-        let nanos = clock.nanos(self.cluster.now, self.cluster.places[index.get()].host.boots);
+        let nanos = clock.nanos(self.cluster.now, self.cluster.entries[index.get()].host.boots);
         self.command(index, Command::SetWallClock { nanos })
     }
 
@@ -47,8 +47,8 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn set_disk_fails(&mut self, index: Index, fails: bool) -> Result<(), Violation> {
-        let retries = self.cluster.places[index.get()].host.disk.set_fails(fails);
-        self.mark(16, index);
+        let retries = self.cluster.entries[index.get()].host.disk.set_fails(fails);
+        self.hash_operation(16, index);
         self.write_all(index, retries);
         self.observe(&Happening::DiskChanged { node: index, fails })
     }
@@ -62,22 +62,22 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn set_disk_delay_of(&mut self, index: Index, delay: Duration) -> Result<(), Violation> {
-        self.cluster.places[index.get()].host.writer.delay = delay;
-        self.mark(40, index);
+        self.cluster.entries[index.get()].host.writer.delay = delay;
+        self.hash_operation(40, index);
         self.observe(&Happening::DiskDelayed { node: index, delay })
     }
 
     /// Sets how the simulated operator of a member responds when the node asks whether to admit another
     /// member, and how long each response takes. By default, the operator never responds.
     pub fn set_answers(&mut self, index: Index, answers: Answers, after: Duration) {
-        self.cluster.places[index.get()].host.answers = Some((answers, after));
+        self.cluster.entries[index.get()].host.answers = Some((answers, after));
     }
 
     /// Schedules the operator's responses to the admission requests of the current input.
-    pub(super) fn answer_questions(&mut self, index: Index) {
-        for id in core::mem::take(&mut self.engine.asked) {
+    pub(super) fn schedule_admissions(&mut self, index: Index) {
+        for id in core::mem::take(&mut self.engine.admission_requests) {
             self.applied.admissions_asked += 1;
-            let Some((answers, after)) = self.cluster.places[index.get()].host.answers else { continue };
+            let Some((answers, after)) = self.cluster.entries[index.get()].host.answers else { continue };
 
             let admission = match answers {
                 Answers::Silence => None,
@@ -98,9 +98,10 @@ impl<P: Process> Sim<P> {
 
     /// Returns the counter for a command, or `None` if the command is not counted.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other commands are not counted")]
-    pub(super) fn counted(&self, index: Index, command: &Command) -> Option<Counter> {
+    pub(super) fn counter_for(&self, index: Index, command: &Command) -> Option<Counter> {
         let node = self.cluster.node(index)?;
         let knows = |id: NodeId| node.member(id).is_some();
+
         match command {
             Command::Join { .. } if node.phase() == Phase::Left => Some(|applied| &mut applied.rejoins),
             Command::Leave { .. } | Command::LeavePermanently { .. } => Some(|applied| &mut applied.leaves),

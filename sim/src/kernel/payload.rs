@@ -3,16 +3,16 @@
 
 use bruit_core::NodeId;
 
-use crate::base::{mix, of_bytes};
+use crate::base::{hash_bytes, mix};
 
 /// The length of a payload's header: origin, serial number, and a checksum of all other bytes.
-pub(crate) const STAMP_BYTES: usize = 24;
+pub(crate) const HEADER_BYTES: usize = 24;
 
 /// Generates a payload of `len` bytes (at least 24): a header, followed by filler bytes derived from the
 /// header. Different serial numbers produce different payloads.
 #[must_use]
 pub fn payload(origin: NodeId, serial: u64, len: usize) -> Vec<u8> {
-    let len = len.max(STAMP_BYTES);
+    let len = len.max(HEADER_BYTES);
     let mut bytes = Vec::with_capacity(len + 8);
     bytes.extend(origin.0.to_le_bytes());
     bytes.extend(serial.to_le_bytes());
@@ -26,13 +26,13 @@ pub fn payload(origin: NodeId, serial: u64, len: usize) -> Vec<u8> {
     bytes.truncate(len);
 
     let digest = digest(&bytes);
-    bytes[16..STAMP_BYTES].copy_from_slice(&digest.to_le_bytes());
+    bytes[16..HEADER_BYTES].copy_from_slice(&digest.to_le_bytes());
     bytes
 }
 
 /// Returns the origin and serial number from a payload's header, or `None` if the checksum is wrong.
 #[must_use]
-pub(crate) fn stamp(payload: &[u8]) -> Option<(NodeId, u64)> {
+pub(crate) fn read_header(payload: &[u8]) -> Option<(NodeId, u64)> {
     let word = |at: usize| Some(u64::from_le_bytes(payload.get(at..at + 8)?.try_into().ok()?));
     let origin = NodeId(word(0)?);
     let serial = word(8)?;
@@ -40,7 +40,7 @@ pub(crate) fn stamp(payload: &[u8]) -> Option<(NodeId, u64)> {
 }
 
 fn digest(payload: &[u8]) -> u64 {
-    mix(of_bytes(&payload[..16]), of_bytes(&payload[STAMP_BYTES..]))
+    mix(hash_bytes(&payload[..16]), hash_bytes(&payload[HEADER_BYTES..]))
 }
 
 #[cfg(test)]
@@ -51,14 +51,14 @@ mod tests {
     fn header_checksum_detects_modified_payload() {
         for len in [0, 24, 25, 1_000, 65_000] {
             let bytes = payload(NodeId(7), 3, len);
-            assert_eq!(bytes.len(), len.max(STAMP_BYTES));
-            assert_eq!(stamp(&bytes), Some((NodeId(7), 3)));
+            assert_eq!(bytes.len(), len.max(HEADER_BYTES));
+            assert_eq!(read_header(&bytes), Some((NodeId(7), 3)));
 
             let mut other = bytes.clone();
             other[len / 2] ^= 1;
-            assert_eq!(stamp(&other), None, "{len}");
+            assert_eq!(read_header(&other), None, "{len}");
         }
-        assert_eq!(stamp(b"short"), None);
+        assert_eq!(read_header(b"short"), None);
         assert_ne!(payload(NodeId(7), 3, 100), payload(NodeId(7), 4, 100));
     }
 }

@@ -37,7 +37,7 @@ impl<P: Process> Sim<P> {
     /// Schedules the responses to the queries that the current input delivered.
     pub(super) fn respond(&mut self, index: Index) {
         let id = self.cluster.id(index);
-        for query in core::mem::take(&mut self.engine.queried) {
+        for query in core::mem::take(&mut self.engine.delivered_queries) {
             let Some(after) = responds_after(id, query) else { continue };
             let command = Command::Respond { query, response: reply(id, query) };
             self.schedule(self.cluster.now + after, Op::Command { node: index, command });

@@ -34,8 +34,11 @@ impl Recorder {
 
     pub(super) fn sample(&mut self, datagram: &Datagram) {
         self.count += 1;
-        let position =
-            if self.samples.len() < SAMPLES_MAX { self.samples.len() as u64 } else { self.random.below(self.count) };
+        let position = if self.samples.len() < SAMPLES_MAX {
+            self.samples.len() as u64
+        } else {
+            self.random.below(self.count)
+        };
         let Ok(position) = usize::try_from(position) else { return };
         if position >= SAMPLES_MAX {
             return;

@@ -1,4 +1,4 @@
-//! Thin links and slow processes: how their limits are set, and how datagrams and ticks wait for them.
+//! Bandwidth and CPU limits, and how they delay datagrams and ticks.
 
 use core::time::Duration;
 
@@ -31,7 +31,7 @@ impl<P: Process> Sim<P> {
             queue.queue_bytes = queue_bytes;
         }
 
-        self.mark(41, index);
+        self.hash_operation(41, index);
         self.report_limits(index)
     }
 
@@ -44,11 +44,11 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn set_event_cost(&mut self, index: Index, cost: Duration) -> Result<(), Violation> {
         self.engine.resources.get_or_insert(index).event_cost = cost;
-        self.mark(42, index);
+        self.hash_operation(42, index);
         self.report_limits(index)
     }
 
-    /// Tells the checks whether a process is limited. A lifted limit counts until its queues are empty.
+    /// Reports to the checks whether a process is limited. A lifted limit counts until its queues are empty.
     pub(super) fn report_limits(&mut self, node: Index) -> Result<(), Violation> {
         let machine = self.engine.resources.get_or_insert(node);
         let is_limited = machine.has_limit();
@@ -74,7 +74,7 @@ impl<P: Process> Sim<P> {
         let Some(machine) = self.engine.resources.get(to) else { return self.arrive(id) };
 
         match machine.ingress.admit(now, datagram.bytes.len()) {
-            None => self.lose(id, Some(to), DropReason::Loss),
+            None => self.drop_datagram(id, Some(to), DropReason::Loss),
             Some(passed) if passed == now => self.arrive(id),
             Some(passed) => {
                 self.schedule_for(to, passed, Due::Dequeued(id));
@@ -91,8 +91,8 @@ impl<P: Process> Sim<P> {
         }
 
         let len = self.cluster.datagrams.get(id).bytes.len();
-        if !self.cluster.places[to.get()].host.inbox.push(id, len) {
-            return self.lose(id, Some(to), DropReason::InboxFull);
+        if !self.cluster.entries[to.get()].host.inbox.push(id, len) {
+            return self.drop_datagram(id, Some(to), DropReason::InboxFull);
         }
 
         self.applied.delayed_reads += 1;
@@ -108,7 +108,7 @@ impl<P: Process> Sim<P> {
         }
 
         if self.busy_until(node).is_none() {
-            let inbox = &mut self.cluster.places[node.get()].host.inbox;
+            let inbox = &mut self.cluster.entries[node.get()].host.inbox;
             let Some(id) = inbox.pop(&self.cluster.datagrams) else { return Ok(()) };
             self.deliver(id, node)?;
         }
@@ -132,6 +132,6 @@ impl<P: Process> Sim<P> {
     }
 
     pub(super) fn schedule_for(&mut self, node: Index, at: Time, due: Due) {
-        self.engine.push(at, node, &mut self.cluster.places[node.get()].host, due);
+        self.engine.push(at, node, &mut self.cluster.entries[node.get()].host, due);
     }
 }

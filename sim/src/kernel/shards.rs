@@ -39,7 +39,7 @@ impl<P: Process> Sim<P> {
                 ShardChange::Gained { .. } | _ => continue,
             };
 
-            let thousandths = u32::try_from(mix(self.seed, token) % 1_000).expect("it is below 1,000");
+            let thousandths = u32::try_from(mix(self.seed, token) % 1_000).expect("the value is below 1,000");
             let command = Command::ReleaseShard { set, shard, token };
             self.schedule(self.cluster.now + delay_max / 1_000 * thousandths, Op::Command { node, command });
         }

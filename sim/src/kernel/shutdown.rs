@@ -16,7 +16,7 @@ const POLL: Duration = Duration::from_millis(500);
 const DOWN_MIN: u64 = 100;
 const DOWN_MAX: u64 = 3_000;
 
-/// The longest wait for the last restarts. It exceeds the grace period and the faults of the leader.
+/// The maximum wait for the last restarts. It exceeds the grace period and the duration of leader faults.
 const RESTARTS_WITHIN: Duration = Duration::from_secs(40);
 
 impl<P: Process> Sim<P> {
@@ -32,25 +32,29 @@ impl<P: Process> Sim<P> {
         }
 
         let deadline = self.cluster.now + within;
-        self.cluster.places[node.get()].host.shutdown = Some(Shutdown::Requested { deadline });
+        self.cluster.entries[node.get()].host.shutdown = Some(Shutdown::Requested { deadline });
         self.schedule_for(node, deadline, Due::Exit(node));
 
         self.observe(&Happening::Signalled { node })?;
-        self.with(node, 6, P::on_shutdown_signal);
+        self.with_process(node, 6, P::on_shutdown_signal);
         self.after_input(node)
     }
 
     pub(super) fn exit_if_due(&mut self, node: Index) -> Result<(), Violation> {
-        let host = &self.cluster.places[node.get()].host;
-        let was_killed = match host.shutdown.filter(|_| host.status != Status::Crashed) {
+        let host = &self.cluster.entries[node.get()].host;
+        if host.status == Status::Crashed {
+            return Ok(());
+        }
+
+        let was_killed = match host.shutdown {
             Some(Shutdown::Exited) => false,
             Some(Shutdown::Requested { deadline }) if deadline <= self.cluster.now => true,
             // The entry belongs to a boot that has already ended.
             Some(Shutdown::Requested { .. }) | None => return Ok(()),
         };
 
-        let draw = mix(self.seed, mix(node.0.into(), host.boots.into()));
-        let down = Duration::from_millis(DOWN_MIN + draw % (DOWN_MAX - DOWN_MIN));
+        let hash = mix(self.seed, mix(node.0.into(), host.boots.into()));
+        let down = Duration::from_millis(DOWN_MIN + hash % (DOWN_MAX - DOWN_MIN));
         self.schedule(self.cluster.now + down, Op::Restart { node, memory: Memory::Disk });
 
         self.observe(&Happening::Exited { node, was_killed })?;
@@ -69,6 +73,6 @@ impl<P: Process> Sim<P> {
 
 impl<P> Cluster<P> {
     fn has_shutdown(&self) -> bool {
-        self.places.iter().any(|entry| entry.host.shutdown.is_some())
+        self.entries.iter().any(|entry| entry.host.shutdown.is_some())
     }
 }

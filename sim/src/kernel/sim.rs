@@ -1,4 +1,4 @@
-//! The simulation itself, and how it is run.
+//! The [`Sim`] type and its run loop.
 
 use core::fmt;
 use core::time::Duration;
@@ -27,7 +27,8 @@ use crate::process::{Epochs, Io, Process};
 /// use bruit_sim::Sim;
 ///
 /// let config = Config::lan("docs");
-/// let mut sim = Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a preset is valid"));
+/// let mut sim =
+///     Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a preset is valid"));
 /// sim.spawn_many(5)?;
 /// sim.run_for(Duration::from_secs(10))?;
 /// # Ok::<(), bruit_sim::Violation>(())
@@ -40,26 +41,27 @@ pub struct Sim<P> {
     pub(super) factory: Factory<P>,
     /// Applies the operations of a plan.
     pub(crate) applier: Applier<P>,
-    /// The scheduled operations by number; `None` once carried out.
+    /// The scheduled operations, by number. An entry is `None` once it has been applied.
     pub(super) plan: Vec<Option<Op>>,
-    /// Datagrams that wait behind a cut until it heals.
+    /// The datagrams that a partition holds back until it heals.
     pub(super) held: Vec<(CutId, DatagramId)>,
     pub(super) late: Streams,
     pub(super) release: Streams,
     pub(super) answers: Streams,
     pub(super) epochs: Epochs,
-    /// How many of the first processes each process is given as named voters when it starts.
+    /// The number of named voters, which are the first processes of the run.
     pub(crate) voters: u32,
-    /// Whether the processes that start at time 0 are told that the cluster is new. With named voters, only these are.
+    /// Whether the processes that start at time zero receive `Command::NewCluster`. With named voters, only
+    /// the voters do.
     pub(crate) is_new_cluster: bool,
     /// The shard sets that each process opens when it starts.
     pub(super) shard_sets: Vec<bruit_core::shards::ShardSet>,
     pub(super) applied: Applied,
-    /// The number of payloads made up so far.
+    /// The number of payloads generated so far.
     pub(super) serial: u64,
     pub(super) keys: Keys,
     pub(super) recorder: Option<Box<Recorder>>,
-    /// False if only the application commands its node.
+    /// False if only the application may send commands to its node.
     pub(crate) sends_commands: bool,
     /// If set, crashed processes stay here, so that their destructors cannot affect the run.
     pub(crate) crashed: Option<Vec<P>>,
@@ -73,7 +75,9 @@ pub(crate) type Applier<P> = fn(&mut Sim<P>, Op) -> Result<(), Violation>;
 
 impl<P> fmt::Debug for Sim<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seed, now, hash) = (self.seed, self.cluster.now, self.engine.hash.value());
+        let seed = self.seed;
+        let now = self.cluster.now;
+        let hash = self.engine.hash.value();
         f.debug_struct("Sim")
             .field("seed", &seed)
             .field("now", &now)
@@ -111,10 +115,10 @@ impl<P: Process + Clone> Clone for Sim<P> {
     }
 }
 
-/// How often [`Sim::run_until`] evaluates its condition if something visible has happened.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
-/// How often [`Sim::run_until`] evaluates its condition at least.
-const LOOK_AT_LEAST_EVERY: Duration = Duration::from_millis(10);
+/// How often [`Sim::run_until`] evaluates its condition while there are observable changes.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+/// The maximum time between two evaluations of the condition in [`Sim::run_until`].
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(10);
 
 impl<P: Process> Sim<P> {
     /// Creates an empty cluster at time zero. `factory` creates the process at each start and restart.
@@ -151,7 +155,7 @@ impl<P: Process> Sim<P> {
 
     /// Adds a check, which observes all later trace events.
     pub fn check(&mut self, check: impl Check<Cluster<P>> + 'static) {
-        self.engine.outputs.on = true;
+        self.engine.outputs.is_enabled = true;
         self.checks.push(Box::new(check));
     }
 
@@ -173,12 +177,12 @@ impl<P: Process> Sim<P> {
         self.cluster.state = Some(state);
     }
 
-    /// Lists the datagrams that are lost at random from now on, for [`losses`](Self::losses).
-    pub(crate) fn list_losses(&mut self) {
-        self.cluster.network.list_losses();
+    /// Starts recording randomly lost datagrams, for [`losses`](Self::losses).
+    pub(crate) fn record_losses(&mut self) {
+        self.cluster.network.record_losses();
     }
 
-    /// The datagrams that were lost at random so far, if they are listed.
+    /// Returns the recorded random losses.
     pub(crate) fn losses(&self) -> Vec<Lost> {
         self.cluster.network.losses()
     }
@@ -236,7 +240,7 @@ impl<P: Process> Sim<P> {
         index: Index,
         f: impl FnOnce(&mut P, Time, &mut Io<'_>) -> R,
     ) -> Result<R, Violation> {
-        let result = self.with(index, 1, f).expect("the process runs");
+        let result = self.with_process(index, 1, f).expect("the process runs");
         self.after_input(index)?;
         Ok(result)
     }
@@ -250,6 +254,7 @@ impl<P: Process> Sim<P> {
         if matches!(op, Op::Replay { .. }) {
             self.record();
         }
+
         self.plan.push(Some(op));
         self.engine.queue.push(
             at.max(self.cluster.now),
@@ -291,6 +296,7 @@ impl<P: Process> Sim<P> {
     ) -> Result<Option<Duration>, Violation> {
         let start = self.cluster.now;
         let end = start + within;
+
         loop {
             if reached(&self.cluster) {
                 return Ok(Some(self.cluster.now.since(start)));
@@ -298,10 +304,11 @@ impl<P: Process> Sim<P> {
             if self.cluster.now >= end {
                 return Ok(None);
             }
-            let (changes, at_latest) =
-                (self.cluster.changes, (self.cluster.now + LOOK_AT_LEAST_EVERY).min(end));
-            while self.cluster.changes == changes && self.cluster.now < at_latest {
-                self.step_until((self.cluster.now + LOOK_EVERY).min(at_latest))?;
+
+            let changes = self.cluster.changes;
+            let next_poll = (self.cluster.now + POLL_INTERVAL_MAX).min(end);
+            while self.cluster.changes == changes && self.cluster.now < next_poll {
+                self.step_until((self.cluster.now + POLL_INTERVAL_MIN).min(next_poll))?;
             }
         }
     }

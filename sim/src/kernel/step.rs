@@ -1,4 +1,4 @@
-//! One step of the queue: ticks, arriving datagrams, writes that become durable; and the handling of one input.
+//! Processes one queued event (a tick, a datagram or a completed write), and passes inputs to processes.
 
 use core::time::Duration;
 
@@ -8,14 +8,14 @@ use super::check::Violation;
 use super::cluster::{Cluster, ProcessEntry};
 use super::happening::Happening;
 use super::sim::Sim;
-use crate::base::{Index, mix, of_bytes};
+use crate::base::{Index, hash_bytes, mix};
 use crate::network::{Arrival, DatagramId, DropReason};
 use crate::process::engine::Output;
 use crate::process::queue::Due;
 use crate::process::{Input, Io, Process, Status};
 
-/// The time after which a write of a file that the disk has refused is tried again.
-const TRY_AGAIN: Duration = Duration::from_millis(100);
+/// The retry interval for a failed file write.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<P: Process> Sim<P> {
     /// Processes the next queued event that is due at or before `until`. Returns false if there is none.
@@ -25,6 +25,7 @@ impl<P: Process> Sim<P> {
     pub fn step(&mut self, until: Time) -> Result<bool, Violation> {
         let Some((time, due)) = self.engine.queue.pop(until) else { return Ok(false) };
         self.advance(time);
+
         match due {
             Due::Wake(index) => self.wake(index)?,
             Due::Deliver(id) => self.enter_link(id)?,
@@ -32,8 +33,8 @@ impl<P: Process> Sim<P> {
             Due::Read(index) => self.read_inbox(index)?,
             Due::Drained(index) => self.report_limits(index)?,
             Due::Exit(index) => self.exit_if_due(index)?,
-            Due::Durable(number) => self.durable(number)?,
-            Due::File(number) => self.file_durable(number)?,
+            Due::Durable(number) => self.complete_write(number)?,
+            Due::File(number) => self.complete_file_write(number)?,
             Due::Op(number) => {
                 let op = self.plan[number as usize].take().expect("an operation is carried out once");
                 (self.applier)(self, op)?;
@@ -50,7 +51,8 @@ impl<P: Process> Sim<P> {
     fn wake(&mut self, index: Index) -> Result<(), Violation> {
         let busy_until = self.busy_until(index);
         let now = self.cluster.now;
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
+        // Ignore a wake-up that was cancelled or replaced.
         if host.scheduled != now {
             return Ok(());
         }
@@ -76,8 +78,9 @@ impl<P: Process> Sim<P> {
     pub(super) fn tick(&mut self, index: Index) -> Result<(), Violation> {
         self.observe(&Happening::Ticked { node: index })?;
         self.input(index, 3, Input::Tick)?;
-        // A deadline that a tick sets for the same moment would never end (rule G3).
-        if self.cluster.places[index.get()].host.next_wake <= self.cluster.now {
+
+        // Requesting another tick at the same instant would loop forever (rule G3).
+        if self.cluster.entries[index.get()].host.next_wake <= self.cluster.now {
             let text = "the process requests another tick immediately after a tick";
             return Err(Violation::new("wake", self.cluster.now, text).at_node(index));
         }
@@ -88,28 +91,32 @@ impl<P: Process> Sim<P> {
         let now = self.cluster.now;
         let datagram = self.cluster.datagrams.get(id);
         let Some(to) = self.cluster.addresses.owner(datagram.target) else {
-            return self.lose(id, None, DropReason::Unreachable);
+            return self.drop_datagram(id, None, DropReason::Unreachable);
         };
-        let (from, sent, len) = (datagram.from, datagram.sent, datagram.bytes.len());
+
+        let from = datagram.from;
+        let sent = datagram.sent;
+        let len = datagram.bytes.len();
         match self.cluster.network.arrival(now, sent, from, to) {
             Arrival::Passes => {}
-            Arrival::Lost => return self.lose(id, Some(to), DropReason::CutInFlight),
+            Arrival::Lost => return self.drop_datagram(id, Some(to), DropReason::CutInFlight),
             Arrival::Held(cut) => {
                 self.cluster.network.counters_mut().held += 1;
                 self.held.push((cut, id));
                 return Ok(());
             }
         }
-        let host = &mut self.cluster.places[to.get()].host;
+
+        let host = &mut self.cluster.entries[to.get()].host;
         match host.status {
             Status::Running => self.receive(id, to),
-            Status::Crashed => self.lose(id, Some(to), DropReason::Crashed),
+            Status::Crashed => self.drop_datagram(id, Some(to), DropReason::Crashed),
             Status::Paused if host.inbox.push(id, len) => Ok(()),
-            Status::Paused => self.lose(id, Some(to), DropReason::InboxFull),
+            Status::Paused => self.drop_datagram(id, Some(to), DropReason::InboxFull),
         }
     }
 
-    pub(super) fn lose(
+    pub(super) fn drop_datagram(
         &mut self,
         id: DatagramId,
         to: Option<Index>,
@@ -117,7 +124,8 @@ impl<P: Process> Sim<P> {
     ) -> Result<(), Violation> {
         let datagram = self.cluster.datagrams.take(id);
         self.cluster.network.counters_mut().count_drop(reason);
-        let (from, port) = (datagram.from, datagram.port);
+        let from = datagram.from;
+        let port = datagram.port;
         self.cluster.datagrams.recycle(datagram);
         self.observe(&Happening::Lost { from, to, port, reason })
     }
@@ -125,22 +133,27 @@ impl<P: Process> Sim<P> {
     pub(super) fn deliver(&mut self, id: DatagramId, to: Index) -> Result<(), Violation> {
         let datagram = self.cluster.datagrams.take(id);
         self.cluster.network.counters_mut().delivered += 1;
-        let (port, bytes) = (datagram.port, datagram.bytes.as_slice());
+
+        let port = datagram.port;
+        let bytes = datagram.bytes.as_slice();
         if self.engine.outputs.has_routine() {
-            let (from, sent, damaged) = (datagram.from, datagram.sent, datagram.damaged);
+            let from = datagram.from;
+            let sent = datagram.sent;
+            let damaged = datagram.damaged;
             let bytes = &*self.keys.readable(bytes);
             self.observe(&Happening::Delivered { from, to, port, bytes, sent, damaged })?;
         }
-        self.note_for_replay(&datagram, to);
+
+        self.record_for_replay(&datagram, to);
         let from = datagram.source.addr();
         let result = self.input(to, datagram.digest, Input::Datagram { from, port, bytes });
         self.cluster.datagrams.recycle(datagram);
         result
     }
 
-    fn durable(&mut self, number: u32) -> Result<(), Violation> {
+    fn complete_write(&mut self, number: u32) -> Result<(), Violation> {
         let write = self.engine.writes.take(number);
-        let host = &mut self.cluster.places[write.node.get()].host;
+        let host = &mut self.cluster.entries[write.node.get()].host;
         if host.status == Status::Crashed || host.boots != write.boot {
             return Ok(());
         }
@@ -150,12 +163,15 @@ impl<P: Process> Sim<P> {
             self.engine.start_next_write(self.cluster.now, write.node, host);
         }
 
-        let (node, slot, serial) = (write.node, write.slot, write.serial);
+        let node = write.node;
+        let slot = write.slot;
+        let serial = write.serial;
         if host.disk.fails() {
             host.disk.refuse(slot, serial, write.bytes);
             self.applied.refused_writes += 1;
             return Ok(());
         }
+
         host.disk.write(slot, (write.boot, serial), write.bytes);
         if host.status == Status::Paused {
             host.confirmed.push((slot, serial));
@@ -165,29 +181,34 @@ impl<P: Process> Sim<P> {
         self.input(node, serial, Input::Stored { slot, serial })
     }
 
-    fn file_durable(&mut self, number: u32) -> Result<(), Violation> {
+    fn complete_file_write(&mut self, number: u32) -> Result<(), Violation> {
         let write = self.engine.file_writes[number as usize].take().expect("a write is confirmed once");
-        let (node, now) = (write.node, self.cluster.now);
-        let host = &mut self.cluster.places[node.get()].host;
+        let node = write.node;
+        let now = self.cluster.now;
+        let host = &mut self.cluster.entries[node.get()].host;
         if host.status == Status::Crashed || host.boots != write.boot {
             return Ok(());
         }
+
         if host.disk.fails() {
             self.applied.refused_writes += 1;
             self.engine.file_writes[number as usize] = Some(write);
-            self.engine.push(now + TRY_AGAIN, node, host, Due::File(number));
+            self.engine.push(now + RETRY_INTERVAL, node, host, Due::File(number));
             return Ok(());
         }
+
         host.files.write(number, write.file.clone(), write.bytes);
         if host.status == Status::Paused {
             host.files.confirmed.push(write.file);
             return Ok(());
         }
-        self.tell_written(node, &write.file)
+        self.notify_written(node, &write.file)
     }
 
-    pub(super) fn tell_written(&mut self, node: Index, file: &str) -> Result<(), Violation> {
-        self.with(node, of_bytes(file.as_bytes()), |process, now, io| process.written(file, now, io));
+    pub(super) fn notify_written(&mut self, node: Index, file: &str) -> Result<(), Violation> {
+        self.with_process(node, hash_bytes(file.as_bytes()), |process, now, io| {
+            process.written(file, now, io)
+        });
         self.after_input(node)
     }
 
@@ -200,26 +221,26 @@ impl<P: Process> Sim<P> {
             return Ok(());
         }
         self.observe(&Happening::Requested { node, number })?;
-        self.with(node, mix(5, number), |process, now, io| process.request(number, now, io));
+        self.with_process(node, mix(5, number), |process, now, io| process.request(number, now, io));
         self.after_input(node)
     }
 
-    /// Gives an input to a process. `digest` is the word of the input in the trace hash.
+    /// Passes an input to a process. `digest` represents the input in the trace hash.
     pub(super) fn input(&mut self, index: Index, digest: u64, input: Input<'_>) -> Result<(), Violation> {
-        self.with(index, digest, |process, now, io| process.handle(input, now, io));
+        self.with_process(index, digest, |process, now, io| process.handle(input, now, io));
         self.after_input(index)
     }
 
-    /// Calls `f` on a process. `None` if the process is crashed.
-    pub(super) fn with<R>(
+    /// Calls `f` on a process. Returns `None` if the process is crashed.
+    pub(super) fn with_process<R>(
         &mut self,
         index: Index,
         digest: u64,
         f: impl FnOnce(&mut P, Time, &mut Io<'_>) -> R,
     ) -> Option<R> {
         let Self { cluster, engine, seed, .. } = self;
-        let Cluster { now, places, network, addresses, datagrams, changes, notes, .. } = cluster;
-        let ProcessEntry { process, host } = &mut places[index.get()];
+        let Cluster { now, entries, network, addresses, datagrams, changes, notes, .. } = cluster;
+        let ProcessEntry { process, host } = &mut entries[index.get()];
         let process = process.as_mut()?;
         if let Some(machine) = engine.resources.get(index) {
             machine.charge_event(*now);
@@ -227,8 +248,11 @@ impl<P: Process> Sim<P> {
 
         engine.hash.add(now.as_nanos());
         engine.hash.add(digest ^ u64::from(index.0).rotate_left(32));
+
         let local = host.clock.local(*now);
-        let (me, now, seed) = (index, *now, *seed);
+        let me = index;
+        let now = *now;
+        let seed = *seed;
         let mut io = Io { me, now, host, engine, network, addresses, datagrams, changes, notes, seed };
         Some(f(process, local, &mut io))
     }
@@ -238,55 +262,60 @@ impl<P: Process> Sim<P> {
             let text = "nondeterminism: a clone of the node handled the same event differently";
             return Err(Violation::new("CS6", self.cluster.now, text).at_node(index));
         }
-        if !self.engine.asked.is_empty() {
-            self.answer_questions(index);
+
+        if !self.engine.admission_requests.is_empty() {
+            self.schedule_admissions(index);
         }
         if !self.engine.shard_changes.is_empty() {
             self.finish_shards(index);
         }
-        if !self.engine.queried.is_empty() {
+        if !self.engine.delivered_queries.is_empty() {
             self.respond(index);
         }
+
         if !self.engine.outputs.entries.is_empty() {
             self.report_outputs(index)?;
         }
         if self.engine.outputs.has_routine() {
             self.observe(&Happening::Handled { node: index })?;
         }
-        if !self.engine.stolen.is_empty() {
-            self.answer_for_victims()?;
+
+        if !self.engine.intercepted.is_empty() {
+            self.respond_as_spoofers()?;
         }
-        self.keep_key_file(index)?;
+        self.apply_key_changes(index)?;
         self.reschedule(index, self.cluster.now);
         Ok(())
     }
 
-    /// Asks a process for its next wake-up, which may have changed.
+    /// Reads a process's next wake-up time, which may have changed, and schedules it.
     pub(super) fn reschedule(&mut self, index: Index, now: Time) {
-        let ProcessEntry { process, host } = &mut self.cluster.places[index.get()];
+        let ProcessEntry { process, host } = &mut self.cluster.entries[index.get()];
         let wake = process.as_ref().and_then(P::next_wake);
         host.next_wake = wake.map_or(Time::MAX, |wake| host.clock.true_at(wake));
-        if host.status == Status::Running && host.next_wake < host.wanted {
+        if host.status == Status::Running && host.next_wake < host.requested_wake {
             self.add_wake(index, now);
         }
     }
 
-    /// Adds the next wake-up of a process to the queue if it is earlier than the one that the queue has.
+    /// Queues the next wake-up of a process, unless an earlier wake-up is already queued.
     fn add_wake(&mut self, index: Index, now: Time) {
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
         let wake = host.next_wake.max(now);
-        if wake >= host.wanted {
+        if wake >= host.requested_wake {
             return;
         }
+
         let late = match host.late_max {
             Duration::ZERO => Duration::ZERO,
-            most => {
-                let most = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
+            max => {
+                let max = u64::try_from(max.as_nanos()).unwrap_or(u64::MAX);
                 self.applied.late_ticks += 1;
-                Duration::from_nanos(self.late.of(index.get()).between(0, most))
+                Duration::from_nanos(self.late.of(index.get()).between(0, max))
             }
         };
-        host.wanted = wake;
+
+        host.requested_wake = wake;
         host.scheduled = wake + late;
         let scheduled = host.scheduled;
         if scheduled < Time::MAX {
@@ -311,8 +340,11 @@ impl<P: Process> Sim<P> {
                 self.observe(&Happening::Storing { node, slot: *slot, serial: *serial })
             }
         });
+
+        // Keep the buffers, to reuse their allocations.
         let outputs = &mut self.engine.outputs;
-        (outputs.entries, outputs.bytes) = (entries, bytes);
+        outputs.entries = entries;
+        outputs.bytes = bytes;
         outputs.entries.clear();
         outputs.bytes.clear();
         result

@@ -85,14 +85,14 @@ fn toys(seed: u64, nodes: u32, peers: u32) -> Sim<Toy> {
 
     sim.check(Checks::of_the_simulator());
     for _ in 0..nodes {
-        sim.spawn(Spawn::new().join(Join::Never)).expect("no check objects");
+        sim.spawn(Spawn::new().join(Join::Never)).expect("no check fails");
     }
     sim
 }
 
 fn with_link(seed: u64, nodes: u32, link: Link) -> Sim<Toy> {
     let mut sim = toys(seed, nodes, nodes);
-    sim.set_network(NetworkConfig::uniform(link)).expect("no check objects");
+    sim.set_network(NetworkConfig::uniform(link)).expect("no check fails");
     sim
 }
 
@@ -102,7 +102,7 @@ fn constant(millis: u32) -> Link {
 
 #[track_caller]
 fn run(sim: &mut Sim<Toy>, seconds: u64) {
-    sim.run_for(Duration::from_secs(seconds)).expect("no check objects");
+    sim.run_for(Duration::from_secs(seconds)).expect("no check fails");
 }
 
 #[track_caller]
@@ -135,7 +135,7 @@ fn run_with_all_faults(seed: u64, checks: bool) -> Sim<Toy> {
     let mut sim = with_link(seed, 6, faulty_link());
     if !checks {
         sim.checks.clear();
-        sim.engine.outputs.on = false;
+        sim.engine.outputs.is_enabled = false;
     }
 
     let at = Time::from_millis;
@@ -186,7 +186,7 @@ fn extra_node_does_not_change_other_random_streams() {
     let sent_by_first = |nodes| {
         let mut sim = toys(5, nodes, 3);
         run(&mut sim, 1);
-        let toy = sim.cluster().process(Index(0)).expect("it runs").clone();
+        let toy = sim.cluster().process(Index(0)).expect("the process is running").clone();
         (toy.ticks, toy.received.into_iter().filter(|(from, ..)| *from != address(3)).collect::<Vec<_>>())
     };
     assert_eq!(sent_by_first(3), sent_by_first(4));
@@ -275,9 +275,10 @@ fn fifo_link_preserves_order() {
     let delay = Delay::Uniform { min: MS, max: 100 * MS };
     let received = |fifo| {
         let mut sim = toys(2, 2, 1);
-        sim.set_network(NetworkConfig::uniform(Link { delay, fifo, ..Link::default() })).expect("no check objects");
+        sim.set_network(NetworkConfig::uniform(Link { delay, fifo, ..Link::default() }))
+            .expect("no check fails");
         run(&mut sim, 5);
-        let toy = sim.cluster().process(Index(0)).expect("it runs");
+        let toy = sim.cluster().process(Index(0)).expect("the process is running");
         toy.received
             .iter()
             .filter(|(from, ..)| *from == address(1))
@@ -294,7 +295,7 @@ fn crossings(sim: &Sim<Toy>, from: u64, to: u64) -> usize {
     let is_left = |addr: SocketAddr| addr == address(0) || addr == address(1);
     let window = Time::from_millis(from)..Time::from_millis(to);
     let received = sim.cluster().indices().flat_map(|index| {
-        let toy = sim.cluster().process(index).expect("it runs");
+        let toy = sim.cluster().process(index).expect("the process is running");
         toy.received.iter().map(move |(peer, _, at)| (index, *peer, *at))
     });
     received
@@ -309,12 +310,12 @@ fn partition_blocks_traffic_and_applies_in_flight_policy() {
         let mut sim = with_link(4, 4, constant(30));
         run(&mut sim, 1);
 
-        let id = sim.partition_with(&split, in_flight, None, None).expect("no check objects");
+        let id = sim.partition_with(&split, in_flight, None, None).expect("no check fails");
         assert!(!sim.cluster().connected(Index(0), Index(2)));
         assert!(sim.cluster().connected(Index(2), Index(3)));
         run(&mut sim, 1);
 
-        sim.heal(id).expect("no check objects");
+        sim.heal(id).expect("no check fails");
         run(&mut sim, 1);
         [(1_001, 1_031), (1_031, 2_000), (2_000, 2_030), (2_030, 3_000)]
             .map(|(a, b)| crossings(&sim, a, b) > 0)
@@ -330,7 +331,7 @@ fn flapping_partition_passes_traffic_while_up() {
     let mut sim = with_link(4, 4, constant(1));
     let split = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
     let flap = Flap { down: 500 * MS, up: 500 * MS };
-    sim.partition_with(&split, InFlight::Drop, Some(flap), None).expect("no check objects");
+    sim.partition_with(&split, InFlight::Drop, Some(flap), None).expect("no check fails");
     run(&mut sim, 2);
     let crossed =
         [(0, 500), (502, 1_000), (1_001, 1_500), (1_502, 2_000)].map(|(a, b)| crossings(&sim, a, b) > 0);
@@ -342,15 +343,18 @@ fn resumed_process_receives_inbox_and_one_tick() {
     let mut sim = with_link(6, 2, constant(1));
     run(&mut sim, 1);
     let index = Index(1);
-    let before = sim.cluster().process(index).expect("it runs").clone();
+    let before = sim.cluster().process(index).expect("the process is running").clone();
 
     sim.set_inbox(index, 64 * 10);
-    sim.pause(index).expect("no check objects");
+    sim.pause(index).expect("no check fails");
     run(&mut sim, 1);
-    assert_eq!(sim.cluster().process(index).expect("a paused process exists").received.len(), before.received.len());
+    assert_eq!(
+        sim.cluster().process(index).expect("a paused process exists").received.len(),
+        before.received.len()
+    );
 
-    sim.resume(index, Release::InboxFirst).expect("no check objects");
-    let after = sim.cluster().process(index).expect("it runs");
+    sim.resume(index, Release::InboxFirst).expect("no check fails");
+    let after = sim.cluster().process(index).expect("the process is running");
     assert_eq!(after.received.len(), before.received.len() + 10);
     assert_eq!(after.ticks.len(), before.ticks.len() + 1);
     assert!(sim.applied().inbox_full > 0);
@@ -359,12 +363,12 @@ fn resumed_process_receives_inbox_and_one_tick() {
 #[test]
 fn datagrams_to_crashed_process_or_old_address_are_dropped() {
     let mut sim = with_link(9, 2, constant(1));
-    sim.crash(Index(0)).expect("no check objects");
+    sim.crash(Index(0)).expect("no check fails");
     run(&mut sim, 1);
     assert!(sim.cluster().process(Index(0)).is_none());
     assert!(sim.cluster().counters().dropped(DropReason::Crashed) > 0);
 
-    sim.move_to_new_address(Index(1)).expect("no check objects");
+    sim.move_to_new_address(Index(1)).expect("no check fails");
     assert_eq!(sim.cluster().addr(Index(1)), address(2));
     run(&mut sim, 1);
     assert!(sim.cluster().counters().dropped(DropReason::Unreachable) > 0);
@@ -373,17 +377,17 @@ fn datagrams_to_crashed_process_or_old_address_are_dropped() {
 #[test]
 fn datagram_to_unknown_address_counts_as_unreachable() {
     let mut sim = toys(1, 1, 1);
-    sim.at(Index(0), |_, _, io| io.send(TOY_PORT, virtual_addr(5), b"?")).expect("no check objects");
+    sim.at(Index(0), |_, _, io| io.send(TOY_PORT, virtual_addr(5), b"?")).expect("no check fails");
     assert_eq!(sim.cluster().counters().dropped(DropReason::Unreachable), 1);
 }
 
 #[test]
 fn clock_drift_and_late_ticks_change_tick_rate() {
     let mut sim = with_link(1, 3, constant(1));
-    sim.set_clock_rate(Index(1), 100_000).expect("no check objects");
+    sim.set_clock_rate(Index(1), 100_000).expect("no check fails");
     sim.set_late_ticks(Index(2), 10 * MS);
     run(&mut sim, 10);
-    let ticks = |index| sim.cluster().process(Index(index)).expect("it runs").ticks.len();
+    let ticks = |index| sim.cluster().process(Index(index)).expect("the process is running").ticks.len();
     assert_eq!((ticks(0), ticks(1)), (1_000, 1_099));
     assert!((640..700).contains(&ticks(2)), "{}", ticks(2));
 }
@@ -391,10 +395,11 @@ fn clock_drift_and_late_ticks_change_tick_rate() {
 #[test]
 fn run_until_returns_elapsed_time() {
     let mut sim = with_link(1, 2, constant(1));
-    let received = |cluster: &Cluster<Toy>| cluster.process(Index(0)).is_some_and(|toy| !toy.received.is_empty());
-    let took = sim.run_until(Duration::from_secs(1), received).expect("no check objects");
+    let received =
+        |cluster: &Cluster<Toy>| cluster.process(Index(0)).is_some_and(|toy| !toy.received.is_empty());
+    let took = sim.run_until(Duration::from_secs(1), received).expect("no check fails");
     assert!(took.is_some_and(|took| took <= Duration::from_millis(200)));
-    assert_eq!(sim.run_until(50 * MS, |_| false).expect("no check objects"), None);
+    assert_eq!(sim.run_until(50 * MS, |_| false).expect("no check fails"), None);
 }
 
 /// A check that fails at trace event number `at`.

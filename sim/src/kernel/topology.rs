@@ -10,10 +10,10 @@ use super::check::Violation;
 use super::happening::Happening;
 use super::op::Op;
 use super::sim::Sim;
-use crate::base::{Index, of_bytes};
+use crate::base::{Index, hash_bytes};
 use crate::network::{
-    BRUIT_PORT, Datagram, DropReason, End, Endpoint, Family, Fate, Lan, NETWORKS_MAX, Translation, Verdict,
-    forge,
+    BRUIT_PORT, Datagram, DropReason, Endpoint, Family, Fate, Lan, NETWORKS_MAX, Recipient, Translation,
+    Verdict, forge,
 };
 use crate::process::queue::Due;
 use crate::process::{Process, Status};
@@ -44,13 +44,13 @@ impl<P: Process> Sim<P> {
 
         let lan = Lan { number: network, family };
         for node in nodes {
-            let roads = self.cluster.network.roads_mut();
-            roads.add(*node, lan, only);
+            let topology = self.cluster.network.topology_mut();
+            topology.add(*node, lan, only);
             if only {
-                roads.move_silently(*node);
+                topology.move_silently(*node);
             }
             self.applied.addresses_added += 1;
-            self.mark(17, *node);
+            self.hash_operation(17, *node);
         }
         self.observe(&Happening::NetworkChanged)
     }
@@ -62,13 +62,13 @@ impl<P: Process> Sim<P> {
     #[doc(alias = "readdress")]
     pub fn slip(&mut self, index: Index) -> Result<(), Violation> {
         let address = self.cluster.addresses.assign(index);
-        let host = &mut self.cluster.places[index.get()].host;
+        let host = &mut self.cluster.entries[index.get()].host;
         self.cluster.addresses.release(host.address);
         host.address = address;
-        self.cluster.network.roads_mut().move_silently(index);
+        self.cluster.network.topology_mut().move_silently(index);
 
         self.applied.slips += 1;
-        self.mark(18, index);
+        self.hash_operation(18, index);
         let addr = self.cluster.addr(index);
         self.observe(&Happening::Moved { node: index, addr })
     }
@@ -79,11 +79,11 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     #[doc(alias = "nat")]
     pub fn translate(&mut self, index: Index, kind: Translation) -> Result<(), Violation> {
-        let roads = self.cluster.network.roads_mut();
-        roads.add_nat(index, kind);
-        roads.move_silently(index);
+        let topology = self.cluster.network.topology_mut();
+        topology.add_nat(index, kind);
+        topology.move_silently(index);
         self.applied.translators += 1;
-        self.mark(19, index);
+        self.hash_operation(19, index);
         self.observe(&Happening::NetworkChanged)
     }
 
@@ -93,8 +93,8 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn serve(&mut self, nodes: Vec<Index>) -> Result<(), Violation> {
-        self.mark(20, nodes.first().copied().unwrap_or(Index(0)));
-        self.cluster.network.roads_mut().add_service(nodes);
+        self.hash_operation(20, nodes.first().copied().unwrap_or(Index(0)));
+        self.cluster.network.topology_mut().add_service(nodes);
         self.applied.services += 1;
         self.observe(&Happening::NetworkChanged)
     }
@@ -103,21 +103,21 @@ impl<P: Process> Sim<P> {
     /// their own address.
     pub fn learn_addresses(&mut self, nodes: &[Index]) {
         for node in nodes {
-            self.cluster.network.roads_mut().learn(*node);
-            self.mark(21, *node);
+            self.cluster.network.topology_mut().learn(*node);
+            self.hash_operation(21, *node);
         }
     }
 
     /// Returns the address that a starting process is configured with.
-    pub(super) fn named_addr(&mut self, index: Index) -> SocketAddr {
+    pub(super) fn configured_addr(&mut self, index: Index) -> SocketAddr {
         let addr = self.cluster.addr(index);
-        if !self.cluster.network.has_roads() {
+        if !self.cluster.network.has_topology() {
             return addr;
         }
 
-        let roads = self.cluster.network.roads_mut();
-        roads.mark_address_known(index);
-        if roads.learns(index) { (Ipv4Addr::UNSPECIFIED, addr.port()).into() } else { addr }
+        let topology = self.cluster.network.topology_mut();
+        topology.mark_address_known(index);
+        if topology.learns(index) { (Ipv4Addr::UNSPECIFIED, addr.port()).into() } else { addr }
     }
 
     /// Starts a spoofer, which impersonates a process from a different address for the given duration.
@@ -128,12 +128,12 @@ impl<P: Process> Sim<P> {
     #[doc(alias = "spoof")]
     pub fn steal(&mut self, victim: Index, lasts: Duration, answers: bool) -> Result<(), Violation> {
         let continues = lasts > SPOOF_INTERVAL;
-        self.cluster.network.roads_mut().set_thief(victim, answers && continues);
+        self.cluster.network.topology_mut().set_spoofer(victim, answers && continues);
         if !continues {
             return Ok(());
         }
 
-        self.mark(22, victim);
+        self.hash_operation(22, victim);
         self.send_spoofed_pings(victim)?;
         let op = Op::Thief { node: victim, lasts: lasts - SPOOF_INTERVAL, answers };
         self.schedule(self.cluster.now + SPOOF_INTERVAL, op);
@@ -161,29 +161,35 @@ impl<P: Process> Sim<P> {
     }
 
     /// Responds to the datagrams that spoofers received. A copy of the victim's node computes each response.
-    pub(super) fn answer_for_victims(&mut self) -> Result<(), Violation> {
-        for stolen in core::mem::take(&mut self.engine.stolen) {
-            let answers = self.cluster.network.roads().is_some_and(|roads| roads.spoofer_responds(stolen.victim));
-            let is_running = self.cluster.status(stolen.victim) == Status::Running;
+    pub(super) fn respond_as_spoofers(&mut self) -> Result<(), Violation> {
+        for intercepted in core::mem::take(&mut self.engine.intercepted) {
+            let answers = self
+                .cluster
+                .network
+                .topology()
+                .is_some_and(|topology| topology.spoofer_responds(intercepted.victim));
+            let is_running = self.cluster.status(intercepted.victim) == Status::Running;
             if !(answers && is_running) {
-            continue;
+                continue;
             }
 
-            let Some(mut node) = self.cluster.process(stolen.victim).and_then(P::copy_of_node) else { continue };
-            let event = Event::Datagram { from: stolen.source, bytes: &stolen.bytes };
+            let Some(mut node) = self.cluster.process(intercepted.victim).and_then(P::copy_of_node) else {
+                continue;
+            };
+            let event = Event::Datagram { from: intercepted.source, bytes: &intercepted.bytes };
             let incarnation = node.incarnation();
-            let actions = node.handle(event, self.cluster.local_now(stolen.victim));
+            let actions = node.handle(event, self.cluster.local_now(intercepted.victim));
 
             // A spoofer can only repeat the victim's published record, and cannot create a new incarnation.
             if node.incarnation() != incarnation {
-            continue;
+                continue;
             }
 
             for action in actions {
                 if let Action::Send { to, bytes } = action
-                    && to == stolen.source
+                    && to == intercepted.source
                 {
-                    self.send_spoofed(stolen.victim, to, &bytes)?;
+                    self.send_spoofed(intercepted.victim, to, &bytes)?;
                 }
             }
         }
@@ -193,11 +199,11 @@ impl<P: Process> Sim<P> {
     /// Sends a spoofed datagram over the victim's links.
     fn send_spoofed(&mut self, victim: Index, to: SocketAddr, bytes: &[u8]) -> Result<(), Violation> {
         let now = self.cluster.now;
-        let source = Endpoint::thief(self.cluster.places[victim.get()].host.address);
-        let recipient = self.cluster.network.roads_mut().arrive(now, source, to, &self.cluster.addresses);
+        let source = Endpoint::spoofer(self.cluster.entries[victim.get()].host.address);
+        let recipient = self.cluster.network.topology_mut().arrive(now, source, to, &self.cluster.addresses);
         let (owner, target) = match recipient {
-            Some(End::Process(owner, target)) => (Some(owner), Some(target)),
-            Some(End::Spoofer(_)) | None => (None, None),
+            Some(Recipient::Process(owner, target)) => (Some(owner), Some(target)),
+            Some(Recipient::Spoofer(_)) | None => (None, None),
         };
 
         self.applied.forged += 1;
@@ -213,11 +219,11 @@ impl<P: Process> Sim<P> {
                         port: BRUIT_PORT,
                         damaged: false,
                         sent: now,
-                        digest: of_bytes(bytes),
+                        digest: hash_bytes(bytes),
                         bytes: bytes.to_vec(),
                     };
                     let id = self.cluster.datagrams.insert(datagram);
-                    let host = &mut self.cluster.places[victim.get()].host;
+                    let host = &mut self.cluster.entries[victim.get()].host;
                     self.engine.push(now + Duration::from_nanos(delay), victim, host, Due::Deliver(id));
                 }
                 let arrives = now + Duration::from_nanos(delay);

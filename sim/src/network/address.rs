@@ -77,7 +77,7 @@ impl AddressBook {
     }
 
     /// Reassigns an existing address to another owner.
-    pub(crate) fn give(&mut self, number: AddressNumber, owner: Index) {
+    pub(crate) fn reassign(&mut self, number: AddressNumber, owner: Index) {
         self.owners[number.position()] = Some(owner);
     }
 

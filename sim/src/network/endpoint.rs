@@ -44,7 +44,7 @@ pub(crate) struct Lan {
 }
 
 impl Lan {
-    pub(crate) const USUAL: Self = Self { number: 0, family: Family::Ipv4 };
+    pub(crate) const DEFAULT: Self = Self { number: 0, family: Family::Ipv4 };
 }
 
 /// The kind of host behind an address.
@@ -74,12 +74,12 @@ impl Endpoint {
         Self { number, side: Side::Inside(lan), port: SOCKET_PORT }
     }
 
-    pub(crate) const fn usual(number: AddressNumber) -> Self {
-        Self::inside(number, Lan::USUAL)
+    pub(crate) const fn in_default_lan(number: AddressNumber) -> Self {
+        Self::inside(number, Lan::DEFAULT)
     }
 
     /// Returns the address of the spoofer that impersonates a process.
-    pub(crate) const fn thief(victim: AddressNumber) -> Self {
+    pub(crate) const fn spoofer(victim: AddressNumber) -> Self {
         Self { number: victim, side: Side::Spoofer, port: SOCKET_PORT }
     }
 
@@ -87,7 +87,7 @@ impl Endpoint {
     pub(crate) const fn lan(self) -> Lan {
         match self.side {
             Side::Inside(lan) => lan,
-            Side::Outside | Side::Service | Side::Spoofer => Lan::USUAL,
+            Side::Outside | Side::Service | Side::Spoofer => Lan::DEFAULT,
         }
     }
 

@@ -8,7 +8,7 @@ use bruit_core::Time;
 use serde::{Deserialize, Serialize};
 
 use super::address::SOCKET_PORT;
-use crate::base::{mix, of_bytes};
+use crate::base::{hash_bytes, mix};
 
 /// The time after which an idle port mapping expires.
 const MAPPING_TTL: Duration = Duration::from_secs(30);
@@ -58,7 +58,7 @@ impl Nat {
         }
 
         let peer_offset = match self.kind {
-            Translation::Symmetric => 1 + mix(of_bytes(to.to_string().as_bytes()), 0) % 9_000,
+            Translation::Symmetric => 1 + mix(hash_bytes(to.to_string().as_bytes()), 0) % 9_000,
             Translation::Cone | Translation::Published => 0,
         };
         let external = FIRST_MAPPED_PORT

@@ -29,7 +29,7 @@ struct HostNetworks {
 impl Default for HostNetworks {
     fn default() -> Self {
         let mut lans = BTreeSet::new();
-        lans.insert(Lan::USUAL);
+        lans.insert(Lan::DEFAULT);
         Self { lans, nat: None, extra_sockets: 0 }
     }
 }
@@ -45,12 +45,12 @@ impl HostNetworks {
 
     /// Returns whether the process can send to the default network.
     fn reaches_default_lan(&self) -> bool {
-        self.lans.contains(&Lan::USUAL) || self.nat.is_some()
+        self.lans.contains(&Lan::DEFAULT) || self.nat.is_some()
     }
 
     /// Returns whether the process accepts unsolicited datagrams from the default network.
     fn accepts_unsolicited(&self) -> bool {
-        self.lans.contains(&Lan::USUAL) || self.is_published()
+        self.lans.contains(&Lan::DEFAULT) || self.is_published()
     }
 }
 
@@ -59,11 +59,11 @@ impl HostNetworks {
 pub(crate) struct Destination {
     /// The source that the receiver sees.
     pub(crate) source: Endpoint,
-    pub(crate) end: End,
+    pub(crate) recipient: Recipient,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum Recipient {
     /// The process with this address.
     Process(Index, AddressNumber),
     /// The spoofer that impersonates this process.
@@ -94,9 +94,9 @@ impl Topology {
         host.lans.insert(lan);
     }
 
-    pub(crate) fn translate(&mut self, node: Index, kind: Translation) {
+    pub(crate) fn add_nat(&mut self, node: Index, kind: Translation) {
         let host = self.hosts.entry(node).or_default();
-        host.lans.remove(&Lan::USUAL);
+        host.lans.remove(&Lan::DEFAULT);
         host.nat = Some(Nat::new(kind));
         // A process behind a NAT does not know its external address, unless a port is published.
         if kind == Translation::Published {
@@ -108,7 +108,7 @@ impl Topology {
 
     /// Creates a service address with these processes as backends. They join the cluster through that
     /// address.
-    pub(crate) fn serve(&mut self, nodes: Vec<Index>) {
+    pub(crate) fn add_service(&mut self, nodes: Vec<Index>) {
         let number = nodes.first().and_then(|first| AddressNumber::new(first.0 + 1));
         if let Some(number) = number {
             self.services.insert(number, nodes);
@@ -123,21 +123,21 @@ impl Topology {
         self.learners.contains(&node)
     }
 
-    pub(crate) fn slip(&mut self, node: Index) {
+    pub(crate) fn move_silently(&mut self, node: Index) {
         self.silently_moved.insert(node);
     }
 
     /// Records that a process has been given its address, at a start or a move.
-    pub(crate) fn told(&mut self, node: Index) {
+    pub(crate) fn mark_address_known(&mut self, node: Index) {
         self.silently_moved.remove(&node);
     }
 
     /// Returns whether the process may be unaware of its current address.
-    pub(crate) fn is_untold(&self, node: Index) -> bool {
+    pub(crate) fn is_address_unknown(&self, node: Index) -> bool {
         self.learns(node) || self.silently_moved.contains(&node)
     }
 
-    pub(crate) fn set_thief(&mut self, victim: Index, answers: bool) {
+    pub(crate) fn set_spoofer(&mut self, victim: Index, answers: bool) {
         if answers {
             self.responding_spoofers.insert(victim)
         } else {
@@ -146,7 +146,7 @@ impl Topology {
     }
 
     /// Returns whether a spoofer responds on behalf of this process.
-    pub(crate) fn answers(&self, victim: Index) -> bool {
+    pub(crate) fn spoofer_responds(&self, victim: Index) -> bool {
         self.responding_spoofers.contains(&victim)
     }
 
@@ -207,18 +207,18 @@ impl Topology {
     }
 
     /// Returns whether a process is in the default network, which is the only network with multicast.
-    pub(crate) fn is_usual(&self, node: Index) -> bool {
-        self.hosts.get(&node).is_none_or(|host| host.lans.contains(&Lan::USUAL))
+    pub(crate) fn is_in_default_lan(&self, node: Index) -> bool {
+        self.hosts.get(&node).is_none_or(|host| host.lans.contains(&Lan::DEFAULT))
     }
 
     /// Returns whether any process is behind a NAT. A NAT expires idle mappings and does not forward
     /// multicast.
-    pub(crate) fn has_translators(&self) -> bool {
+    pub(crate) fn has_nat(&self) -> bool {
         self.hosts.values().any(|host| host.nat.is_some())
     }
 
     /// Returns whether all processes can reach each other. Processes without an entry in `hosts` always can.
-    pub(crate) fn link_all(&self) -> bool {
+    pub(crate) fn is_fully_connected(&self) -> bool {
         let mut hosts = self.hosts.keys();
         hosts.all(|a| {
             let host = &self.hosts[a];
@@ -241,7 +241,7 @@ impl Topology {
 
     /// Routes a datagram, given the sender's index, address number and port. Returns `None` if there is no
     /// route.
-    pub(crate) fn find(
+    pub(crate) fn route(
         &mut self,
         now: Time,
         (from, number, port): (Index, AddressNumber, u16),
@@ -253,18 +253,18 @@ impl Topology {
 
         let source = match self.hosts.get_mut(&from) {
             Some(host) if !host.lans.contains(&lan) => {
-                if lan != Lan::USUAL {
+                if lan != Lan::DEFAULT {
                     return None;
                 }
                 let nat = host.nat.as_mut()?;
                 Endpoint { number, side: Side::Outside, port: nat.map_outgoing(now, port, to) }
             }
-            None if lan != Lan::USUAL => return None,
+            None if lan != Lan::DEFAULT => return None,
             _ => Endpoint { port, ..Endpoint::inside(number, lan) },
         };
 
-        let end = self.recipient(now, source, target, book)?;
-        Some(Destination { source, end })
+        let recipient = self.recipient(now, source, target, book)?;
+        Some(Destination { source, recipient })
     }
 
     /// Returns the recipient of a datagram with this source and destination.
@@ -274,7 +274,7 @@ impl Topology {
         source: Endpoint,
         to: SocketAddr,
         book: &AddressBook,
-    ) -> Option<End> {
+    ) -> Option<Recipient> {
         self.recipient(now, source, Endpoint::read(to)?, book)
     }
 
@@ -284,20 +284,21 @@ impl Topology {
         source: Endpoint,
         target: Endpoint,
         book: &AddressBook,
-    ) -> Option<End> {
+    ) -> Option<Recipient> {
         if target.side == Side::Service {
             let nodes = self.services.get(&target.number)?;
-            let nodes: Vec<Index> = nodes.iter().copied().filter(|node| self.is_usual(*node)).collect();
+            let nodes: Vec<Index> =
+                nodes.iter().copied().filter(|node| self.is_in_default_lan(*node)).collect();
             // The service selects a backend by a hash of the source address and port.
             let port = u64::from(source.port) << 32;
             let choice = mix(port | u64::from(source.number.get()), target.number.get().into());
             let node = *nodes.get(usize::try_from(choice.checked_rem(nodes.len() as u64)?).ok()?)?;
-            return Some(End::Process(node, book.number_of(node)?));
+            return Some(Recipient::Process(node, book.number_of(node)?));
         }
 
         let owner = book.find(target.number)?;
         if target.side == Side::Spoofer {
-            return Some(End::Spoofer(owner));
+            return Some(Recipient::Spoofer(owner));
         }
 
         let default_host = HostNetworks::default();
@@ -311,7 +312,7 @@ impl Topology {
 
         let host = self.hosts.get(&owner).unwrap_or(&default_host);
         let is_attached = target.side == Side::Outside || host.lans.contains(&target.lan());
-        (is_attached && host.listens_on(port)).then_some(End::Process(owner, target.number))
+        (is_attached && host.listens_on(port)).then_some(Recipient::Process(owner, target.number))
     }
 }
 

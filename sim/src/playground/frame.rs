@@ -133,7 +133,8 @@ fn recent_items(cluster: &Cluster<Member>, run: &Run, now: Duration) -> Vec<Item
         if items.len() == ITEMS_MAX || items.iter().any(|item| (item.kind, &item.text) == (kind, &text)) {
             continue;
         }
-        let digit = |index| cluster.node(index).map_or('-', |node| char::from(b'0' + item_state(node, click)));
+        let digit =
+            |index| cluster.node(index).map_or('-', |node| char::from(b'0' + item_state(node, click)));
         items.push(Item { kind, text, has: cluster.indices().map(digit).collect() });
     }
     items

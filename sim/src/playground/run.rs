@@ -130,8 +130,9 @@ impl FromStr for Run {
                 }
                 "until" => run.until = Some(time(value).ok_or_else(|| invalid("expected a time up to 1h"))?),
                 _ => {
-                    let at = time(key)
-                        .ok_or_else(|| invalid("expected nodes=, seed=, until=, shards= or a time up to 1h"))?;
+                    let at = time(key).ok_or_else(|| {
+                        invalid("expected nodes=, seed=, until=, shards= or a time up to 1h")
+                    })?;
                     let action = value.parse().map_err(|error: String| invalid(&error))?;
                     run.actions.insert(run.actions.partition_point(|(other, _)| *other <= at), (at, action));
                 }
@@ -190,7 +191,7 @@ impl Run {
         let mut config = Preset::Lan.config("playground");
         let mut settings = vec![Setting { field: Field::Election, value: 2 }];
         if self.shards > 0 {
-        settings.push(Setting { field: Field::DurableVotes, value: 1 });
+            settings.push(Setting { field: Field::DurableVotes, value: 1 });
         }
         for setting in &settings {
             setting.apply(&mut config);

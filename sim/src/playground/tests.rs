@@ -4,7 +4,7 @@ use super::*;
 fn last_response(requests: &[&str]) -> serde_json::Value {
     let mut playground = Playground::default();
     let responses = requests.iter().map(|request| playground.ask(request));
-    serde_json::from_str(&responses.last().expect("a request")).expect("it is JSON")
+    serde_json::from_str(&responses.last().expect("a request")).expect("the response is JSON")
 }
 
 #[test]
@@ -21,7 +21,7 @@ fn url_reproduces_interactive_run() {
         "run 31000",
     ]);
 
-    let address = clicked["address"].as_str().expect("a text");
+    let address = clicked["address"].as_str().expect("the address is a string");
     let at = "9008ms=cut:n1..n3&9009ms=say:n8:a%26b&20001ms=heal&20002ms=write:n1:colour:blue";
     assert_eq!(address, format!("nodes=8&seed=7&{at}"));
     assert_eq!(clicked, last_response(&[&format!("open file:///playground.html#{address}"), "run 31000"]));
@@ -67,7 +67,8 @@ fn shards_move_when_a_member_joins_drains_crashes_or_is_isolated() {
     for (second, expected) in
         [(15, [0, 2, 2, 2, 3, 3]), (25, [2; 6]), (29, [0, 2, 2, 2, 3, 3]), (65, [0, 0, 0, 4, 4, 4])]
     {
-        frame = serde_json::from_str(&playground.ask(&format!("run {second}000"))).expect("it is JSON");
+        frame =
+            serde_json::from_str(&playground.ask(&format!("run {second}000"))).expect("the response is JSON");
         let owned = |member: usize| frame["shares"][member]["owns"].as_array().expect("a list").len();
         let mut shares = [0, 1, 2, 3, 4, 5].map(owned);
         shares.sort_unstable();

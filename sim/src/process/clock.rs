@@ -21,7 +21,7 @@ impl Clock {
     pub(crate) const TRUE: Self = Self { true_base: 0, local_base: 0, ppm: 0 };
 
     /// Resets the clock to zero at the true time `now`.
-    pub(crate) const fn begin(&mut self, now: Time) {
+    pub(crate) const fn reset(&mut self, now: Time) {
         self.true_base = now.as_nanos();
         self.local_base = 0;
     }

@@ -2,15 +2,15 @@
 
 use bruit_core::{Command, MemberChange, MemberState, Notice, Reply};
 
-use crate::base::{mix, of_bytes};
+use crate::base::{hash_bytes, mix};
 
 /// Hashes a command's `Debug` text. Broadcast payloads can be long, so they are hashed as raw bytes.
 pub(crate) fn command(command: &Command) -> u64 {
     if let Command::Broadcast(broadcast) = command {
         let options = format!("{} {:?} {:?}", broadcast.topic, broadcast.report, broadcast.first);
-        return mix(of_bytes(options.as_bytes()), of_bytes(&broadcast.payload));
+        return mix(hash_bytes(options.as_bytes()), hash_bytes(&broadcast.payload));
     }
-    of_bytes(format!("{command:?}").as_bytes())
+    hash_bytes(format!("{command:?}").as_bytes())
 }
 
 /// Hashes a notice: frequent kinds by their fields, and rare kinds by their `Debug` text.
@@ -29,17 +29,17 @@ pub(crate) fn notice(notice: &Notice<'_>) -> u64 {
         Notice::Pong { ping, round_trip, .. } => mix(44 + ping.0, u64::from(round_trip.subsec_nanos())),
         Notice::Delivered { id, topic, payload, hops } => {
             let id_hash = mix(mix(45 + u64::from(*hops), id.origin.0), mix(id.epoch, id.seq));
-            mix(id_hash, mix(of_bytes(topic.as_bytes()), of_bytes(payload)))
+            mix(id_hash, mix(hash_bytes(topic.as_bytes()), hash_bytes(payload)))
         }
         Notice::Response { query, from, reply } => {
             let id_hash = mix(mix(51 + from.0, query.origin.0), mix(query.epoch, query.seq));
             match reply {
-                Reply::This(payload) => mix(id_hash, of_bytes(payload)),
+                Reply::This(payload) => mix(id_hash, hash_bytes(payload)),
                 Reply::Nothing => mix(id_hash, 0),
-                Reply::Failed(reason) => mix(id_hash, !of_bytes(reason.as_bytes())),
+                Reply::Failed(reason) => mix(id_hash, !hash_bytes(reason.as_bytes())),
             }
         }
-        other => of_bytes(format!("{other:?}").as_bytes()),
+        other => hash_bytes(format!("{other:?}").as_bytes()),
     }
 }
 

@@ -37,13 +37,13 @@ pub(crate) struct Engine {
     /// Whether the node accepted the command of the current input.
     pub(crate) accepted: bool,
     /// The members for which the node requested admission during the current input.
-    pub(crate) asked: Vec<NodeId>,
+    pub(crate) admission_requests: Vec<NodeId>,
     /// The shard changes that the node reported during the current input.
     pub(crate) shard_changes: Vec<(String, u16, bruit_core::shards::ShardChange)>,
     /// The queries that the node delivered during the current input.
-    pub(crate) queried: Vec<MessageId>,
+    pub(crate) delivered_queries: Vec<MessageId>,
     /// The datagrams that were sent to spoofers during the current input.
-    pub(crate) stolen: Vec<Intercepted>,
+    pub(crate) intercepted: Vec<Intercepted>,
     /// The outbox that all nodes share, or `None` while it is in use.
     pub(super) outbox: Option<Box<Outbox>>,
 }
@@ -101,7 +101,7 @@ impl Writes {
 /// checks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outputs {
-    pub(crate) on: bool,
+    pub(crate) is_enabled: bool,
     /// Whether [routine events](crate::Check::needs_routine) are currently skipped.
     pub(crate) skips_routine: bool,
     pub(crate) entries: Vec<Output>,
@@ -121,11 +121,11 @@ pub(crate) enum Output {
 
 impl Outputs {
     pub(crate) const fn has_routine(&self) -> bool {
-        self.on && !self.skips_routine
+        self.is_enabled && !self.skips_routine
     }
 
     pub(super) fn record(&mut self, output: impl FnOnce() -> Output) {
-        if self.on {
+        if self.is_enabled {
             self.entries.push(output());
         }
     }
@@ -155,10 +155,10 @@ impl Engine {
             impure: false,
             filter: None,
             accepted: false,
-            asked: Vec::new(),
+            admission_requests: Vec::new(),
             shard_changes: Vec::new(),
-            queried: Vec::new(),
-            stolen: Vec::new(),
+            delivered_queries: Vec::new(),
+            intercepted: Vec::new(),
             outbox: None,
         }
     }

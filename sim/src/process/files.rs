@@ -47,7 +47,7 @@ impl Files {
     }
 
     /// Reverts each file to its previous contents, and deletes files that were written only once.
-    pub(crate) fn go_back(&mut self) {
+    pub(crate) fn roll_back(&mut self) {
         let files = core::mem::take(&mut self.files).into_iter();
         let old = files
             .filter_map(|(name, file)| Some((name, File { latest: file.previous?, previous: None, ..file })));
@@ -71,7 +71,7 @@ mod tests {
         files.write(4, "twice".into(), vec![3]);
         files.write(3, "twice".into(), vec![9]);
         assert_eq!(files.read("twice"), Some(&[3][..]));
-        files.go_back();
+        files.roll_back();
         assert_eq!((files.read("once"), files.read("twice")), (None, Some(&[2][..])));
     }
 }

@@ -1,5 +1,4 @@
-//! The host of a process: everything that the kernel keeps for one process, whatever its type: status, clock, address,
-//! disk and inbox.
+//! The host of a process: its status, clock, address, disk and inbox, independent of the process type.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -52,23 +51,23 @@ pub(crate) enum Shutdown {
 
 /// The machine that a process runs on.
 ///
-/// Every event of a large cluster finds its host outside the caches of the processor. So the fields that each
-/// event needs are the first ones, and share one cache line.
+/// In a large cluster, nearly every event causes a CPU cache miss on its host. The fields that every event
+/// needs therefore come first, and share one cache line.
 #[derive(Clone, Debug)]
 #[repr(C, align(64))]
 pub(crate) struct Host {
     /// The true time of the queue entry that will wake the process.
     pub(crate) scheduled: Time,
-    /// The true time at which the process wants to be woken. It is earlier than `scheduled` if ticks are late.
-    pub(crate) wanted: Time,
-    /// The true time of the tick that the process asked for after its latest input; `Time::MAX` if for none.
+    /// The true time that the queued wake-up was requested for. It precedes `scheduled` if ticks are late.
+    pub(crate) requested_wake: Time,
+    /// The true time of the tick that the process requested after its latest input, or `Time::MAX`.
     pub(crate) next_wake: Time,
     /// The number of entries that this process has added to the queue.
     pub(crate) pushed: u64,
     pub(crate) clock: Clock,
     pub(crate) address: AddressNumber,
     pub(crate) status: Status,
-    // From here on the fields are for rare events.
+    // The remaining fields are rarely accessed.
     pub(crate) late_max: Duration,
     /// How often the process was started; 1 in its first boot.
     pub(crate) boots: u32,
@@ -81,19 +80,19 @@ pub(crate) struct Host {
     pub(crate) meta: Vec<u8>,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) join: Join,
-    /// The result of its late lookup of seeds.
+    /// The seed addresses that delayed discovery has found.
     pub(crate) resolved: Vec<core::net::SocketAddr>,
     pub(crate) disk: Disk,
     pub(crate) writer: Writer,
-    /// The writes that became durable while the process was paused. It learns of them when it is resumed.
+    /// The writes that became durable during a pause. The process is notified when it resumes.
     pub(crate) confirmed: Vec<(Slot, u64)>,
     pub(crate) inbox: Inbox,
     /// The randomness of the operating system, for new seeds while the process runs.
     pub(crate) entropy: Random,
     pub(crate) wall: WallClock,
-    /// The operator's answers to questions of admission, and the time until each; `None` if nobody answers.
+    /// The operator's admission policy and response delay, or `None` if the operator never responds.
     pub(crate) answers: Option<(Answers, Duration)>,
-    pub(crate) saved: Option<Saved>,
+    pub(crate) saved: Option<Snapshot>,
     /// The files of the application.
     pub(crate) files: Files,
     /// The random numbers of the application.
@@ -102,22 +101,22 @@ pub(crate) struct Host {
 
 const _: () = assert!(core::mem::offset_of!(Host, late_max) <= 64);
 
-/// A process and its disk, as a snapshot of a virtual machine contains them.
+/// A snapshot of a process and its disk, like that of a virtual machine.
 #[derive(Clone, Debug)]
-pub(crate) struct Saved {
+pub(crate) struct Snapshot {
     pub(crate) process: Vec<u8>,
-    /// The number of the boot that it is in.
+    /// The boot count at the time of the snapshot.
     pub(crate) boots: u32,
     pub(crate) disk: Disk,
-    /// The writes that were under way.
+    /// The writes that were pending.
     pub(crate) writes: Vec<(Slot, u64, Vec<u8>)>,
 }
 
 impl Host {
-    /// Disregards the wake-up that is in the queue; the entry itself stays there and does nothing when it is due.
+    /// Cancels the queued wake-up. Its entry stays in the queue, and is ignored when it is due.
     pub(crate) const fn unschedule(&mut self) {
         self.scheduled = Time::MAX;
-        self.wanted = Time::MAX;
+        self.requested_wake = Time::MAX;
     }
 }
 
@@ -126,7 +125,7 @@ impl Host {
 pub(crate) struct Disk {
     slots: Vec<Content>,
     fails: bool,
-    /// The latest write of each slot that the disk has refused while it failed, with its serial.
+    /// The latest failed write of each slot, with its serial number.
     refused: Vec<(Slot, u64, Vec<u8>)>,
 }
 
@@ -134,10 +133,10 @@ pub(crate) struct Disk {
 #[derive(Clone, Debug)]
 struct Content {
     slot: Slot,
-    /// The boot that has written it, and the serial of the write.
+    /// The boot and the serial number of the latest write.
     version: (u32, u64),
     latest: Vec<u8>,
-    earlier: Option<Vec<u8>>,
+    previous: Option<Vec<u8>>,
 }
 
 impl Disk {
@@ -146,13 +145,13 @@ impl Disk {
         self.fails
     }
 
-    /// Lets the disk refuse all writes, or accept them again. Returns the writes that the driver now tries again.
+    /// Makes all writes fail, or succeed again. On recovery, returns the writes to retry.
     pub(crate) fn set_fails(&mut self, fails: bool) -> Vec<(Slot, u64, Vec<u8>)> {
         self.fails = fails;
         if fails { Vec::new() } else { core::mem::take(&mut self.refused) }
     }
 
-    /// Keeps a write that the disk has refused. As in the drivers, a newer write of the same slot replaces it.
+    /// Keeps a failed write for a retry. As in the drivers, a newer write to the same slot replaces it.
     pub(crate) fn refuse(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>) {
         self.refused.retain(|(refused, ..)| *refused != slot);
         self.refused.push((slot, serial, bytes));
@@ -163,20 +162,20 @@ impl Disk {
         !self.refused.is_empty()
     }
 
-    /// Forgets the writes that are to be tried again, because the process that asked for them has crashed.
+    /// Discards the pending retries after a crash.
     pub(crate) fn forget_refused(&mut self) {
         self.refused.clear();
     }
 
-    /// Makes a write durable. As in the drivers, one that a later write of the same boot has overtaken changes nothing.
+    /// Makes a write durable. As in the drivers, a write that is older than the slot's contents is ignored.
     pub(crate) fn write(&mut self, slot: Slot, version: (u32, u64), bytes: Vec<u8>) {
         match self.slots.iter_mut().find(|content| content.slot == slot) {
             Some(content) if content.version < version => {
                 content.version = version;
-                content.earlier = Some(core::mem::replace(&mut content.latest, bytes));
+                content.previous = Some(core::mem::replace(&mut content.latest, bytes));
             }
             Some(_) => {}
-            None => self.slots.push(Content { slot, version, latest: bytes, earlier: None }),
+            None => self.slots.push(Content { slot, version, latest: bytes, previous: None }),
         }
     }
 
@@ -186,17 +185,19 @@ impl Disk {
 
     /// The content of each slot before its latest write. Slots that were written only once are missing.
     pub(crate) fn stale(&self) -> Vec<(Slot, Vec<u8>)> {
-        self.slots.iter().filter_map(|content| Some((content.slot, content.earlier.clone()?))).collect()
+        self.slots.iter().filter_map(|content| Some((content.slot, content.previous.clone()?))).collect()
     }
 
     pub(crate) fn wipe(&mut self) {
         self.slots.clear();
     }
 
-    /// Replaces the whole content. The writes of all boots after `boot` are newer.
+    /// Replaces all slots. Only writes from boots after `boot` can overwrite the new contents.
     pub(crate) fn replace(&mut self, content: &[(Slot, Vec<u8>)], boot: u32) {
         self.wipe();
-        content.iter().for_each(|(slot, bytes)| self.write(*slot, (boot, u64::MAX), bytes.clone()));
+        for (slot, bytes) in content {
+            self.write(*slot, (boot, u64::MAX), bytes.clone());
+        }
     }
 }
 
@@ -209,7 +210,7 @@ pub(crate) struct Inbox {
     capacity: usize,
 }
 
-/// The default capacity of an inbox: that of a socket buffer on Linux.
+/// The default capacity of an inbox, which equals the default socket buffer size on Linux.
 pub(crate) const INBOX_BYTES: u32 = 212_992;
 
 impl Default for Inbox {
@@ -250,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_inbox_loses_what_comes_last() {
+    fn inbox_drops_datagram_that_does_not_fit() {
         let mut inbox = Inbox::default();
         inbox.set_capacity(100);
         assert!(inbox.push(DatagramId(0), 60));
@@ -261,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_works_again_returns_the_latest_refused_write_of_each_slot() {
+    fn recovered_disk_retries_latest_failed_write_per_slot() {
         let mut disk = Disk::default();
         assert!(disk.set_fails(true).is_empty());
         disk.refuse(Slot::Epoch, 1, vec![1]);
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_disk_holds_the_content_before_the_latest_write() {
+    fn stale_disk_has_previous_contents() {
         let mut disk = Disk::default();
         disk.write(Slot::Epoch, (1, 1), vec![1]);
         assert!(disk.stale().is_empty());

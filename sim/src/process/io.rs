@@ -1,4 +1,4 @@
-//! The access of one process to the world, for the length of one input.
+//! The I/O interface through which a process affects the simulation while it handles one input.
 
 use core::net::SocketAddr;
 use std::collections::VecDeque;
@@ -10,7 +10,7 @@ use super::engine::{Engine, Output, Write};
 use super::files::FileWrite;
 use super::host::{Host, Shutdown};
 use super::queue::Due;
-use crate::base::{Index, Purpose, Random, mix, of_bytes};
+use crate::base::{Index, Purpose, Random, hash_bytes, mix};
 use crate::network::{AddressBook, BRUIT_PORT, Datagrams, Network, Port};
 
 /// The I/O interface of a process while it handles one input.
@@ -41,9 +41,9 @@ pub struct Note {
     pub text: String,
 }
 
-/// What a node says to its application while it handles an event.
+/// The command result and the notices that a node has produced for its application.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct NodeOutputs {
     pub(crate) answer: Option<Result<Answer, Rejected>>,
     pub(crate) notices: VecDeque<Notice<'static>>,
 }
@@ -51,29 +51,32 @@ pub(crate) struct Heard {
 impl Io<'_> {
     /// Passes an event to the node, and performs the resulting actions.
     pub fn drive(&mut self, node: &mut Node, event: Event<'_>, now: Time) {
-        self.drive_for(node, event, now, None);
+        self.drive_collecting(node, event, now, None);
     }
 
-    /// The same for an application that hears what the node says.
-    pub(crate) fn drive_for(
+    /// Like [`Self::drive`], but also collects the results and notices for an application.
+    pub(crate) fn drive_collecting(
         &mut self,
         node: &mut Node,
         event: Event<'_>,
         now: Time,
-        mut heard: Option<&mut Heard>,
+        mut outputs: Option<&mut NodeOutputs>,
     ) {
         let mut out = self.engine.outbox.take().unwrap_or_default();
         self.handle(node, event, now, &mut out);
         let wants_seed = self.act(BRUIT_PORT, out.iter());
-        if let Some(heard) = &mut heard {
-            heard.hear(&out);
+        if let Some(outputs) = &mut outputs {
+            outputs.collect(&out);
         }
         out.clear();
         self.engine.outbox = Some(out);
-        node.sends_anew().for_each(|(to, bytes, again)| self.send_anew(to, bytes, again));
+
+        for (to, bytes, again) in node.sends_anew() {
+            self.send_anew(to, bytes, again);
+        }
         if wants_seed {
             let seed = self.seed();
-            self.drive_for(node, Event::Seed(seed), now, heard);
+            self.drive_collecting(node, Event::Seed(seed), now, outputs);
         }
     }
 
@@ -88,7 +91,8 @@ impl Io<'_> {
     /// Returns a random number generator for the application. Its output depends only on the seed and the
     /// process.
     pub fn random(&mut self) -> &mut Random {
-        let (seed, me) = (self.seed, u64::from(self.me.0));
+        let seed = self.seed;
+        let me = u64::from(self.me.0);
         self.host.random.get_or_insert_with(|| Box::new(Random::of(seed, Purpose::App, me)))
     }
 
@@ -97,10 +101,13 @@ impl Io<'_> {
     /// The write becomes durable after a short delay, and then [`Process::written`](crate::Process::written)
     /// is called. A crash before that loses the write.
     pub fn write(&mut self, file: impl Into<String>, bytes: impl Into<Vec<u8>>) {
-        let (file, bytes) = (file.into(), bytes.into());
-        self.engine.hash.add(mix(of_bytes(file.as_bytes()), of_bytes(&bytes)));
+        let file = file.into();
+        let bytes = bytes.into();
+        self.engine.hash.add(mix(hash_bytes(file.as_bytes()), hash_bytes(&bytes)));
+
         let number = u32::try_from(self.engine.file_writes.len()).expect("fewer than 2^32 writes");
-        let (node, boot) = (self.me, self.host.boots);
+        let node = self.me;
+        let boot = self.host.boots;
         self.engine.file_writes.push(Some(FileWrite { node, boot, file, bytes }));
         let due = self.now + self.engine.write_time(self.host);
         self.engine.push(due, self.me, self.host, Due::File(number));
@@ -123,7 +130,7 @@ impl Io<'_> {
         self.engine.push(self.now, self.me, self.host, Due::Exit(self.me));
     }
 
-    /// The same access for a shorter time.
+    /// Reborrows the interface with a shorter lifetime.
     pub(crate) const fn reborrow(&mut self) -> Io<'_> {
         Io {
             me: self.me,
@@ -169,10 +176,10 @@ impl Io<'_> {
     /// most recently. The node also receives the datagrams that arrive at that port.
     #[doc(alias = "send_from_new_port")]
     pub fn send_anew(&mut self, to: SocketAddr, bytes: &[u8], again: bool) {
-        if !again && self.network.has_roads() {
-            self.network.roads_mut().open_socket(self.me);
+        if !again && self.network.has_topology() {
+            self.network.topology_mut().open_socket(self.me);
         }
-        let port = self.network.roads().map(|roads| roads.latest_port(self.me));
+        let port = self.network.topology().map(|topology| topology.latest_port(self.me));
         self.transmit_from(port, BRUIT_PORT, to, bytes);
     }
 
@@ -181,14 +188,14 @@ impl Io<'_> {
         self.host.entropy.seed()
     }
 
-    /// Carries out all actions but [`Action::Reseed`]. Returns whether there is one.
+    /// Performs all actions except [`Action::Reseed`], and returns whether a reseed was requested.
     pub(crate) fn act<'o>(&mut self, port: Port, actions: impl Iterator<Item = Action<'o>>) -> bool {
         let mut wants_seed = false;
         for action in actions {
             match action {
                 Action::Send { to, bytes } => self.transmit(port, to, &bytes),
-                Action::Answer(answer) => self.answered(&answer),
-                Action::Notify(notice) => self.notified(&notice),
+                Action::Answer(answer) => self.on_answer(&answer),
+                Action::Notify(notice) => self.on_notice(&notice),
                 Action::Store { slot, serial, bytes } => self.store(slot, serial, &bytes),
                 Action::Reseed => wants_seed = true,
                 Action::WakeAt(_) => {}
@@ -197,8 +204,8 @@ impl Io<'_> {
         wants_seed
     }
 
-    /// Lets the node handle an event. For a sample of the events a clone of the node handles it as well, and must do the
-    /// same (check CS6).
+    /// Passes an event to the node. A clone also handles a sample of the events, and must behave identically
+    /// (check CS6).
     fn handle(&mut self, node: &mut Node, event: Event<'_>, now: Time, out: &mut Outbox) {
         self.engine.events += 1;
         if self.engine.purity_every > 0 && self.engine.events.is_multiple_of(self.engine.purity_every) {
@@ -210,31 +217,34 @@ impl Io<'_> {
 
     #[cold]
     fn handle_twice(&mut self, node: &mut Node, event: Event<'_>, now: Time, out: &mut Outbox) {
-        let (mut twin, mut twin_out) = (node.clone(), Outbox::new());
-        twin.handle_into(event.clone(), now, &mut twin_out);
+        let mut copy = node.clone();
+        let mut copy_out = Outbox::new();
+        copy.handle_into(event.clone(), now, &mut copy_out);
         node.handle_into(event, now, out);
-        self.engine.impure |= !is_same((node, out), (&twin, &twin_out));
+        self.engine.impure |= !is_same((node, out), (&copy, &copy_out));
     }
 
-    fn answered(&mut self, answer: &Result<Answer, Rejected>) {
+    fn on_answer(&mut self, answer: &Result<Answer, Rejected>) {
         *self.changes += 1;
         self.engine.accepted = answer.is_ok();
         self.engine.hash.add(2 + u64::from(answer.is_ok()));
         self.engine.outputs.record(|| Output::Answered(answer.clone()));
     }
 
-    fn notified(&mut self, notice: &Notice<'_>) {
+    fn on_notice(&mut self, notice: &Notice<'_>) {
         *self.changes += 1;
         self.engine.hash.add(digest::notice(notice));
+
         if let Notice::AdmissionAsked { id } = notice {
-            self.engine.asked.push(*id);
+            self.engine.admission_requests.push(*id);
         }
         if let Notice::Shard { set, shard, change } = notice {
             self.engine.shard_changes.push((set.to_string(), *shard, *change));
         }
         if let Notice::Query { id, .. } = notice {
-            self.engine.queried.push(*id);
+            self.engine.delivered_queries.push(*id);
         }
+
         if self.engine.outputs.has_routine()
             || !matches!(notice, Notice::Member { change: MemberChange::Up, .. })
         {
@@ -243,21 +253,22 @@ impl Io<'_> {
     }
 
     fn store(&mut self, slot: Slot, serial: u64, bytes: &[u8]) {
-        self.engine.hash.add(mix(of_bytes(bytes), serial));
+        self.engine.hash.add(mix(hash_bytes(bytes), serial));
         self.engine.outputs.record(|| Output::Storing { slot, serial });
-        let (node, boot) = (self.me, self.host.boots);
+        let node = self.me;
+        let boot = self.host.boots;
         let write = Write { node, boot, slot, serial, bytes: bytes.to_vec() };
         self.engine.submit_write(self.now, self.host, write);
     }
 }
 
-/// Whether two nodes have done the same and are in the same state (check CS6).
+/// Returns whether two nodes have produced the same actions and have the same state (check CS6).
 pub(crate) fn is_same(one: (&Node, &Outbox), other: (&Node, &Outbox)) -> bool {
     one.1.iter().eq(other.1.iter()) && one.0.to_bytes() == other.0.to_bytes()
 }
 
-impl Heard {
-    fn hear(&mut self, out: &Outbox) {
+impl NodeOutputs {
+    fn collect(&mut self, out: &Outbox) {
         for action in out.iter() {
             match action {
                 Action::Answer(answer) => self.answer = Some(answer),

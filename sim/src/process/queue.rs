@@ -1,10 +1,10 @@
-//! The event queue of a simulation, ordered by (time, tie, sequence). The ties are drawn from the seed.
+//! The event queue, ordered by (time, tie-breaker, sequence). Tie-breakers derive from the seed.
 //!
-//! Simulated time is divided into slots of about a millisecond. Only the entries of the present slot are in
-//! order, in a small heap. Those of the next slots wait in a [`ring`] of lists, so adding one takes the same
-//! time however many there are. What is due later than that waits in a second heap.
+//! Time is divided into slots of about a millisecond. Only the entries of the current slot are ordered, in a
+//! small heap. The following slots are in a timer [`wheel`], where insertion takes constant time. Entries
+//! beyond its range wait in a second heap.
 
-mod ring;
+mod wheel;
 
 use core::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -13,9 +13,9 @@ use bruit_core::Time;
 
 use crate::base::Index;
 use crate::network::DatagramId;
-use ring::Ring;
+use wheel::TimerWheel;
 
-/// The reason of a queue entry.
+/// A queued event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
     /// A process may need a tick.
@@ -30,18 +30,18 @@ pub(crate) enum Due {
     Drained(Index),
     /// A process exits, or its grace period may have ended.
     Exit(Index),
-    /// A write becomes durable; the number is that of [`Writes`](super::engine::Writes).
+    /// A write becomes durable. The number identifies it in [`Writes`](super::engine::Writes).
     Durable(u32),
-    /// A file of an application becomes durable; the number is that of the write.
+    /// The application's file write with this number becomes durable.
     File(u32),
-    /// An operation of the plan is carried out, by its number.
+    /// The scheduled operation with this number is applied.
     Op(u32),
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     time: Time,
-    /// 24 bits of the tie above 40 bits of the sequence.
+    /// The 24-bit tie-breaker in the high bits, and the 40-bit sequence number in the low bits.
     order: u64,
     due: Due,
 }
@@ -71,7 +71,7 @@ impl PartialOrd for Entry {
 }
 
 impl Ord for Entry {
-    /// The earliest entry compares as the greatest, because a `BinaryHeap` returns the greatest.
+    /// Reverses the order, because `BinaryHeap` is a max-heap.
     fn cmp(&self, other: &Self) -> Ordering {
         other.key().cmp(&self.key())
     }
@@ -87,52 +87,55 @@ const fn slot(time: Time) -> u64 {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queue {
-    /// The entries of the present slot, and of earlier ones.
-    present: BinaryHeap<Entry>,
-    /// The entries of the slots that the ring reaches.
-    ring: Ring,
-    /// The entries that were beyond the reach of the ring when they were added.
-    far: BinaryHeap<Entry>,
+    /// The entries of the current slot and of earlier slots.
+    current: BinaryHeap<Entry>,
+    /// The entries in the near future.
+    wheel: TimerWheel,
+    /// The entries that were beyond the wheel's range when they were added.
+    overflow: BinaryHeap<Entry>,
     sequence: u64,
 }
 
 impl Queue {
-    /// Adds an entry. Of entries with equal times the one with the smaller `tie` comes first.
+    /// Adds an entry. Among entries with equal times, the smaller `tie` comes first.
     pub(crate) fn push(&mut self, time: Time, tie: u64, due: Due) {
         self.sequence += 1;
         debug_assert!(self.sequence < 1 << SEQUENCE_BITS, "2^40 entries take months to process");
         let order = tie >> (64 - 24) << SEQUENCE_BITS | self.sequence;
         let entry = Entry { time, order, due };
-        if entry.slot() <= self.ring.present() {
-            self.present.push(entry);
-        } else if self.ring.reaches(entry.slot()) {
-            self.ring.push(entry);
+
+        if entry.slot() <= self.wheel.current() {
+            self.current.push(entry);
+        } else if self.wheel.covers(entry.slot()) {
+            self.wheel.push(entry);
         } else {
-            self.far.push(entry);
+            self.overflow.push(entry);
         }
     }
 
     /// Removes and returns the earliest entry, if it is due at `until` or before.
     pub(crate) fn pop(&mut self, until: Time) -> Option<(Time, Due)> {
-        if self.present.is_empty() {
-            self.open_next_slot(until);
+        if self.current.is_empty() {
+            self.advance(until);
         }
-        let first = self.present.peek().filter(|entry| entry.time <= until)?;
+
+        let first = self.current.peek().filter(|entry| entry.time <= until)?;
         let taken = (first.time, first.due);
-        self.present.pop();
+        self.current.pop();
         Some(taken)
     }
 
-    /// Makes the next slot that has entries the present one, unless it begins after `until`.
-    fn open_next_slot(&mut self, until: Time) {
-        let far = self.far.peek().map_or(u64::MAX, Entry::slot);
-        let next = self.ring.next().map_or(far, |near| near.min(far));
+    /// Advances to the next non-empty slot, unless that slot starts after `until`.
+    fn advance(&mut self, until: Time) {
+        let overflow = self.overflow.peek().map_or(u64::MAX, Entry::slot);
+        let next = self.wheel.next().map_or(overflow, |near| near.min(overflow));
         if next > slot(until) {
             return;
         }
-        self.ring.open(next, &mut self.present);
-        while self.far.peek().is_some_and(|entry| entry.slot() == next) {
-            self.present.extend(self.far.pop());
+
+        self.wheel.advance_to(next, &mut self.current);
+        while self.overflow.peek().is_some_and(|entry| entry.slot() == next) {
+            self.current.extend(self.overflow.pop());
         }
     }
 }
@@ -143,7 +146,7 @@ mod tests {
     use crate::base::Random;
 
     #[test]
-    fn time_then_tie_then_sequence() {
+    fn entries_are_ordered_by_time_then_tie_then_sequence() {
         let mut queue = Queue::default();
         let entries = [(2, 0, 1), (1, u64::MAX, 2), (1, 0, 3), (1, 0, 4), (3, 0, 5)];
         for (time, tie, op) in entries {
@@ -156,15 +159,19 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn entries_leave_in_order_however_far_ahead_they_were_added() {
-        let (mut queue, mut random, mut now) = (Queue::default(), Random::new(5, 100, 0), Time::ZERO);
+    fn near_and_far_entries_pop_in_order() {
+        let mut queue = Queue::default();
+        let mut random = Random::new(5, 100, 0);
+        let mut now = Time::ZERO;
         let mut waiting = Vec::new();
+
         for op in 0..20_000 {
             // From the same nanosecond to 18 minutes ahead.
             let ahead = random.next_u64() >> (24 + random.below(40));
             let time = Time::from_nanos(now.as_nanos() + ahead);
             queue.push(time, 0, Due::Op(op));
             waiting.push((time, op));
+
             if random.chance(700_000) {
                 let until = Time::from_nanos(now.as_nanos() + random.below(3_000_000));
                 let earliest = waiting.iter().copied().min().filter(|(time, _)| *time <= until);
@@ -173,6 +180,7 @@ mod tests {
                 now = earliest.map_or(until, |(time, _)| time);
             }
         }
+
         waiting.sort_unstable();
         let rest: Vec<_> = core::iter::from_fn(|| queue.pop(Time::MAX)).collect();
         assert!(rest.into_iter().eq(waiting.into_iter().map(|(time, op)| (time, Due::Op(op)))));

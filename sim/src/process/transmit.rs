@@ -8,9 +8,10 @@ use bruit_core::Time;
 use super::engine::Intercepted;
 use super::io::Io;
 use super::queue::Due;
-use crate::base::{Index, of_bytes, scale};
+use crate::base::{Index, hash_bytes, scale};
 use crate::network::{
-    AddressNumber, BRUIT_PORT, Damage, Datagram, Destination, DropReason, End, Endpoint, Fate, Port, Verdict,
+    AddressNumber, BRUIT_PORT, Damage, Datagram, Destination, DropReason, Endpoint, Fate, Port, Recipient,
+    Verdict,
 };
 
 /// A datagram that is about to be sent.
@@ -32,7 +33,7 @@ impl Io<'_> {
 
     /// Sends a datagram from the source port `from`, or from the default port.
     pub(super) fn transmit_from(&mut self, from: Option<u16>, port: Port, to: SocketAddr, bytes: &[u8]) {
-        let digest = of_bytes(bytes);
+        let digest = hash_bytes(bytes);
         let default = Endpoint::in_default_lan(self.host.address);
         let source = Endpoint { port: from.unwrap_or(default.port), ..default };
         let fate = if self.engine.filter.is_some() && port == BRUIT_PORT {
@@ -51,8 +52,11 @@ impl Io<'_> {
         let filter = self.engine.filter.as_ref();
         match filter.and_then(|filter| filter.apply(self.me, owner, bytes)) {
             Some(remainder) => {
-                let digest = of_bytes(&remainder);
-                self.route(Outgoing { port: BRUIT_PORT, digest, bytes: &remainder, source, departs: self.now }, to)
+                let digest = hash_bytes(&remainder);
+                self.route(
+                    Outgoing { port: BRUIT_PORT, digest, bytes: &remainder, source, departs: self.now },
+                    to,
+                )
             }
             None => self.network.drop_at_sender(bytes.len(), DropReason::Filtered),
         }
@@ -70,7 +74,7 @@ impl Io<'_> {
         if to.ip().is_multicast() {
             return self.multicast(datagram);
         }
-        if self.network.has_roads() {
+        if self.network.has_topology() {
             return self.route_via_topology(datagram, to);
         }
 
@@ -83,13 +87,14 @@ impl Io<'_> {
     #[cold]
     fn route_via_topology(&mut self, datagram: Outgoing<'_>, to: SocketAddr) -> Fate {
         let from = (self.me, self.host.address, datagram.source.port);
-        let destination = self.network.roads_mut().route(self.now, from, to, self.addresses);
+        let destination = self.network.topology_mut().route(self.now, from, to, self.addresses);
+
         match destination {
-            Some(Destination { source, recipient: End::Process(owner, target) }) => {
+            Some(Destination { source, recipient: Recipient::Process(owner, target) }) => {
                 self.send_over_link(Outgoing { source, ..datagram }, Some(target), Some(owner))
             }
-            Some(Destination { source, recipient: End::Spoofer(victim) }) => {
-                self.engine.stolen.push(Intercepted {
+            Some(Destination { source, recipient: Recipient::Spoofer(victim) }) => {
+                self.engine.intercepted.push(Intercepted {
                     victim,
                     source: source.addr(),
                     bytes: datagram.bytes.to_vec(),
@@ -113,7 +118,11 @@ impl Io<'_> {
             (Verdict::Carry { delay, duplicate_delay, damage }, Some(target)) => {
                 self.enqueue_copies(datagram, target, delay, duplicate_delay, damage);
                 let arrives = datagram.departs + Duration::from_nanos(delay);
-                Fate::Carried { arrives, copies: 1 + u8::from(duplicate_delay.is_some()), damaged: damage.is_some() }
+                Fate::Carried {
+                    arrives,
+                    copies: 1 + u8::from(duplicate_delay.is_some()),
+                    damaged: damage.is_some(),
+                }
             }
         }
     }
@@ -124,8 +133,8 @@ impl Io<'_> {
         let me = self.me;
         let mut carried = 0;
         let mut dropped = 0;
-        let roads = self.network.roads().cloned();
-        let in_lan = |node| roads.as_ref().is_none_or(|roads| roads.is_usual(node));
+        let topology = self.network.topology().cloned();
+        let in_lan = |node| topology.as_ref().is_none_or(|topology| topology.is_in_default_lan(node));
         let others = addresses.owned().filter(|(_, owner)| *owner != me && in_lan(me) && in_lan(*owner));
 
         for (target, owner) in others {
@@ -176,7 +185,7 @@ impl Io<'_> {
         buffer.extend_from_slice(bytes);
         if let Some(damage) = damage {
             damage.apply(&mut buffer);
-            digest = of_bytes(&buffer);
+            digest = hash_bytes(&buffer);
             if let Damage::Misdeliver(word) = damage {
                 target = self.addresses.nth(scale(word, self.addresses.len() as u64));
             }

@@ -20,7 +20,7 @@ pub enum Epochs {
 }
 
 /// A node seed for which the random epoch offset is zero (rule A1), for tests that need exact epochs.
-pub(crate) const NO_DISTANCE: [u8; 32] = {
+pub(crate) const ZERO_OFFSET_SEED: [u8; 32] = {
     let mut seed = [0; 32];
     [seed[0], seed[1], seed[2]] = [0xfb, 0x0d, 0x18];
     seed

@@ -48,7 +48,7 @@ pub(super) struct Datagrams {
 }
 
 impl Datagrams {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "few happenings are datagrams")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few trace events are datagrams")]
     pub(super) fn observe<P: Process>(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) {
         let now = cluster.now();
         match *happening {

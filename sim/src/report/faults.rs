@@ -44,7 +44,7 @@ fn shorten(text: String) -> String {
 pub(super) struct Faults(pub(super) Vec<Fault>);
 
 impl Faults {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "few happenings begin or end a fault")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few trace events begin or end a fault")]
     pub(super) fn observe(&mut self, happening: &Happening<'_>, now: Time) {
         match happening {
             Happening::Crashed { node } => {
@@ -68,7 +68,7 @@ impl Faults {
             }),
             Happening::Healed { id } => {
                 if let Some(fault) = self.0.iter_mut().rev().find(|fault| fault.cut == Some(*id)) {
-                fault.until = Some(now);
+                    fault.until = Some(now);
                 }
             }
             _ => {}
@@ -84,7 +84,7 @@ impl Faults {
         let is_open =
             |fault: &&mut Fault| fault.kind == kind && fault.nodes == [node] && fault.until.is_none();
         if let Some(fault) = self.0.iter_mut().rev().find(is_open) {
-        fault.until = Some(now);
+            fault.until = Some(now);
         }
     }
 }

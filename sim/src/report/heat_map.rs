@@ -107,7 +107,8 @@ impl HeatMap<'_> {
             );
         }
 
-        let stride = [1, 2, 4, 8, 16, 32, 64, 128].into_iter().find(|stride| stride * row_height >= 40).unwrap_or(256);
+        let stride =
+            [1, 2, 4, 8, 16, 32, 64, 128].into_iter().find(|stride| stride * row_height >= 40).unwrap_or(256);
         let labelled = (1..=self.rows.len()).filter(|number| number % stride == 0 || *number == 1);
         for number in labelled {
             let y = TOP + number * row_height - row_height / 2 + 5;
@@ -299,7 +300,8 @@ mod tests {
         let rows = [vec![(start, 2), (noticed, 1)], vec![(start, 2), (crash, 0)]];
         let levels = levels(&rows, &Reach::default(), Time::from_secs(10), COLUMNS);
 
-        let row: Vec<Option<usize>> = levels[0].chunk_by(|previous, next| previous == next).map(|run| run[0]).collect();
+        let row: Vec<Option<usize>> =
+            levels[0].chunk_by(|previous, next| previous == next).map(|run| run[0]).collect();
         assert_eq!(row, [Some(8), Some(0), Some(8)]);
         assert_eq!(levels[1].last(), Some(&None), "a crashed member has no colour");
     }

@@ -138,9 +138,12 @@ impl Holders {
 
     /// Returns the latest holds that fit into the page, because a failure is at the end of a run.
     pub(super) fn data(&self) -> HoldersData {
-        let current =
-            self.current.iter().flat_map(|(resource, holds)| holds.iter().map(move |hold| (resource, hold, None)));
-        let ended = self.ended.iter().rev().map(|(resource, hold, until)| (resource, hold, Some(micros(*until))));
+        let current = self
+            .current
+            .iter()
+            .flat_map(|(resource, holds)| holds.iter().map(move |hold| (resource, hold, None)));
+        let ended =
+            self.ended.iter().rev().map(|(resource, hold, until)| (resource, hold, Some(micros(*until))));
 
         let mut groups = BTreeMap::new();
         let mut used = 0;

@@ -51,7 +51,7 @@ impl From<MemberState> for Opinion {
 }
 
 impl Opinions {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "few happenings change an opinion")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few trace events change an opinion")]
     pub(super) fn observe<P: Process>(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) {
         match happening {
             Happening::Started { node } | Happening::Restarted { node, .. } => {

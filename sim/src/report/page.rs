@@ -5,12 +5,12 @@ use core::fmt::Write as _;
 use bruit_core::Time;
 use serde::Serialize;
 
-use super::columns::{Columns, json_len, columns, micros};
+use super::columns::{Columns, columns, json_len, micros};
 use super::heat_map::{LEVELS, SEPARATED, draw_row, levels};
 use super::holders::HoldersData;
 use super::opinions::Change;
 use super::svg::escaped;
-use super::{About, MEMBERS_MAX, Recording, EXPLAINED_MAX};
+use super::{About, EXPLAINED_MAX, MEMBERS_MAX, Recording};
 use crate::base::Index;
 use crate::checks::promises;
 use crate::checks::timeline::Line;
@@ -114,7 +114,8 @@ pub(super) fn page(recording: &Recording, about: &About) -> String {
         String::with_capacity(parts.iter().map(|(_, part)| part.len()).sum::<usize>() + TEMPLATE.len());
     let mut rest = TEMPLATE;
     for (placeholder, part) in &parts {
-        let (before, after) = rest.split_once(placeholder).expect("the template has every placeholder, in this order");
+        let (before, after) =
+            rest.split_once(placeholder).expect("the template has every placeholder, in this order");
         page.push_str(before);
         page.push_str(part);
         rest = after;
@@ -191,7 +192,8 @@ fn data<'a>(recording: &'a Recording, about: &'a About, concerned: &[Index], wro
     });
 
     let names = recording.names[..members].iter().enumerate();
-    let names = names.map(|(position, name)| if *name == Index::new(position).to_string() { "" } else { name });
+    let names =
+        names.map(|(position, name)| if *name == Index::new(position).to_string() { "" } else { name });
     let faults = recording.faults.0.iter().take(FAULTS_MAX).map(|fault| FaultData {
         kind: fault.kind,
         nodes: fault
@@ -262,7 +264,7 @@ fn present(row: &[(Time, usize)]) -> Vec<u64> {
 fn causes(recording: &Recording, about: &About) -> Vec<(u64, i64, String)> {
     let Some(violation) = &about.violation else { return Vec::new() };
     if recording.names.len() > EXPLAINED_MAX {
-    return Vec::new();
+        return Vec::new();
     }
 
     let mut lines = recording.story.tell(violation);

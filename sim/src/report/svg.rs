@@ -44,7 +44,10 @@ impl Axis {
                 let step = step((self.to - self.from) / 6.0);
                 let first = (self.from / step).ceil();
                 let values = (0..20).map(|number| (first + f64::from(number)) * step);
-                values.take_while(|value| *value <= self.to + step / 1e6).map(|v| (v, format_tick(v))).collect()
+                values
+                    .take_while(|value| *value <= self.to + step / 1e6)
+                    .map(|v| (v, format_tick(v)))
+                    .collect()
             }
             Scale::Logarithmic => {
                 let powers = POWERS.map(|power| (power, 10_f64.powi(power)));

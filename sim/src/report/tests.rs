@@ -50,7 +50,7 @@ fn record_crash_run() -> (Report, Time) {
     let report = Report::new();
     sim.check(report.clone());
 
-    let no_violation = "no check objects";
+    let no_violation = "no check fails";
     sim.spawn(Spawn::new().name(HTML_INJECTION)).expect(no_violation);
     sim.spawn_many(3).expect(no_violation);
     sim.run_for(Duration::from_secs(5)).expect(no_violation);
@@ -96,7 +96,10 @@ fn page_shows_crash_detection_and_violation() {
 
     let numbers = data["opinions"][0].as_array().expect("the view of the first member");
     let down = Opinion::Down as u64;
-    assert!(numbers.windows(4).any(|window| window[1] == down && window[2] == 1 && window[3] == 2), "{numbers:?}");
+    assert!(
+        numbers.windows(4).any(|window| window[1] == down && window[2] == 1 && window[3] == 2),
+        "{numbers:?}"
+    );
 
     let columns = &data["datagrams"];
     let sent = columns["sent"].as_array().expect("a column").len();

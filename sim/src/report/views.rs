@@ -63,7 +63,8 @@ impl Views {
 fn row_ranges(groups: &[Vec<Index>], processes: usize) -> Vec<Range<usize>> {
     let mut groups: Vec<Vec<usize>> =
         groups.iter().map(|group| group.iter().map(|index| index.0 as usize).collect()).collect();
-    let rest = (0..processes).filter(|position| !groups.iter().flatten().any(|named| named == position)).collect();
+    let rest =
+        (0..processes).filter(|position| !groups.iter().flatten().any(|named| named == position)).collect();
     groups.push(rest);
     groups.retain(|group| !group.is_empty());
     for group in &mut groups {
@@ -104,7 +105,7 @@ impl History {
             Happening::Healed { id } => {
                 self.events.push((now, "healed".into()));
                 if let Some((_, split)) = self.splits.iter_mut().find(|(cut, _)| cut == id) {
-                split.until = Some(now);
+                    split.until = Some(now);
                 }
             }
             _ => {}

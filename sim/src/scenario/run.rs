@@ -26,13 +26,13 @@ pub fn run(scenario: &Scenario, seed: u64, extra_checks: Vec<Box<dyn Check<Clust
 }
 
 /// Like [`run`], but also returns the datagrams that were lost at random.
-pub(crate) fn run_listed(
+pub(crate) fn run_recording_losses(
     scenario: &Scenario,
     seed: u64,
     extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>,
 ) -> (Outcome, Vec<Lost>) {
     let mut sim = simulation(scenario, seed);
-    sim.list_losses();
+    sim.record_losses();
     (run_in(&mut sim, scenario, extra_checks), sim.losses())
 }
 
@@ -52,7 +52,11 @@ fn simulation(scenario: &Scenario, seed: u64) -> Sim<Node> {
     trial::nodes_for(seed, config(scenario), scenario.steps.iter().map(|step| &step.op))
 }
 
-fn run_in(sim: &mut Sim<Node>, scenario: &Scenario, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
+fn run_in(
+    sim: &mut Sim<Node>,
+    scenario: &Scenario,
+    extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>,
+) -> Outcome {
     let config = config(scenario);
     for check in extra_checks {
         sim.check(check);
@@ -162,7 +166,12 @@ impl Check<Cluster<Node>> for ExpectationCheck {
 
 impl ExpectationCheck {
     fn new(expectation: &Expectation, healed_in: &Rc<Cell<Option<Duration>>>) -> Self {
-        Self { expectation: expectation.clone(), healed_in: Rc::clone(healed_in), evaluated: false, met: false }
+        Self {
+            expectation: expectation.clone(),
+            healed_in: Rc::clone(healed_in),
+            evaluated: false,
+            met: false,
+        }
     }
 
     fn fail(&self, at: Time) -> Result<(), Violation> {
@@ -206,7 +215,9 @@ fn holds(condition: &Condition, cluster: &Cluster<Node>) -> bool {
         Condition::Have { nodes, texts } => {
             let mut wanted: Vec<&[u8]> = texts.iter().map(String::as_bytes).collect();
             wanted.sort_unstable();
-            observers.filter(|(observer, _)| nodes.contains(observer)).all(|(_, node)| history(node) == wanted)
+            observers
+                .filter(|(observer, _)| nodes.contains(observer))
+                .all(|(_, node)| history(node) == wanted)
         }
         Condition::SameHistory => {
             let first = observers.next().map(|(_, node)| history(node));
@@ -221,12 +232,16 @@ fn holds(condition: &Condition, cluster: &Cluster<Node>) -> bool {
                 })
             })
         }
-        Condition::Closed(group) => observers.filter(|(observer, _)| group.contains(observer)).all(|(_, node)| {
-            let is_running = |index: &&Index| cluster.status(**index) != Status::Crashed;
-            let alive =
-                group.iter().filter(is_running).all(|index| state(node, *index) == Some(MemberState::Alive));
-            alive && node.member_count() == group.iter().filter(is_running).count()
-        }),
+        Condition::Closed(group) => {
+            observers.filter(|(observer, _)| group.contains(observer)).all(|(_, node)| {
+                let is_running = |index: &&Index| cluster.status(**index) != Status::Crashed;
+                let alive = group
+                    .iter()
+                    .filter(is_running)
+                    .all(|index| state(node, *index) == Some(MemberState::Alive));
+                alive && node.member_count() == group.iter().filter(is_running).count()
+            })
+        }
     }
 }
 

@@ -83,7 +83,8 @@ impl<S: Subject> Search<'_, S> {
                 let removed = start..start + chunk;
                 // Keep the list of lost datagrams, or loss would become random again.
                 let is_loss_list = |position: usize| self.best.acts()[position].op.lost().is_some();
-                let smaller = with_acts(&self.best, |position| !removed.contains(&position) || is_loss_list(position));
+                let smaller =
+                    with_acts(&self.best, |position| !removed.contains(&position) || is_loss_list(position));
 
                 let tries = if self.best.acts().len() <= RESEED_ACTS_MAX { EXTRA_SEEDS } else { 0 };
                 if !self.try_with_seeds(&smaller, tries) {

@@ -34,7 +34,7 @@ pub(super) fn retain(
     };
 
     for member in (0..members).filter(|member| keeps_member(Index(*member))) {
-    add(member);
+        add(member);
     }
     let remaining = u32::try_from((0..members).filter(|member| keeps_member(Index(*member))).count());
 
@@ -45,7 +45,7 @@ pub(super) fn retain(
         spawned = new_processes.end;
         if keeps_act(position) {
             for process in new_processes {
-            add(process);
+                add(process);
             }
         }
     }
@@ -59,7 +59,8 @@ pub(super) fn retain(
 /// Maps the old id of each remaining partition to its new id.
 fn partition_ids(acts: &[Act], keeps_act: &impl Fn(usize) -> bool) -> BTreeMap<CutId, CutId> {
     let is_cut = |act: &Act| matches!(act.op, Op::Cut { .. });
-    let kept = acts.iter().enumerate().filter(|(_, act)| is_cut(act)).map(|(position, _)| keeps_act(position));
+    let kept =
+        acts.iter().enumerate().filter(|(_, act)| is_cut(act)).map(|(position, _)| keeps_act(position));
     let mut next = 0;
     (1..)
         .zip(kept)

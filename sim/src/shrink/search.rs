@@ -85,8 +85,16 @@ impl<'a, S: Subject> Search<'a, S> {
             let reason = Reason::of(&failed.violation);
             let before = size(&original, &failed.violation);
 
-            let mut search =
-                Search { best: original, failed, reason, test, progress, deadline, runs: 1, timed_out: false };
+            let mut search = Search {
+                best: original,
+                failed,
+                reason,
+                test,
+                progress,
+                deadline,
+                runs: 1,
+                timed_out: false,
+            };
             search.run_passes();
 
             let after = size(&search.best, &search.failed.violation);

@@ -190,9 +190,12 @@ fn smaller_partitions(cut: &Partition) -> Vec<Partition> {
                 .collect()
         }
         Partition::Bridge { left, right } => {
-            let lefts = reduced(left).into_iter().map(|left| Partition::Bridge { left, right: right.clone() });
+            let lefts =
+                reduced(left).into_iter().map(|left| Partition::Bridge { left, right: right.clone() });
             lefts
-                .chain(reduced(right).into_iter().map(|right| Partition::Bridge { left: left.clone(), right }))
+                .chain(
+                    reduced(right).into_iter().map(|right| Partition::Bridge { left: left.clone(), right }),
+                )
                 .collect()
         }
         Partition::Split { .. } | Partition::Pair { .. } | Partition::Zone { .. } => Vec::new(),

@@ -1,4 +1,4 @@
-//! Applications: the trait [`App`], and what an application reaches while it handles something.
+//! The [`App`] trait, and the [`Context`] that its callbacks receive.
 
 use core::fmt;
 use core::net::SocketAddr;
@@ -11,7 +11,7 @@ use bruit_core::{
 
 use crate::base::{Index, Random};
 use crate::network::Port;
-use crate::process::{Heard, Io};
+use crate::process::{Io, NodeOutputs};
 
 /// The logic of an application, without sockets, clocks or threads. [`check`](crate::check) runs a cluster of
 /// such applications under faults.
@@ -20,8 +20,8 @@ use crate::process::{Heard, Io};
 /// everything else. Every method has a default, so implement only those that you need.
 pub trait App: fmt::Debug + 'static {
     /// Called when the process starts or restarts. The application is a new instance; use [`Context::read`]
-    /// to load the files that an earlier instance wrote. The node has not joined yet, so request locks and send
-    /// broadcasts later, for example in [`wake`](Self::wake).
+    /// to load the files that an earlier instance wrote. The node has not joined yet, so request locks and
+    /// send broadcasts later, for example in [`wake`](Self::wake).
     fn start(&mut self, cx: &mut Context<'_>) {
         let _ = cx;
     }
@@ -61,8 +61,8 @@ pub struct Context<'a> {
     pub(super) node: &'a mut Node,
     pub(super) io: Io<'a>,
     pub(super) now: Time,
-    /// What the node has said and the application has not heard yet.
-    pub(super) heard: &'a mut Heard,
+    /// The node's outputs that have not yet been delivered to the application.
+    pub(super) outputs: &'a mut NodeOutputs,
     pub(super) wake: &'a mut Option<Time>,
 }
 
@@ -102,9 +102,9 @@ impl Context<'_> {
     /// # Errors
     /// Fails if the node rejects the command.
     pub fn command(&mut self, command: Command) -> Result<Answer, Rejected> {
-        self.heard.answer = None;
-        self.io.drive_for(self.node, Event::Command(command), self.now, Some(self.heard));
-        self.heard.answer.take().expect("a node answers each command at once")
+        self.outputs.answer = None;
+        self.io.drive_collecting(self.node, Event::Command(command), self.now, Some(self.outputs));
+        self.outputs.answer.take().expect("every command has an immediate result")
     }
 
     /// Broadcasts a message to all members, including this one.
@@ -117,7 +117,7 @@ impl Context<'_> {
         payload: impl Into<Vec<u8>>,
     ) -> Result<MessageId, Rejected> {
         let answer = self.command(Command::Broadcast(Broadcast::new(topic, payload)))?;
-        let Answer::Sent(id) = answer else { unreachable!("a broadcast is answered by its id") };
+        let Answer::Sent(id) = answer else { unreachable!("a broadcast returns its id") };
         Ok(id)
     }
 
@@ -138,9 +138,7 @@ impl Context<'_> {
     /// conditional write also fails while the initial KV sync is incomplete.
     pub fn kv(&mut self, writes: impl IntoIterator<Item = Write>) -> Result<Version, Rejected> {
         let answer = self.command(Command::Kv(writes.into_iter().collect()))?;
-        let Answer::Kv { version, .. } = answer else {
-            unreachable!("such a write is answered by its version")
-        };
+        let Answer::Kv { version, .. } = answer else { unreachable!("a KV write returns its version") };
         Ok(version)
     }
 
@@ -177,8 +175,8 @@ impl Context<'_> {
         self.node.locks().token(name, self.now)
     }
 
-    /// Opens a shard set, or changes its settings. [`Notice::Shard`] reports the shards that this member gains,
-    /// must release or has lost. The test needs [`voters`](crate::testing::Test::voters).
+    /// Opens a shard set, or changes its settings. [`Notice::Shard`] reports the shards that this member
+    /// gains, must release or has lost. The test needs [`voters`](crate::testing::Test::voters).
     ///
     /// # Errors
     /// Fails if the set exceeds a limit, or is already open with a different number of shards.
@@ -186,15 +184,15 @@ impl Context<'_> {
         self.command(Command::OpenShards(set)).map(drop)
     }
 
-    /// Declares that the work on a shard has stopped, and hands the shard over. `token` is the token with which the
-    /// shard was gained.
+    /// Declares that the work on a shard has stopped, and hands the shard over. `token` is the token with
+    /// which the shard was gained.
     pub fn release_shard(&mut self, set: &str, shard: u16, token: u64) {
         // The node accepts this command at any time.
         drop(self.command(Command::ReleaseShard { set: set.to_owned(), shard, token }));
     }
 
-    /// Returns the fencing token if this member should work on the shard now. Call this method before each step
-    /// of the work.
+    /// Returns the fencing token if this member should work on the shard now. Call this method before each
+    /// step of the work.
     #[must_use]
     pub fn shard_token(&self, set: &str, shard: u16) -> Option<u64> {
         self.node.shards(set)?.token(shard, self.now)

@@ -1,4 +1,4 @@
-//! The failure of a test: what its text tells.
+//! Shrinks, explains and formats the failure of an application test.
 
 use core::fmt;
 use core::time::Duration;
@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use super::ends::Ends;
+use super::final_states::FinalStates;
 use super::run::{self, Runner};
 use crate::base::panics;
 use crate::checks::timeline::Line;
@@ -17,10 +17,10 @@ use crate::process::Process;
 use crate::report::{About, Report};
 use crate::shrink::{Deadline, Failed, Search, Shrunk};
 
-/// The check that an application breaks that does not do the same in two runs.
-const CHANGES: &str = "the same again";
-/// So often is a run repeated that fails, to see whether it is always the same.
-const REPEATED: u32 = 4;
+/// The check name that is reported for a nondeterministic application.
+const DETERMINISM_CHECK: &str = "the same again";
+/// How often a failing run is repeated to verify that it is deterministic.
+const REPETITIONS: u32 = 4;
 /// The shared state is truncated to this many characters.
 const STATE_CHARS_MAX: usize = 1_000;
 
@@ -54,7 +54,7 @@ impl<P: Process + 'static> Runner<'_, P> {
             return Err(Box::new(panics::quietly(|| self.failure(seed, &violation))));
         }
 
-        if let Some(seed) = self.first_that_changes(seeds) {
+        if let Some(seed) = self.first_nondeterministic_seed(seeds) {
             warn(&format!("seed {seed}: {}", self.target.nondeterminism()));
         }
         Ok(())
@@ -69,17 +69,17 @@ impl<P: Process + 'static> Runner<'_, P> {
         }
 
         let text = format!("{}\n  The first run failed with: {violation}", self.target.nondeterminism());
-        Failure::unexplained(plan, Violation::new(CHANGES, bruit_core::Time::ZERO, text))
+        Failure::unexplained(plan, Violation::new(DETERMINISM_CHECK, bruit_core::Time::ZERO, text))
     }
 
     /// Returns whether each run of a plan fails in the same way.
     fn is_repeatable(&self, plan: &Plan) -> bool {
         let first = self.run_traced(plan);
-        first.1.is_err() && (0..REPEATED).all(|_| self.run_traced(plan) == first)
+        first.1.is_err() && (0..REPETITIONS).all(|_| self.run_traced(plan) == first)
     }
 
     fn shrink(&self, plan: Plan) -> Option<Shrunk<Plan>> {
-        let limit = self.options.shrinks_for;
+        let limit = self.options.shrink_limit;
         if !self.target.has_slow_runs() {
             return self.search(plan, limit, None);
         }
@@ -111,28 +111,29 @@ impl<P: Process + 'static> Runner<'_, P> {
     fn explain(&self, seed: u64, shrunk: Shrunk<Plan>) -> Failure {
         let story = Story::default();
         let report = Report::new();
-        let ends = Ends::default();
-        let mut observers = self.target.recorders(&ends);
+        let final_states = FinalStates::default();
+        let mut observers = self.target.recorders(&final_states);
         observers.push(Box::new(story.clone()));
         observers.push(Box::new(report.clone()));
         let (sim, _) = self.run(&shrunk.smallest, observers);
 
         let violation = shrunk.violation.clone();
-        let test = name();
+        let test = test_name();
         let title = format!("{test}: {}", violation.check);
-        let about = About::new(title, violation.at).again(again(seed, &test)).violation(Some(&violation));
+        let about =
+            About::new(title, violation.at).again(rerun_command(seed, &test)).violation(Some(&violation));
         let html = with_names(report.page(&about), sim.cluster());
-        let report = page(&test, seed).filter(|path| std::fs::write(path, html).is_ok());
+        let report = report_path(&test, seed).filter(|path| std::fs::write(path, html).is_ok());
 
         let mut story = story.tell(&violation);
         let last = story.len() - 1;
-        story.splice(last..last, ends.stale(violation.at));
+        story.splice(last..last, final_states.stale(violation.at));
         story.dedup_by(|line, previous| previous.kind == "exit" && line.kind == "crash");
         for line in &mut story {
             line.text = with_names(core::mem::take(&mut line.text), sim.cluster());
         }
 
-        let mut apps = ends.apps();
+        let mut apps = final_states.apps();
         apps.extend(shared_state(sim.cluster()).map(|text| ("shared".to_owned(), text)));
         Failure { seed, story, apps, violation, shrunk, report, test }
     }
@@ -148,16 +149,16 @@ impl Failure {
             violation: violation.clone(),
             before: size,
             after: size,
-            runs: REPEATED,
+            runs: REPETITIONS,
             complete: false,
         };
-        Self { seed, violation, shrunk, story: Vec::new(), apps: Vec::new(), report: None, test: name() }
+        Self { seed, violation, shrunk, story: Vec::new(), apps: Vec::new(), report: None, test: test_name() }
     }
 }
 
 /// Prints a warning. The test harness would hide `eprintln!` in a test that passes.
 pub(super) fn warn(text: &str) {
-    let line = match name().as_str() {
+    let line = match test_name().as_str() {
         "" => format!("warning: {text}\n"),
         test => format!("warning: {text} (in {test})\n"),
     };
@@ -178,24 +179,25 @@ fn shared_state<P>(cluster: &Cluster<P>) -> Option<String> {
     (text != "()").then_some(text)
 }
 
-/// The command that runs a seed again.
-fn again(seed: u64, test: &str) -> String {
+/// Returns the command that reproduces a seed.
+fn rerun_command(seed: u64, test: &str) -> String {
     format!("BRUIT_SEED={seed} cargo test {test}").trim_end().to_owned()
 }
 
-/// The file of a report: in the folder `bruit-reports` beside what cargo has built.
-fn page(test: &str, seed: u64) -> Option<PathBuf> {
-    let program = std::env::current_exe().ok()?;
-    let built = program.ancestors().find(|folder| folder.ends_with("deps"))?.parent()?;
-    let folder = built.join("bruit-reports");
-    std::fs::create_dir_all(&folder).ok()?;
+/// Returns the path of a report, in `bruit-reports` inside Cargo's output directory.
+fn report_path(test: &str, seed: u64) -> Option<PathBuf> {
+    let executable = std::env::current_exe().ok()?;
+    let output_dir = executable.ancestors().find(|directory| directory.ends_with("deps"))?.parent()?;
+    let directory = output_dir.join("bruit-reports");
+    std::fs::create_dir_all(&directory).ok()?;
+
     let name: String = test.chars().map(|c| if c.is_alphanumeric() || c == '_' { c } else { '-' }).collect();
     let name = if name.is_empty() { "test" } else { &name };
-    Some(folder.join(format!("{name}-{seed}.html")))
+    Some(directory.join(format!("{name}-{seed}.html")))
 }
 
-/// The name of the running test: the test harness names its threads after them.
-fn name() -> String {
+/// Returns the name of the running test, which the test harness uses as the thread name.
+fn test_name() -> String {
     let thread = std::thread::current();
     thread.name().filter(|name| *name != "main").unwrap_or_default().to_owned()
 }
@@ -206,19 +208,21 @@ impl fmt::Display for Failure {
         writeln!(f, "seed {seed} fails: {}", violation.check)?;
         writeln!(f, "  {}\n", violation.text)?;
         if story.is_empty() {
-            return write!(f, "Run this seed again: {}", again(*seed, test));
+            return write!(f, "Run this seed again: {}", rerun_command(*seed, test));
         }
+
         writeln!(f, "The smallest run that fails: {}", shrunk.after)?;
         writeln!(f, "             the whole run: {}\n", shrunk.before)?;
         f.write_str(&explain::print(story))?;
+
         if !apps.is_empty() {
             writeln!(f, "\nApplication state at the failure:")?;
             apps.iter().try_for_each(|(name, app)| writeln!(f, "  {name}: {app}"))?;
         }
         if let Some(report) = report {
-            let here = std::env::current_dir().unwrap_or_default();
-            writeln!(f, "\nHTML report: {}", report.strip_prefix(here).unwrap_or(report).display())?;
+            let current_dir = std::env::current_dir().unwrap_or_default();
+            writeln!(f, "\nHTML report: {}", report.strip_prefix(current_dir).unwrap_or(report).display())?;
         }
-        write!(f, "\nRun this seed again: {}", again(*seed, test))
+        write!(f, "\nRun this seed again: {}", rerun_command(*seed, test))
     }
 }

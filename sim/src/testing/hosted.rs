@@ -1,4 +1,4 @@
-//! An application with its node, as a process of the simulator.
+//! The process type that combines an application with its node.
 
 use core::any::type_name;
 use core::fmt;
@@ -12,33 +12,40 @@ use super::app::{App, Context};
 use crate::base::{Index, Purpose, Random};
 use crate::faults::app::FILLER_TOPIC;
 use crate::kernel::Cluster;
-use crate::process::{Heard, Input, Io, Process};
+use crate::process::{Input, Io, NodeOutputs, Process};
 
-/// An application may be woken so often in a moment.
+/// The maximum number of wake-ups within [`WAKE_WINDOW`].
 const WAKES_MAX: u32 = 10_000;
-const MOMENT: Duration = Duration::from_millis(1);
-/// What is said of one that wants more.
-pub(super) const RESTLESS: &str = "keeps requesting an immediate wake-up";
+const WAKE_WINDOW: Duration = Duration::from_millis(1);
+/// Part of the panic message for an application that exceeds [`WAKES_MAX`].
+pub(super) const BUSY_LOOP_MESSAGE: &str = "keeps requesting an immediate wake-up";
 
-/// What a client asks of an application.
+/// The function that simulates a client request.
 pub(super) type Workload<A> = Arc<dyn Fn(&mut A, &mut Context<'_>) + Send + Sync>;
 
 /// A [`Process`] that combines an application with its node. `Hosted` dereferences to the application.
 pub struct Hosted<A> {
     app: A,
     node: Node,
-    heard: Heard,
-    /// The time at which the application wants to be woken.
+    outputs: NodeOutputs,
+    /// The deadline of the application's timer.
     wake: Option<Time>,
-    /// A moment, and how often it was woken in it.
-    woken: (Time, u32),
+    /// The start of the current window, and the number of wake-ups in it.
+    wake_count: (Time, u32),
     workload: Option<Workload<A>>,
 }
 
 impl<A> Hosted<A> {
     /// Combines an application with a node.
     pub fn new(app: A, node: Node) -> Self {
-        Self { app, node, heard: Heard::default(), wake: None, woken: (Time::ZERO, 0), workload: None }
+        Self {
+            app,
+            node,
+            outputs: NodeOutputs::default(),
+            wake: None,
+            wake_count: (Time::ZERO, 0),
+            workload: None,
+        }
     }
 
     pub(super) fn with(self, workload: Option<Workload<A>>) -> Self {
@@ -61,12 +68,12 @@ impl<A> Deref for Hosted<A> {
 }
 
 impl<A: App> Hosted<A> {
-    /// Calls the application, and then lets it hear what its node has said.
+    /// Calls the application, and then delivers the node's pending notices to it.
     fn call(&mut self, now: Time, io: &mut Io<'_>, f: impl FnOnce(&mut A, &mut Context<'_>)) {
-        let Self { app, node, heard, wake, .. } = self;
-        let mut cx = Context { node, io: io.reborrow(), now, heard, wake };
+        let Self { app, node, outputs, wake, .. } = self;
+        let mut cx = Context { node, io: io.reborrow(), now, outputs, wake };
         f(app, &mut cx);
-        while let Some(notice) = cx.heard.notices.pop_front() {
+        while let Some(notice) = cx.outputs.notices.pop_front() {
             if !matches!(&notice, bruit_core::Notice::Delivered { topic, .. } if topic == FILLER_TOPIC) {
                 app.notice(notice, &mut cx);
             }
@@ -78,24 +85,25 @@ impl<A: App> Hosted<A> {
         }
     }
 
-    /// Ends a run that would go on without end, because time does not.
+    /// Panics if the application wakes so often that simulated time barely advances.
     fn count_wake(&mut self, now: Time) {
-        if now.since(self.woken.0) >= MOMENT {
-            self.woken = (now, 0);
+        if now.since(self.wake_count.0) >= WAKE_WINDOW {
+            self.wake_count = (now, 0);
         }
-        self.woken.1 += 1;
+        self.wake_count.1 += 1;
         assert!(
-            self.woken.1 <= WAKES_MAX,
-            "{} {RESTLESS}: {WAKES_MAX} times in {MOMENT:?} (`Context::wake_in`)",
+            self.wake_count.1 <= WAKES_MAX,
+            "{} {BUSY_LOOP_MESSAGE}: {WAKES_MAX} times in {WAKE_WINDOW:?} (`Context::wake_in`)",
             type_name::<A>()
         );
     }
 
     fn tick(&mut self, now: Time, io: &mut Io<'_>) {
-        io.drive_for(&mut self.node, Event::Tick, now, Some(&mut self.heard));
+        io.drive_collecting(&mut self.node, Event::Tick, now, Some(&mut self.outputs));
         if self.wake.is_none_or(|wake| wake > now) {
             return self.call(now, io, |_, _| {});
         }
+
         self.wake = None;
         self.count_wake(now);
         self.call(now, io, A::wake);
@@ -111,8 +119,8 @@ impl<A: App> Process for Hosted<A> {
                 self.call(now, io, |app, cx| app.datagram(from, port, bytes, cx));
             }
             Input::Datagram { .. } | Input::Command(_) | Input::Stored { .. } => {
-                let event = input.into_event().expect("the others are for the node");
-                io.drive_for(&mut self.node, event, now, Some(&mut self.heard));
+                let event = input.into_event().expect("these inputs are events of the node");
+                io.drive_collecting(&mut self.node, event, now, Some(&mut self.outputs));
                 self.call(now, io, |_, _| {});
             }
         }
@@ -128,9 +136,11 @@ impl<A: App> Process for Hosted<A> {
 
     fn request(&mut self, number: u64, now: Time, io: &mut Io<'_>) {
         let Some(workload) = self.workload.clone() else { return };
-        // A request draws the same numbers whatever happened before, so that a plan can leave others out.
-        let own = Random::of(io.seed, Purpose::Request, number);
-        let before = io.host.random.replace(Box::new(own));
+
+        // Each request has its own random stream, so that shrinking can remove other requests without
+        // changing it.
+        let random = Random::of(io.seed, Purpose::Request, number);
+        let before = io.host.random.replace(Box::new(random));
         self.call(now, io, |app, cx| workload(app, cx));
         io.host.random = before;
     }

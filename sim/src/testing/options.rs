@@ -4,7 +4,7 @@ use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::watch::{Always, Condition, Healing, Whenever};
+use super::properties::{Always, Condition, Healing, Whenever};
 use crate::faults::Kind;
 use crate::kernel::{Check, Cluster, Happening};
 use crate::process::Process;
@@ -22,7 +22,7 @@ pub(crate) struct Options<P> {
     /// `None` derives the warm-up from the configuration of the nodes.
     pub(crate) warm_up: Option<Duration>,
     pub(crate) within: Duration,
-    pub(crate) shrinks_for: Duration,
+    pub(crate) shrink_limit: Duration,
     pub(super) checks: Vec<NewCheck<P>>,
     pub(super) finally: Vec<(&'static str, NewCondition<P>)>,
 }
@@ -48,7 +48,7 @@ impl<P: Process + 'static> Options<P> {
             faults,
             warm_up,
             within: Duration::from_secs(60),
-            shrinks_for: Duration::from_secs(30),
+            shrink_limit: Duration::from_secs(30),
             checks: Vec::new(),
             finally: Vec::new(),
         }

@@ -1,4 +1,4 @@
-//! The runs of a test.
+//! Runs the seeds of an application test.
 
 use core::ops::Range;
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -7,11 +7,11 @@ use std::thread::{self, available_parallelism};
 
 use bruit_core::Time;
 
-use super::ends::Ends;
-use super::hosted::RESTLESS;
+use super::final_states::FinalStates;
+use super::hosted::BUSY_LOOP_MESSAGE;
 use super::options::Options;
-use super::watch::Healing;
-use crate::base::{mix, of_bytes, panics};
+use super::properties::Healing;
+use crate::base::{hash_bytes, mix, panics};
 use crate::faults::{Act, DELAY, Plan, trial};
 use crate::kernel::{Check, Cluster, Op, Sim, Violation};
 use crate::network::{Link, NetworkConfig};
@@ -23,10 +23,11 @@ const WARM_UP_LEASES: u32 = 6;
 /// How long the default warm-up waits for the first node to start.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
-/// How long what is demanded in the end must stay true.
-const STAYS: Duration = Duration::from_secs(2);
+/// How long a liveness property must stay true.
+const STABLE_FOR: Duration = Duration::from_secs(2);
 
-/// So many seeds of a test that holds are run twice more, to see whether the application does the same.
+/// The number of seeds of a passing test that run twice more, to verify that the application is
+/// deterministic.
 const REPEATED_SEEDS: usize = 2;
 
 /// Reads `BRUIT_SEED`: one seed, or a range such as `0..1000`.
@@ -42,9 +43,9 @@ pub(super) fn seeds(text: &str) -> Range<u64> {
     })
 }
 
-/// The failure of a run that a panic has ended. The place of the panic is left out if it is not the application's.
+/// Converts a panic to a violation. Omits the location of a busy-loop panic, which is inside the simulator.
 fn violation_of_panic(text: &str, now: Time) -> Violation {
-    match text.split_once(": ").filter(|(_, text)| text.contains(RESTLESS)) {
+    match text.split_once(": ").filter(|(_, text)| text.contains(BUSY_LOOP_MESSAGE)) {
         Some((_, text)) => Violation::new("time advances", now, text),
         None => Violation::new("panic", now, text),
     }
@@ -72,8 +73,8 @@ pub(crate) trait Target<P>: Sync {
         false
     }
 
-    /// Returns the checks that record the applications in `ends`.
-    fn recorders(&self, _ends: &Ends) -> Observers<P> {
+    /// Returns the checks that record the applications in `final_states`.
+    fn recorders(&self, _ends: &FinalStates) -> Observers<P> {
         Vec::new()
     }
 }
@@ -106,7 +107,8 @@ impl<P: Process + 'static> Runner<'_, P> {
         thread::scope(|scope| {
             let workers: Vec<_> =
                 (0..cores).map(|_| scope.spawn(|| panics::quietly(|| panics::catch(search)))).collect();
-            let results = workers.into_iter().map(|worker| worker.join().expect("it catches its panics"));
+            let results =
+                workers.into_iter().map(|worker| worker.join().expect("the worker catches its panics"));
             results
                 .filter_map(|found| {
                     found.unwrap_or_else(|text| panic!("the test panicked outside a run: {text}"))
@@ -115,8 +117,8 @@ impl<P: Process + 'static> Runner<'_, P> {
         })
     }
 
-    /// Returns one of the first seeds whose runs differ.
-    pub(super) fn first_that_changes(&self, seeds: Range<u64>) -> Option<u64> {
+    /// Runs the first few seeds twice, and returns a seed whose two runs differ.
+    pub(super) fn first_nondeterministic_seed(&self, seeds: Range<u64>) -> Option<u64> {
         let trace = |seed| self.run_traced(&self.target.plan(seed));
         panics::quietly(|| seeds.take(REPEATED_SEEDS).find(|seed| trace(*seed) != trace(*seed)))
     }
@@ -124,7 +126,7 @@ impl<P: Process + 'static> Runner<'_, P> {
     /// Runs a plan, and returns the hash of its trace and notes with its result.
     pub(super) fn run_traced(&self, plan: &Plan) -> (u64, Result<(), Violation>) {
         let (sim, result) = self.run(plan, Vec::new());
-        let notes = sim.cluster().notes().iter().map(|note| of_bytes(note.text.as_bytes()));
+        let notes = sim.cluster().notes().iter().map(|note| hash_bytes(note.text.as_bytes()));
         (notes.fold(sim.trace().value(), mix), result)
     }
 
@@ -132,19 +134,19 @@ impl<P: Process + 'static> Runner<'_, P> {
     pub(super) fn run(&self, plan: &Plan, observers: Observers<P>) -> (Sim<P>, Result<(), Violation>) {
         let mut sim = self.target.simulation(plan);
         sim.applier = Sim::apply_managed;
-        sim.list_losses();
+        sim.record_losses();
 
         let healing = Healing::default();
         for check in observers.into_iter().chain(self.options.checks.iter().map(|new| new(&healing))) {
             sim.check(check);
         }
 
-        let result = panics::catch(|| self.phases(&mut sim, plan, &healing));
+        let result = panics::catch(|| self.run_phases(&mut sim, plan, &healing));
         let result = result.unwrap_or_else(|text| Err(violation_of_panic(&text, sim.now())));
         (sim, result)
     }
 
-    fn phases(&self, sim: &mut Sim<P>, plan: &Plan, healing: &Healing) -> Result<(), Violation> {
+    fn run_phases(&self, sim: &mut Sim<P>, plan: &Plan, healing: &Healing) -> Result<(), Violation> {
         self.begin(sim, plan)?;
         sim.run_for(plan.safety)?;
 
@@ -157,7 +159,7 @@ impl<P: Process + 'static> Runner<'_, P> {
         self.await_liveness(sim)?;
         // Each response property fails by itself when its time limit has passed.
         while healing.awaited.get() > 0 {
-            sim.run_for(STAYS)?;
+            sim.run_for(STABLE_FOR)?;
         }
         sim.conclude()
     }
@@ -171,7 +173,7 @@ impl<P: Process + 'static> Runner<'_, P> {
         }
 
         start.network = NetworkConfig::uniform(Link::with_delay(DELAY));
-        let faults: Vec<Act> = start.acts.extract_if(.., |act| !act.op.is_for_starts()).collect();
+        let faults: Vec<Act> = start.acts.extract_if(.., |act| !act.op.affects_startup()).collect();
         trial::begin(sim, &start)?;
         self.warm_up(sim)?;
 
@@ -205,7 +207,7 @@ impl<P: Process + 'static> Runner<'_, P> {
 
         let end = sim.now() + self.options.within;
         while sim.run_until(end.since(sim.now()), |cluster| first_false(cluster).is_none())?.is_some() {
-            sim.run_for(STAYS)?;
+            sim.run_for(STABLE_FOR)?;
             if first_false(sim.cluster()).is_none() {
                 return Ok(());
             }
@@ -222,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_application_that_changes_is_noticed_also_if_it_passes() {
+    fn nondeterminism_is_detected_in_passing_test() {
         #[derive(Debug)]
         struct Counts(&'static AtomicU64, u64);
         impl crate::App for Counts {
@@ -230,14 +232,16 @@ mod tests {
                 cx.note(self.0.fetch_add(self.1, Ordering::Relaxed).to_string());
             }
         }
+
         static RUNS: AtomicU64 = AtomicU64::new(0);
-        let changes =
-            |step| crate::check(move || Counts(&RUNS, step)).nodes(1..=1).runner().first_that_changes(5..9);
+        let changes = |step| {
+            crate::check(move || Counts(&RUNS, step)).nodes(1..=1).runner().first_nondeterministic_seed(5..9)
+        };
         assert_eq!([changes(0), changes(1)], [None, Some(5)]);
     }
 
     #[test]
-    fn the_environment_names_a_seed_or_a_range() {
+    fn seed_variable_accepts_one_seed_or_range() {
         assert_eq!((seeds("17"), seeds("3..5")), (17..18, 3..5));
         for text in ["", "x", "5..5", "..3"] {
             assert!(panics::quietly(|| panics::catch(|| seeds(text))).is_err(), "{text}");

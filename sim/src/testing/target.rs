@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use bruit_core::{ElectionMode, Node, Time};
 
-use super::ends::Ends;
+use super::final_states::FinalStates;
 use super::run::{Observers, Target};
 use super::{App, Hosted, Test};
 use crate::base::Index;
@@ -15,7 +15,8 @@ use crate::process::resources::QUEUE_BYTES;
 
 impl<A: App> Target<Hosted<A>> for Test<A> {
     fn plan(&self, seed: u64) -> Plan {
-        let mut plan = app::draw(seed, &self.options.nodes, &self.options.faults, self.workload.is_some());
+        let mut plan =
+            app::generate(seed, &self.options.nodes, &self.options.faults, self.workload.is_some());
         plan.broadcast = self.config.broadcast.clone();
         if self.is_stressed {
             app::stress(&mut plan, &self.config, self.options.faults.contains(&Kind::Pauses));
@@ -71,7 +72,7 @@ impl<A: App> Target<Hosted<A>> for Test<A> {
         )
     }
 
-    fn recorders(&self, ends: &Ends) -> Observers<Hosted<A>> {
-        vec![Box::new(ends.clone())]
+    fn recorders(&self, final_states: &FinalStates) -> Observers<Hosted<A>> {
+        vec![Box::new(final_states.clone())]
     }
 }

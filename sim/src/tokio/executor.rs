@@ -1,4 +1,4 @@
-//! The paused Tokio runtime of one process. Its clock advances only when the simulator says so.
+//! The paused Tokio runtime of one process. Only the simulator advances its clock.
 
 use core::future::poll_fn;
 use core::pin::Pin;
@@ -63,7 +63,8 @@ impl Executor {
         Self { runtime, started, main, wake_ups }
     }
 
-    /// Advances the clock, and runs all tasks until they are idle. Returns the result of `main` if it returns.
+    /// Advances the clock, and runs all tasks until they are idle. Returns the result of `main` if it
+    /// returns.
     pub(super) fn run(&mut self, now: Time) -> Option<Result<(), String>> {
         let Self { runtime, started, main, wake_ups } = self;
         let until_idle = poll_fn(|cx| {

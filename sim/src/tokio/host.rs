@@ -1,4 +1,4 @@
-//! What a service knows about its simulated host.
+//! A service's interface to its simulated host.
 
 use core::fmt;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use crate::base::Index;
 /// The number of hosts that serve as seeds.
 const SEEDS: u32 = 3;
 
-/// The host of a simulated process. It supplies what `main` takes from its arguments and the operating system.
+/// The host of a simulated process. It supplies what `main` takes from its arguments and the operating
+/// system.
 #[derive(Clone)]
 pub struct Host {
     pub(super) index: Index,

@@ -1,4 +1,5 @@
-//! The operating system of one boot, as the Tokio driver sees it: clocks, randomness, DNS, a socket and a disk.
+//! The operating system of one boot, as the Tokio driver sees it: clocks, randomness, DNS, a socket and a
+//! disk.
 //!
 //! Tasks only fill and drain queues here. The process exchanges them with the simulator between its steps.
 
@@ -48,7 +49,8 @@ pub(super) enum Signal {
 #[derive(Debug)]
 pub(super) enum NodeState {
     NotStarted,
-    /// The process takes the driver after this step. The driver refers to the machine, so it cannot stay here.
+    /// The process takes the driver after this step. The driver refers to the machine, so it cannot stay
+    /// here.
     Started(Arc<dyn SimulatedNode>),
     Taken,
 }

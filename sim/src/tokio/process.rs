@@ -17,7 +17,7 @@ use super::executor::{Executor, Main};
 use super::host::Host;
 use super::machine::{Machine, NodeState, Output, Signal, lock};
 use super::watchdog::{CurrentStep, Step};
-use crate::base::{Index, Purpose, Random, of_bytes, panics};
+use crate::base::{Index, Purpose, Random, hash_bytes, panics};
 use crate::kernel::{Check, Cluster, Happening, SharedState, Violation};
 use crate::network::BRUIT_PORT;
 use crate::process::{Input, Io, Process};
@@ -30,7 +30,7 @@ const TIMER_NANOS: u64 = 1_000_000;
 
 pub(super) type NewMain = Arc<dyn Fn(Host, &SharedState) -> Main + Send + Sync>;
 
-/// What the processes of one run have in common.
+/// The state that the processes of one run share.
 pub(super) struct World {
     pub(super) seed: u64,
     pub(super) members: u32,
@@ -60,7 +60,7 @@ pub struct Service {
 
 impl Service {
     pub(super) fn new(world: Arc<World>, boot: Boot) -> Self {
-        let random = Random::of(of_bytes(&boot.seed), Purpose::App, 0);
+        let random = Random::of(hash_bytes(&boot.seed), Purpose::App, 0);
         Self {
             last_step: Step { seed: world.seed, node: Index(0), at: Time::ZERO, age: Duration::ZERO },
             world,
@@ -167,7 +167,8 @@ impl Service {
         }
     }
 
-    /// Tokio drops tasks in an arbitrary order. Stopping the node first is the worst case, and is reproducible.
+    /// Tokio drops tasks in an arbitrary order. Stopping the node first is the worst case, and is
+    /// reproducible.
     fn drop_tasks(&mut self) {
         if let Some(driver) = &self.driver {
             driver.stop();

@@ -60,7 +60,7 @@ impl ServiceTest {
 
 impl Target<Service> for ServiceTest {
     fn plan(&self, seed: u64) -> Plan {
-        let mut plan = app::draw(seed, &self.options.nodes, &self.options.faults, false);
+        let mut plan = app::generate(seed, &self.options.nodes, &self.options.faults, false);
         app::adapt_to_locks(&mut plan);
         plan
     }

@@ -47,7 +47,8 @@ impl Watchdog {
         step
     }
 
-    /// Returns the result of `test`, or the first step that exceeds `limit`. The thread of that step is leaked.
+    /// Returns the result of `test`, or the first step that exceeds `limit`. The thread of that step is
+    /// leaked.
     pub(super) fn watch<R: Send + 'static>(
         &self,
         limit: Duration,

@@ -40,7 +40,8 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     }
 
     let story = Story::default();
-    let page = arguments.report.as_deref().map(|path| ReportFile::open(path, subject.members())).transpose()?;
+    let page =
+        arguments.report.as_deref().map(|path| ReportFile::open(path, subject.members())).transpose()?;
     let mut observers: Vec<Box<dyn Check<Cluster<Node>>>> = vec![Box::new(story.clone())];
     observers.extend(page.as_ref().map(ReportFile::observer));
 

@@ -1,8 +1,8 @@
 //! `bruit-sim`: shows, runs, sweeps and replays simulated clusters, and repeats the experiments of papers.
 
 mod bench;
-mod output;
 mod explain;
+mod output;
 mod paper;
 mod papers;
 mod replay;

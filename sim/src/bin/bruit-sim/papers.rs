@@ -211,7 +211,11 @@ mod tests {
         for (name, _) in NAMES {
             let options = Options { one_in: 1_000, members: Some(12), progress: false, ..Options::default() };
             let first = run(name, &options).expect("the experiment exists");
-            assert_eq!(first, run(name, &Options { threads: 2, ..options }).expect("the experiment exists"), "{name}");
+            assert_eq!(
+                first,
+                run(name, &Options { threads: 2, ..options }).expect("the experiment exists"),
+                "{name}"
+            );
             assert_eq!(first.figure.is_some(), WITH_FIGURE.contains(&name));
             assert_eq!(first.numbers.is_some(), WITH_JSON.contains(&name));
             assert!(first.text.lines().count() >= 5, "{}", first.text);

@@ -61,7 +61,8 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     let lines = Lines::default();
     let svg_file = arguments.svg.as_deref().map(OutputFile::open).transpose()?;
     let views = Views::default();
-    let page = arguments.report.as_deref().map(|path| ReportFile::open(path, subject.members())).transpose()?;
+    let page =
+        arguments.report.as_deref().map(|path| ReportFile::open(path, subject.members())).transpose()?;
     let mut observers = lines.observers(detail);
     observers.extend(page.as_ref().map(ReportFile::observer));
     if svg_file.is_some() {

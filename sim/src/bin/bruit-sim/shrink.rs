@@ -53,7 +53,8 @@ const OPTIONAL_TABLES: [&str; 3] = ["network", "link", "reorder"];
 
 /// Serializes a scenario without the keys that have their default values.
 fn to_minimal_toml(scenario: &Scenario) -> Result<String, toml::ser::Error> {
-    let defaults = Scenario::parse("name = 'x'\nabout = 'y'\nnodes = 1\nfor = '1s'").expect("it is valid");
+    let defaults =
+        Scenario::parse("name = 'x'\nabout = 'y'\nnodes = 1\nfor = '1s'").expect("the scenario is valid");
     let mut table = toml::Table::try_from(scenario)?;
     remove_defaults(&mut table, &toml::Table::try_from(defaults)?);
     toml::to_string(&table)

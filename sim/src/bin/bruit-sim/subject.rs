@@ -66,7 +66,8 @@ impl RunSelector {
 
     /// Returns the command line that applies `command` to the same run.
     pub(super) fn rerun_command(&self, command: &str) -> String {
-        let plans = if self.run.parse::<u64>().is_ok() { super::plans_option(self.plans) } else { String::new() };
+        let plans =
+            if self.run.parse::<u64>().is_ok() { super::plans_option(self.plans) } else { String::new() };
         let seed = self.seed.map(|seed| format!(" --seed {seed}")).unwrap_or_default();
         format!("bruit-sim {command} {}{plans}{seed}", self.run)
     }

@@ -127,8 +127,8 @@ impl Panel {
     fn draw_series(&self, series: &Series, colour: &str, svg: &mut String) {
         let pixels: Vec<(f64, f64)> = series.points.iter().map(|(x, y)| self.to_pixels(*x, *y)).collect();
         for ((x, _), (low, high)) in series.points.iter().zip(&series.bands) {
-            let (x, low) = self.to_pixels(*x, *low);
             let (_, high) = self.to_pixels(*x, *high);
+            let (x, low) = self.to_pixels(*x, *low);
             let _ = writeln!(svg, "<path d=\"M{x:.1} {low:.1}V{high:.1}\" stroke=\"{colour}\"/>");
         }
 

@@ -1,8 +1,8 @@
 //! The tour: one cluster goes through several faults, under all checks.
 
+mod recorder;
 mod screen;
 mod steps;
-mod recorder;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -146,7 +146,7 @@ mod tests {
         print_verdict(Some(&violation), &mut out).expect("writing to a Vec cannot fail");
         list_checks(Some(&violation), &mut out).expect("writing to a Vec cannot fail");
 
-        let out = String::from_utf8(out.into_inner()).expect("it is text");
+        let out = String::from_utf8(out.into_inner()).expect("the text is UTF-8");
         assert!(out.contains("✗ connected members agree") && out.matches('✗').count() == 2, "{out}");
         assert!(out.contains("VIOLATION CM7 at 0.000s"), "{out}");
         assert!(out.lines().all(|line| line.chars().count() <= screen::WIDTH), "{out}");

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::checks::messages::Sent;
-use crate::checks::nodes::rests;
+use crate::checks::nodes::is_quiescent;
 use crate::kernel::{Check, Violation};
 
 /// CB4: checked at the end, if the bound has passed since the last disturbance. Messages that are younger
@@ -110,7 +110,7 @@ impl Check<CheckContext<'_>> for Delivery {
         let bound = cx.bounds.broadcast.repair + cx.transfer();
 
         // In a quiescent cluster no further message can arrive, so the bound need not pass.
-        let is_quiescent = rests(cx.nodes);
+        let is_quiescent = is_quiescent(cx.nodes);
         let is_due = |since: Time| is_quiescent || since + bound <= cx.at;
         if !is_due(stable_since) {
             return Ok(());

@@ -8,7 +8,7 @@ use bruit_core::{Answer, MessageId, NodeId, Notice};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
-use crate::kernel::payload::stamp;
+use crate::kernel::payload::read_header;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CB1: checks each delivery, and the result of each broadcast command.
@@ -29,7 +29,7 @@ impl Integrity {
         };
         if !sent.contents.iter().any(|(sent_topic, bytes)| sent_topic == topic && bytes == payload) {
             let (sent_topic, bytes) = &sent.contents[0];
-            let creator = stamp(payload).map_or(NodeId::NOBODY, |(origin, _)| origin);
+            let creator = read_header(payload).map_or(NodeId::NOBODY, |(origin, _)| origin);
             return fail(format!(
                 "delivered {} bytes on topic `{topic}` (created by {creator}) as {id}, but {} bytes \
                  on topic `{sent_topic}` were sent",

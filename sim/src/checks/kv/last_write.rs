@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::kv::{Change, Cursor, Keys};
 use bruit_core::{Answer, Command, Expect, Notice, Version, Write};
 
-use crate::base::{Index, of_bytes};
+use crate::base::{Index, hash_bytes};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -110,7 +110,7 @@ impl LastWrite {
         for Change { key, value } in changes {
             let Some(value) = value else { continue };
             cx.count_evaluation();
-            if !self.values.contains(&(key.clone().into_owned(), of_bytes(&value.bytes))) {
+            if !self.values.contains(&(key.clone().into_owned(), hash_bytes(&value.bytes))) {
                 return Err(cx.violation(node, format!("{key} has a value that was never written")));
             }
 
@@ -130,7 +130,7 @@ impl Check<CheckContext<'_>> for LastWrite {
         match *event {
             Happening::Command { node, command: Command::Kv(writes) } => {
                 let values = writes.iter().filter_map(|write| Some((&write.key, write.value.as_ref()?)));
-                self.values.extend(values.map(|(key, value)| (key.clone(), of_bytes(value))));
+                self.values.extend(values.map(|(key, value)| (key.clone(), hash_bytes(value))));
                 self.pending_writes.insert(node, writes.clone());
             }
             Happening::Answered { node, answer: Ok(Answer::Kv { version, .. }) } => {

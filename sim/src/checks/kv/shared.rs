@@ -6,7 +6,7 @@ use bruit_core::kv::{Entry, Keys};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
-use crate::kernel::{Check, Violation, have_equal_keys};
+use crate::kernel::{Check, Violation, have_equal_kv};
 
 /// A value that expires within this time may already have expired at another member.
 const EXPIRY_MARGIN: Duration = Duration::from_millis(500);
@@ -33,8 +33,7 @@ impl Check<CheckContext<'_>> for Shared {
             cx.world.stable_since().is_some_and(|stable_since| stable_since + cx.bounds.agreement <= cx.at);
         // Members that report equal fingerprints have converged, however recently. A member with an
         // unverified roster is an exception, because its fingerprint may omit its restored keys (rule E17).
-        let has_converged =
-            |side: &Vec<Index>| have_equal_keys(side.iter().filter_map(|node| cx.node(*node)));
+        let has_converged = |side: &Vec<Index>| have_equal_kv(side.iter().filter_map(|node| cx.node(*node)));
         let is_due = |node| is_stable || cx.node(node).is_some_and(|node| !node.quorum().sleeps());
         let is_steady = cx.steady_since(cx.at).is_some_and(|steady| steady.since + SETTLE_TIME <= cx.at);
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::{Admission, Command, Member, MemberChange, MemberState, NodeId};
 
-use crate::base::{Index, mix, of_bytes};
+use crate::base::{Index, hash_bytes, mix};
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Memory, Violation};
 
@@ -23,7 +23,7 @@ struct Told {
 impl Told {
     fn of(member: &Member<'_>) -> Self {
         let Member { name, addr, zone, meta, tags, .. } = member;
-        let content = mix(of_bytes(format!("{addr} {name} {zone} {tags}").as_bytes()), of_bytes(meta));
+        let content = mix(hash_bytes(format!("{addr} {name} {zone} {tags}").as_bytes()), hash_bytes(meta));
         Self { state: member.state, boot: member.boot, content }
     }
 }

@@ -10,7 +10,7 @@ use bruit_core::{MemberChange, Notice, Time};
 
 use super::Budget;
 use crate::checks::context::CheckContext;
-use crate::checks::nodes::rests;
+use crate::checks::nodes::is_quiescent;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
@@ -63,7 +63,7 @@ impl Recovery {
 fn is_drained(cx: &CheckContext<'_>) -> bool {
     let Some(steady) = cx.steady_since(cx.at) else { return false };
 
-    cx.world.is_fully_connected() && !steady.has_broken_link && rests(cx.nodes)
+    cx.world.is_fully_connected() && !steady.has_broken_link && is_quiescent(cx.nodes)
 }
 
 /// Returns whether an event gives the members new work.

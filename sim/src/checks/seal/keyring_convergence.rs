@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
-use crate::kernel::{Check, Happening, Violation, calendar};
+use crate::kernel::{Check, Happening, Violation, unix_secs};
 
 /// The time for a new key to reach all members of an undisturbed cluster. The number of members with the key
 /// doubles every two seconds.
@@ -42,7 +42,7 @@ impl Check<CheckContext<'_>> for KeyringConvergence {
                     return Err(cx.violation(*other, format!("is missing the new key {new} of {index}")));
                 }
 
-                let age = Duration::from_secs(calendar(cx.at).saturating_sub(rotation.since));
+                let age = Duration::from_secs(unix_secs(cx.at).saturating_sub(rotation.since));
                 let must_be_retired = age > cx.config.membership.forget_after + RETIRES_WITHIN
                     && members.len() > 1
                     && members.iter().all(|member| {
@@ -90,7 +90,7 @@ mod tests {
         let old = key(1).reveal();
         let replaces = KeyIds::new([key(1).id()]);
         let new = KeyChange::Add { key: key(2), replaces, age: Duration::ZERO }
-            .apply_to(&old, calendar(Time::ZERO));
+            .apply_to(&old, unix_secs(Time::ZERO));
 
         let mut fixture = Fixture::new(2, "CF3");
         for (index, text) in [&new, if has_both { &new } else { &old }].into_iter().enumerate() {

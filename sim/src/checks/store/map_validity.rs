@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::store::{Change, Cursor};
 use bruit_core::{Command, NodeId, Notice, Version, Write};
 
-use crate::base::{Index, of_bytes};
+use crate::base::{Index, hash_bytes};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -36,7 +36,8 @@ impl MapValidity {
         // A shard set writes its record without a command.
         let records = store.current(node_state.id(), "bruit.shards/");
         self.written.extend(
-            records.map(|record| (node_state.id(), record.key.clone().into_owned(), of_bytes(&record.bytes))),
+            records
+                .map(|record| (node_state.id(), record.key.clone().into_owned(), hash_bytes(&record.bytes))),
         );
 
         let new = || Reader { cursor: store.cursor(), seen: BTreeMap::new() };
@@ -68,7 +69,7 @@ impl MapValidity {
             };
 
             cx.count_evaluation();
-            if !self.written.contains(&(owner, key.clone().into_owned(), of_bytes(&value.bytes))) {
+            if !self.written.contains(&(owner, key.clone().into_owned(), hash_bytes(&value.bytes))) {
                 return Err(cx.violation(node, format!("{owner} never wrote the value of {key}")));
             }
             if value.version < *seen {
@@ -95,7 +96,7 @@ impl Check<CheckContext<'_>> for MapValidity {
 
                 let writer = cx.world.id(node);
                 let values = writes.into_iter().filter_map(|Write { key, value, .. }| Some((key, value?)));
-                self.written.extend(values.map(|(key, value)| (writer, key, of_bytes(&value))));
+                self.written.extend(values.map(|(key, value)| (writer, key, hash_bytes(&value))));
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.readers.remove(&node);

@@ -1,6 +1,6 @@
 //! Generates election settings and leader faults.
 
-use core::attempt::Duration;
+use core::time::Duration;
 
 use bruit_core::Command;
 
@@ -62,7 +62,9 @@ impl WideBuilder {
             voters = if self.random().chance(500_000) { voters + 1 } else { voters - 1 }.clamp(1, nodes);
             let pause = lease + Duration::from_secs(1);
             let at = self.builder.random_start(pause * 2);
-            for (attempt, node) in (0..3).flat_map(|attempt| (0..nodes).map(move |node| (attempt, Index(node)))) {
+            for (attempt, node) in
+                (0..3).flat_map(|attempt| (0..nodes).map(move |node| (attempt, Index(node))))
+            {
                 self.act(at + pause * attempt, roster(node, voters));
             }
         }

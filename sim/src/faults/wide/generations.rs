@@ -59,7 +59,9 @@ impl WideBuilder {
     fn foreign_disks(&mut self) {
         for _ in 0..self.number(1, 3) {
             let lasts = self.millis(1, 6_000);
-            let Some((node, at)) = self.builder.reserve_any(lasts + Duration::from_millis(200)) else { continue };
+            let Some((node, at)) = self.builder.reserve_any(lasts + Duration::from_millis(200)) else {
+                continue;
+            };
             // An operator who forces a roster on a member intends to use that member's disk.
             if node == OPERATOR && self.generations.contains(&Kind::ForcedRosters) {
                 continue;
@@ -144,13 +146,7 @@ impl WideBuilder {
 
     /// Crashes all members within a second of `at`, and restarts each at most `jitter` after `at + down`.
     /// Members in `stay_down` are not restarted.
-    fn stop_all(
-        &mut self,
-        at: Duration,
-        down: Duration,
-        jitter: Duration,
-        memory: impl Fn(Index) -> Memory,
-    ) {
+    fn stop_all(&mut self, at: Duration, down: Duration, jitter: Duration, memory: impl Fn(Index) -> Memory) {
         let jitter = u64::try_from(jitter.as_millis()).expect("a plan lasts minutes");
         for node in (0..self.plan.nodes).map(Index) {
             let stop = self.millis(0, 900);

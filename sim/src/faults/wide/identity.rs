@@ -102,7 +102,9 @@ impl WideBuilder {
             let uptime = self.millis(10, 6_000);
             let down = self.millis(1, 8_000);
             let lasts = uptime + down;
-            let Some((node, at)) = self.builder.reserve_any(lasts + Duration::from_millis(200)) else { continue };
+            let Some((node, at)) = self.builder.reserve_any(lasts + Duration::from_millis(200)) else {
+                continue;
+            };
 
             self.act(at, Op::Save { node });
             for _ in 0..self.number(0, 3) {
@@ -119,7 +121,9 @@ impl WideBuilder {
         self.with_wall_clocks();
         for _ in 0..self.number(1, 3) {
             let lasts = self.millis(1, 6_000);
-            let Some((node, at)) = self.builder.reserve_any(lasts + Duration::from_millis(200)) else { continue };
+            let Some((node, at)) = self.builder.reserve_any(lasts + Duration::from_millis(200)) else {
+                continue;
+            };
             let clock = self.wall_clock();
             let memory = if self.random().chance(500_000) { Memory::Disk } else { Memory::Amnesia };
             self.act(at, Op::WallClock { node, clock });

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use bruit_core::Admission;
 
-use super::{ADMIT_BEFORE_END, SPAWN, FollowUp, WideBuilder};
+use super::{ADMIT_BEFORE_END, FollowUp, SPAWN, WideBuilder};
 use crate::base::Index;
 use crate::faults::Field;
 use crate::kernel::{Answers, Memory, Op};

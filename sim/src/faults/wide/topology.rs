@@ -58,7 +58,10 @@ pub(super) fn kinds(random: &mut Random) -> Vec<Kind> {
     let one = draw();
     let other = draw();
     let mut kinds = vec![one];
-    if other != one && !INCOMPATIBLE_PAIRS.contains(&(one, other)) && !INCOMPATIBLE_PAIRS.contains(&(other, one)) {
+    if other != one
+        && !INCOMPATIBLE_PAIRS.contains(&(one, other))
+        && !INCOMPATIBLE_PAIRS.contains(&(other, one))
+    {
         kinds.push(other);
     }
     kinds.sort_unstable();
@@ -175,7 +178,9 @@ impl WideBuilder {
         let survivors = self.number(1, (self.plan.nodes / 3).max(1));
         let restarts = self.random().chance(500_000);
 
-        for node in (0..self.plan.nodes).map(Index).filter(|node| *node != GATEWAY).skip(survivors as usize - 1) {
+        for node in
+            (0..self.plan.nodes).map(Index).filter(|node| *node != GATEWAY).skip(survivors as usize - 1)
+        {
             let crash = at + self.millis(0, 100);
             if !self.builder.reserve(node, crash, self.plan.safety) {
                 continue;

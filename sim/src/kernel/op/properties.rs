@@ -45,7 +45,7 @@ impl Op {
 
     /// Returns whether the operation affects how processes start. At time zero, such an operation is applied
     /// before the first spawn.
-    pub(crate) const fn is_for_starts(&self) -> bool {
+    pub(crate) const fn affects_startup(&self) -> bool {
         matches!(
             self,
             Self::Face { .. }

@@ -13,20 +13,22 @@ use crate::kernel::{Release, Sim, Violation};
 fn write_completed_during_pause_is_confirmed_on_resume() {
     let mut config = Config::lan("disk");
     config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
-    let mut sim = Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("it is valid"));
+    let mut sim = Sim::new(1, move |boot| {
+        Node::new(boot, config.clone(), Time::ZERO).expect("the configuration is valid")
+    });
     sim.check(Checks::of_the_simulator());
     sim.set_disk_delay(Duration::from_millis(5));
-    sim.spawn_many(2).expect("no check objects");
+    sim.spawn_many(2).expect("no check fails");
     let second = Duration::from_secs(1);
-    sim.run_for(second).expect("no check objects");
+    sim.run_for(second).expect("no check fails");
 
-    sim.broadcast(Index(0), 100).expect("no check objects");
-    sim.pause(Index(0)).expect("no check objects");
+    sim.broadcast(Index(0), 100).expect("no check fails");
+    sim.pause(Index(0)).expect("no check fails");
     sim.run_for(second).expect("a paused process is not notified of the write");
     let history = |sim: &Sim<Node>| sim.cluster().node(Index(0)).map(|node| node.recent_all().count());
     assert_eq!(history(&sim), Some(0), "delivery waits for the write");
 
-    sim.resume(Index(0), Release::InboxFirst).expect("no check objects");
+    sim.resume(Index(0), Release::InboxFirst).expect("no check fails");
     assert_eq!(history(&sim), Some(1));
 }
 
@@ -34,7 +36,9 @@ fn write_completed_during_pause_is_confirmed_on_resume() {
 fn slow_disk_delays_only_its_own_process() -> Result<(), Violation> {
     let mut config = Config::lan("disk");
     config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
-    let mut sim = Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("it is valid"));
+    let mut sim = Sim::new(1, move |boot| {
+        Node::new(boot, config.clone(), Time::ZERO).expect("the configuration is valid")
+    });
     let delivered = |sim: &Sim<Node>| -> Vec<usize> {
         sim.cluster().nodes().map(|(_, node)| node.recent_all().count()).collect()
     };

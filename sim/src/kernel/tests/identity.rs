@@ -15,7 +15,9 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Returns a converged cluster of four nodes.
 fn cluster(epochs: Epochs) -> Result<Sim<Node>, Violation> {
     let config = Config::lan("identity");
-    let mut sim = Sim::new(3, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("valid"));
+    let mut sim = Sim::new(3, move |boot| {
+        Node::new(boot, config.clone(), Time::ZERO).expect("the configuration is valid")
+    });
     sim.set_epochs(epochs);
     sim.spawn_many(4)?;
     sim.run_for(5 * SECOND)?;
@@ -73,7 +75,9 @@ fn copy_has_same_identity_and_new_address() -> TestResult {
 fn copy_of_restarted_process_persists_its_writes() -> TestResult {
     let mut config = Config::lan("identity");
     config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
-    let mut sim = Sim::new(3, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("valid"));
+    let mut sim = Sim::new(3, move |boot| {
+        Node::new(boot, config.clone(), Time::ZERO).expect("the configuration is valid")
+    });
     sim.spawn_many(4)?;
     sim.run_for(5 * SECOND)?;
 

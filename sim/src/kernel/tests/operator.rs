@@ -13,7 +13,9 @@ type TestResult = Result<(), Violation>;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn cluster(config: Config) -> Result<Sim<Node>, Violation> {
-    let mut sim = Sim::new(3, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("valid"));
+    let mut sim = Sim::new(3, move |boot| {
+        Node::new(boot, config.clone(), Time::ZERO).expect("the configuration is valid")
+    });
     sim.spawn_many(3)?;
     Ok(sim)
 }

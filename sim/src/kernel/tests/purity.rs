@@ -32,7 +32,7 @@ fn diverging_clone_is_detected() {
 #[test]
 fn comparison_covers_state_and_actions() {
     let sim = two_nodes();
-    let node = sim.cluster().node(Index(0)).expect("it runs");
+    let node = sim.cluster().node(Index(0)).expect("the process is running");
     let mut other = node.clone();
     let mut out = Outbox::new();
     assert!(is_same((node, &Outbox::new()), (&other, &Outbox::new())));

@@ -8,7 +8,7 @@ use crate::base::Index;
 use crate::kernel::{Sim, Violation};
 
 fn receiver(sim: &Sim<Toy>) -> &Toy {
-    sim.cluster().process(Index(0)).expect("it runs")
+    sim.cluster().process(Index(0)).expect("the process is running")
 }
 
 #[test]

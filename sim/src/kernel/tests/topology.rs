@@ -16,26 +16,28 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Spawns three nodes. The `learners` start without knowing their own address.
 fn members(learners: &[Index]) -> Sim<Node> {
     let config = Config::lan("roads");
-    let mut sim = Sim::new(3, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("valid"));
+    let mut sim = Sim::new(3, move |boot| {
+        Node::new(boot, config.clone(), Time::ZERO).expect("the configuration is valid")
+    });
     sim.check(Checks::of_the_simulator());
     if !learners.is_empty() {
         sim.learn_addresses(learners);
     }
     for _ in 0..3 {
-        sim.spawn(Spawn::new()).expect("no check objects");
+        sim.spawn(Spawn::new()).expect("no check fails");
     }
     sim
 }
 
 fn converges(sim: &mut Sim<Node>) -> bool {
-    sim.run_until(20 * SECOND, Cluster::all_know_all).expect("no check objects").is_some()
+    sim.run_until(20 * SECOND, Cluster::all_know_all).expect("no check fails").is_some()
 }
 
 #[test]
 fn member_without_address_learns_it_from_peers() {
     let mut sim = members(&[Index(1)]);
     assert!(converges(&mut sim));
-    let node = sim.cluster().node(Index(1)).expect("it runs");
+    let node = sim.cluster().node(Index(1)).expect("the process is running");
     assert_eq!(node.addr(), sim.cluster().addr(Index(1)));
 }
 
@@ -44,8 +46,8 @@ fn silent_address_change_does_not_notify_node() {
     let mut sim = members(&[]);
     assert!(converges(&mut sim));
     let before = sim.cluster().addr(Index(2));
-    sim.slip(Index(2)).expect("no check objects");
-    let node = sim.cluster().node(Index(2)).expect("it runs");
+    sim.slip(Index(2)).expect("no check fails");
+    let node = sim.cluster().node(Index(2)).expect("the process is running");
     assert_eq!(node.addr(), before);
     assert_ne!(sim.cluster().addr(Index(2)), before);
     assert_eq!(sim.cluster().owner(before), None);
@@ -55,11 +57,11 @@ fn silent_address_change_does_not_notify_node() {
 #[test]
 fn member_in_second_network_joins_through_gateway() {
     let mut sim = members(&[]);
-    sim.add_faces(&[Index(0)], 4, Family::Ipv6, false).expect("no check objects");
-    sim.add_faces(&[Index(3)], 4, Family::Ipv6, true).expect("no check objects");
-    sim.spawn(Spawn::new()).expect("no check objects");
-    sim.run_for(5 * SECOND).expect("no check objects");
-    let node = sim.cluster().node(Index(3)).expect("it runs");
+    sim.add_faces(&[Index(0)], 4, Family::Ipv6, false).expect("no check fails");
+    sim.add_faces(&[Index(3)], 4, Family::Ipv6, true).expect("no check fails");
+    sim.spawn(Spawn::new()).expect("no check fails");
+    sim.run_for(5 * SECOND).expect("no check fails");
+    let node = sim.cluster().node(Index(3)).expect("the process is running");
     assert_eq!(node.addr().to_string(), "[fd00:0:0:4::4]:7569");
     assert!(node.member_count() > 1);
     assert!(!sim.cluster().untouched(Index(1), Index(3)) && sim.cluster().untouched(Index(0), Index(3)));
@@ -68,10 +70,10 @@ fn member_in_second_network_joins_through_gateway() {
 #[test]
 fn member_behind_nat_adopts_its_public_address() {
     let mut sim = members(&[]);
-    sim.translate(Index(3), Translation::Cone).expect("no check objects");
-    sim.spawn(Spawn::new()).expect("no check objects");
-    sim.run_for(5 * SECOND).expect("no check objects");
-    let node = sim.cluster().node(Index(3)).expect("it runs");
+    sim.translate(Index(3), Translation::Cone).expect("no check fails");
+    sim.spawn(Spawn::new()).expect("no check fails");
+    sim.run_for(5 * SECOND).expect("no check fails");
+    let node = sim.cluster().node(Index(3)).expect("the process is running");
     assert_eq!(node.addr().to_string(), "100.0.0.4:20569");
 }
 
@@ -96,8 +98,8 @@ fn spoofer_pings_peers_and_optionally_responds() {
         let forged = std::rc::Rc::default();
         sim.check(Forged(std::rc::Rc::clone(&forged)));
 
-        sim.apply(Op::Thief { node: Index(1), lasts: 5 * SECOND, answers }).expect("no check objects");
-        sim.run_for(10 * SECOND).expect("no check objects");
+        sim.apply(Op::Thief { node: Index(1), lasts: 5 * SECOND, answers }).expect("no check fails");
+        sim.run_for(10 * SECOND).expect("no check fails");
         assert_eq!(sim.applied().forged, u64::from(forged.get()));
         forged.get()
     };
@@ -125,9 +127,9 @@ impl Process for Listener {
 #[test]
 fn send_anew_uses_new_source_port_that_receives_replies() {
     let mut sim = Sim::new(1, |_| Listener::default());
-    sim.add_faces(&[Index(0)], 1, Family::Ipv4, false).expect("no check objects");
+    sim.add_faces(&[Index(0)], 1, Family::Ipv4, false).expect("no check fails");
     for _ in 0..2 {
-        sim.spawn(Spawn::new().join(Join::Never)).expect("no check objects");
+        sim.spawn(Spawn::new().join(Join::Never)).expect("no check fails");
     }
 
     let mut send = |from: u32, reuse_port| {
@@ -143,8 +145,8 @@ fn send_anew_uses_new_source_port_that_receives_replies() {
                 io.send(crate::network::BRUIT_PORT, addr, b"!")
             }
         });
-        sent.expect("no check objects");
-        sim.run_for(SECOND).expect("no check objects");
+        sent.expect("no check fails");
+        sim.run_for(SECOND).expect("no check fails");
         sim.cluster().process(to).and_then(|listener| listener.0.last()).map(SocketAddr::port)
     };
 

@@ -29,9 +29,9 @@ impl Process for Counter {
 fn counters(link: Link) -> Sim<Counter> {
     let mut sim = Sim::new(1, |_| Counter::default());
     sim.check(Checks::of_the_simulator());
-    sim.set_network(NetworkConfig::uniform(link)).expect("no check objects");
+    sim.set_network(NetworkConfig::uniform(link)).expect("no check fails");
     for _ in 0..5 {
-        sim.spawn(Spawn::new().join(Join::Never)).expect("no check objects");
+        sim.spawn(Spawn::new().join(Join::Never)).expect("no check fails");
     }
     sim
 }
@@ -39,13 +39,13 @@ fn counters(link: Link) -> Sim<Counter> {
 fn multicast(sim: &mut Sim<Counter>, from: u32, times: usize) -> Vec<usize> {
     let group: SocketAddr = "239.7.5.69:7569".parse().expect("an address");
     sim.at(Index(from), |_, _, io| {
-    for _ in 0..times {
-    io.send(Port(9), group, b"hello");
-    }
+        for _ in 0..times {
+            io.send(Port(9), group, b"hello");
+        }
     })
-    .expect("no check objects");
+    .expect("no check fails");
 
-    sim.run_for(Duration::from_secs(1)).expect("no check objects");
+    sim.run_for(Duration::from_secs(1)).expect("no check fails");
     sim.cluster().indices().map(|index| sim.cluster().process(index).map_or(0, |counter| counter.0)).collect()
 }
 
@@ -55,10 +55,10 @@ fn multicast_reaches_all_connected_processes() {
     assert_eq!(multicast(&mut sim, 2, 1), [1, 1, 0, 1, 1]);
     assert_eq!((sim.cluster().counters().sent, sim.cluster().counters().fanned_out), (1, 3));
 
-    sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(2)]] }).expect("no check objects");
+    sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(2)]] }).expect("no check fails");
     assert_eq!(multicast(&mut sim, 2, 1), [2, 1, 0, 1, 1]);
 
-    sim.crash(Index(0)).expect("no check objects");
+    sim.crash(Index(0)).expect("no check fails");
     multicast(&mut sim, 2, 1);
     assert_eq!(sim.cluster().counters().dropped(DropReason::Crashed), 1);
 }
@@ -72,16 +72,16 @@ fn multicast_copies_are_lost_independently() {
 
 #[test]
 fn filter_removes_messages_from_datagrams() {
-    let node = |boot| Node::new(boot, Config::lan("filter"), Time::ZERO).expect("valid");
+    let node = |boot| Node::new(boot, Config::lan("filter"), Time::ZERO).expect("the configuration is valid");
     let mut sim = Sim::new(2, node);
     sim.check(Checks::of_the_simulator());
     sim.set_filter(Some(Filter::without(&[Kind::JoinEcho])));
-    sim.spawn_many(3).expect("no check objects");
+    sim.spawn_many(3).expect("no check fails");
     let joined = sim.run_until(Duration::from_secs(10), Cluster::all_know_all);
-    assert_eq!(joined.expect("no check objects"), None, "no address is validated");
+    assert_eq!(joined.expect("no check fails"), None, "no address is validated");
     assert!(sim.cluster().counters().dropped(DropReason::Filtered) > 0);
 
     sim.set_filter(None);
     let joined = sim.run_until(Duration::from_secs(10), Cluster::all_know_all);
-    assert!(joined.expect("no check objects").is_some());
+    assert!(joined.expect("no check fails").is_some());
 }

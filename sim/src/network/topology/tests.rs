@@ -27,8 +27,8 @@ fn send_at(
 ) -> Option<(u32, String)> {
     let number = book.number_of(Index(from)).expect("every process has an address");
     let route =
-        topology.find(now, (Index(from), number, port), to.parse().expect("the address is valid"), book)?;
-    let End::Process(Index(receiver), _) = route.end else { return None };
+        topology.route(now, (Index(from), number, port), to.parse().expect("the address is valid"), book)?;
+    let Recipient::Process(Index(receiver), _) = route.recipient else { return None };
     Some((receiver, route.source.addr().to_string()))
 }
 
@@ -50,7 +50,11 @@ fn source_address_is_in_the_receivers_network() {
         None,
         "the process has left the default network"
     );
-    assert!(topology.link(Index(0), Index(1)) && !topology.link(Index(1), Index(2)) && !topology.link_all());
+    assert!(
+        topology.link(Index(0), Index(1))
+            && !topology.link(Index(1), Index(2))
+            && !topology.is_fully_connected()
+    );
 }
 
 #[test]
@@ -69,7 +73,7 @@ fn datagrams_do_not_cross_between_ipv4_and_ipv6() {
 #[test]
 fn process_behind_a_nat_is_reachable_only_through_its_mapping() {
     let (book, mut topology) = world(3);
-    topology.translate(Index(2), Translation::Cone);
+    topology.add_nat(Index(2), Translation::Cone);
 
     assert_eq!(send(&mut topology, &book, 0, "100.0.0.3:20569"), None, "no mapping exists yet");
     assert_eq!(send(&mut topology, &book, 2, "10.0.0.1:7569"), received(0, "100.0.0.3:20569"));
@@ -83,12 +87,12 @@ fn process_behind_a_nat_is_reachable_only_through_its_mapping() {
         None,
         "the mapping has expired"
     );
-    assert!(topology.learns(Index(2)) && topology.link_all());
+    assert!(topology.learns(Index(2)) && topology.is_fully_connected());
 
-    topology.translate(Index(1), Translation::Symmetric);
+    topology.add_nat(Index(1), Translation::Symmetric);
     assert!(!topology.link(Index(1), Index(2)), "both processes are behind a NAT");
 
-    topology.translate(Index(1), Translation::Published);
+    topology.add_nat(Index(1), Translation::Published);
     assert!(topology.link(Index(1), Index(2)) && !topology.learns(Index(1)));
     assert_eq!(send(&mut topology, &book, 0, "100.0.0.2:17569"), received(1, "10.0.0.1:7569"));
 }
@@ -96,7 +100,7 @@ fn process_behind_a_nat_is_reachable_only_through_its_mapping() {
 #[test]
 fn service_selects_a_backend_by_source_port() {
     let (book, mut topology) = world(8);
-    topology.serve((0..8).map(Index).collect());
+    topology.add_service((0..8).map(Index).collect());
     let service = topology.service_of(Index(3)).expect("the process is a backend").to_string();
     let mut to = |port| {
         send_at(&mut topology, &book, Time::ZERO, (3, port), &service).expect("the service has a backend").0

@@ -111,7 +111,7 @@ impl CpuClock {
 
     fn thread_nanos() -> Option<u64> {
         let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-        schedstat.split_whitespace().next_send()?.parse().ok()
+        schedstat.split_whitespace().next()?.parse().ok()
     }
 
     fn elapsed(&self) -> Duration {

@@ -19,8 +19,8 @@ use bruit_core::{
     broadcast::{FirstPhase, Ratio, Repair, Rounds},
 };
 
-use super::counts::{Histogram, Fit};
-use super::recorder::{self, Recorder, NO_CHECKS};
+use super::counts::{Fit, Histogram};
+use super::recorder::{self, NO_CHECKS, Recorder};
 use super::recurrence::Model;
 use super::{Options, Report, in_parallel};
 use crate::svg::{self, Axis, Mark, Panel, Scale, Series};

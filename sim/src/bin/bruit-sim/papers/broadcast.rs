@@ -189,7 +189,10 @@ fn large_relay(options: &Options, members: u32) -> Vec<Row> {
     let mut sim = spread::converged(options.seed, members, &config, lan(0), 0);
 
     bar.set_message(format!("broadcast, relay: messages to {members} members"));
-    let quick = |warm_up, one_origin| Workload { interval: Duration::from_secs(1), ..workload(warm_up, 20, one_origin) };
+    let quick = |warm_up, one_origin| Workload {
+        interval: Duration::from_secs(1),
+        ..workload(warm_up, 20, one_origin)
+    };
     let one = spread::measure(&mut sim, &quick(20, true), options.seed, false);
     let any = spread::measure(&mut sim, &quick(20, false), options.seed + 1, false);
 
@@ -239,7 +242,8 @@ fn crash_row(members: u32, after: &CrashOutcome, goal: Duration) -> Row {
 
 fn large_push(options: &Options, members: u32) -> Vec<Row> {
     let bar = spinner(options, format!("broadcast, push: {members} members join"));
-    let mut sim = spread::converged(options.seed, members, &config(BroadcastConfig::push_ack()), constant_delay(), 0);
+    let mut sim =
+        spread::converged(options.seed, members, &config(BroadcastConfig::push_ack()), constant_delay(), 0);
     bar.set_message(format!("broadcast, push: messages to {members} members"));
     let outcome = spread::measure(&mut sim, &workload(0, 20, false), options.seed, false);
     bar.finish_and_clear();

@@ -6,7 +6,7 @@ use core::time::Duration;
 use bruit_core::{MessageId, Time};
 use std::collections::BTreeMap;
 
-use super::recorder::{self, Recorder, NO_CHECKS};
+use super::recorder::{self, NO_CHECKS, Recorder};
 use bruit_sim::{Index, Random, Sim};
 
 /// The time from one message to the next.

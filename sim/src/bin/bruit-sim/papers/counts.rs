@@ -81,8 +81,10 @@ impl Histogram {
         let outside = pairs().enumerate().filter(|(_, pair)| !fits(*pair)).map(|(bin, _)| bin).collect();
 
         let groups = self.pooled(probabilities);
-        let chi_square =
-            groups.iter().map(|(observed, expected)| (observed - expected) * (observed - expected) / expected).sum();
+        let chi_square = groups
+            .iter()
+            .map(|(observed, expected)| (observed - expected) * (observed - expected) / expected)
+            .sum();
         let degrees = groups.len().saturating_sub(1);
         Fit { chi_square, limit: chi_square_limit(degrees), degrees, outside }
     }

@@ -69,16 +69,26 @@ pub(super) fn run(options: &Options) -> String {
     let crashes = product(share(CRASHES));
     let times = in_parallel(&crashes, options, "detection, crashes", |(case, seed)| {
         let Case { config, loss_ppm, network_start, .. } = &cases[*case];
-        let sim =
-            subject::converged(options.seed.wrapping_add(*seed), members, config, network(*loss_ppm), *network_start);
+        let sim = subject::converged(
+            options.seed.wrapping_add(*seed),
+            members,
+            config,
+            network(*loss_ppm),
+            *network_start,
+        );
         crash(sim, options.seed.wrapping_add(*seed), 180)
     });
 
     let observations = product(share(OBSERVATION_RUNS));
     let alarms = in_parallel(&observations, options, "detection, false alarms", |(case, seed)| {
         let Case { config, loss_ppm, network_start, .. } = &cases[*case];
-        let sim =
-            subject::converged(options.seed.wrapping_add(*seed), members, config, network(*loss_ppm), *network_start);
+        let sim = subject::converged(
+            options.seed.wrapping_add(*seed),
+            members,
+            config,
+            network(*loss_ppm),
+            *network_start,
+        );
         count_false_positives(sim, OBSERVATION_TIME)
     });
 
@@ -235,7 +245,9 @@ pub(super) fn crash(mut sim: Sim<Subject>, seed: u64, timeout_secs: u64) -> [Opt
             let changes = &sim.cluster().process(index)?.changes;
             changes
                 .iter()
-                .find(|(at, change, subject)| *at >= crashed && *change == MemberChange::Down && *subject == id)
+                .find(|(at, change, subject)| {
+                    *at >= crashed && *change == MemberChange::Down && *subject == id
+                })
                 .map(|change| change.0)
         })
         .min();

@@ -143,7 +143,9 @@ pub(super) fn run(options: &Options) -> String {
     );
 
     for (group, (members, voters)) in groups.iter().enumerate() {
-        let runs = || jobs.iter().zip(&measured).filter(|((job_group, _), _)| *job_group == group).map(|(_, run)| run);
+        let runs = || {
+            jobs.iter().zip(&measured).filter(|((job_group, _), _)| *job_group == group).map(|(_, run)| run)
+        };
         let times = |election: usize| {
             let mut times: Vec<Duration> = runs().map(|run| run[election].0).collect();
             times.sort_unstable();

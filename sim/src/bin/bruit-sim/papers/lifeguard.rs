@@ -105,8 +105,9 @@ pub(super) fn run(options: &Options) -> String {
     let members = options.members.unwrap_or(MEMBERS);
     let detectors = detectors();
     let jobs = jobs(&detectors, options, members);
-    let results =
-        in_parallel(&jobs, options, "lifeguard", |job| run_job(&detectors[job.detector].config, members, job));
+    let results = in_parallel(&jobs, options, "lifeguard", |job| {
+        run_job(&detectors[job.detector].config, members, job)
+    });
 
     let mut tallies = vec![Tally::default(); detectors.len()];
     for (job, result) in jobs.iter().zip(results) {
@@ -126,7 +127,7 @@ fn jobs(detectors: &[Detector], options: &Options, members: u32) -> Vec<Job> {
                 for (i, interval) in (0_u64..).zip(INTERVALS_MS) {
                     cell += 1;
                     // Sample diagonally, so that a tenth of the cells still covers C, D and I evenly.
-                    if (cell + 3 * d + 7 * i + repeat) % u64::from(options.one_in.max(1)) != 0 {
+                    if !(cell + 3 * d + 7 * i + repeat).is_multiple_of(u64::from(options.one_in.max(1))) {
                         continue;
                     }
 

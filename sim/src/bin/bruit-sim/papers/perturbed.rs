@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use bruit_core::{Broadcast, BroadcastConfig, Command, Config, Time};
 
-use super::recorder::{self, Recorder, NO_CHECKS};
+use super::recorder::{self, NO_CHECKS, Recorder};
 use super::{Options, Report, in_parallel};
 use crate::svg::{self, Axis, Mark, Panel, Scale, Series};
 use bruit_sim::{Cluster, Delay, Index, Link, NetworkConfig, Random, Release, Sim};
@@ -139,7 +139,12 @@ pub(super) fn run(options: &Options) -> Report {
     for members in sizes.iter().copied() {
         let schedule = Schedule::new(options.seed, members / 4, MODEL_SECONDS);
         let blocking = |rate| blocking_sender(&schedule, rate, rate as usize);
-        cells.extend(RATES.map(|rate| Cell { protocol: BLOCKING, members, rate, throughput: blocking(rate) }));
+        cells.extend(RATES.map(|rate| Cell {
+            protocol: BLOCKING,
+            members,
+            rate,
+            throughput: blocking(rate),
+        }));
     }
 
     let seconds = seconds - WARM_UP_SECONDS;
@@ -234,7 +239,8 @@ fn table(sizes: &[u32], seconds: usize, cells: &[Cell]) -> String {
         let _ = write!(text, "{members:>4} |");
         for (name, rate) in &columns {
             let is_match = |cell: &&Cell| (cell.protocol, cell.members, cell.rate) == (name, *members, *rate);
-            let Throughput { share, variation } = cells.iter().find(is_match).expect("every cell was measured").throughput;
+            let Throughput { share, variation } =
+                cells.iter().find(is_match).expect("every cell was measured").throughput;
             let _ = write!(text, " {:>9.2} {:>9.2} |", 100.0 * share, 100.0 * variation);
         }
         let _ = writeln!(text);
@@ -252,7 +258,8 @@ fn panel(title: &str, cells: &[Cell], y: Axis, value: impl Fn(&Throughput) -> f6
     for name in NAMES {
         for rate in [RATES[0], RATES[RATES.len() - 1]] {
             let matching = cells.iter().filter(|cell| (cell.protocol, cell.rate) == (name, rate));
-            let points = matching.map(|cell| (f64::from(cell.members), 100.0 * value(&cell.throughput))).collect();
+            let points =
+                matching.map(|cell| (f64::from(cell.members), 100.0 * value(&cell.throughput))).collect();
             let name = format!("{name} {rate}/s");
             series.push(Series { name, mark: Mark::Both, points, bands: Vec::new() });
         }

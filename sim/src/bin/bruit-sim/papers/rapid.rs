@@ -159,7 +159,14 @@ pub(super) fn run(options: &Options) -> String {
     text
 }
 
-fn run_once(seed: u64, members: u32, faulty: u32, length: Duration, config: &Config, fault: &Fault) -> Outcome {
+fn run_once(
+    seed: u64,
+    members: u32,
+    faulty: u32,
+    length: Duration,
+    config: &Config,
+    fault: &Fault,
+) -> Outcome {
     const NO_CHECKS: &str = "the experiment has no checks that can fail";
     let delay = Delay::Uniform { min: Duration::from_micros(200), max: Duration::from_millis(2) };
     let mut sim = subject::cluster(seed, members, config, NetworkConfig::uniform(Link::with_delay(delay)));
@@ -167,7 +174,8 @@ fn run_once(seed: u64, members: u32, faulty: u32, length: Duration, config: &Con
     let healthy = members - faulty;
     let faulty_nodes: Vec<Index> = (healthy..members).map(Index).collect();
     let start = sim.now();
-    sim.partition_with(&(fault.partition)(faulty_nodes), InFlight::Drop, fault.flap, fault.gray).expect(NO_CHECKS);
+    sim.partition_with(&(fault.partition)(faulty_nodes), InFlight::Drop, fault.flap, fault.gray)
+        .expect(NO_CHECKS);
 
     let mut divergent_secs = 0;
     let mut sizes = [0, 0];
@@ -204,5 +212,13 @@ fn run_once(seed: u64, members: u32, faulty: u32, length: Duration, config: &Con
     sim.heal_all().expect(NO_CHECKS);
     let healed_in = sim.run_until(HEAL_TIMEOUT, bruit_sim::Cluster::all_know_all).expect(NO_CHECKS);
     debug_assert!(end > Time::ZERO);
-    Outcome { changes, false_downs, still_down, sizes, divergent_secs, last_change: last_change.since(start), healed_in }
+    Outcome {
+        changes,
+        false_downs,
+        still_down,
+        sizes,
+        divergent_secs,
+        last_change: last_change.since(start),
+        healed_in,
+    }
 }

@@ -165,7 +165,8 @@ pub(super) fn broadcast(
 
     let id = sim.cluster().id(index);
     let latest = sim.cluster().process(index).and_then(|recorder| recorder.deliveries.last());
-    latest.filter(|delivery| delivery.id.origin == id)
+    latest
+        .filter(|delivery| delivery.id.origin == id)
         .expect("the origin delivers its own broadcast immediately")
         .id
 }
@@ -174,8 +175,9 @@ pub(super) fn broadcast(
 pub(super) fn measure(sim: &mut Sim<Recorder>, enabled: bool) -> Traffic {
     let mut sum = Traffic::default();
     for index in sim.cluster().running().collect::<Vec<_>>() {
-        let traffic = sim
-            .at(index, |recorder, _, _| core::mem::replace(&mut recorder.traffic, enabled.then(Traffic::default)));
+        let traffic = sim.at(index, |recorder, _, _| {
+            core::mem::replace(&mut recorder.traffic, enabled.then(Traffic::default))
+        });
         sum.add(&traffic.expect(NO_CHECKS).unwrap_or_default());
     }
     sum

@@ -125,8 +125,8 @@ mod tests {
     fn recurrence_matches_round_based_simulation() {
         // Simulate the model round by round, 10,000 times, and compare the result with the recurrence.
         let model = Model { members: 20, loss: 0.1, failure: 0.0, multicast: false, rounds: 2 };
-        let mut random = Random::p_infect(3, 0x5243, 0);
-        let mut counts = super::super::counts::Histogram::p_infect(21);
+        let mut random = Random::new(3, 0x5243, 0);
+        let mut counts = super::super::counts::Histogram::new(21);
 
         for _ in 0..10_000 {
             let mut remaining = [0; 20];

@@ -144,11 +144,12 @@ impl Participant {
             }
         } else {
             let mut taken = vec![0; owners.len()];
-            while budget > 0 && taken.iter().zip(&owners).any(|(taken, (_, pending))| *taken < pending.len()) {
+            while budget > 0 && taken.iter().zip(&owners).any(|(taken, (_, pending))| *taken < pending.len())
+            {
                 for (taken, (_, pending)) in taken.iter_mut().zip(&owners) {
                     if budget > 0 && *taken < pending.len() {
-                        *taken = *taken + 1;
-                        budget = budget - 1;
+                        *taken += 1;
+                        budget -= 1;
                     }
                 }
             }
@@ -194,7 +195,8 @@ fn model(seed: u64, members: usize, order: Order) -> Measurement {
             let to_other = participants[local].deltas(&participants[other], order, &mut random);
             let to_local = participants[other].deltas(&participants[local], order, &mut random);
             if OVERLOAD.contains(&second) {
-                let changes = to_other.iter().chain(&to_local).map(|(_, changes)| changes.len()).sum::<usize>();
+                let changes =
+                    to_other.iter().chain(&to_local).map(|(_, changes)| changes.len()).sum::<usize>();
                 bytes += changes * CHANGE_BYTES + 2 * members * DIGEST_BYTES;
             }
 
@@ -222,7 +224,9 @@ fn measure(seed: u64, members: usize) -> Measurement {
     let mut sim =
         Sim::new(seed, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a valid preset"));
     sim.spawn_many(u32::try_from(members).expect("the value fits in u32")).expect(NO_CHECKS);
-    sim.run_until(Duration::from_secs(60), Cluster::all_know_all).expect(NO_CHECKS).expect("the cluster converges");
+    sim.run_until(Duration::from_secs(60), Cluster::all_know_all)
+        .expect(NO_CHECKS)
+        .expect("the cluster converges");
     let delay = Delay::Uniform { min: Duration::from_millis(10), max: Duration::from_millis(50) };
     sim.set_network(NetworkConfig::uniform(Link::with_delay(delay))).expect(NO_CHECKS);
     sim.run_for(Duration::from_secs(20)).expect(NO_CHECKS);
@@ -242,7 +246,8 @@ fn measure(seed: u64, members: usize) -> Measurement {
         }
 
         let changes = changes(members, second, &mut random);
-        let pause = Duration::from_secs(1) / u32::try_from(changes.len().max(1)).expect("the value fits in u32");
+        let pause =
+            Duration::from_secs(1) / u32::try_from(changes.len().max(1)).expect("the value fits in u32");
         let end = sim.now() + Duration::from_secs(1);
         for (position, (owner, key)) in changes.iter().copied().enumerate() {
             let index = Index(u32::try_from(owner).expect("the value fits in u32"));
@@ -332,7 +337,8 @@ const COUNT: Axis = Axis { label: "values", from: 10.0, to: 1_000_000.0, scale: 
 
 fn panel(title: &str, y: Axis, rows: &[(&str, &Measurement)], value: impl Fn((f64, f64)) -> f64) -> Panel {
     let series = rows.iter().map(|(name, measurement)| {
-        let points = (1_u32..).map(f64::from).zip(measurement.staleness.iter().copied().map(&value)).collect();
+        let points =
+            (1_u32..).map(f64::from).zip(measurement.staleness.iter().copied().map(&value)).collect();
         Series { name: (*name).to_owned(), mark: Mark::Line, points, bands: Vec::new() }
     });
     let x = Axis { label: "time, s", from: 0.0, to: RUN_SECONDS as f64, scale: Scale::Linear };

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use bruit_core::{Config, MessageId, Time};
 
-use super::recorder::{self, Recorder, Traffic, NO_CHECKS};
+use super::recorder::{self, NO_CHECKS, Recorder, Traffic};
 use bruit_sim::{Cluster, Index, NetworkConfig, Random, Sim};
 
 /// The broadcasts of a measurement.
@@ -106,7 +106,11 @@ impl Outcome {
             let count = count.saturating_sub(idle.0);
             let bytes = bytes.saturating_sub(idle.1);
             if count > 0 {
-                kinds.push((kind.name(), self.per_member_and_message(count), self.per_member_and_message(bytes)));
+                kinds.push((
+                    kind.name(),
+                    self.per_member_and_message(count),
+                    self.per_member_and_message(bytes),
+                ));
             }
         }
         kinds
@@ -128,7 +132,12 @@ pub(super) fn converged(
 }
 
 /// Runs a workload. The baseline branch doubles memory use, so it runs only if `with_traffic` is set.
-pub(super) fn measure(sim: &mut Sim<Recorder>, workload: &Workload, seed: u64, with_traffic: bool) -> Outcome {
+pub(super) fn measure(
+    sim: &mut Sim<Recorder>,
+    workload: &Workload,
+    seed: u64,
+    with_traffic: bool,
+) -> Outcome {
     let mut random = Random::new(seed, 0x5350, 0);
     let running: Vec<Index> = sim.cluster().running().collect();
     let fixed = running[random.position(running.len())];
@@ -143,7 +152,8 @@ pub(super) fn measure(sim: &mut Sim<Recorder>, workload: &Workload, seed: u64, w
     }
     recorder::clear(sim);
 
-    let length = workload.interval * u32::try_from(workload.messages).expect("the count fits in u32") + workload.drain_time;
+    let length = workload.interval * u32::try_from(workload.messages).expect("the count fits in u32")
+        + workload.drain_time;
     let idle = if with_traffic {
         let mut baseline = sim.clone();
         recorder::measure(&mut baseline, true);
@@ -175,7 +185,10 @@ fn payloads(cluster: &Cluster<Recorder>) -> u64 {
 }
 
 /// Returns the delivery statistics of each message, over the members that are running.
-pub(super) fn message_stats(cluster: &Cluster<Recorder>, sent_messages: &[(Time, MessageId)]) -> Vec<DeliveryStats> {
+pub(super) fn message_stats(
+    cluster: &Cluster<Recorder>,
+    sent_messages: &[(Time, MessageId)],
+) -> Vec<DeliveryStats> {
     let mut deliveries: std::collections::BTreeMap<MessageId, Vec<(Duration, u8)>> = Default::default();
     let started: std::collections::BTreeMap<MessageId, Time> =
         sent_messages.iter().map(|(at, id)| (*id, *at)).collect();

@@ -207,7 +207,8 @@ pub(super) fn converged(
 }
 
 pub(super) fn close(sim: &mut Sim<Subject>, index: Index) {
-    sim.at(index, |subject, _, _| subject.gate = Gate::Closed).expect("the experiment has no checks that can fail");
+    sim.at(index, |subject, _, _| subject.gate = Gate::Closed)
+        .expect("the experiment has no checks that can fail");
 }
 
 pub(super) fn open(sim: &mut Sim<Subject>, index: Index) {

@@ -47,14 +47,16 @@ pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
             } else if value.get("judged_nothing").is_some() {
                 is_complete = true;
             } else {
-                let result =
-                    SeedResult::read(line, &value).ok_or_else(|| usage_error("is not output of `sweep --json`"))?;
+                let result = SeedResult::read(line, &value)
+                    .ok_or_else(|| usage_error("is not output of `sweep --json`"))?;
                 results.push(result);
             }
         }
 
         if !is_complete {
-            return Err(usage_error("the totals at the end are missing, so the sweep was interrupted".into()));
+            return Err(usage_error(
+                "the totals at the end are missing, so the sweep was interrupted".into(),
+            ));
         }
     }
 

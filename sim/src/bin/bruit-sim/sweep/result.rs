@@ -62,6 +62,7 @@ impl SeedResult {
     pub(super) fn read(line: &str, value: &Value) -> Option<Self> {
         let text = |name: &str| value.get(name).and_then(Value::as_str);
         let detail = || text("detail").unwrap_or_default().to_owned();
+
         Some(Self {
             seed: value.get("seed")?.as_u64()?,
             plan_summary: text("plan")?.to_owned(),
@@ -128,12 +129,7 @@ impl SweepSummary {
     }
 
     /// Prints the coverage table and the totals.
-    pub(super) fn print(
-        &self,
-        as_json: bool,
-        rerun: &Rerun,
-        out: &mut impl Write,
-    ) -> Result<(), Failure> {
+    pub(super) fn print(&self, as_json: bool, rerun: &Rerun, out: &mut impl Write) -> Result<(), Failure> {
         let rows = coverage::rows(&self.coverage);
         if as_json {
             writeln!(out, "{}", json!({ "seeds": self.seeds, "coverage": rows }))?;
@@ -163,7 +159,11 @@ impl SweepSummary {
         let seeds = self.seeds;
         let failed = self.violations.len();
         let inconclusive = self.inconclusive.len();
-        writeln!(out, "{seeds} seeds, {} datagrams: {failed} failed, {inconclusive} inconclusive", self.datagrams)?;
+        writeln!(
+            out,
+            "{seeds} seeds, {} datagrams: {failed} failed, {inconclusive} inconclusive",
+            self.datagrams
+        )?;
         if inconclusive > 0 {
             writeln!(out, "Inconclusive means that all checks passed, but a kind of fault had no effect.")?;
         }

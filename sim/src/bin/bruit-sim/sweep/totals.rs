@@ -38,7 +38,9 @@ pub(super) struct RunStats {
 impl RunStats {
     /// Returns the median and 95th percentile bounds in nanoseconds, or null if the run did not converge.
     pub(super) fn expected_json(&self) -> Value {
-        self.convergence.map_or(Value::Null, |convergence| json!([nanos(convergence.median_bound), nanos(convergence.p95_bound)]))
+        self.convergence.map_or(Value::Null, |convergence| {
+            json!([nanos(convergence.median_bound), nanos(convergence.p95_bound)])
+        })
     }
 
     /// Extracts the statistics from a seed's JSON line.
@@ -59,7 +61,11 @@ impl RunStats {
 
     pub(super) fn of(outcome: &Outcome) -> Self {
         let convergence = outcome.healed_in.zip(outcome.expected);
-        let convergence = convergence.map(|(took, (median_bound, p95_bound))| Convergence { took, median_bound, p95_bound });
+        let convergence = convergence.map(|(took, (median_bound, p95_bound))| Convergence {
+            took,
+            median_bound,
+            p95_bound,
+        });
         Self { convergence, evaluations: outcome.judged.clone() }
     }
 }
@@ -134,7 +140,8 @@ impl Totals {
             writeln!(out, "{slow}")?;
         }
 
-        let evaluations: Vec<String> = self.evaluations.iter().map(|(id, count)| format!("{id} {count}")).collect();
+        let evaluations: Vec<String> =
+            self.evaluations.iter().map(|(id, count)| format!("{id} {count}")).collect();
         writeln!(out, "cases checked: {}", evaluations.join(", "))?;
         let unevaluated = self.unevaluated();
         if !unevaluated.is_empty() {
@@ -169,7 +176,10 @@ mod tests {
                 median_bound: Duration::from_secs(2),
                 p95_bound: Duration::from_secs(9),
             };
-            totals.add(&RunStats { convergence: Some(convergence), evaluations: vec![("CM1", took), ("CM2", 0)] });
+            totals.add(&RunStats {
+                convergence: Some(convergence),
+                evaluations: vec![("CM1", took), ("CM2", 0)],
+            });
         }
         totals
     }
@@ -203,7 +213,7 @@ mod tests {
 
         let mut text = Vec::new();
         totals.describe(&mut text).expect("writing to a Vec cannot fail");
-        let text = String::from_utf8(text).expect("it is text");
+        let text = String::from_utf8(text).expect("the text is UTF-8");
         assert_eq!(
             text,
             "converged in 2.0s (median), 3.0s (99 %), 3.0s (maximum)\ncases checked: CM1 6, CM2 0\nnever applied: CM2\n"

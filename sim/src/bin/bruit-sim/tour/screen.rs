@@ -51,7 +51,9 @@ pub(super) fn line(
         Kind::Reached => {
             writeln!(out, "{DIM}{time}{DIM:#}    {text:<width$} {}", views(cluster), width = TEXT_WIDTH - 2)
         }
-        Kind::Event => writeln!(out, "{DIM}{time}{DIM:#}  {BOLD}{text:<TEXT_WIDTH$}{BOLD:#} {}", views(cluster)),
+        Kind::Event => {
+            writeln!(out, "{DIM}{time}{DIM:#}  {BOLD}{text:<TEXT_WIDTH$}{BOLD:#} {}", views(cluster))
+        }
     }
 }
 
@@ -64,7 +66,8 @@ fn views(cluster: &Cluster<Node>) -> String {
     let min = view_sizes.iter().min().unwrap_or(&0);
     let max = view_sizes.iter().max().unwrap_or(&0);
     let range = if min == max { max.to_string() } else { format!("{min}-{max}") };
-    let eighths = (view_sizes.iter().sum::<usize>() * BAR_WIDTH * 8 / view_sizes.len().pow(2).max(1)).min(BAR_WIDTH * 8);
+    let eighths = (view_sizes.iter().sum::<usize>() * BAR_WIDTH * 8 / view_sizes.len().pow(2).max(1))
+        .min(BAR_WIDTH * 8);
     let style = if eighths == BAR_WIDTH * 8 { GOOD } else { PARTIAL };
     format!("{:>7}  {range:>5} {style}{}{style:#}", view_sizes.len(), bar(eighths))
 }
@@ -116,7 +119,7 @@ mod tests {
         let text = "one two three ".repeat(40);
         let mut out = Vec::new();
         paragraph(&mut out, &text).expect("writing to a Vec cannot fail");
-        let out = String::from_utf8(out).expect("it is text");
+        let out = String::from_utf8(out).expect("the text is UTF-8");
         assert!(out.lines().all(|line| line.len() <= WIDTH), "{out}");
         assert!(out.split_whitespace().eq(text.split_whitespace()));
     }

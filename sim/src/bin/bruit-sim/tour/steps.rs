@@ -9,8 +9,8 @@ use bruit_sim::faults::{self, trial};
 use bruit_sim::{Check, Cluster, Index, Link, Memory, NetworkConfig, Partition, Sim, Violation};
 
 use super::super::Failure;
-use super::screen::{self, Kind, span};
 use super::recorder::Recorder;
+use super::screen::{self, Kind, span};
 
 pub(super) const NODES: u32 = 32;
 const HALF: u32 = NODES / 2;
@@ -199,7 +199,9 @@ impl Tour {
         self.sim.run_until(secs(30), |cluster| is_removed_everywhere(cluster, id))?;
         self.print_first_change(out, at, MemberChange::Suspected)?;
         self.print_first_change(out, at, MemberChange::Down)?;
-        self.wait(out, (Kind::Reached, "all others mark it down"), at, |cluster| is_removed_everywhere(cluster, id))?;
+        self.wait(out, (Kind::Reached, "all others mark it down"), at, |cluster| {
+            is_removed_everywhere(cluster, id)
+        })?;
         self.advance_to(84)?;
         Ok(())
     }
@@ -209,7 +211,9 @@ impl Tour {
         self.sim.command(LEAVING_MEMBER, Command::Leave { within: secs(5) })?;
         let at = self.sim.now();
         self.line(out, Kind::Event, &format!("{LEAVING_MEMBER} leaves"))?;
-        self.wait(out, (Kind::Reached, "all others see it leave"), at, |cluster| is_removed_everywhere(cluster, id))?;
+        self.wait(out, (Kind::Reached, "all others see it leave"), at, |cluster| {
+            is_removed_everywhere(cluster, id)
+        })?;
         self.advance_to(98)?;
         Ok(())
     }
@@ -224,7 +228,12 @@ impl Tour {
     }
 
     /// Prints the first membership change of this kind at or after `since`.
-    fn print_first_change(&self, out: &mut impl Write, since: Time, change: MemberChange) -> Result<(), Stop> {
+    fn print_first_change(
+        &self,
+        out: &mut impl Write,
+        since: Time,
+        change: MemberChange,
+    ) -> Result<(), Stop> {
         let Some(verdict) = self.recorder.verdicts(since, change).first().copied() else { return Ok(()) };
         let observer = verdict.observer;
         let subject = verdict.subject;

@@ -70,7 +70,7 @@ fn wait_until_ready(sim: &mut Sim<Node>) -> Result<(), Violation> {
 
     let cluster = sim.cluster();
     let (index, node) =
-    members(cluster).find(|member| !is_ready(cluster, *member)).expect("some member is not ready");
+        members(cluster).find(|member| !is_ready(cluster, *member)).expect("some member is not ready");
     let text = format!("still not ready after a minute: {:?}", node.readiness(cluster.local_now(index)));
     Err(Violation { node: Some(index), ..Violation::new("CK5", sim.now(), text) })
 }

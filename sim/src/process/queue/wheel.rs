@@ -9,9 +9,9 @@ const SLOTS: u64 = 64 * 64;
 const NIL: u32 = u32::MAX;
 
 #[derive(Clone, Debug)]
-pub(super) struct Ring {
+pub(super) struct TimerWheel {
     /// The current slot. The wheel holds only later slots.
-    present: u64,
+    current: u64,
     /// The first entry of each slot, as a position in `links`.
     heads: Vec<u32>,
     /// The entries of all lists, each with the position of the next one.
@@ -24,10 +24,10 @@ pub(super) struct Ring {
     used_words: u64,
 }
 
-impl Default for Ring {
+impl Default for TimerWheel {
     fn default() -> Self {
         Self {
-            present: 0,
+            current: 0,
             heads: vec![NIL; 64 * 64],
             links: Vec::new(),
             free: NIL,
@@ -42,14 +42,14 @@ const fn wheel_index(slot: u64) -> usize {
     (slot % SLOTS) as usize
 }
 
-impl Ring {
-    pub(super) const fn present(&self) -> u64 {
-        self.present
+impl TimerWheel {
+    pub(super) const fn current(&self) -> u64 {
+        self.current
     }
 
     /// Returns whether a future slot is within the wheel's range.
-    pub(super) const fn reaches(&self, slot: u64) -> bool {
-        slot - self.present < SLOTS
+    pub(super) const fn covers(&self, slot: u64) -> bool {
+        slot - self.current < SLOTS
     }
 
     /// Adds an entry, whose slot must be within the wheel's range.
@@ -74,7 +74,7 @@ impl Ring {
 
     /// Returns the next non-empty slot after the current slot.
     pub(super) fn next(&self) -> Option<u64> {
-        let next_slot = self.present + 1;
+        let next_slot = self.current + 1;
         let start = wheel_index(next_slot);
 
         // Search the rest of this bitmap word, then the later words, and finally wrap around.
@@ -92,15 +92,15 @@ impl Ring {
         Some(next_slot + (found + SLOTS - start as u64) % SLOTS)
     }
 
-    /// Advances to `slot`, and moves its entries into `present`. All earlier slots must be empty.
-    pub(super) fn open(&mut self, slot: u64, present: &mut BinaryHeap<Entry>) {
-        self.present = slot;
+    /// Advances to `slot`, and moves its entries into `current`. All earlier slots must be empty.
+    pub(super) fn advance_to(&mut self, slot: u64, current: &mut BinaryHeap<Entry>) {
+        self.current = slot;
         let index = wheel_index(slot);
 
         let mut next = core::mem::replace(&mut self.heads[index], NIL);
         while next != NIL {
             let (entry, after) = &mut self.links[next as usize];
-            present.push(*entry);
+            current.push(*entry);
             let taken = next;
             next = core::mem::replace(after, self.free);
             self.free = taken;

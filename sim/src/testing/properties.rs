@@ -1,4 +1,4 @@
-//! The demands of a test, as checks.
+//! The checks that implement a test's safety and response properties.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -12,16 +12,16 @@ use crate::process::Process;
 
 pub(super) type Condition<P> = Arc<dyn Fn(&Cluster<P>) -> bool + Send + Sync>;
 
-/// What a run tells the demands with a bound in time, and what they tell it.
+/// The state that the runner shares with the response properties.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Healing {
-    /// The time at which everything has healed.
+    /// The time at which all faults healed.
     pub(super) at: Rc<Cell<Option<Time>>>,
-    /// How much is awaited at the moment.
+    /// The number of triggers whose condition is not yet true.
     pub(super) awaited: Rc<Cell<usize>>,
 }
 
-/// Something that is always true.
+/// A safety property, which must hold after every input.
 pub(super) struct Always<P> {
     pub(super) name: &'static str,
     pub(super) holds: Condition<P>,
@@ -40,14 +40,14 @@ impl<P: Process> Check<Cluster<P>> for Always<P> {
 type Event<P, W> = Arc<dyn Fn(&Happening<'_>, &Cluster<P>) -> Option<W> + Send + Sync>;
 type Holds<P, W> = Arc<dyn Fn(&W, &Cluster<P>) -> bool + Send + Sync>;
 
-/// Something that becomes true in time after an event.
+/// A response property, which must become true within a time limit after each trigger.
 pub(super) struct Whenever<P, W> {
     pub(super) name: &'static str,
     pub(super) within: Duration,
     pub(super) event: Event<P, W>,
     pub(super) holds: Holds<P, W>,
     pub(super) healing: Healing,
-    /// What is awaited, with the times of the events.
+    /// The pending triggers, with their times.
     pub(super) awaited: Vec<(Time, W)>,
 }
 
@@ -58,12 +58,15 @@ impl<P: Process, W> Check<Cluster<P>> for Whenever<P, W> {
             self.awaited.push((now, awaited));
             self.healing.awaited.set(self.healing.awaited.get() + 1);
         }
+
         if !matches!(happening, Happening::Handled { .. }) || self.awaited.is_empty() {
             return Ok(());
         }
+
         let before = self.awaited.len();
         self.awaited.retain(|(_, awaited)| !(self.holds)(awaited, cluster));
         self.healing.awaited.set(self.healing.awaited.get() + self.awaited.len() - before);
+
         let healed = self.healing.at.get();
         let is_late = |since: Time| healed.is_some_and(|healed| now > healed.max(since) + self.within);
         match self.awaited.iter().find(|(since, _)| is_late(*since)) {

@@ -33,7 +33,7 @@ pub(super) struct PlanBuilder {
 }
 
 /// Generates the basic plan of a seed.
-pub(super) fn basic(seed: u64) -> Plan {
+pub(super) fn generate(seed: u64) -> Plan {
     let (mut plan, _) = plan(seed, |_| true);
     plan.acts.sort_by_key(|act| act.at);
     plan
@@ -167,7 +167,9 @@ impl PlanBuilder {
 
     /// Reserves an interval for a process. Returns false if it overlaps an earlier reservation.
     pub(super) fn reserve(&mut self, node: Index, at: Duration, end: Duration) -> bool {
-        let overlaps = |reserved: &(Index, Duration, Duration)| reserved.0 == node && reserved.1 <= end && at <= reserved.2;
+        let overlaps = |reserved: &(Index, Duration, Duration)| {
+            reserved.0 == node && reserved.1 <= end && at <= reserved.2
+        };
         let free = !self.reserved.iter().any(overlaps);
         if free {
             self.reserved.push((node, at, end));

@@ -1,0 +1,86 @@
+//! Records each application's final state in a failing run, and the KV changes that it ignored.
+
+use core::cell::RefCell;
+use std::rc::Rc;
+
+use bruit_core::Time;
+
+use super::{App, Hosted};
+use crate::base::Index;
+use crate::checks::timeline::Line;
+use crate::explain::Keys;
+use crate::kernel::{Check, Cluster, Happening, Violation};
+
+/// The latest state of each application. Clones share the recording.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FinalStates(Rc<RefCell<(Keys, Vec<AppState>)>>);
+
+#[derive(Debug, Default)]
+struct AppState {
+    /// The application's `Debug` text, which is empty before the start.
+    app: String,
+    /// The last time at which the application's state changed together with its KV replica.
+    reacted_at: Option<Time>,
+    /// A description of the first KV change since then.
+    ignored_change: Option<String>,
+}
+
+impl FinalStates {
+    /// Returns the name and the application state of each process.
+    pub(super) fn apps(&self) -> Vec<(String, String)> {
+        let final_states = &self.0.borrow().1;
+        (0..).zip(final_states).map(|(node, state)| (Index(node).to_string(), state.app.clone())).collect()
+    }
+
+    /// Returns a line for each application that reacted to a KV change but ignored a later one, like a stale
+    /// cache.
+    pub(super) fn stale(&self, at: Time) -> Vec<Line> {
+        let final_states = &self.0.borrow().1;
+        let line = |(node, state): (u32, &AppState)| {
+            Some(Line { at, node: Some(Index(node)), kind: "view", text: state.ignored_change.clone()? })
+        };
+        (0..).zip(final_states).filter_map(line).collect()
+    }
+}
+
+impl AppState {
+    /// Records the application's state after an input, and the KV change that the input caused.
+    fn record(&mut self, app: String, change: Option<String>, now: Time) {
+        match (change, self.reacted_at) {
+            (Some(_), _) if app != self.app => {
+                self.reacted_at = Some(now);
+                self.ignored_change = None;
+            }
+            (Some(change), Some(reacted_at)) if self.ignored_change.is_none() => {
+                self.ignored_change = Some(format!(
+                    "{change} at {now}, but its application did not react; it last reacted to a KV \
+                     change at {reacted_at}"
+                ));
+            }
+            _ => {}
+        }
+        self.app = app;
+    }
+}
+
+impl<A: App> Check<Cluster<Hosted<A>>> for FinalStates {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Hosted<A>>) -> Result<(), Violation> {
+        if let Happening::Handled { node } | Happening::Crashed { node } = *happening {
+            let (keys, final_states) = &mut *self.0.borrow_mut();
+            final_states.resize_with(cluster.len(), AppState::default);
+
+            match cluster.app(node) {
+                Some(app) => final_states[node.get()].record(
+                    format!("{app:?}"),
+                    keys.changes(node, cluster),
+                    cluster.now(),
+                ),
+                None => {
+                    keys.forget(node);
+                    final_states[node.get()] = AppState { app: "crashed".to_owned(), ..AppState::default() };
+                }
+            }
+        }
+        Ok(())
+    }
+}
