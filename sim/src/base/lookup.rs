@@ -1,9 +1,9 @@
-//! A hash map without iteration, so that the order of a hash table can never reach a trace.
+//! A hash map without iteration, so that its internal order cannot affect a trace.
 
 use core::hash::{BuildHasherDefault, Hash, Hasher};
 use std::collections::HashMap;
 
-use super::hash::{mix, of_bytes};
+use super::hash::{hash_bytes, mix};
 
 /// A hash map that offers look-up and insertion, and no iteration.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ impl<K: Eq + Hash, V> Lookup<K, V> {
         self.0.insert(key, value);
     }
 
-    /// The value of the key. A key that is missing is inserted with `value` first.
+    /// Returns the value for `key`, after inserting `value` if the key is absent.
     pub(crate) fn entry(&mut self, key: K, value: V) -> &mut V {
         self.0.entry(key).or_insert(value)
     }
@@ -34,7 +34,7 @@ impl<K: Eq + Hash, V> Lookup<K, V> {
     }
 }
 
-/// The hasher of [`Lookup`], made for keys of a few words.
+/// The hasher of [`Lookup`], optimised for keys of a few machine words.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WordHasher(u64);
 
@@ -44,7 +44,7 @@ impl Hasher for WordHasher {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        self.0 = mix(self.0, of_bytes(bytes));
+        self.0 = mix(self.0, hash_bytes(bytes));
     }
 
     fn write_u32(&mut self, word: u32) {

@@ -14,7 +14,8 @@ use crate::process::Process;
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Assertion {
-    /// All running members have the same value for the KV key with this number (see [`Op::Kv`](crate::Op::Kv)).
+    /// All running members have the same value for the KV key with this number (see
+    /// [`Op::Kv`](crate::Op::Kv)).
     KvPresent(u32),
     /// No running member has a value for the KV key with this number.
     KvAbsent(u32),
@@ -52,6 +53,7 @@ impl Assertion {
                 .node(index)
                 .is_some_and(|node| node.locks().token(name, cluster.local_now(index)).is_some())
         };
+
         match self {
             Self::KvPresent(key) => {
                 let first = versions(*key).next().flatten();
