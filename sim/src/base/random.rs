@@ -48,7 +48,7 @@ impl Random {
     /// Creates a stream from a seed, a purpose and a number. Each combination gives an independent stream.
     /// The purpose identifies what the stream is used for, and the number can be a node index or a round.
     ///
-    /// The simulator reserves the purposes 1 to 19, and 900,000 and above.
+    /// The simulator reserves the purposes 1 to 20, and 900,000 and above.
     #[must_use]
     pub fn new(seed: u64, purpose: u64, number: u64) -> Self {
         let mut key = [0; 32];

@@ -47,6 +47,9 @@ impl Faults {
     #[expect(clippy::wildcard_enum_match_arm, reason = "few trace events begin or end a fault")]
     pub(super) fn observe(&mut self, happening: &Happening<'_>, now: Time) {
         match happening {
+            Happening::Exited { node } => self.begin(Kind::Crash, *node, now, "has exited"),
+            // The crash that follows an exit is the same outage.
+            Happening::Crashed { node } if self.has_just_exited(*node) => {}
             Happening::Crashed { node } => {
                 self.end(Kind::Pause, *node, now);
                 self.begin(Kind::Crash, *node, now, "has crashed");
@@ -73,6 +76,12 @@ impl Faults {
             }
             _ => {}
         }
+    }
+
+    fn has_just_exited(&self, node: Index) -> bool {
+        self.0
+            .last()
+            .is_some_and(|last| last.kind == Kind::Crash && last.nodes == [node] && last.until.is_none())
     }
 
     fn begin(&mut self, kind: Kind, node: Index, now: Time, description: &str) {

@@ -156,7 +156,8 @@ function paintRow(member) {
     if (fault.kind === "cut") draw(marks, "path", { class: "named", d: `M${from} ${y + high - 3}h${width}` });
     else if (fault.kind === "crash") draw(marks, "path", { class: "gone", d: `M${from} ${y + high / 2}h${width}` });
     else draw(marks, "rect", { class: "striped", x: from, y, width, height: high - 1.5 });
-    const word = { crash: "crashed", pause: "paused", disk: "disk fails" }[fault.kind];
+    const crash = fault.text.endsWith("has exited") ? "exited" : "crashed";
+    const word = { crash, pause: "paused", disk: "disk fails" }[fault.kind];
     if (word && width > 60 && high >= 14) draw(marks, "text", { class: "halo", x: from + 5, y: y + high / 2 + 4 }, word);
   }
   paintAbsence(member);

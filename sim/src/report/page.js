@@ -339,7 +339,7 @@ function tellLegend() {
   const has = (kind) => run.faults.some((fault) => fault.kind === kind && fault.nodes.length <= 8);
   if (run.leases.length) sign("leads", "rect", { width: "100%", height: 4, class: "lease" });
   if (has("pause") || has("disk")) sign("paused, or disk failure", "rect", { ...box, class: "striped" });
-  if (has("crash")) sign("has crashed", "path", { class: "gone", d: "M0 6h30" });
+  if (has("crash")) sign("has crashed or exited", "path", { class: "gone", d: "M0 6h30" });
   if (has("cut")) sign("partitioned", "path", { class: "named", d: "M0 8h30" });
 
   if (holds.length) sign("held, in the holder's colour", "rect", { ...box, fill: holderColour(holds[0].member) });

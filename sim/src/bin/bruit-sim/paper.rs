@@ -9,7 +9,7 @@ use super::{Exit, Failure, Jobs};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The experiment: lifeguard, rapid, detection, bimodal, perturbed, broadcast or scuttlebutt
+    /// The experiment: lifeguard, rapid, detection, election, bimodal, perturbed, broadcast or scuttlebutt
     name: String,
     /// Divide the experiment's number of runs by this factor; 1 performs all runs
     #[arg(long, default_value_t = 10)]
