@@ -47,7 +47,9 @@ impl Faults {
     #[expect(clippy::wildcard_enum_match_arm, reason = "few trace events begin or end a fault")]
     pub(super) fn observe(&mut self, happening: &Happening<'_>, now: Time) {
         match happening {
-            Happening::Exited { node } => self.begin(Kind::Crash, *node, now, "has exited"),
+            Happening::Exited { node, was_killed: false } => {
+                self.begin(Kind::Crash, *node, now, "has exited")
+            }
             // The crash that follows an exit is the same outage.
             Happening::Crashed { node } if self.has_just_exited(*node) => {}
             Happening::Crashed { node } => {
