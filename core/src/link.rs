@@ -105,7 +105,8 @@ impl Link {
             return None;
         }
 
-        // A datagram sent under this node's id reveals a duplicate process, regardless of its receiver.
+        // Accept a datagram sent under this node's id even if it is addressed to another member, because it
+        // reveals a duplicate process.
         if ![NodeId::NOBODY, self.id].contains(&header.receiver) && header.sender != self.id {
             stats.dropped_wrong_receiver += 1;
             return None;
@@ -120,7 +121,8 @@ impl Link {
         opened.ok().filter(|datagram| datagram.header.cluster != self.cluster)
     }
 
-    /// Passes `opened` through, except that a datagram marked as encrypted is parsed without a checksum.
+    /// Returns `opened` unchanged, unless the datagram is marked as encrypted. Such a datagram is parsed
+    /// without a checksum.
     ///
     /// This is safe because a node with a [`Seal`] authenticates and decrypts each such datagram first.
     fn or_decrypted<'a>(

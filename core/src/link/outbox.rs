@@ -52,7 +52,8 @@ pub struct Outbox {
     pub(super) unfinished: Vec<UnfinishedDatagram>,
 }
 
-/// A datagram of the current call that has no checksum yet, so that messages can still be added.
+/// A datagram that was written during the current call to the node. It has no checksum yet, so messages can
+/// still be added.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct UnfinishedDatagram {
     /// The index of the datagram's action in the outbox.
@@ -71,7 +72,7 @@ pub(crate) struct SentTotals {
     pub(crate) bytes: u64,
 }
 
-/// A stored action. Its variable-length fields are ranges of the arena.
+/// A stored action. Its variable-length fields are ranges of the arena, the outbox's shared byte buffer.
 #[derive(Clone, Debug)]
 pub(super) enum Entry {
     Send { to: SocketAddr, bytes: Range<usize> },
@@ -172,7 +173,7 @@ impl Outbox {
     }
 
     pub(crate) fn deliver(&mut self, id: MessageId, topic: &str, payload: &[u8], hops: u8) {
-        // Most messages have no topic.
+        // Skip the copy for an empty topic, which is the common case.
         let topic = if topic.is_empty() { 0..0 } else { self.copy_to_arena(topic.as_bytes()) };
         let payload = self.copy_to_arena(payload);
         self.entries.push(Entry::Delivered { id, topic, payload, hops });
@@ -194,7 +195,7 @@ impl Outbox {
         self.entries.push(Entry::Reseed);
     }
 
-    /// Removes the datagrams of this call.
+    /// Removes the datagrams that were written during the current call to the node.
     pub(crate) fn discard_datagrams(&mut self) {
         // Remove from the back, so that the remaining indexes stay valid.
         for unfinished in self.unfinished.drain(..).rev() {

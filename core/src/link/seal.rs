@@ -73,13 +73,13 @@ pub(crate) enum Opened {
 pub(crate) enum Freshness {
     /// The datagram is meant for this process and has not arrived before.
     Fresh,
-    /// The datagram has arrived before, or was encrypted for an earlier process of this member. Its
-    /// incarnation is erased, so only its requests are handled.
+    /// The datagram has arrived before, or was encrypted for an earlier process of this member. The
+    /// incarnation in its header is erased, so that the node handles only the requests in the datagram.
     Stale,
 }
 
 impl Seal {
-    /// Creates the encryption state. `secret` keys the replay filter's hash maps.
+    /// Creates the encryption state. `secret` is the hash key for the replay filter's maps.
     pub(crate) fn new(keyring: Keyring, secret: u64, now: Time) -> Self {
         let replay_filter = ReplayFilter::new(secret);
         let mut rotations = Rotations::default();
@@ -144,7 +144,7 @@ impl Seal {
         key_selection::first_shared(local, accepted).map(|index| local[index].id())
     }
 
-    /// Restores the keys of a deserialised node, which has only their ids.
+    /// Restores the keys of a deserialised node, because serialisation keeps only the key ids.
     pub(crate) fn unlock(&mut self, keys: &Keyring) -> Result<(), KeyId> {
         self.keyring.unlock(keys)
     }

@@ -251,7 +251,8 @@ mod tests {
             for class in 0..4 {
                 prop_assert_eq!(sent[class] == 0, idle[class]);
                 if !idle[class] {
-                    // A datagram that holds one long item may leave no room for the share of another.
+                    // The bound is loose, because one long item may leave no room in a datagram for another
+                    // class's share.
                     prop_assert!(sent[class] >= 400 * 100 / active / 4, "{:?} of {:?}", sent, lens);
                 }
             }

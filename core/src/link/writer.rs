@@ -27,7 +27,7 @@ impl Outbox {
         DatagramWriter { out: self, to, receiver, start, end, prefix_checksum: header.checksum() }
     }
 
-    /// Returns the number of unfinished datagrams of this call.
+    /// Returns the number of datagrams that have no checksum yet.
     pub(crate) const fn unfinished(&self) -> usize {
         self.unfinished.len()
     }

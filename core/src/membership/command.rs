@@ -105,7 +105,7 @@ impl Members {
         }
     }
 
-    /// Marks a member as Left because the operator removes it, and sends it this verdict (rule A7).
+    /// Marks a member as Left at the operator's request, and informs that member (rule A7).
     pub(crate) fn remove_peer(&mut self, id: NodeId, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         self.ensure_running()?;
         if id == self.local.id {

@@ -80,8 +80,8 @@ impl Peers<'_> {
         }
     }
 
-    /// Returns the forwarders for a retry: the last one that worked, the bridge that the probes have found,
-    /// and a random member in case neither reaches the receiver.
+    /// Returns the members that should forward a retry: the last forwarder that worked, the failure
+    /// detector's preferred helper (the bridge), and a random member in case neither reaches the receiver.
     fn retry_forwarders(self, to: NodeId, rng: &mut Rng) -> SmallVec<[NodeId; 3]> {
         let is_usable = |id| id != to && self.is_responsive(id);
         let bridge = self.membership.detector.prober.bridge.map(|(bridge, _)| bridge);

@@ -40,7 +40,8 @@ const WAITING_EPOCH_END: u64 = 1 << 62;
 /// The window in which at most [`RIVALS_TOLD_MAX`] duplicate processes are reported to the application.
 const DUPLICATE_REPORT_WINDOW: Duration = Duration::from_secs(60);
 
-/// The seniority in challenges from a process that has not claimed its id yet.
+/// The seniority that a process sends in its challenges until it has claimed its id. The smaller seniority
+/// wins an id conflict, so this is the weakest value.
 const UNCLAIMED_SENIORITY: u64 = u64::MAX;
 
 /// The state of this process's claim to its node id.
@@ -83,8 +84,8 @@ struct ChallengeRelay {
     until: Time,
 }
 
-/// The state needed to resume after this node has detected a clone of itself, once the driver supplies a new
-/// random seed.
+/// The state that a node keeps after detecting a clone of itself, so that it can resume when the driver
+/// supplies a new random seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PendingReseed {
     pub(super) reported: Incarnation,
@@ -269,8 +270,9 @@ impl Membership {
             self.id_claim.duplicates.note(holder_boot, cx.now);
         }
 
-        // A leave ends the lease and the locks of its boot, and may still be spreading (rule E28). Without a
-        // roster there are neither, and a new boot would needlessly look like a restart.
+        // A rejoining node takes a new boot number, because its leave may still be spreading, and ends the
+        // lease and the locks of the old boot (rule E28). Without a roster there are no leases or locks, and
+        // a new boot would needlessly look like a restart.
         let was_replaced = ![0, self.members.local.boot()].contains(&holder_boot);
         if rejoins && (was_replaced || self.members.local.roster_ref != RosterRef::NONE) {
             self.members.local.identity.renew(boot_number);
@@ -355,7 +357,8 @@ impl Membership {
         }
     }
 
-    /// Reports another process that wants this node's id. A NAT can reflect this node's own datagrams.
+    /// Reports another process that wants this node's id. This node's own datagrams, which a NAT can reflect,
+    /// are not reported.
     fn report_claimant(&mut self, boot: u64, by: SocketAddr, cx: &mut Ctx<'_>) {
         let is_other = self.members.phase == Phase::Running && boot != self.members.local.boot();
         if is_other && self.id_claim.claimants.note(boot, cx.now) {

@@ -105,8 +105,8 @@ impl ObservedAddr {
 }
 
 impl Members {
-    /// Returns whether the sender is a live member at an unvalidated address that should be validated as its
-    /// path. A different process of that member must publish its record first.
+    /// Returns whether the sender is a live member whose source address should be validated as its path (its
+    /// alternative address). A different process of that member must publish its record first.
     pub(super) fn needs_path_validation(&self, source: &Source) -> bool {
         self.table.get(source.sender).is_some_and(|entry| entry.boot() == Some(source.boot))
             && self.accepts_path_from(source)
@@ -136,8 +136,8 @@ impl Members {
             })
     }
 
-    /// Remembers the source of a datagram of `len` bytes that gets no response now, so that
-    /// [`invite_candidate`](Self::invite_candidate) can send the one response that rule F6 allows.
+    /// Remembers the source address of an unanswered datagram of `len` bytes. Rule F6 allows one response to
+    /// an unvalidated address, which [`invite_candidate`](Self::invite_candidate) can send later.
     pub(super) fn note_candidate(&mut self, source: &Source, len: usize, cx: &Ctx<'_>) {
         if !self.is_new_candidate(source) {
             return;
@@ -253,7 +253,8 @@ impl Membership {
 
         local.observed_addr.note(id, seen);
         if !self.members.apply_observed_addr(cx) {
-            // Probe more observers soon, because most regular probes go to the same member.
+            // Probe more members soon to learn which address they observe, because most regular probes go to
+            // the same member.
             let asked = self.members.choose(OBSERVERS_REQUIRED - 1, id);
             for id in &asked {
                 self.detector.prober.probe_soon(*id);
@@ -298,8 +299,9 @@ impl Membership {
 }
 
 impl Membership {
-    /// Accepts the source of a JoinAnswer as the sender's path, if it differs from the advertised address. A
-    /// joiner may know no helper yet, and the next probe tests the advertised address.
+    /// Accepts the source of a JoinAnswer as the sender's alternative address, if it differs from the
+    /// advertised one, because a joiner may know no helper for indirect probes yet. The next probe still
+    /// tests the advertised address.
     pub(super) fn learn_path_from_join_answer(&mut self, source: &Source) {
         let id = source.sender;
         let at = source.from;
@@ -320,8 +322,9 @@ impl Membership {
 }
 
 impl Detector {
-    /// Makes `helper` the bridge if there is no live bridge. The helper has information about the
-    /// unresponsive `target`, so it may reach the target or know a member that does.
+    /// Makes `helper` the bridge (the preferred helper for indirect probes), unless there is a live bridge.
+    /// The helper has information about the unresponsive `target`, so it may reach the target or know a
+    /// member that does.
     pub(super) fn note_bridge(&mut self, members: &Members, helper: NodeId, target: NodeId) {
         let is_live = |id| members.table.get(id).is_some_and(Entry::is_live);
         let is_silent = || members.table.get(target).is_some_and(|entry| entry.reach().failed_probes > 0);
@@ -353,7 +356,7 @@ impl Detector {
             self.prober.bridge = None;
         }
 
-        // A helper that has reached an unresponsive member becomes the bridge.
+        // A helper that has reached an unresponsive member becomes the preferred helper (the bridge).
         if let Some(helper) = helper
             && after.failed_probes > 0
             && (self.prober.bridge.is_none() || before.failed_probes > 0)

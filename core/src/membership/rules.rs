@@ -24,7 +24,7 @@ impl Claim {
     }
 }
 
-/// The reason, if any, to accept a second-hand Down about a live member.
+/// The reason, if any, to believe another member's report that a live member is Down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Evidence {
     /// There is no evidence. The Down may be wrong, or may date from a partition that has healed.
@@ -128,7 +128,7 @@ pub(super) enum Visibility {
     /// The member's admission is pending or was vetoed. The local view does not show the member.
     Hidden,
     /// The member needs no admission, but must be announced. Either the application has admitted it, or it
-    /// was announced before its tombstone became a guard.
+    /// was announced before and then dropped from the view when its tombstone aged.
     Admitted,
     /// The application has received `Up` for the member, and is notified of each change.
     Announced,

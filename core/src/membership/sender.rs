@@ -22,7 +22,8 @@ use crate::error::Misbehavior;
 use crate::reconcile::MEMBERS;
 use crate::wire::{self, Ack, Alive, Header, Join, Record, Trust, Want};
 
-/// The number of consecutive unanswered introductions after which this node requests its observed address.
+/// After sending its record this many times in a row without a response, this node asks at which address it
+/// is observed.
 const INTRODUCTIONS_MAX: u8 = 8;
 
 /// Limits an action to once per member and interval: an accusation (rule A4), or a Join that completes
@@ -209,8 +210,8 @@ impl Membership {
         }
 
         let validated = source.trust == Trust::Validated;
-        // If the size limit excludes an accusation, the rate limit is not consumed, so the next response can
-        // include it.
+        // Apply the rate limit only if an accusation fits in this response. Otherwise the next response must
+        // still be able to include it.
         let has_room = validated || response_limit(len) >= wire::MESSAGE_BYTES + wire::ACCUSED_BYTES;
         let accused = match reply.accused {
             Some(accused) if has_room && self.may_accuse(source.sender, cx) => Some(accused),
@@ -231,7 +232,8 @@ impl Membership {
         // Request a missing record again on every ping, because an earlier response may have been lost.
         let wants_record = (wants_record || ack.is_some() && known)
             && self.members.table.get(source.sender).is_some_and(Entry::needs_record);
-        // An ack without roots makes the sender introduce itself, and is shorter than its ping.
+        // An ack without root hashes prompts the sender to send its record. It is shorter than the ping, so
+        // it fits the response limit.
         let is_elsewhere =
             self.members.needs_path_validation(&source) || self.members.is_new_candidate(&source);
         let roots = (known && !wants_record && !is_elsewhere).then(|| self.members.roots(cx));

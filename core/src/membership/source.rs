@@ -15,7 +15,8 @@ pub(super) struct Source {
     /// The sender's boot number.
     pub(super) boot: u64,
     pub(super) trust: Trust,
-    /// Whether the following updates respond to a reconciliation or a Join. Such updates are not gossiped.
+    /// Whether the remaining updates in the datagram respond to a reconciliation or a Join. Such updates are
+    /// not gossiped.
     pub(super) delta: bool,
     /// Whether the datagram responds to this node's Join. Its records are then accepted at any trust level.
     pub(super) answers_join: bool,
@@ -72,11 +73,11 @@ pub(super) struct Reply {
     pub(super) challenge: Option<Challenge>,
     /// Whether this node requests the sender's record.
     pub(super) wants_record: bool,
-    /// A member whose verdict the sender has missed: either a tombstone that overrides the sender's Alive
-    /// (rule B3), or a refutation (rule B1).
+    /// A member about which the sender must be corrected. The sender has missed either the member's tombstone
+    /// (rule B3) or its refutation (rule B1).
     pub(super) verdict: Option<NodeId>,
-    /// The subject of the datagram's latest verdict, if that verdict equals the local tombstone. The record
-    /// that follows the verdict then needs no correction.
+    /// The member named in the datagram's latest verdict, if that verdict matches the local tombstone. The
+    /// sender then knows that the member is gone, so the record that follows triggers no correction.
     pub(super) known_tombstone: Option<NodeId>,
 }
 

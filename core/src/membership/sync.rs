@@ -23,8 +23,9 @@ impl reconcile::Table for Items<'_> {
     /// Writes a member's record and verdict.
     ///
     /// A Down or Left verdict precedes the record, so that the receiver never considers the member Alive in
-    /// between. A suspicion or refutation follows the record, which may be new to the receiver. Without it, a
-    /// node that joins during a suspicion would consider the suspect alive for longer than its peers do.
+    /// between. A suspicion or refutation follows the record, which may be new to the receiver. Suspicions
+    /// are included because a joining node would otherwise consider a suspect alive for longer than its peers
+    /// do.
     fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> PushResult {
         let entry = self.table.get(id).filter(|entry| !entry.is_guard());
         let Some(entry) = entry else { return PushResult::Empty };
@@ -41,7 +42,7 @@ impl reconcile::Table for Items<'_> {
 }
 
 impl Members {
-    /// Compares the local table with the sender's, using the root from its ping or ack.
+    /// Compares the local table with the sender's, using the root hash from the sender's ping or ack.
     pub(super) fn compare_root(&mut self, source: &Source, roots: [u64; TABLES], cx: &mut Ctx<'_>) {
         if source.trust == Trust::Validated && roots[usize::from(MEMBERS)] == self.root() {
             self.table.note_agreement();
@@ -62,7 +63,7 @@ impl Members {
         }
     }
 
-    /// Starts an exchange, unless the last one is too recent.
+    /// Starts a reconciliation with a member, unless the last reconciliation is too recent.
     pub(super) fn compare_with(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
         self.sync.compare_with(&self.table, Partner { id, addr }, cx);
     }

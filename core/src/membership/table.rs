@@ -91,14 +91,14 @@ pub(super) enum Renewal {
     Known,
     /// The stored record now has the new incarnation.
     Renewed,
-    /// The record needs the general path. Nothing was changed.
+    /// The fast path does not apply, so the caller must process the record in full. Nothing was changed.
     Differs,
 }
 
 /// Entry counts by category.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Counts {
-    /// Tombstones.
+    /// The number of Down and Left entries.
     tombstones: usize,
     /// Tombstones for ids that were never live on this node.
     never_live: usize,
@@ -107,7 +107,7 @@ struct Counts {
 }
 
 impl Counts {
-    /// Counts one entry.
+    /// Returns one entry's contribution to the counts.
     fn of(head: &Head) -> Self {
         Self {
             tombstones: usize::from(!head.is_live()),
@@ -182,7 +182,7 @@ impl Table {
         Some(self.entry(self.find(id)?))
     }
 
-    /// Changes an entry's head, and updates the derived state.
+    /// Changes an entry's fixed-size fields (its head), and updates the derived state.
     fn edit(&mut self, row: u32, change: impl FnOnce(&mut Head)) {
         let before = *self.rows.head(row);
         change(self.rows.head_mut(row));
@@ -373,7 +373,8 @@ impl Table {
         let mut processes = self.rows.processes(&before);
         let stored = Claim::new(before.incarnation(), before.state);
 
-        // A guard keeps only a stripped record, which must not be mistaken for a complete one.
+        // A guard (an old tombstone) keeps only part of its record, which must not be mistaken for a complete
+        // record.
         if stored != claim && before.has(Flags::GUARD) {
             self.rows.drop_record(row);
         }
@@ -386,8 +387,8 @@ impl Table {
 
         let head = self.rows.head_mut(row);
         if stored != claim {
-            // A removal applies to one verdict only. The new verdict is recent, so it is not a guard
-            // either.
+            // An operator's removal applied only to the previous verdict. The entry also stops being a guard
+            // (an old tombstone), because the new verdict is recent.
             head.set(Flags::REMOVED, false);
             head.set(Flags::GUARD, false);
         }
@@ -419,7 +420,7 @@ impl Table {
         }
     }
 
-    /// Marks a Left as an operator's removal.
+    /// Records that a member is Left because an operator removed it.
     pub(super) fn set_removed(&mut self, id: NodeId) {
         if let Some(row) = self.seek(id) {
             self.edit(row, |head| head.set(Flags::REMOVED, true));
@@ -606,7 +607,8 @@ impl Table {
         self.rows.unresponsive_count()
     }
 
-    /// Whether some member responds at its path and has failed a probe at its advertised address.
+    /// Returns whether any member responds at its alternative address and has failed a probe at its
+    /// advertised address.
     pub(super) fn depends_on_paths(&self) -> bool {
         self.rows.depends_on_paths()
     }
@@ -758,7 +760,8 @@ impl Table {
         Some(id)
     }
 
-    /// Returns the member to evict from a full table. Only guards qualify (rule B11).
+    /// Returns the member to evict from a full table. Only guards (tombstones past half of their lifetime)
+    /// qualify (rule B11).
     pub(super) fn first_evictable(&self) -> Option<NodeId> {
         self.expiries.first_evictable()
     }

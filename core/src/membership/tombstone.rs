@@ -94,8 +94,8 @@ impl Members {
         if end <= cx.now { self.forget(id, cx) } else { self.table.expire_at(id, end) }
     }
 
-    /// Makes room for one more member by evicting guards. If the table remains full, counts the
-    /// event and returns false (rule B11).
+    /// Makes room for one more member by evicting guards (tombstones past half of their lifetime). If the
+    /// table remains full, counts the event and returns false (rule B11).
     pub(super) fn make_room(&mut self, cx: &mut Ctx<'_>) -> bool {
         while self.table.members() >= cx.config.membership.members_max as usize {
             let Some(id) = self.table.first_evictable() else {

@@ -29,7 +29,7 @@ impl Members {
     }
 
     /// Queues an update received from `source`. Updates from reconciliation are not queued, because they are
-    /// old and other members obtain them in the same way.
+    /// old and other members also obtain them by reconciliation.
     pub(super) fn enqueue_received(&mut self, id: NodeId, update: Update, source: &Source, cx: &mut Ctx<'_>) {
         if source.delta {
             self.table.cancel_update(id);
@@ -65,7 +65,7 @@ impl Members {
         table.pack(limit, |entry, update, cached| {
             let is_alive = entry.state() == MemberState::Alive;
             let packed = if entry.id() == receiver {
-                // The subject of a verdict is sent an accusation instead (rule A1).
+                // A member is not sent a verdict about itself. It is sent an accusation instead (rule A1).
                 if is_alive {
                     return PackResult::NotNeeded;
                 }

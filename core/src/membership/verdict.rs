@@ -143,8 +143,8 @@ impl Members {
         }
     }
 
-    /// Prepares the response to a verdict. A sender that spreads a refuted verdict has missed the refutation,
-    /// and is sent it directly because gossip about it may have ended.
+    /// Prepares the response to a verdict. If the verdict has already been refuted, the response contains the
+    /// refutation, because the sender has missed it and gossip about it may have ended.
     pub(super) fn prepare_verdict_response(&self, verdict: &Verdict, reply: &mut Reply, config: &Config) {
         let received = Claim::new(verdict.incarnation, verdict.state);
         reply.known_tombstone = None;
@@ -286,7 +286,7 @@ impl Membership {
         let before = entry.state();
         let revives = rules::merge(entry.claim(), received, Evidence::Nothing) == Outcome::Accepted;
         if !revives && entry.is_guard() {
-            // Guards are not gossiped, so the sender must be corrected directly (rule B3).
+            // Old tombstones (guards) are not gossiped, so the sender must be corrected directly (rule B3).
             if reply.known_tombstone != Some(id) {
                 reply.verdict = Some(id);
             }
@@ -419,9 +419,9 @@ impl Membership {
     }
 }
 
-/// Sends a member the previously stored one of its two conflicting records, in a Delta so that it is not
-/// gossiped. A process that resumed from a snapshot does not know that record, and must move above both (rule
-/// A2c).
+/// Sends the previously stored record to a member that has published a conflicting one. It goes in a Delta,
+/// so that it is not gossiped. A process that resumed from a snapshot does not know the stored record, and
+/// must take a higher incarnation than both records (rule A2c).
 fn send_conflicting_record(record: Record<'_>, to: SocketAddr, cx: &mut Ctx<'_>) {
     let mut datagram = cx.datagram(to, record.id());
     datagram.push(&Delta { table: MEMBERS }.into());

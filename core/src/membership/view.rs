@@ -82,8 +82,8 @@ impl Members {
         self.obituaries.get(&id)
     }
 
-    /// Returns the root hashes for pings and acks. The member table's hash is current, and the others date
-    /// from the start of the event.
+    /// Returns the root hashes for pings and acks. The member table's hash is current, and the other tables'
+    /// hashes date from the start of the event.
     pub(super) const fn roots(&self, cx: &Ctx<'_>) -> [u64; TABLES] {
         let mut roots = cx.roots;
         roots[MEMBERS as usize] = self.root();

@@ -14,7 +14,8 @@ pub(crate) struct Receiver {
     pub(crate) boot: u64,
     /// The keys that the receiver accepts, or `None` if its record is unknown.
     pub(crate) accepted_keys: Option<KeyIds>,
-    /// Whether the record is reliable: it belongs to the receiver's current process, which is responding.
+    /// Whether the receiver's current process is responding and published the stored record, so that the
+    /// record is reliable.
     pub(crate) is_responsive: bool,
 }
 
@@ -23,8 +24,8 @@ impl Receiver {
     pub(crate) const UNKNOWN: Self = Self { boot: 0, accepted_keys: None, is_responsive: false };
 }
 
-/// Returns the index of the first local key that the receiver also has, or else of `unsealed` if both accept
-/// it.
+/// Returns the index of the first local key that the receiver also has. Without a shared key, returns the
+/// index of the `unsealed` entry if both sides accept plaintext.
 pub(super) fn first_shared(local_keys: &[KeyEntry], accepted: &KeyIds) -> Option<usize> {
     let find = |sealed: bool| {
         let is_shared =

@@ -15,7 +15,8 @@ use crate::base::key_id::KeyId;
 use crate::base::limits::{REPEATS_MAX, SENDERS_MIN};
 use crate::base::time::Time;
 
-/// The length of a period. A datagram that is delayed for longer may be treated as a replay.
+/// The length of the periods into which the replay filter divides time. A datagram that is delayed for more
+/// than one period may be treated as a replay.
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// The datagrams that this node has accepted.
@@ -70,7 +71,7 @@ impl SenderState {
 }
 
 impl ReplayFilter {
-    /// Creates an empty filter. `secret` keys its hash maps.
+    /// Creates an empty filter. `secret` is the hash key for its maps.
     pub(super) fn new(secret: u64) -> Self {
         let tags = [Lookup::new(secret), Lookup::new(secret)];
         Self {
@@ -102,7 +103,8 @@ impl ReplayFilter {
             return Seen::WithOtherKey;
         }
 
-        // The tags cover only two periods, so sequence numbers from before those periods count as replays.
+        // Authentication tags are kept for only two periods, so a sequence number from before those periods
+        // counts as a replay.
         let is_new = sequence > state.highest
             || sequence > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none());
         if !is_new {

@@ -84,8 +84,8 @@ pub(crate) fn has_key_or_successor(keyring: &Keyring, id: KeyId, accepted: &KeyI
     accepted.contains(id) || keyring.rotations().any(is_later)
 }
 
-/// Returns the new key to send to a member whose keys are `accepted`. The member must have a replaced key and
-/// be missing the new key.
+/// Returns the new key to send to a member whose keys are `accepted`. A key qualifies if the member lacks it
+/// but has a key that it replaces.
 pub(crate) fn missing_key<'a>(keyring: &'a Keyring, accepted: &KeyIds) -> Option<(&'a Key, Rotation)> {
     let is_missing = |(id, rotation): &(KeyId, Rotation)| {
         !has_key_or_successor(keyring, *id, accepted)
@@ -96,7 +96,7 @@ pub(crate) fn missing_key<'a>(keyring: &'a Keyring, accepted: &KeyIds) -> Option
 }
 
 /// Returns whether a received key belongs in the key file: it replaces a local key, and no local key replaces
-/// it. The driver reports a full key file.
+/// it. The file's capacity is not checked here, because the driver reports a full file.
 fn may_adopt(keyring: &Keyring, new: KeyId, replaces: &KeyIds) -> bool {
     let is_replaced = keyring.rotations().any(|(_, rotation)| rotation.replaces.contains(new));
     !has_key(keyring, new) && !is_replaced && replaces.iter().any(|old| has_key(keyring, old))

@@ -12,7 +12,7 @@ use crate::base::time::Time;
 use crate::config::MembershipConfig;
 
 /// The number of overdue probes whose acks are still recognised.
-const OVERDUE_MAX: usize = 16;
+const OVERDUE_PROBES_MAX: usize = 16;
 
 /// A probe that was not acknowledged within its timeout.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -20,16 +20,18 @@ struct Overdue {
     target: NodeId,
     seq: u32,
     sent: Time,
-    /// Until this time, the next ack may be a prompt response to a retry, which has the same number.
+    /// The end of the retries. Retries reuse the sequence number, so the first ack before this time does not
+    /// prove a delay.
     retries_until: Time,
 }
 
-/// The factor by which periodic traffic slows down, and the evidence for it.
+/// The factor by which periodic traffic slows down while acks are delayed, and the probe history from which
+/// it is computed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::membership) struct Backoff {
     overdue: VecDeque<Overdue>,
     factor: u32,
-    /// When the latest ping with a prompt ack was sent.
+    /// The send time of the latest ping that was acknowledged within the probe timeout.
     prompt: Time,
 }
 
@@ -40,12 +42,13 @@ impl Backoff {
 
     /// Notes that the probe whose first ping was sent at `sent` is retried until `retries_until`.
     pub(super) fn on_overdue(&mut self, target: NodeId, seq: u32, sent: Time, retries_until: Time) {
-        self.overdue.truncate(OVERDUE_MAX - 1);
+        self.overdue.truncate(OVERDUE_PROBES_MAX - 1);
         self.overdue.push_front(Overdue { target, seq, sent, retries_until });
     }
 
-    /// Handles an ack that is not the first response to a single ping. After a lost ping, only the retry is
-    /// acknowledged, so a second ack shows a delay. So does any ack after the end of the probe.
+    /// Handles a repeated ack, or an ack for a retried or finished probe. If the first ping was lost, only
+    /// the retry is acknowledged. An ack therefore proves a delay only if it is the second one or arrives
+    /// after the probe has ended.
     pub(super) fn on_other_ack(&mut self, author: NodeId, seq: u32, settings: &MembershipConfig, now: Time) {
         let Some(index) = self.overdue.iter().position(|probe| (probe.target, probe.seq) == (author, seq))
         else {
@@ -59,7 +62,7 @@ impl Backoff {
         self.overdue.remove(index);
     }
 
-    /// Adjusts the factor to the round trip of a ping. It rises quickly, and falls slowly.
+    /// Adjusts the backoff factor to the round trip of a ping. The factor rises quickly and falls slowly.
     pub(super) fn measure(&mut self, sent: Time, settings: &MembershipConfig, now: Time) {
         let round_trip = now.since(sent);
         let current = self.factor();

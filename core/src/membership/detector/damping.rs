@@ -40,7 +40,8 @@ pub(in crate::membership) struct FlapCounts {
 /// The flap count of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct FlapCount {
-    /// The number of returns as of `at`. It halves with every half-life after that.
+    /// The number of times that the member has returned from Down, as of `at`. The count halves with every
+    /// half-life after `at`.
     count: u8,
     at: Time,
 }
@@ -74,8 +75,8 @@ impl FlapCounts {
 /// The upper bound of [`probation_period`].
 const PROBATION_MAX: Duration = Duration::from_secs(600);
 
-/// Returns how long a member on probation must remain unsuspected: the maximum suspicion timeout, doubled for
-/// each return.
+/// Returns how long a flapping member must remain unsuspected before the view shows it as live again. This is
+/// the maximum suspicion timeout, doubled for each return from Down.
 fn probation_period(config: &Config, members: u32, returns: u8) -> Duration {
     let longest = suspicion_min(config, members) * u32::from(config.membership.suspicion_max_mult);
     longest.saturating_mul(1 << returns.min(RETURNS_MAX)).min(PROBATION_MAX)

@@ -11,7 +11,7 @@ use crate::api::estimate::suspicion_min;
 use crate::base::time::Time;
 use crate::config::Config;
 
-/// The local health score and its inputs, with copies of the settings that every event needs.
+/// The local health score and its inputs. The settings that are read on every event are copied here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::membership) struct Health {
     /// Lifeguard's local health multiplier minus one.
@@ -101,9 +101,9 @@ impl Health {
         now.since(self.last_received) > self.isolation_timeout
     }
 
-    /// Returns until when an isolated node postpones its verdicts (rule B6). The freeze ends one maximum
-    /// suspicion timeout after the last datagram, because the survivor in a cluster of two must be able to
-    /// mark its peer Down.
+    /// Returns the time until which an isolated node marks no member Down (rule B6). That time is limited to
+    /// one maximum suspicion timeout after the last datagram, because the survivor in a cluster of two must
+    /// be able to mark its peer Down.
     pub(in crate::membership) fn frozen_until(
         &self,
         config: &Config,

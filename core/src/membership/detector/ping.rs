@@ -189,7 +189,7 @@ impl Membership {
         Ok(Answer::Pinging(self.detector.start_ping(&mut self.members, id, addr, false, cx)))
     }
 
-    /// Starts a ping for another subsystem. The result is an `LivenessChecked` signal (rule E14).
+    /// Starts a ping for another subsystem. The result is a `LivenessChecked` signal (rule E14).
     pub(crate) fn start_internal_ping(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
         if self.members.phase == Phase::Running {
             self.detector.start_ping(&mut self.members, id, addr, true, cx);

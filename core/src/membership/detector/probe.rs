@@ -33,10 +33,10 @@ use crate::membership::{Detector, Members, Membership, Source, Timer, send};
 use crate::wire::{Accused, Ping, PingReq, RelayedAck, Trust};
 
 /// The maximum number of members that are queued for an out-of-order probe.
-const URGENT_MAX: usize = 16;
+const URGENT_PROBES_MAX: usize = 16;
 
-/// The number of probes in the next period for each failed probe, up to [`PROBES_MAX`]. The number of probes
-/// therefore grows while more than a quarter of them fail.
+/// Each failed probe causes this many probes in the next period, up to [`PROBES_MAX`] in total. The number of
+/// probes therefore grows while more than a quarter of them fail.
 const PROBES_PER_FAILURE: usize = 4;
 const PROBES_MAX: usize = 64;
 
@@ -45,7 +45,8 @@ const PROBES_MAX: usize = 64;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::membership) struct Prober {
     seq: u32,
-    /// The number of probes of the ring successor since the last probe from the shuffled order.
+    /// The number of times that the next member on the id ring was probed since a target was last taken from
+    /// the shuffled order.
     ring_probes_sent: u8,
     /// The probes of this period, usually exactly one.
     probes: Vec<Probe>,
@@ -57,7 +58,8 @@ pub(in crate::membership) struct Prober {
     failed: usize,
     /// The members to probe next, because they did not respond to another subsystem or to the last probe.
     urgent: VecDeque<NodeId>,
-    /// The bridge: a helper, and the member that it reached when this node could not (rule B17).
+    /// The bridge and its target. The bridge is a member that reached the target when this node could not
+    /// (rule B17).
     pub(in crate::membership) bridge: Option<(NodeId, NodeId)>,
     /// The earliest time of the next `NotReachedBy` notice.
     pub(in crate::membership) next_notice_at: Time,
@@ -76,7 +78,8 @@ struct Probe {
     /// The target's advertised address when the probe started. If the address has changed since, a missing
     /// ack proves nothing.
     addr: Option<SocketAddr>,
-    /// The sequence number of pings to the advertised address. Pings to the path use the next number.
+    /// The sequence number of pings to the advertised address. Pings to the target's alternative address
+    /// (`path`) use the next number.
     seq: u32,
     path: Option<SocketAddr>,
     /// The send time of the first ping, or `None` after a retry.
@@ -93,9 +96,9 @@ impl Probe {
         self.acks.record || self.acks.path || self.helper.is_some()
     }
 
-    /// Returns the acks relative to the currently advertised address `addr`. If the target has published its
-    /// path in the meantime, an ack from there counts for the advertised address, because the path may have
-    /// been replaced.
+    /// Returns the probe's acks, given that the target now advertises `addr`. If `addr` was probed as the
+    /// target's path (its alternative address), that ack counts for the advertised address, because the
+    /// target may have a different path by now.
     fn acks_for(self, addr: Option<SocketAddr>) -> ProbeAcks {
         let is_published = self.path.is_some() && self.path == addr;
         if self.acks.path && is_published { ProbeAcks { record: true, path: false } } else { self.acks }
@@ -155,7 +158,7 @@ impl Prober {
 
     /// Queues a member for an out-of-order probe.
     pub(in crate::membership) fn probe_soon(&mut self, id: NodeId) {
-        if self.urgent.len() < URGENT_MAX && !self.urgent.contains(&id) {
+        if self.urgent.len() < URGENT_PROBES_MAX && !self.urgent.contains(&id) {
             self.urgent.push_back(id);
         }
     }
@@ -191,7 +194,7 @@ impl Prober {
         Some(Retry { pings: retries > 0, next: (retries > 1).then_some(self.retry_interval) })
     }
 
-    /// Records that a member has echoed a cookie from its path, which counts as an ack.
+    /// Records that a member has echoed a cookie from its alternative address. The echo counts as an ack.
     pub(in crate::membership) fn note_path_validated(&mut self, target: NodeId) {
         if let Some(probe) = self.probes.iter_mut().find(|probe| probe.target == target) {
             probe.acks.path = true;
@@ -259,8 +262,9 @@ impl Members {
         }
     }
 
-    /// Pings a member that may have failed. If it is already marked Down, the ping includes the accusation,
-    /// because its ack may be too short to allow an accusation in response (rules B1 and F6).
+    /// Pings a member that may have failed. If the member is already marked Down, the ping tells it so. A
+    /// response to its ack might have no room for that, because the ack's size limits the response (rules B1
+    /// and F6).
     fn ping_again(&self, to: SocketAddr, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
         let down = self.table.get(id).filter(|entry| entry.state() == MemberState::Down);
         let Some(accused) = down.map(accusation_of) else { return self.ping_at(to, id, seq, cx) };
@@ -285,7 +289,7 @@ impl Members {
         datagram.send();
     }
 
-    /// Asks k helpers to ping the target, and returns their number.
+    /// Asks k other members (the helpers) to ping the target. Returns the number of members asked.
     ///
     /// The helpers are random, but with ring probes they include the target's predecessor, which may be the
     /// only member that a NAT lets through. If k is 0, one helper is still used after a missed probe, because
@@ -314,8 +318,8 @@ impl Members {
         helpers
     }
 
-    /// Asks one helper to ping the target. With exponential backoff, the request also asks the target to ping
-    /// this node, which reveals the target's source address.
+    /// Asks one helper to ping the target. At exponentially growing intervals, the request also asks the
+    /// target to ping this node, which reveals the target's source address.
     fn ask_helper(&self, helper: NodeId, target: NodeId, seq: u32, relayed: bool, cx: &mut Ctx<'_>) {
         let Some(to) = self.table.get(helper).and_then(Entry::send_addr) else { return };
         let calls = self.table.get(target).is_some_and(|entry| entry.reach().failed_probes.is_power_of_two());
@@ -357,8 +361,8 @@ impl Detector {
         }
     }
 
-    /// Pings a member at its advertised address, at its path if necessary, and through the bridge if it
-    /// missed the last probe (rule B16).
+    /// Pings a member at its advertised address, and at its alternative address if necessary. If the member
+    /// missed the last probe, also pings it through the bridge, the preferred helper (rule B16).
     fn probe(&mut self, members: &mut Members, target: NodeId, cx: &mut Ctx<'_>) {
         members.table.seek(target);
         let Some(entry) = members.table.get(target) else { return };
@@ -367,7 +371,7 @@ impl Detector {
         cx.stats.probes += 1;
 
         members.ping_advertised(target, seq, cx);
-        // If the path is not needed now, it is tried with a retry.
+        // Ping the alternative address now only if it is needed. Otherwise a retry pings it.
         if reach.needs_path()
             && let Some(path) = reach.path
         {
@@ -382,8 +386,8 @@ impl Detector {
         }
     }
 
-    /// Asks the bridge, if there is one, to ping the target. `relayed` is true if this node is itself acting
-    /// as a helper.
+    /// Asks the bridge (the preferred helper for indirect probes), if there is one, to ping the target.
+    /// `relayed` is true if this node is itself acting as a helper.
     pub(in crate::membership) fn ask_bridge(
         &self,
         members: &Members,
@@ -536,12 +540,13 @@ impl Detector {
         cx: &mut Ctx<'_>,
     ) {
         let RelayedAck { seq, author, incarnation, via } = ack;
-        // The helper responds again. In a large cluster, its next regular probe could be minutes away.
+        // A helper that failed earlier probes is evidently responding again. Do not wait for its next regular
+        // probe, which could be minutes away in a large cluster.
         if members.table.get(helper).is_some_and(|entry| entry.reach().failed_probes > 1) {
             self.prober.probe_soon(helper);
         }
 
-        // Prefer the member that reached the author directly as the future helper.
+        // For future indirect probes, prefer the member that reached the ack's author directly.
         let helper = if via == NodeId::NOBODY { helper } else { via };
         if !members.is_plausible(author, incarnation) {
             return cx.stats.count_misbehavior(Misbehavior::Incarnation);
@@ -581,7 +586,8 @@ impl Membership {
         self.members.local.unanswered_introductions = 0;
     }
 
-    /// Dispatches an ack to every possible origin of its ping: probes, on-demand pings, a leave and relays.
+    /// Passes an ack to every component that may have sent the ping: probes, on-demand pings, a leave and
+    /// relays.
     pub(in crate::membership) fn on_ack(&mut self, source: &Source, seq: u32, cx: &mut Ctx<'_>) {
         self.detector.prober.measure(source.sender, seq, cx);
         self.detector.on_probe_ack(&mut self.members, source.sender, seq, None);

@@ -31,7 +31,7 @@ struct Relay {
     requester: Partner,
     /// The sequence number of the requester's ping-req.
     requester_seq: u32,
-    /// When the nack is due. After the nack, when the relay expires.
+    /// The time at which to send the nack or, once `nacked` is set, to drop this relay.
     due: Time,
     nacked: bool,
 }

@@ -37,10 +37,10 @@ const FINAL_PINGS: u8 = 6;
 /// The zero-based index of the last final ping.
 const LAST_FINAL_PING: u8 = FINAL_PINGS - 1;
 
-/// The number of pings that a node sends to the subject of a received suspicion before confirming it.
+/// The number of times that a node pings a suspect before it confirms another member's suspicion.
 const CONFIRMATION_PINGS: u8 = 2;
 
-/// The average number of members that ping the subject of a received suspicion, however large the cluster is.
+/// The average number of members that ping a suspect when they learn of the suspicion, at any cluster size.
 const CONFIRMING_MEMBERS: usize = 32;
 
 /// A failure report, which explains why this node considers a member Down.
@@ -70,9 +70,10 @@ pub(in crate::membership) struct Suspicion {
     began: Time,
     /// The start of the timeout: `began`, shifted by the delays of late wake-ups (rule B7).
     timeout_start: Time,
-    /// The earliest time for the verdict, regardless of confirmations (rule B6).
+    /// The earliest time at which the suspect may be marked Down, regardless of confirmations (rule B6).
     not_before: Time,
-    /// The members that share the suspicion, in order of arrival. Gossip names the latest as the author.
+    /// The members that share the suspicion, in order of arrival. Gossip names the last of them as the
+    /// suspicion's author.
     pub(in crate::membership) authors: SmallVec<[NodeId; SUSPICION_AUTHORS_MAX]>,
     /// The time of the suspect's last ack, whether direct or relayed.
     pub(in crate::membership) last_ack: Time,
@@ -80,7 +81,8 @@ pub(in crate::membership) struct Suspicion {
     is_regossiped: bool,
     /// The number of pings sent to confirm a received suspicion.
     confirmation_pings: u8,
-    /// The number of final pings sent, or `None` before they start.
+    /// The number of final pings (the last attempts before a Down verdict) sent so far, or `None` before they
+    /// start.
     final_pings: Option<u8>,
     /// Whether the final pings were restarted because this node paused during them.
     has_restarted_pings: bool,
@@ -231,8 +233,8 @@ impl Suspicion {
 }
 
 impl Members {
-    /// Decides whether this node pings the subject of a received suspicion. The suspect then learns of the
-    /// suspicion immediately, without depending on gossip. Only a random sample of members does this.
+    /// Decides whether this node pings a member that another member suspects. The ping informs the suspect
+    /// immediately, without depending on gossip. Only a random sample of members sends it.
     fn should_ping_to_confirm(&mut self, author: NodeId, cx: &Ctx<'_>) -> bool {
         cx.config.membership.last_word
             && cx.backoff == 1
@@ -469,8 +471,8 @@ impl Detector {
             let interval = settings.probe_timeout / FINAL_PINGS.into();
             members.deadlines.arm(Timer::Suspicion(id), cx.now + interval, cx.now);
 
-            // Gossip the suspicion again: a member that missed it may be able to reach the suspect. The
-            // request after the last ping then finds any refutation.
+            // Gossip the suspicion again, because a member that missed it may be able to reach the suspect.
+            // After the last ping, this node requests the suspect's entry and so learns of any refutation.
             if !core::mem::replace(&mut suspicion.is_regossiped, true) {
                 members.enqueue_update(id, Update::Verdict, cx);
             }

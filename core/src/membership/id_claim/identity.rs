@@ -37,14 +37,15 @@ pub(in crate::membership) const CHALLENGE_TIMEOUT: Duration = Duration::from_sec
 const SELF_CHALLENGE_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of transmissions of a challenge within one timeout.
 const CHALLENGE_ATTEMPTS: u8 = 3;
-/// How many times a challenge is repeated (for one minute) before this process moves above a duplicate that
-/// never responds.
+/// The maximum number of times that a challenge to an unresponsive duplicate is repeated, which takes one
+/// minute. This process then takes a higher epoch than the duplicate's.
 const CHALLENGE_ROUNDS_MAX: u16 = 60;
-/// The placeholder boot number for an unsigned update.
+/// The placeholder boot number for an update that does not identify its process.
 const UNKNOWN_BOOT: u64 = 0;
 /// The number of duplicate processes for which epoch jumps are counted.
 const DUPLICATES_MAX: usize = 4;
-/// How far above this process's first epoch an epoch is plausible: ten years in nanoseconds.
+/// An epoch is plausible if it exceeds this process's first epoch by at most this margin: ten years in
+/// nanoseconds.
 const TEN_YEARS: u64 = 320_000_000_000_000_000;
 /// An epoch at most this far above a member's stored epoch is always plausible.
 const EPOCH_STEP_MAX: u64 = 1 << 32;
@@ -58,7 +59,8 @@ pub(in crate::membership) struct Route {
     pub(in crate::membership) via: Option<Partner>,
 }
 
-/// An update about this node's id that identifies its process.
+/// An update about this node's id that says which process it concerns. No cryptographic signature is
+/// involved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::membership) struct SignedUpdate {
     pub(in crate::membership) boot: u64,
@@ -81,7 +83,8 @@ pub(in crate::membership) enum Reaction {
     Refute,
     /// The process moves to an epoch after the given incarnation's epoch.
     Jump(Incarnation),
-    /// A duplicate is running and will yield. This process moves above the incarnation `above`, if present.
+    /// A duplicate is running and will yield. If `above` is present, this process takes a higher incarnation
+    /// than `above`.
     Outrank { duplicate: u64, above: Option<Incarnation> },
     /// This process has a clone, or is no longer at its advertised address. It takes a new boot number and a
     /// rank that loses to `below`.
@@ -106,7 +109,7 @@ pub(in crate::membership) enum Step {
     Sleep(Time),
     /// Send the challenge.
     Ask { nonce: u64, route: Route },
-    /// The challenge has timed out. Move above this incarnation.
+    /// The challenge has timed out. Take a higher epoch than that of this incarnation.
     Jump(Incarnation),
     /// No challenge is pending.
     Done,
@@ -138,15 +141,16 @@ impl IdChallenge {
     }
 }
 
-/// A challenge to the address that other members have for this id, which shows whether this process is there
-/// (rule A2c).
+/// A challenge that this process sends to the address that other members store for its id. It shows whether
+/// that address still leads to this process (rule A2c).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct SelfChallenge {
     nonce: u64,
     until: Time,
 }
 
-/// A duplicate process, and how often this process has moved above it after a challenge timed out.
+/// A duplicate process, and how often this process has taken a higher epoch because a challenge to that
+/// duplicate timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Duplicate {
     boot: u64,
@@ -160,10 +164,10 @@ pub(in crate::membership) struct Identity {
     rank: Rank,
     /// Whether the seniority can still change, because no other process can know it yet.
     is_provisional: bool,
-    /// The epoch at the start of the process. It does not move with jumps, so that forged epochs do not add
-    /// up (rule A3).
+    /// The epoch in which the process started. It stays fixed when the epoch jumps, so that forged epochs
+    /// cannot raise the plausibility limit step by step (rule A3).
     first_epoch: u64,
-    /// The first incarnation after the latest rejoin. Earlier ones have another boot.
+    /// The first incarnation after the latest rejoin. Earlier incarnations had a different boot number.
     rejoined: Incarnation,
     challenge: Option<IdChallenge>,
     self_challenge: Option<SelfChallenge>,
@@ -209,8 +213,9 @@ impl Identity {
 
     /// Fixes the rank at the first contact with another process, and returns whether it changed (rule A2b).
     ///
-    /// The time spent `alone` earns no seniority. `holder` is the seniority of a live process that has the id
-    /// according to the contact. This process then loses to the holder, regardless of their clocks.
+    /// The time spent `alone` earns no seniority. If the contact reports that a live process has the id,
+    /// `holder` is that process's seniority. This process then loses to the holder, regardless of their
+    /// clocks.
     pub(in crate::membership) fn on_first_contact(&mut self, alone: Duration, holder: Option<u64>) -> bool {
         if !core::mem::take(&mut self.is_provisional) {
             return false;
@@ -223,7 +228,7 @@ impl Identity {
         self.rank.seniority != before
     }
 
-    /// Takes a new boot for a rejoin. The seniority stays.
+    /// Takes a new boot number for a rejoin, without changing the seniority.
     pub(in crate::membership) fn renew(&mut self, boot: u64) {
         self.rejoined = self.incarnation;
         self.rank.boot = boot;
@@ -256,7 +261,7 @@ impl Identity {
         next.is_sane()
     }
 
-    /// Decides how to react to an unsigned update.
+    /// Decides how to react to an update about this node's id that does not identify a process.
     ///
     /// Until this process `has_joined`, it has published nothing that could be accused, so the update
     /// concerns a predecessor. Afterwards, a report that the id is alive at a higher incarnation may concern
@@ -282,7 +287,8 @@ impl Identity {
         }
     }
 
-    /// Decides how to react to a signed update. `addr` is this process's address.
+    /// Decides how to react to an update about this node's id that identifies a process. `addr` is this
+    /// process's address.
     pub(in crate::membership) fn on_signed(
         &mut self,
         update: SignedUpdate,
@@ -422,15 +428,15 @@ impl Identity {
 
     /// Decides how to respond to a challenge for this node's id. `addr` is the address of this process.
     pub(in crate::membership) fn on_ask(&mut self, nonce: u64, addr: SocketAddr, now: Time) -> Answer {
-        // A Claim publishes the rank, even to a copy of this process.
+        // The rank must not change from now on, because the response reveals it, if only to a clone.
         self.is_provisional = false;
         if self.is_self_challenge(nonce, now) {
             return Answer::Own(Reaction::Nothing);
         }
 
         match self.challenge {
-            // The relay's table has this process's address. The duplicate was also challenged at another
-            // address, and may still respond.
+            // The challenge came back because the relaying member has this process's address. Keep waiting,
+            // because the duplicate was also challenged at another address and may still respond.
             Some(challenge)
                 if challenge.nonce != 0 && challenge.nonce == nonce && challenge.has_remote_target(addr) =>
             {

@@ -16,7 +16,7 @@ use crate::config::MembershipConfig;
 use crate::membership::rules::Claim;
 use crate::wire::{Holder, NameState};
 
-/// The number of challenges that a Down holder must ignore before the id counts as free.
+/// If the id's holder is marked Down, the id counts as free after this many unanswered challenges.
 const CHALLENGE_ATTEMPTS: u8 = 2;
 
 /// A process that waits for its id.
@@ -33,7 +33,7 @@ pub(in crate::membership) struct Waiting {
     last_report: Time,
     /// The contacts that have reported the id as unknown.
     reported_unknown: SmallVec<[SocketAddr; 4]>,
-    /// The contacts that have reported that they have not joined either.
+    /// The contacts that have reported that they have not joined a cluster yet.
     not_joined: SmallVec<[SocketAddr; 4]>,
     /// Whether the application has been notified that the id is in use.
     is_notified: bool,
@@ -124,8 +124,8 @@ impl Waiting {
 
                 let claim = |holder: Holder| Claim::new(holder.incarnation, holder.state);
                 let newest = self.holder.is_none_or(|stored| claim(stored) <= claim(holder));
-                // A report that is based only on a verdict has no address, so it must not replace a complete
-                // report of the same claim.
+                // A contact that lacks the holder's record reports no address. Such a report must not replace
+                // a complete report of the same state and incarnation.
                 let complete = self.holder.is_none_or(|stored| {
                     claim(stored) != claim(holder) || stored.boot == 0 || holder.boot != 0
                 });

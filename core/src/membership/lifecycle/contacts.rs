@@ -37,7 +37,7 @@ pub(in crate::membership) struct Contacts {
     pub(in crate::membership) roster_nodes: Vec<Contact>,
     /// The members that have responded to a multicast Join.
     pub(in crate::membership) found: MulticastResponders,
-    /// The remembered members that are still being tried (rule B25).
+    /// The member addresses from disk (the hints) that are still being tried (rule B25).
     pub(in crate::membership) hinted: Vec<Contact>,
     /// The destination of the last Join.
     pub(in crate::membership) last_join_to: Option<SocketAddr>,
@@ -47,8 +47,8 @@ pub(in crate::membership) struct Contacts {
     secret: u64,
     /// Whether this node has been in contact with a member since it started.
     pub(in crate::membership) joined: bool,
-    /// Whether a datagram from another process of the cluster has arrived since the start. This precedes
-    /// `joined`.
+    /// Whether a datagram from another process of the cluster has arrived since the start. This becomes true
+    /// before `joined` does.
     pub(in crate::membership) has_contact: bool,
     /// When this node claimed its id.
     pub(in crate::membership) since: Time,
@@ -172,7 +172,7 @@ impl Contacts {
         }
 
         let failure = |contact: Contact| match contact {
-            // It is normal for the first member to get no response from a multicast group.
+            // Do not report a silent multicast group, because nobody responds to a cluster's first member.
             Contact { addr, .. } if is_multicast_or_broadcast(addr.ip()) => None,
             Contact { addr, is_other_cluster: true, .. } => Some(Notice::SeedOfOtherCluster { addr }),
             Contact { addr, tries: tries @ TRIES_MIN.., .. } => Some(Notice::SeedSilent { addr, tries }),
@@ -383,7 +383,7 @@ impl Contacts {
 
         let mut hasher = SipHasher24::new_with_keys(self.secret, !self.secret);
         hasher.write(&bytes);
-        // The lowest values mean "no cookie" and "multicast Join".
+        // Avoid the lowest values, which are reserved for "no cookie" and "multicast Join".
         hasher.finish().max(Join::TO_GROUP + 1)
     }
 }

@@ -19,8 +19,8 @@ use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::membership::{Membership, Timer};
 
-/// The time after which a lookup result without other members is trusted. A member that has just started can
-/// be missing from the result for a few seconds.
+/// The time that a node waits before it trusts a lookup that finds no other members. A member that has just
+/// started can be missing from the result for a few seconds.
 const EMPTY_RESULT_GRACE: Duration = Duration::from_secs(10);
 /// The interval at which an isolated node rotates through an address list that exceeds the limit.
 const PEER_ROTATION_INTERVAL: Duration = Duration::from_secs(5);
@@ -133,9 +133,9 @@ mod tests {
     use crate::lan::{Lan, addr, boot};
     use crate::{Command, Config, Node, Readiness, Write};
 
-    /// Returns a one-member cluster with a KV key, and node 2, which was asked to join while its lookup is in
-    /// progress.
-    fn resolving() -> Lan {
+    /// Returns a network with a one-member cluster that has a KV key. Node 2 has been asked to join, but its
+    /// seed lookup is still in progress.
+    fn lan_with_pending_lookup() -> Lan {
         let mut lan = Lan::new(1);
         lan.command(1, Command::Kv(vec![Write::put("limit", "1000")]));
         lan.run(20_000);
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn join_waits_for_lookup_and_uses_its_addresses() {
-        let mut lan = resolving();
+        let mut lan = lan_with_pending_lookup();
         lan.command(2, Command::SetMeta(b"early".to_vec()));
         lan.run(1_000);
         assert_eq!(lan.nodes[&2].phase(), Phase::Waiting);
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn node_with_hung_or_failed_lookup_runs_but_is_not_ready() {
         for failure in [None, Some(Discovery::Failed)] {
-            let mut lan = resolving();
+            let mut lan = lan_with_pending_lookup();
             report(&mut lan, failure);
             lan.run(120_000);
             assert_eq!((lan.nodes[&2].phase(), readiness(&lan)), (Phase::Running, Readiness::MetNobody));
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn empty_lookup_result_is_trusted_after_ten_seconds_despite_repeats() {
-        let mut lan = resolving();
+        let mut lan = lan_with_pending_lookup();
         for _ in 0..9 {
             report(&mut lan, [Discovery::Found(vec![]), Discovery::Complete]);
             lan.run(1_000);
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn isolated_node_rotates_through_long_address_list() {
-        let mut lan = resolving();
+        let mut lan = lan_with_pending_lookup();
         report(&mut lan, [Discovery::Found((3..=250).map(addr).collect()), Discovery::Complete]);
 
         let mut contacted = BTreeSet::new();
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn leave_cancels_join_that_waits_for_lookup() {
-        let mut lan = resolving();
+        let mut lan = lan_with_pending_lookup();
         lan.command(2, Command::Leave { within: Duration::from_secs(1) });
         report(&mut lan, [Discovery::Found(vec![addr(1)]), Discovery::Complete]);
         lan.run(5_000);

@@ -9,7 +9,7 @@ use crate::membership::Membership;
 use crate::wire::{Datagram, JoinEcho, Message, NameState, Swim};
 
 impl Membership {
-    /// Detects the first contact. Must be called before the datagram is handled.
+    /// Detects the first datagram from another process. Must be called before the datagram is handled.
     #[inline]
     pub(crate) fn note_contact(&mut self, datagram: &Datagram<'_>, cx: &mut Ctx<'_>) {
         if !self.contacts.has_contact {
@@ -34,8 +34,8 @@ impl Membership {
     /// Finalises the rank of a process that has been alone. The incarnation need not change, because the
     /// record has only been sent in Joins without a cookie, which receivers do not store (rule B10).
     fn fix_rank(&mut self, datagram: &Datagram<'_>, cx: &mut Ctx<'_>) {
-        // A replayed datagram names no incarnation, and must not change the member table (rule F5). The rank
-        // is fixed as it is, because the response may publish it.
+        // A replayed datagram has no incarnation, and must not change the member table (rule F5). The rank
+        // still becomes final at its current value, because the response may publish it.
         let may_be_replay = cx.link.seal.is_some() && datagram.header.incarnation == Incarnation::NONE;
         if may_be_replay && self.members.phase == Phase::Running {
             self.members.local.identity.on_first_contact(Duration::ZERO, None);

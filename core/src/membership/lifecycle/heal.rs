@@ -27,8 +27,8 @@ impl Healing {
 }
 
 impl Members {
-    /// Returns whether a contact needs no healing, because it is this node or the advertised address of the
-    /// live member that responded there.
+    /// Returns whether a contact needs no healing. That is the case if it is this node, or if the member that
+    /// responded there is live and advertises that address.
     fn is_connected(&self, contact: &Contact) -> bool {
         let member = self.table.get(contact.member).filter(|entry| entry.is_live());
         contact.addr == self.local.addr || member.and_then(Entry::addr) == Some(contact.addr)
@@ -54,7 +54,7 @@ impl Membership {
         self.healing.round = self.healing.round.wrapping_add(1);
         let round = self.healing.round;
         if let Some((id, addr)) = self.members.table.choose_down(round) {
-            // Try the member's last path half of the time, because it may only be reachable there.
+            // Try the member's last alternative address half of the time, because no other address may work.
             let path = self.members.table.get(id).and_then(|entry| entry.reach().path);
             let to = match path {
                 Some(path) if self.members.rng.below(2) == 0 => path,
@@ -72,8 +72,8 @@ impl Membership {
         }
     }
 
-    /// Sends a Down member a ping, its accusation and the local record. The record is needed because the
-    /// member may have purged this node or never known it.
+    /// Pings a Down member, tells it that it is marked Down, and sends it the local record. The record is
+    /// needed because the member may have purged this node or never known it.
     fn contact_down(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
         let record = self.members.local.record();
         let ping = Ping {

@@ -21,12 +21,14 @@ use crate::wire::{Put as _, Reader, cluster_tag};
 
 /// The maximum number of remembered members.
 const HINTS_MAX: usize = 16;
-/// How often each hint is tried. The delay starts at `join_interval` and doubles.
+/// The number of attempts to reach each remembered member. The delay between attempts starts at
+/// `join_interval` and doubles.
 const ATTEMPTS: u32 = 7;
-/// The delay between a new member and the write, so that one write covers a burst of joins.
+/// The delay between learning of a new member and writing the hints to disk, so that one write covers a burst
+/// of joins.
 const STORE_DELAY: Duration = Duration::from_secs(1);
 
-/// A remembered member.
+/// A member whose address is stored on disk, so that this node can contact it after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Hint {
     id: NodeId,
@@ -98,8 +100,8 @@ fn decode(bytes: &[u8], cluster: &str) -> Option<Vec<Hint>> {
 }
 
 impl Contacts {
-    /// Returns the member that is expected at an address which only a hint names. Joins are addressed to that
-    /// member, so that any other node drops them (rule A5).
+    /// Returns the member that is expected at `addr`, if the address is known only from a hint. Joins are
+    /// addressed to that member, so that any other node drops them (rule A5).
     pub(super) fn hinted_at(&self, addr: SocketAddr) -> Option<NodeId> {
         let hint = self.hinted.iter().find(|hint| hint.addr == addr)?;
         (!self.has(addr)).then_some(hint.member)
@@ -110,8 +112,8 @@ impl Contacts {
         self.hinted.retain(|hint| hint.addr != source.from || hint.member == source.sender);
     }
 
-    /// Drops all hints after a join through `addr`, unless that is a hint: the operator's seeds take
-    /// precedence.
+    /// Drops all hints after a join through `addr`, because the operator's seeds take precedence. Keeps the
+    /// hints if `addr` is itself a hint.
     pub(super) fn drop_hints_unless_at(&mut self, addr: SocketAddr) {
         if self.hinted_at(addr).is_none() {
             self.hinted.clear();
@@ -140,7 +142,8 @@ impl Membership {
         }
     }
 
-    /// Sends a Join to each remembered member that is not in the table. Probing and healing cover the others.
+    /// Sends a Join to each remembered member that is not in the table. Probing and healing already contact
+    /// the members in the table.
     pub(in crate::membership) fn try_hints(&mut self, cx: &mut Ctx<'_>) {
         let mut hinted = core::mem::take(&mut self.contacts.hinted);
         hinted.retain(|hint| {
@@ -187,8 +190,9 @@ impl Membership {
         }
     }
 
-    /// Chooses live members, preferring the stored ones to avoid writes. Stored members that may return fill
-    /// the rest, so that the last member of a cluster to stop still remembers the others.
+    /// Chooses the members to remember. Live members come first, preferably those already stored, to avoid
+    /// writes. Any remaining slots keep stored members that may return, so that the last member to stop still
+    /// remembers its cluster.
     fn choose_hints(&self) -> Vec<Hint> {
         let table = &self.members.table;
         let stored = &self.hints.stored;

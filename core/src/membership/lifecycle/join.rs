@@ -46,8 +46,8 @@ impl Members {
             || self.local.has_learned_addr && addr.is_loopback() && !other.ip().is_loopback()
     }
 
-    /// Informs a joiner that its entry has a higher incarnation, or is Down or Left. The joiner must move
-    /// above that incarnation before it can join (rule A4).
+    /// Informs a joiner that its entry in the local table has a higher incarnation, or is Down or Left. The
+    /// joiner must take a higher incarnation than the entry's before it can join (rule A4).
     fn reject_join(&self, source: &Source, boot: u64, cx: &mut Ctx<'_>) {
         let Some(entry) = self.table.get(source.sender) else { return };
         let mut datagram = cx.datagram(source.from, source.sender);
@@ -99,7 +99,7 @@ impl Membership {
         }
     }
 
-    /// Sends a Join with the local record to an address, and accepts that address's echo.
+    /// Sends a Join with the local record to an address, and notes that a JoinEcho is expected from there.
     pub(in crate::membership) fn send_join(&mut self, to: SocketAddr, cookie: u64, cx: &mut Ctx<'_>) {
         self.contacts.update(to, Contact::note_join_sent);
         self.contacts.last_join_to = Some(to);
@@ -235,7 +235,8 @@ impl Membership {
         }
     }
 
-    /// Asks a joiner for this node's address if it is unknown, because the seeds may be dead (rule A6).
+    /// If this node does not know its own address, asks a joiner for it, because the seeds may be dead (rule
+    /// A6).
     fn learn_address_from(&mut self, joiner: SocketAddr, cx: &mut Ctx<'_>) {
         if self.members.needs_address_for(joiner) && self.contacts.add_seeds(&[joiner], Field::Seeds).is_ok()
         {
@@ -351,8 +352,9 @@ impl Membership {
         self.write_join(to, cookie, cx);
     }
 
-    /// Repeats a rejected Join after this node has moved above the accusation. Healing would retry too late:
-    /// if both advertised addresses are wrong, the sender marks this node Down again before then (rule B18).
+    /// Repeats a rejected Join once this node has raised its incarnation. The next healing round would be too
+    /// late: if both members advertise wrong addresses, the sender marks this node Down again before then
+    /// (rule B18).
     pub(in crate::membership) fn join_again(&mut self, source: &Source, cx: &mut Ctx<'_>) {
         let to = self.contacts.answered_by((source.sender, source.boot)).unwrap_or(source.from);
         let pending =
@@ -367,9 +369,9 @@ impl Membership {
         }
     }
 
-    /// Returns the contact that an echo responds for: its source address, or a contact to which the sender is
-    /// attributed. The cookie is returned to that contact instead of the source, so that a spoofer cannot
-    /// direct traffic to a victim (rule B18).
+    /// Returns the contact whose Join a JoinEcho answers: the echo's source address, or a contact to which
+    /// the sender is attributed. The cookie is returned to that contact instead of the source, so that a
+    /// spoofer cannot direct traffic to a victim (rule B18).
     fn contact_for_echo(&mut self, source: &Source) -> SocketAddr {
         let is_expected = self.contacts.all_with_temporary().any(|contact| contact.addr == source.from)
             || self.contacts.found.remaining > 0

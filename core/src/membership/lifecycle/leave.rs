@@ -53,8 +53,8 @@ impl Leave {
 }
 
 impl Members {
-    /// Sends recent leaves to the remaining members again. This node acknowledged some of them, and the other
-    /// members that did may also be leaving.
+    /// Queues other members' recent leaves for gossip again. A leave could otherwise be lost if all the
+    /// members that acknowledged it, such as this node, are leaving too.
     fn requeue_recent_leaves(&mut self, cx: &Ctx<'_>) {
         for id in self.recent_leavers(cx) {
             self.table.enqueue(id, Update::Verdict);

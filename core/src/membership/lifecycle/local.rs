@@ -34,7 +34,8 @@ pub(in crate::membership) struct LocalMember {
     /// Whether `addr` was learned from other members instead of being configured.
     pub(in crate::membership) has_learned_addr: bool,
     pub(in crate::membership) observed_addr: ObservedAddr,
-    /// The number of introductions sent since the last ack with root hashes.
+    /// The number of times that this node has sent its record to introduce itself since an ack with root
+    /// hashes last showed that it is known.
     pub(in crate::membership) unanswered_introductions: u8,
     pub(in crate::membership) meta: Vec<u8>,
     /// The tags, encoded as in the record.
@@ -53,6 +54,7 @@ pub(in crate::membership) struct LocalMember {
     pub(in crate::membership) capabilities: Capabilities,
     /// The ids of the encryption keys that this node accepts.
     pub(in crate::membership) key_ids: KeyIds,
+    /// The serial number of the latest request to write the epoch to disk.
     epoch_serial: u64,
 }
 
@@ -329,9 +331,9 @@ impl Membership {
         }
     }
 
-    /// Handles a report that another process has written data under an epoch of this node's id (rule A1). The
-    /// node moves above its current epoch immediately, and above a later epoch if no process is running in
-    /// it.
+    /// Handles a report that another process has written data under this node's id in `epoch` (rule A1). If
+    /// that is the current epoch, the node takes a higher one immediately. If it is a later epoch, the node
+    /// first checks that no process is running in it.
     pub(crate) fn on_epoch_used(&mut self, epoch: u64, cx: &mut Ctx<'_>) {
         let used = Incarnation::first(epoch);
         let local = self.members.local.incarnation().epoch;

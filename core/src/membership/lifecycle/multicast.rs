@@ -97,8 +97,8 @@ impl Membership {
         }
     }
 
-    /// Returns whether a datagram is a multicast Join that this node ignores. It ignores its own Joins,
-    /// healing Joins from known members, and Joins for which it was not randomly selected.
+    /// Returns whether a datagram is a multicast Join that this node ignores. The node ignores its own Joins,
+    /// Joins that known members send to heal partitions, and Joins that it randomly decides not to answer.
     pub(crate) fn ignores_multicast_join(
         &mut self,
         datagram: &Datagram<'_>,

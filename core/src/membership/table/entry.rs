@@ -102,12 +102,12 @@ impl<'a> Entry<'a> {
         now.as_nanos().wrapping_sub(self.head.timestamp)
     }
 
-    /// Whether the entry has a record and is not a guard.
+    /// Whether the entry has a record and is not a guard (an old tombstone).
     pub(in crate::membership) const fn has_record(self) -> bool {
         self.head.has(Flags::RECORD) && !self.is_guard()
     }
 
-    /// The record, which a guard strips down to its address and process.
+    /// The stored record. For a guard (an old tombstone), only the address and the process's identity remain.
     fn content(self) -> Option<RecordParts<'a>> {
         self.head.has(Flags::RECORD).then(|| self.rows.parts(self.head))
     }
@@ -190,8 +190,8 @@ impl<'a> Entry<'a> {
         self.rows.reach(self.head)
     }
 
-    /// The destination for datagrams: the advertised address, or the path while the advertised address does
-    /// not respond.
+    /// The destination for datagrams: the advertised address or, while that does not respond, the validated
+    /// alternative address.
     pub(in crate::membership) fn send_addr(self) -> Option<SocketAddr> {
         match self.reach() {
             Reach { path: Some(path), uses_path: true, .. } => Some(path),
@@ -215,8 +215,8 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// The boot number for an accusation to the process `boot`. If another process had the same incarnation,
-    /// this is that process (rule A1).
+    /// Returns the boot number to name in an accusation that is sent to the process `boot`. If another
+    /// process had the same incarnation, returns that process's boot number (rule A1).
     pub(in crate::membership) fn boot_to_accuse(self, boot: u64) -> u64 {
         let process = self.process();
         let other_boot = self.rows.processes(self.head).other_boot;

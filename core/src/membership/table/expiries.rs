@@ -12,7 +12,7 @@ use crate::base::time::Time;
 pub(super) struct Expiries {
     by_id: BTreeMap<NodeId, Expiry>,
     by_time: BTreeSet<(Time, NodeId)>,
-    /// The guards in eviction order: Left before Down, and then by expiry time.
+    /// The tombstones that may be evicted, in eviction order: Left before Down, and then by expiry time.
     evictable: BTreeSet<(bool, Time, NodeId)>,
 }
 

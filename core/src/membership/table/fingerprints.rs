@@ -12,7 +12,8 @@ use crate::base::id::{EMPTY_HASH, MemberState, NodeId, hash64};
 use crate::reconcile::{Fingerprints, Part, position};
 use crate::wire::{KeyRange, RecordBuffer, SUB_RANGES};
 
-/// The sum of the leaves in each range of the index, so that the first response to a mismatch needs no scan.
+/// The sum of the entry fingerprints in each range of the index. With these sums, the first response to a
+/// root hash mismatch needs no table scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FingerprintSums {
     root: u64,
@@ -22,7 +23,7 @@ pub(super) struct FingerprintSums {
 }
 
 impl FingerprintSums {
-    /// Replaces a leaf at this position.
+    /// Updates the sums when the fingerprint at `position` changes from `before` to `now`.
     fn replace(&mut self, position: u64, before: Option<u64>, now: Option<u64>) {
         let change = now.unwrap_or(0).wrapping_sub(before.unwrap_or(0));
         let apply = |part: &mut Part| {
@@ -44,7 +45,7 @@ fn child_index(position: u64) -> usize {
 }
 
 impl Table {
-    /// Returns the root hash, which covers all entries that are not guards.
+    /// Returns the root hash, which covers all entries except guards (old tombstones).
     pub(in crate::membership) const fn root(&self) -> u64 {
         self.sums.root
     }
@@ -98,7 +99,7 @@ impl Table {
     }
 }
 
-/// Computes an entry's fingerprint, or `None` if it is a guard (rule B3).
+/// Computes an entry's fingerprint. A guard (an old tombstone) has none (rule B3).
 fn fingerprint(entry: Entry<'_>) -> Option<u64> {
     if entry.is_guard() {
         return None;

@@ -17,15 +17,15 @@ pub(super) struct Head {
     pub(super) epoch: u64,
     /// The record's boot number.
     pub(super) boot: u64,
-    /// For a live member, the time of its last datagram. For a tombstone, the time of the verdict. That may
-    /// precede time zero, so the age is a wrapping difference (rule B3).
+    /// For a live member, the time of its last datagram. For a tombstone, the time of the verdict. A verdict
+    /// may precede this node's time zero, so its age is computed with wrapping subtraction (rule B3).
     pub(super) timestamp: u64,
     /// The fingerprint for the reconciliation (rule B4), if [`Flags::HAS_LEAF`].
     pub(super) leaf: u64,
     pub(super) counter: u32,
     /// The address in the record, if it is an IPv4 address.
     pub(super) ip: u32,
-    /// The offset of the record's text in the shared buffer.
+    /// The offset of the record's variable-length fields in the shared buffer.
     pub(super) text: u32,
     /// The serial number of the member's item in the update queue, or 0 if no update is queued.
     pub(super) queued: u32,
@@ -155,7 +155,7 @@ impl Flags {
     pub(super) const HAS_RANK: Self = Self(1 << 6);
     /// The address is an IPv6 address, which is stored in the text.
     pub(super) const IPV6: Self = Self(1 << 7);
-    /// A header from the record's process has carried the entry's incarnation.
+    /// The process that published the record has sent a datagram with the entry's incarnation in its header.
     pub(super) const HEADER_SEEN: Self = Self(1 << 8);
     /// The entry has explicitly stored [`Processes`].
     pub(super) const HAS_PROCESSES: Self = Self(1 << 9);

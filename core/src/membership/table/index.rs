@@ -23,7 +23,8 @@ const ROW_MASK: u32 = (1 << ROW_BITS) - 1;
 const STEPS: usize = 16;
 /// The value at which lags saturate.
 const LAG_MAX: usize = (u32::MAX >> ROW_BITS) as usize;
-/// No entry has a lag of 0, so an empty cell sorts after all keys.
+/// The value of an empty cell. No entry has a lag (see `ROW_BITS`) of 0, so an empty cell sorts after all
+/// keys.
 const EMPTY: u32 = 0;
 /// The number of cells that a lookup scans linearly before it switches to exponential search. This bounds the
 /// cost if a peer chooses ids with the same home cell.
@@ -75,7 +76,7 @@ impl Key for ById {
 pub(super) struct OrderedIndex<K> {
     /// The home cells, followed by overflow cells for entries that were displaced past the end.
     cells: Vec<u32>,
-    /// The number of home cells.
+    /// The number of home cells, which are the cells that keys map to directly.
     homes: usize,
     /// The factor by which small keys are scaled. No stored key overflows when multiplied by it.
     scale: u64,

@@ -22,7 +22,7 @@ use crate::base::limits::RETRANSMIT_MAX;
 pub(in crate::membership) enum Update {
     /// The member's state and incarnation.
     Verdict,
-    /// The member's record as well, as long as the member is Alive.
+    /// The member's state and incarnation, plus its record if the member is Alive.
     Record,
 }
 
@@ -83,12 +83,12 @@ struct QueueItem {
 /// The serial number of a stale item.
 const STALE: u32 = 0;
 
-/// The transmission count of a record that need not be sent. Queuing a verdict while the record is queued
-/// resets the verdict's count, but not the record's.
+/// The value of `Head::sent` if no record needs to be sent. Records have their own transmission count, which
+/// queuing a verdict does not reset.
 const NO_RECORD: u8 = u8::MAX;
 
 /// A queue longer than this is a backlog (rule G6).
-const BACKLOG: usize = 64;
+const BACKLOG_THRESHOLD: usize = 64;
 /// The number of matching root hashes after which a backlog's records are dropped.
 const AGREEMENTS_REQUIRED: u8 = 4;
 
@@ -146,7 +146,7 @@ impl Queue {
     /// Records a matching root hash, which shows that its sender already has all queued records.
     #[inline]
     pub(super) fn note_agreement(&mut self, local_id: NodeId, rows: &mut Rows) {
-        if self.len > BACKLOG {
+        if self.len > BACKLOG_THRESHOLD {
             self.agreements = self.agreements.saturating_add(1);
             if self.agreements == AGREEMENTS_REQUIRED {
                 self.drop_backlog(local_id, rows);
@@ -154,7 +154,8 @@ impl Queue {
         }
     }
 
-    /// Drops the updates that the root hash covers. It does not cover suspicions or refutations.
+    /// Drops the updates that the root hash covers. Suspicions and refutations stay queued, because they do
+    /// not affect the hash.
     #[cold]
     fn drop_backlog(&mut self, local_id: NodeId, rows: &mut Rows) {
         for level in &mut self.levels {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
 
-/// One member's reachability state. It is the default for nearly all members.
+/// One member's reachability state. Nearly all members have the default value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::membership) struct Reach {
     /// The member's path: a validated alternative address.

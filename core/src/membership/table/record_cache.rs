@@ -21,7 +21,7 @@ pub(super) struct RecordCache {
     base_offset: u64,
 }
 
-/// The offset of a message's first byte plus one, or 0 for no message.
+/// Identifies a cached message by its offset plus one. The value 0 means that no message is cached.
 pub(super) type CacheKey = u64;
 
 impl RecordCache {

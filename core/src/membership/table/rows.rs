@@ -37,7 +37,7 @@ pub(super) struct Rows {
 }
 
 /// Compaction is skipped if it would free less than a quarter of this many bytes.
-const UNUSED_MIN: usize = 4_096;
+const UNUSED_BYTES_MIN: usize = 4_096;
 /// The encoded size of a rank's seniority and reseed count.
 const RANK_BYTES: usize = 8 + 2;
 
@@ -219,7 +219,7 @@ impl Rows {
         let len = name_offset(&new) + 1 + name.len() + profile_len;
         if len != old_len {
             self.unused += old_len;
-            // Without the flag, compaction skips the old text.
+            // Clear the flag, so that compaction does not copy the old text.
             self.heads.get_mut(row).set(Flags::RECORD, false);
             self.compact(len);
             grow(&mut self.texts, len);
@@ -286,10 +286,10 @@ impl Rows {
         name + end + profile_len
     }
 
-    /// Compacts the strings once a quarter of them are unused, and makes room for `len` more. The timing must
+    /// Compacts `texts` once a quarter of it is unused, and makes room for `len` more bytes. The timing must
     /// not depend on reserved capacity, because a cloned node must behave like the original (check CS6).
     fn compact(&mut self, len: usize) {
-        if self.unused * 4 <= self.texts.len() + UNUSED_MIN {
+        if self.unused * 4 <= self.texts.len() + UNUSED_BYTES_MIN {
             return;
         }
 

@@ -266,7 +266,7 @@ fn record_in(id: u64, round: u64) -> Vec<u8> {
 #[test]
 #[ignore = "long"]
 fn cloned_table_serialises_like_original_after_same_changes() {
-    // Check CS6. A clone has less reserved capacity than the original.
+    // Check CS6: a clone must behave like the original, although it has less reserved capacity.
     let mut table = Table::new(NodeId(1));
     for id in 2..200 {
         table.insert(NodeId(id), claim(1, MemberState::Left), NOW.as_nanos());

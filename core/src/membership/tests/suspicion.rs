@@ -339,7 +339,8 @@ fn ping_to_suspect_carries_suspicion() {
 
 #[test]
 fn isolated_node_postpones_verdicts() {
-    // Rule B6: all suspicions time out during the eight seconds of isolation, but the freeze lasts longer.
+    // Rule B6: all suspicions time out during the eight seconds of isolation, but an isolated node postpones
+    // its verdicts for longer than that.
     let mut config = Config::lan("test");
     config.membership.isolation_periods = 2;
     let mut lan = Lan::with(3, &config);

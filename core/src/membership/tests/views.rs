@@ -16,7 +16,8 @@ fn comparisons(lan: &Lan) -> u64 {
     lan.nodes.values().map(|node| node.stats().reconciliations).sum()
 }
 
-/// Returns a cluster whose member 4 has just left and exited. Its tombstone will become a guard after 200 s.
+/// Returns a cluster whose member 4 has just left and exited. Its tombstone stops being spread (becomes a
+/// guard) after 200 s.
 fn cluster_after_leave() -> (Config, Lan) {
     let mut config = Config::lan("test");
     config.membership.forget_after = Duration::from_secs(400);
@@ -51,7 +52,7 @@ fn removing_member_that_has_left_keeps_root_hashes_equal() {
     assert_eq!((seconds_diverged, after - before), (0, 0), "seconds of different roots, comparisons");
 }
 
-// The removal would revive a tombstone that is already a guard on all members (rule B3).
+// The removal would revive a tombstone that all members have already stopped spreading (rule B3).
 // Rule A7.
 #[test]
 fn removal_of_member_with_guard_is_rejected() {

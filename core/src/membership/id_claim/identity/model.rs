@@ -92,7 +92,7 @@ enum Ranking {
     AtContact { alone: u64, holder: Option<u64> },
 }
 
-/// The events that may still occur, which bounds the search.
+/// The remaining allowance for each kind of event. These limits keep the search finite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
     newcomer: bool,
@@ -441,8 +441,8 @@ impl World {
         }
     }
 
-    /// Runs a fair ending, in which all running processes exchange records while time passes. Returns the
-    /// number of survivors and the number of epochs used.
+    /// Finishes the run with a fair schedule, in which all running processes exchange records while time
+    /// passes. Returns the number of survivors and the number of epochs used.
     fn end_fairly(&self) -> (usize, u64) {
         let mut world = self.clone();
         let before = world.highest_epoch();
@@ -575,7 +575,7 @@ fn isolated_process_yields_to_serving_process_in_every_interleaving() {
         ("the same, and a serving process of 0.1.1", [4, 2], [Ranking::AtStart, alone(3, None)]),
         ("a lone process that started later", [4, 6], [alone(1, None), alone(1, None)]),
         ("a lone process with its clock set back", [6, 1], [Ranking::AtStart, alone(1, Some(6))]),
-        // Only safety and liveness hold here: the earlier start wins.
+        // The process that started earlier wins here, so only safety and liveness hold.
         ("a lone process of 0.1.1", [4, 2], [alone(1, None), Ranking::AtStart]),
     ];
 
