@@ -18,7 +18,7 @@ use bruit_core::Time;
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     origin: u64,
-    /// Reads the time since any fixed moment.
+    /// Reads the monotonic clock, as the time since an arbitrary fixed moment.
     read: fn() -> Duration,
 }
 

@@ -46,7 +46,8 @@ use wall_clock::WallClockWatch;
 
 /// The maximum number of datagrams queued for [`Driver::take_sends_anew`].
 const SENDS_ANEW_MAX: usize = 64;
-/// The maximum number of addresses that wait for [`Driver::take_batch_receivers`]. Others get no batches.
+/// The maximum number of addresses queued for [`Driver::take_batch_receivers`]. Datagrams to any further
+/// address are sent one by one.
 const BATCH_RECEIVERS_MAX: usize = 256;
 
 /// A datagram that must be sent from a fresh source port. See [`Node::sends_anew`].
@@ -83,12 +84,13 @@ pub struct Driver {
     wall_clock: WallClockWatch,
     recorder: Recorder,
     state: RunState,
-    /// Whether subscriptions stay open after a stop, until the owner has waited for the disk and calls `end`.
+    /// Whether subscriptions stay open after a stop. The code that runs this driver then calls `end` once the
+    /// last disk write has completed.
     pub(crate) defers_end: bool,
     readers: Readers,
     query_readers: QueryReaders,
     pub(crate) waiters: Waiters,
-    /// Whether the status has changed since the owner last cleared this flag.
+    /// Whether the status has changed since the code that runs this driver last cleared this flag.
     pub(crate) has_changed: bool,
     /// The capacity of each reader's notice queue.
     notices_max: usize,
@@ -97,7 +99,8 @@ pub struct Driver {
     lookup: Lookup,
     departed: Option<bool>,
     sends_anew: Vec<SendAnew>,
-    /// The addresses that [`Node::batch_receivers`] has listed since the datagrams were last sent.
+    /// The addresses that may be sent batches of datagrams, collected from [`Node::batch_receivers`] since
+    /// the last send.
     batch_receivers: Vec<SocketAddr>,
     pings: BTreeMap<PingId, Option<PingEnd>>,
     notices_sent: u64,
@@ -113,7 +116,7 @@ pub struct Driver {
     asleep_until: Time,
     lock_users: LockUsers,
     shard_users: ShardUsers,
-    /// A panic has interrupted a step, so the node's state may be inconsistent.
+    /// Whether a panic has interrupted the handling of an event, which may leave the node inconsistent.
     has_panicked: bool,
     /// Selects the events at which a test injects a panic.
     panics_at: Option<fn(&Event<'_>) -> bool>,
@@ -342,7 +345,8 @@ impl Driver {
         std::mem::take(&mut self.sends_anew)
     }
 
-    /// Takes the addresses whose datagrams since the last call may be sent in batches.
+    /// Takes the addresses that may be sent batches of datagrams. The list applies to the datagrams produced
+    /// since the last call.
     #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers call it"))]
     pub(crate) fn take_batch_receivers(&mut self) -> Vec<SocketAddr> {
         std::mem::take(&mut self.batch_receivers)

@@ -20,6 +20,6 @@ pub(crate) fn seed() -> Result<[u8; 32], StartError> {
 ///
 /// Fails if the random source fails, or if the application was built without encryption.
 pub fn new_key() -> Result<Key, StartError> {
-    // One key in four billion has the id 0, and cannot be used.
+    // Retry once, because one key in four billion has the invalid id 0.
     Key::new(seed()?).or_else(|_| Ok(Key::new(seed()?)?))
 }

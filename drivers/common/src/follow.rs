@@ -33,7 +33,7 @@ pub trait Follows {
     /// The type of update that the reader receives.
     type Update;
 
-    /// The topic of the changes.
+    /// The topic on which a reader waits to be woken for these changes.
     const TOPIC: Topic = Topic::Status;
 
     /// Creates a watch that starts with the current values of the keys under `prefix`.
@@ -46,7 +46,7 @@ pub trait Follows {
     fn cursor_of(node: &Node) -> Cursor;
 }
 
-/// A reader's position in the changes to the keys with one prefix.
+/// A reader's position in the sequence of changes, restricted to the keys under one prefix.
 #[derive(Clone)]
 struct WatchCursor<C> {
     prefix: String,

@@ -95,7 +95,7 @@ impl LiveFollower {
         self.last.clone()
     }
 
-    /// Returns a member's current map, which is copied only if it differs from that in the last snapshot.
+    /// Returns a member's current map. Reuses the copy in the last snapshot if the map has not changed.
     fn read_map(&self, id: NodeId, store: Maps<'_>) -> (Option<Revision>, Arc<MemberMap>) {
         let revision = store.current_revision(id);
         let values = || store.current(id, &self.prefix).map(|value| (value.key, value.bytes));

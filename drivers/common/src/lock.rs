@@ -20,7 +20,8 @@ pub(crate) struct DirLock(
 
 impl Drop for DirLock {
     fn drop(&mut self) {
-        // Closing is not enough: a child that another thread is spawning shares the file until its `exec`.
+        // Unlock explicitly. If another thread is spawning a child process, the child shares the open file
+        // until its `exec`, so closing the file would not release the lock.
         unlock(self);
     }
 }
@@ -37,15 +38,15 @@ pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<DirLock>> {
     }
 }
 
-/// Opens the lock file of `dir`, which other users can neither read nor lock. If the directory is read-only,
-/// opens the existing lock file unchanged, or else the directory itself.
+/// Opens the lock file of `dir`, and makes it private so that other users can neither read nor lock it. In a
+/// read-only directory, opens the lock file as it is. If that fails too, opens the directory itself.
 #[cfg(unix)]
 fn open_lock(dir: &Path) -> io::Result<File> {
     use std::os::unix::fs::PermissionsExt;
     let path = dir.join(LOCK_FILE);
     match private_file().create(true).truncate(false).open(&path) {
         Ok(file) => {
-            // The file of another user keeps its mode.
+            // This fails if another user owns the file, which then keeps its permissions.
             let _ = file.set_permissions(std::fs::Permissions::from_mode(PRIVATE_MODE));
             Ok(file)
         }
@@ -65,8 +66,8 @@ pub(crate) fn is_locked_by(dir: &Path, lock: &DirLock) -> bool {
     is_held(&dir.join(LOCK_FILE)) || is_held(dir)
 }
 
-/// Releases a lock whose file seems to be gone. If the file system has only renumbered its inodes, the
-/// file still exists, and this lock would block the next one.
+/// Releases a lock. This is necessary even if the lock file seems to be gone: the file system may merely have
+/// renumbered its inodes, and the old lock would then block a new lock on the same file.
 #[cfg(unix)]
 pub(crate) fn unlock(lock: &DirLock) {
     let _ = rustix::fs::flock(&lock.0, rustix::fs::FlockOperation::Unlock);

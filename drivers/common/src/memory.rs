@@ -14,7 +14,8 @@ use crate::runtime::{Socket, Waiting};
 
 /// The maximum number of datagrams in one socket's receive queue.
 const QUEUE_MAX: usize = 4_096;
-/// The maximum number of bytes in one socket's receive queue. The drivers request as much for a UDP socket.
+/// The maximum number of bytes in one socket's receive queue. It equals the buffer size that the drivers
+/// request for a UDP socket.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
 
 /// An in-memory network that can be partitioned, for tests that run several members in one process.
@@ -49,7 +50,7 @@ pub struct MemoryNetwork(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     inboxes: BTreeMap<SocketAddr, Inbox>,
-    /// The partition side of each address that is not on the default side.
+    /// Maps each address to its side of the partition. An address without an entry is on the default side.
     sides: BTreeMap<SocketAddr, u64>,
     last_side: u64,
     last_host: u32,
@@ -111,7 +112,7 @@ impl MemoryNetwork {
     /// Each call creates a further side. An address stays on its side until [`heal`](Self::heal) or a later
     /// call that names it, even if its member restarts. Datagrams that are already queued still arrive.
     pub fn partition(&self, side: impl IntoIterator<Item = SocketAddr>) {
-        // The iterator may call a handle, so it must not run while the network is locked.
+        // Collect the addresses before locking the network, because the iterator may call a member's handle.
         let side: Vec<_> = side.into_iter().collect();
         let mut state = self.lock();
         state.last_side += 1;

@@ -66,7 +66,7 @@ impl FromStr for Seed {
 
         if let Ok(addr) = text.parse::<SocketAddr>() {
             return match addr {
-                _ if addr.port() == 0 => Err(bad(PORT_ZERO)),
+                _ if addr.port() == 0 => Err(bad(PORT_ZERO_REASON)),
                 SocketAddr::V4(v4) if v4.ip().is_broadcast() => {
                     Err(bad("this is a broadcast address, not a host; use multicast instead"))
                 }
@@ -94,7 +94,7 @@ impl FromStr for Seed {
         let (host, port) = text.rsplit_once(':').ok_or_else(missing)?;
         let port: u16 = port.parse().map_err(|_| bad("the port must be a number from 1 to 65535"))?;
         if port == 0 {
-            return Err(bad(PORT_ZERO));
+            return Err(bad(PORT_ZERO_REASON));
         }
 
         if host.is_empty() {
@@ -110,7 +110,8 @@ impl FromStr for Seed {
             return match (needs_zone(ip), zone) {
                 (false, _) => Ok(Self::Addr((ip, port).into())),
                 (true, "") => Err(bad("the network interface is missing after %")),
-                // Resolve the interface like a name: it may appear later, and its index may change.
+                // Resolve the address repeatedly, like a DNS name, because its interface may appear later or
+                // change its index.
                 (true, _) => Ok(Self::Name(text.to_owned())),
             };
         }
@@ -135,7 +136,7 @@ impl FromStr for Seed {
     }
 }
 
-const PORT_ZERO: &str = "port 0 cannot be reached";
+const PORT_ZERO_REASON: &str = "port 0 cannot be reached";
 
 /// Returns whether `c` is a quotation mark, including the typographic forms that editors substitute.
 const fn is_quote(c: char) -> bool {
@@ -147,12 +148,13 @@ pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c.is_whitespace() || matches!(c, ',' | ';')).filter(|part| !part.is_empty())
 }
 
-/// Returns whether an address is specific to a network interface, and therefore needs a zone.
+/// Returns whether an address is specific to a network interface, and so needs an IPv6 zone such as `%eth0`.
 const fn needs_zone(ip: Ipv6Addr) -> bool {
     ip.is_unicast_link_local() || ip.is_multicast()
 }
 
-/// Removes an unnecessary zone, because datagrams from such an address arrive without a zone.
+/// Removes the IPv6 zone (scope id) from an address that needs none, so that the address equals the source
+/// address of its datagrams.
 fn strip_unneeded_zone(addr: SocketAddr) -> SocketAddr {
     match addr {
         SocketAddr::V6(v6) if !needs_zone(*v6.ip()) => SocketAddrV6::new(*v6.ip(), v6.port(), 0, 0).into(),
@@ -251,7 +253,7 @@ impl DnsCache {
     }
 
     /// Records the result of a lookup. `is_alone` means that no member has responded at any address. Returns
-    /// the error to report, which is only the first of consecutive failures.
+    /// the error to report, unless the previous lookup of this name failed too.
     pub(crate) fn on_result(
         &mut self,
         name: &str,
@@ -283,12 +285,12 @@ impl DnsCache {
         }
     }
 
-    /// Returns whether the last lookup of every name had a definite result.
+    /// Returns whether DNS answered the last lookup of every name, even if only with "no such name".
     pub(crate) fn have_answered(&self) -> bool {
         self.entries.values().all(|entry| entry.answered)
     }
 
-    /// Each name with its last addresses.
+    /// Iterates over the names, each with its most recently resolved addresses.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &[SocketAddr])> {
         self.entries.iter().map(|(name, entry)| (name.as_str(), entry.addrs.as_slice()))
     }

@@ -44,8 +44,8 @@ impl DriverNotice {
         }
     }
 
-    /// Returns the size of a broadcast, query or response, which other members control. Other notices count
-    /// as 0.
+    /// Returns the size of a broadcast, query or response, and 0 for any other notice. These three count
+    /// because other members control their size.
     fn bytes(&self) -> usize {
         match self {
             Self::Node(Notice::Delivered { topic, payload, .. }) => topic.len() + payload.len(),
@@ -65,7 +65,8 @@ struct Queue {
     abandoned: bool,
     /// Wakes the reading task, if the reader is asynchronous and waits.
     waker: Option<Waker>,
-    /// Whether the reading thread is blocked on the condition variable. Avoids a system call when it is not.
+    /// Whether the reading thread is blocked on the condition variable. If not, the sender skips the system
+    /// call that wakes the thread.
     is_reader_blocked: bool,
 }
 

@@ -12,7 +12,7 @@ use toml::{Table, Value};
 use crate::text::duration;
 
 /// The optional settings, which a serialised preset may omit.
-const OPTIONAL: [&str; 1] = ["broadcast.first.multicast.group"];
+const OPTIONAL_SETTINGS: [&str; 1] = ["broadcast.first.multicast.group"];
 
 /// The settings of type `Option<Duration>` in [`ExtendedConfig`]. TOML has no null, so `None` is [`OFF`].
 const OPTIONAL_DURATIONS: [&str; 1] = ["election.lease_term"];
@@ -42,7 +42,8 @@ pub fn apply_extended(
     let mut table = to_table(config, extended)?;
     merge(&mut table, over, "")?;
 
-    // Each struct rejects the other's settings, so move the extended ones to a table of their own.
+    // `Config` and `ExtendedConfig` reject each other's settings, so move the extended settings to a separate
+    // table.
     let mut moved = Table::new();
     for (section, key, _) in extended_settings(extended)? {
         let is_optional = OPTIONAL_DURATIONS.contains(&format!("{section}.{key}").as_str());
@@ -98,11 +99,11 @@ fn deserialize<T: DeserializeOwned>(table: Table) -> Result<T, String> {
     })
 }
 
-/// Overrides the settings of `base` by those of `over`. `path` is the path of both tables.
+/// Overrides the settings in `base` with those in `over`. `path` is the dotted name of their section.
 fn merge(base: &mut Table, over: Table, path: &str) -> Result<(), String> {
     for (key, value) in over {
         let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-        if OPTIONAL.contains(&path.as_str()) {
+        if OPTIONAL_SETTINGS.contains(&path.as_str()) {
             base.insert(key, non_negative(value, &path)?);
             continue;
         }

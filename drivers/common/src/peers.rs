@@ -61,7 +61,7 @@ impl PeersFile {
         Trouble::PeersFile { path: self.path.clone(), error }
     }
 
-    /// Reads one byte beyond the limit, to detect an oversized file.
+    /// Reads the file up to one byte beyond the size limit, so that an oversized file can be detected.
     fn read(&self) -> std::io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         fs::File::open(&self.path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;

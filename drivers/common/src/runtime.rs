@@ -50,7 +50,7 @@ pub trait Runtime: fmt::Debug + Send + Sync + 'static {
     /// Binds a socket to an address. Port 0 picks a free port.
     fn bind(&self, addr: SocketAddr) -> Waiting<'_, Arc<dyn Socket>>;
 
-    /// Returns the further interface that only `bruit-sim` implements.
+    /// Returns this runtime's simulator interface, which only `bruit-sim` implements.
     #[doc(hidden)]
     fn as_bruit_simulator(&self) -> Option<&dyn Simulator> {
         None
@@ -112,7 +112,8 @@ impl Environment {
     pub(crate) fn start_clock(&self) -> Clock {
         match &self.0 {
             None => Clock::start(),
-            // The simulator evaluates leases on the clock of the process, which may start before the node.
+            // Use the simulated process's clock without an offset, because the simulator checks leases
+            // against that clock, and the process may have started before the node.
             Some(runtime) if self.simulator().is_some() => Clock::following(runtime.clock()),
             Some(runtime) => Clock::start_on(runtime.clock()),
         }

@@ -13,7 +13,7 @@ pub trait Simulator {
     /// Opens the simulated state directory, and returns its contents.
     fn open_state_dir(&self) -> Vec<(Slot, Vec<u8>)>;
 
-    /// Receives the node when it has started.
+    /// Registers a node with the simulator once the node has started.
     fn attach(&self, node: Arc<dyn SimulatedNode>);
 
     /// Receives each action of the node, with the driver locked. The simulator must perform the disk writes.

@@ -58,7 +58,7 @@ struct ResolverState {
     republish: bool,
     /// Whether the first attempt to resolve each name and to read the peers file has completed.
     looked_up: bool,
-    /// Whether the last lookup of every name and the last read of the peers file had definite results.
+    /// Whether DNS answered the last lookup of every name, and the last read of the peers file succeeded.
     answered: bool,
     stop: bool,
     shown: Vec<Source>,

@@ -32,8 +32,9 @@ pub(crate) use rewrite::WrittenFiles;
 /// The maximum size of a slot in bytes. It does not apply to the member map and the KV store, which
 /// `store.quota_bytes` limits.
 pub const SLOT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// How far the wall clock must be ahead of a stored epoch that cannot be replaced, in nanoseconds. An epoch
-/// starts up to a millisecond ahead of the wall clock.
+/// The minimum lead of the wall clock over the stored epoch, in nanoseconds, for a member to start without
+/// writing its new epoch. The margin is needed because an epoch starts up to a millisecond ahead of the wall
+/// clock.
 const EPOCH_MARGIN_NANOS: u64 = 10_000_000;
 
 pub(crate) const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
@@ -243,8 +244,8 @@ impl StateDir {
         let path = self.path.join(slot.file_name());
         let bytes = state_file::encode(self.owner, slot, content);
         let write = |temp: &Path| {
-            // Store data must leave disk space for the other slots, which hold essential state such as
-            // election promises.
+            // The member map and the KV store must leave disk space for the other files, which hold essential
+            // state such as election promises.
             if is_store {
                 check_space(temp, bytes.len() as u64, SpaceBudget::KeepReserve)?;
             }
@@ -297,9 +298,9 @@ fn stored_epoch(restored: &[(Slot, Vec<u8>)]) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.as_slice().try_into().ok()?))
 }
 
-/// Returns whether a boot may start although its epoch cannot be written. While the wall clock is ahead of
-/// the stored epoch, it gives this boot and the next one a new epoch. A member that has never written an
-/// epoch may not start, because its directory has never worked.
+/// Returns whether a member may start although its new epoch cannot be written. This is safe if the wall
+/// clock is ahead of the stored epoch, because the clock alone then gives this boot and the next boot new
+/// epochs. A member without a stored epoch must not start, because its directory has never worked.
 pub(crate) fn may_start_unwritten(restored: &[(Slot, Vec<u8>)], calendar: u64) -> bool {
     stored_epoch(restored).is_some_and(|stored| stored.saturating_add(EPOCH_MARGIN_NANOS) < calendar)
 }

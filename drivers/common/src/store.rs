@@ -25,15 +25,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The maximum retry delay. Only the member map and the KV store back off, because they are large and nothing
 /// waits for them.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
-/// The slots that other members may wait for, in order of priority. They are small and rarely written.
+/// The slots (state files) whose writes other members may be waiting for, in order of priority. These slots
+/// are small and rarely written.
 const URGENT_SLOTS: [Slot; 4] = [Slot::Ballot, Slot::Life, Slot::Roster, Slot::Epoch];
 /// The number of writes that may overtake a non-urgent write or a retry.
 const OVERTAKES_MAX: u64 = 8;
 /// The interval between checks for deleted files.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The serial of a write that the node did not request, and that is therefore not confirmed.
+/// The serial number of writes that the driver starts itself. They are not confirmed to the node.
 const INTERNAL_SERIAL: u64 = 0;
-/// The maximum time that a stop waits for one write.
+/// The maximum time that a stopping driver waits for one disk write.
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// A queued write of one slot.
@@ -77,8 +78,8 @@ struct PendingWrites {
 }
 
 impl PendingWrites {
-    /// Queues a write. A replacement inherits the older write's position, so that a slot that changes
-    /// constantly is not starved.
+    /// Queues a write. If it replaces a queued write of the same slot, it keeps that write's position, so
+    /// that a slot that changes constantly is not starved.
     fn add(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>) {
         let overtakes = if URGENT_SLOTS.contains(&slot) { 0 } else { OVERTAKES_MAX };
         let position = self.slots.get(&slot).map_or(self.dequeued + overtakes, |older| older.position);
@@ -107,8 +108,9 @@ impl PendingWrites {
         self.slots.remove(&slot).map(|write| (slot, write.serial, write.bytes))
     }
 
-    /// Requeues a failed write, or the newer write that has replaced it, at the back. After the queue is
-    /// closed, each write gets one last attempt, so that a full disk cannot prevent the process from exiting.
+    /// Moves a failed write to the back of the queue. If a newer write of the slot is queued, moves that
+    /// write instead. After the queue is closed, each write gets one last attempt, so that a full disk cannot
+    /// prevent the process from exiting.
     fn requeue(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>, now: Instant) {
         if self.closed {
             return;
@@ -131,15 +133,16 @@ impl PendingWrites {
     }
 }
 
-/// The slots whose latest write has failed. The record outlives the [`Store`], so it covers the last writes.
+/// The slots whose latest write has failed. This set outlives the [`Store`], so it also includes failures
+/// during shutdown.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unwritten(Arc<Mutex<Failures>>);
 
 #[derive(Debug, Default)]
 struct Failures {
     slots: BTreeSet<Slot>,
-    /// Whether another process has the directory, or deleted files cannot be rewritten. This is reported as
-    /// [`Slot::Life`].
+    /// Whether the whole directory has failed: another process has locked it, or deleted files cannot be
+    /// rewritten. This is reported as a failed write of [`Slot::Life`].
     directory: bool,
 }
 
@@ -202,7 +205,7 @@ impl Queue {
 struct Files {
     dir: StateDir,
     written: WrittenFiles,
-    /// Whether a failure to rewrite deleted files has been reported, and still persists.
+    /// Whether the current failure to rewrite deleted files has already been reported.
     is_reported: bool,
 }
 
@@ -329,13 +332,14 @@ impl Store {
     }
 
     /// Waits until the queued slots are written. Returns `false` if no write has completed for `stall_max`.
-    /// The thread then keeps the directory locked, so that its late write cannot overwrite a successor's.
+    /// The writer thread then keeps the directory locked, so that its stalled write cannot overwrite the
+    /// files of the member's next boot.
     pub(crate) fn close(&mut self, stall_max: Duration) -> bool {
         let mut pending = self.queue.lock();
         pending.closed = true;
         self.queue.changed.notify_one();
 
-        // The thread itself may drop the last handle, in its callback. It must not wait for itself.
+        // The writer thread gets here if its callback drops the last handle, and must not wait for itself.
         if self.thread.take().is_none_or(|thread| thread.thread().id() == thread::current().id()) {
             return true;
         }

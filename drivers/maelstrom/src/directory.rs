@@ -43,9 +43,9 @@ impl Directory {
         self.names.contains_key(&address(name))
     }
 
-    /// Returns the seeds: the half of the nodes that follows this node on the address ring. The other half
-    /// uses this node as a seed, so every pair of nodes makes contact, usually only once. This matters
-    /// because Maelstrom counts messages, and a join takes four.
+    /// Returns this node's seeds. With all nodes in a ring ordered by address, the seeds are the half that
+    /// follows this node. The other half uses this node as a seed, so every pair of nodes makes contact,
+    /// usually only once. This matters because Maelstrom counts messages, and a join takes four messages.
     pub(crate) fn seeds(&self) -> Vec<SocketAddr> {
         let successors = self.names.range((Excluded(self.local), Unbounded));
         let ring = successors.chain(self.names.range(..self.local)).map(|(addr, _)| *addr);

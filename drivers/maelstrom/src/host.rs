@@ -30,7 +30,7 @@ use crate::workload::Workload;
 #[derive(Clone, Debug)]
 pub struct Host {
     settings: Settings,
-    /// `None` until `init` is received.
+    /// The member that this host runs, or `None` until `init` is received.
     member: Option<Box<Member>>,
 }
 
@@ -101,7 +101,7 @@ impl Host {
                 }
                 Self::on_request(member, self.settings.workload, kind, message, now, out)
             }
-            // The sender was initialised before this node. It will retransmit the datagram.
+            // Drop a datagram that arrives before this node's `init`. The sender will retransmit it.
             (Some(DATAGRAM), None) => return,
             (None, _) => Err(RequestError::malformed("the body has no type")),
             (Some(_), None) => Err(RequestError::new(Code::TemporarilyUnavailable, "init must come first")),

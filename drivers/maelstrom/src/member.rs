@@ -15,8 +15,9 @@ use crate::message::{self, Code, RequestError};
 use crate::output::Output;
 use crate::settings::Settings;
 
-/// The maximum number of acknowledged values queued for the core. Further broadcasts are rejected.
-const WAITING_MAX: usize = 65_536;
+/// The maximum number of values that are acknowledged to clients but not broadcast yet. Further broadcast
+/// requests are rejected.
+const WAITING_VALUES_MAX: usize = 65_536;
 /// The maximum total size of the queued values. Further broadcasts are rejected.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 
@@ -63,7 +64,8 @@ pub(crate) struct Member {
     discovery: Discovery,
     /// The delivered values, in the order of delivery.
     delivered: Values,
-    /// The acknowledged values that the core has not accepted yet. Reads include them.
+    /// The values that are acknowledged to clients, but that the node has not accepted for broadcast yet.
+    /// Reads include them.
     waiting: VecDeque<String>,
     waiting_bytes: usize,
     generated_ids: u64,
@@ -147,7 +149,7 @@ impl Member {
             }
         }
 
-        if self.waiting.len() >= WAITING_MAX || self.waiting_bytes + value.len() > WAITING_BYTES_MAX {
+        if self.waiting.len() >= WAITING_VALUES_MAX || self.waiting_bytes + value.len() > WAITING_BYTES_MAX {
             let text = format!("{} messages already wait to be sent; try again later", self.waiting.len());
             return Err(RequestError::new(Code::TemporarilyUnavailable, text));
         }

@@ -140,8 +140,8 @@ const fn tuned_base() -> BroadcastConfig {
         }),
         request_delay: ms(400),
         request_timeout: ms(500),
-        // This exceeds any idle period under load, so high-water marks are reconciled only for values that
-        // pulls miss.
+        // Under load, a node is never idle for this long. The reconciliation of high-water marks, which
+        // starts after this idle time, therefore repairs only the values that the periodic pulls miss.
         quiet_after: ms(5_000),
         ..BroadcastConfig::relay()
     }

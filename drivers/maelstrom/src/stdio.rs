@@ -13,9 +13,9 @@ use crate::output::Output;
 
 /// The capacity of the input queue. A full queue blocks the reader thread, which applies backpressure to the
 /// pipe.
-const QUEUED_MAX: usize = 1_024;
+const QUEUED_LINES_MAX: usize = 1_024;
 /// The maximum number of lines in a batch. Timers run between batches.
-const BATCH_MAX: usize = 256;
+const BATCH_LINES_MAX: usize = 256;
 /// The maximum line length. The rest of a longer line is skipped.
 const LINE_BYTES_MAX: usize = 8 << 20;
 
@@ -24,7 +24,7 @@ const LINE_BYTES_MAX: usize = 8 << 20;
 /// # Errors
 /// Reading stdin or writing stdout fails for another reason.
 pub fn run(mut host: Host) -> io::Result<()> {
-    let (sender, lines) = mpsc::sync_channel(QUEUED_MAX);
+    let (sender, lines) = mpsc::sync_channel(QUEUED_LINES_MAX);
     // The thread is not joined, because it may be blocked in a read; it ends with the process.
     thread::Builder::new().name("stdin".to_owned()).spawn(move || read(io::stdin().lock(), &sender))?;
     match serve(&mut host, &lines, io::stdout().lock()) {
@@ -39,7 +39,7 @@ fn serve(host: &mut Host, lines: &Receiver<io::Result<Vec<u8>>>, mut stdout: imp
 
     loop {
         let mut next = wait(lines, host.next_wake().map(|wake| wake.since(clock.now())));
-        for _ in 0..BATCH_MAX {
+        for _ in 0..BATCH_LINES_MAX {
             match next {
                 Ok(line) => host.on_line(&line?, clock.now(), &mut out),
                 Err(RecvTimeoutError::Timeout) => break,

@@ -230,7 +230,7 @@ impl Builder {
     }
 }
 
-/// Opens the node on Tokio's blocking pool, because that resolves names and waits for the disk.
+/// Opens the node on Tokio's blocking pool, because opening blocks on DNS and on the disk.
 async fn open(
     open: impl FnOnce() -> Result<Opened, StartError> + Send + 'static,
 ) -> Result<Opened, StartError> {

@@ -30,7 +30,7 @@ pub(crate) enum Receivers {
 #[derive(Debug)]
 pub(crate) struct EventLoop {
     sockets: Receivers,
-    /// Declared last, so that the sockets are closed before its drop shuts the node down.
+    /// Dropping this field shuts the node down. It is declared last, so that the sockets are closed first.
     turn: Turn<TaskWakeUp>,
 }
 

@@ -46,7 +46,8 @@ impl WakeUp for TaskWakeUp {
     }
 
     fn wake_callers(&self, driver: &Driver) {
-        // A stop is reported only after the last disk write, because the application may exit on it.
+        // Report a stop only after the last disk write, because the application may exit as soon as it sees
+        // the stop.
         let mut status = Status::of(driver);
         status.stopped = driver.has_ended();
         *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
@@ -57,8 +58,8 @@ impl WakeUp for TaskWakeUp {
     }
 }
 
-/// Calls `read`, and registers for the next change if it has no value. Returns `Ready(None)` if the node has
-/// ended instead.
+/// Returns the value of `read`. If `read` returns `None`, registers the task to be woken at the next change,
+/// or returns `Ready(None)` if the node has ended.
 pub(crate) fn poll<T>(
     shared: &Shared<TaskWakeUp>,
     waiter: &Waiter,

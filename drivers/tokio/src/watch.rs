@@ -15,7 +15,7 @@ pub struct Watch {
     seen: Status,
 }
 
-// A watch only reads the status, and a panic inside the node stops the node.
+// A watch is unwind safe, because it only reads the status, and a panic inside the node stops the node.
 impl UnwindSafe for Watch {}
 impl RefUnwindSafe for Watch {}
 

@@ -19,8 +19,8 @@ thread_local! {
     static IS_CRASHING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Crashes a host. turmoil drops the host's tasks, so their destructors must not send, or they would release
-/// the host's locks gracefully.
+/// Crashes a host. Sending is disabled while turmoil drops the host's tasks, because their destructors would
+/// otherwise release the host's locks gracefully.
 fn crash(sim: &mut turmoil::Sim<'_>, host: &str) {
     IS_CRASHING.set(true);
     sim.crash(host);
@@ -30,7 +30,7 @@ fn crash(sim: &mut turmoil::Sim<'_>, host: &str) {
 /// A [`Runtime`] that is backed by turmoil.
 #[derive(Debug)]
 struct Simulated {
-    /// Each start takes the next number as its random bytes.
+    /// A counter from which each starting node derives its random bytes.
     seed: AtomicU64,
 }
 
@@ -175,8 +175,8 @@ fn custom_socket_overrides_runtime_socket_but_not_its_clock() -> turmoil::Result
     sim.run()
 }
 
-/// Acquires a lock, records the holder, and never releases it. The second host, a non-voter, requests it
-/// first.
+/// Acquires a lock, records this host in `held_by`, and never releases the lock. The first host, which is the
+/// voter, delays its request until the second host holds the lock.
 async fn holder(name: &'static str, held_by: Rc<Cell<&'static str>>) -> turmoil::Result {
     let builder = Bruit::builder(name, Config::local("simulated")).voters([HOSTS[0]]).new_cluster();
     let (bruit, _) = builder.start_on_port(PORT).await?;
@@ -188,8 +188,8 @@ async fn holder(name: &'static str, held_by: Rc<Cell<&'static str>>) -> turmoil:
     let lock = bruit.acquire("job", Duration::MAX).await?;
     held_by.set(name);
 
-    // Tokio drops tasks in an arbitrary order. With several owners, one releases the lock before the node
-    // ends.
+    // Tokio drops tasks in an arbitrary order. Share the lock among many tasks, so that one of them is likely
+    // to release it before the node's task is dropped.
     let lock = Arc::new(Mutex::new(Some(lock)));
     for _ in 0..16 {
         let release = Release(Arc::clone(&lock));

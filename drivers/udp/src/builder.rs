@@ -15,7 +15,7 @@ use crate::event_loop::{EventLoop, Receivers};
 use crate::handle::Bruit;
 use crate::wake::{PollWaker, ThreadWakeUp};
 
-/// The token of the waker. The token of a socket is its index.
+/// The poller token that identifies the waker. Each socket uses its index as its poller token.
 const WAKER: Token = Token(usize::MAX);
 
 /// Configures and starts a node. Create one with [`Bruit::builder`], and finish with [`start`](Self::start).
@@ -30,8 +30,8 @@ pub struct Builder {
     socket: Option<Arc<dyn Socket>>,
 }
 
-// These traits are part of the released API. `dyn Socket` lacks them, but the builder only passes its socket
-// on.
+// The builder's unwind safety is part of the released API. `dyn Socket` is not unwind safe, which is harmless
+// because the builder only passes the socket on.
 impl UnwindSafe for Builder {}
 impl RefUnwindSafe for Builder {}
 

@@ -26,7 +26,7 @@ pub(crate) enum Receivers {
 pub(crate) struct EventLoop {
     sockets: Receivers,
     poll: Poll,
-    /// Declared last, so that the sockets are closed before its drop shuts the node down.
+    /// Dropping this field shuts the node down. It is declared last, so that the sockets are closed first.
     turn: Turn<ThreadWakeUp>,
 }
 
@@ -60,8 +60,8 @@ impl EventLoop {
         }
     }
 
-    /// Waits until a socket is readable, the timeout elapses, or the loop is woken. Only a custom socket can
-    /// make it fail.
+    /// Waits until a socket is readable, the timeout elapses, or the loop is woken. Returns an error only if
+    /// a custom socket fails.
     fn wait(&mut self, events: &mut Events, timeout: Option<Duration>) -> io::Result<()> {
         let mut sleep = || match self.poll.poll(events, timeout) {
             Ok(()) => {}

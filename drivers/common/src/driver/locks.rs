@@ -21,9 +21,10 @@ struct User {
 
 #[derive(Debug, Default)]
 pub(super) struct LockUsers {
-    /// The users of each lock name. The member's request belongs to the first user.
+    /// The queue of local users (lock handles) for each lock name. The member requests the lock on behalf of
+    /// the first user in the queue.
     queues: BTreeMap<String, VecDeque<User>>,
-    /// The end of the grace period for each lock that its first user has lost.
+    /// For each lost lock, the end of the grace period in which its former holder must stop its work.
     stopping: BTreeMap<String, Time>,
     last_user: u64,
 }
@@ -78,7 +79,7 @@ impl Driver {
             self.lock_users.queues.remove(name);
         }
 
-        // If the node rejects the next request, its user repeats it in `request_lock_again`.
+        // If the node rejects the next user's request, that user retries in `request_lock_again`.
         if was_first && next.is_none_or(|next| self.request_lock(name, next.ttl, out).is_err()) {
             self.unlock(name, out);
             self.waiters.wake(&Topic::Lock(name.to_owned()));
@@ -107,8 +108,8 @@ impl Driver {
             .is_some_and(|queue| queue.iter().any(|queued| queued.number == user))
     }
 
-    /// Queues a user again [if necessary](Self::needs_lock_request). The user's former work must have
-    /// stopped.
+    /// Queues a user for the lock again [if necessary](Self::needs_lock_request). The user must have stopped
+    /// any work that it did under the lock.
     #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers call it"))]
     pub(crate) fn request_lock_again(
         &mut self,
@@ -136,7 +137,7 @@ impl Driver {
         self.lock_users.stopping.values().copied().min()
     }
 
-    /// Dequeues the users whose grace period has expired.
+    /// Dequeues the users that have lost their lock and whose grace period for stopping work has expired.
     pub(super) fn end_stopped_locks(&mut self, out: &mut Outbox) {
         let now = self.clock.now();
         let due = self.lock_users.stopping.iter().filter(|(_, deadline)| **deadline <= now);
@@ -153,13 +154,14 @@ impl Driver {
     }
 
     fn unlock(&mut self, name: &str, out: &mut Outbox) {
-        // Only a node that has stopped rejects an unlock.
+        // The error can be ignored, because only a stopped node rejects an unlock.
         let _ = self.run_lock_command(Command::Unlock(name.to_owned()), name, out);
     }
 
     fn run_lock_command(&mut self, command: Command, name: &str, out: &mut Outbox) -> Result<(), Rejected> {
         let answer = self.step(Event::Command(command), out);
-        // The command itself can report a loss, which concerns the former user.
+        // Clear the grace period after the command, because the command itself can report that the previous
+        // user has lost the lock.
         self.lock_users.stopping.remove(name);
         answer.expect("every command returns a result").map(drop)
     }

@@ -33,7 +33,8 @@ impl Driver {
     pub(crate) fn start_query(&mut self, command: Command, out: &mut Outbox) -> Result<Responses, Rejected> {
         let mut answer = self.step(Event::Command(command.clone()), out);
 
-        // A query without a reader continues until its slot is needed, because it may be sent for its effect.
+        // A query may be sent only for its side effect, so dropping its reader does not cancel it. Such a
+        // query is cancelled only here, when too many queries are open.
         if matches!(answer, Some(Err(Rejected::TooMany { what: Field::Queries, .. })))
             && let Some(dropped) = self.query_readers.oldest_dropped()
         {
@@ -45,7 +46,8 @@ impl Driver {
             unreachable!("a query is answered with its id")
         };
 
-        // Responses and the end come with later events. Each member responds once, which bounds the queue.
+        // The reader misses nothing, because responses and completion come with later events. The queue needs
+        // no limit, because each member responds only once.
         let (sender, notices) = notices(usize::MAX);
         self.query_readers.0.push((id, sender));
         Ok(Responses::new(notices, id))

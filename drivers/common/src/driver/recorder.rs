@@ -9,7 +9,8 @@ use bruit_core::{Action, Event, Node, Time};
 use crate::journal::{Journal, JournalError, PendingJournal};
 use crate::trouble::Trouble;
 
-/// The delay before a stopped journal is retried. The retry waits for the next event, so it needs no timer.
+/// The delay before recording is retried after a write error. The first event after the delay triggers the
+/// retry, so no timer is needed.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The state of journal recording.

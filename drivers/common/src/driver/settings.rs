@@ -111,7 +111,7 @@ impl Settings {
         // Validate the settings with a throwaway node before touching the disk.
         Node::new_extended(boot.clone(), self.config.clone(), extended.clone(), Time::ZERO)?;
 
-        // Simulated hosts would share the real directories.
+        // A simulation must not use real directories, because all simulated hosts would share them.
         let mut simulated_slots = None;
         if let Some(simulator) = environment.simulator() {
             simulated_slots = self.state_dir.take().map(|_| simulator.open_state_dir());

@@ -12,7 +12,7 @@ use crate::trouble::Trouble;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lookup {
     Idle,
-    /// The lookup has started. The node is notified before its next event.
+    /// The lookup has started, but the node does not know that yet. It is notified before its next event.
     Unreported,
     Reported,
 }
@@ -53,7 +53,7 @@ impl Driver {
 
     /// Sets the node's encryption keys.
     pub fn set_keyring(&mut self, keyring: Keyring, out: &mut Outbox) {
-        // Only a node that has stopped rejects its keys.
+        // The error can be ignored, because only a stopped node rejects a keyring.
         drop(self.step(Event::Command(Command::SetKeyring(keyring)), out));
     }
 

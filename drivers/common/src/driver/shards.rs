@@ -14,9 +14,10 @@ use super::Driver;
 
 #[derive(Debug, Default)]
 struct HandledSet {
-    /// The number of the set's handle. `None` once the handle is dropped, while the set closes.
+    /// The number that identifies the application's handle to the shard set. It is `None` if the handle has
+    /// been dropped and the set is closing.
     handle: Option<u64>,
-    /// The tokens of the shards that the application has not taken yet.
+    /// The fencing token of each shard that this member has gained but the application has not taken yet.
     gained: BTreeMap<u16, u64>,
 }
 
@@ -62,7 +63,7 @@ impl Driver {
     pub(crate) fn close_shards(&mut self, name: &str, handle: u64, out: &mut Outbox) {
         if let Some(set) = self.shard_users.sets.get_mut(name).filter(|set| set.handle == Some(handle)) {
             set.handle = None;
-            // Only a node that has stopped rejects a close.
+            // The error can be ignored, because only a stopped node rejects a close.
             let _ = self.run_shard_command(Command::CloseShards(name.to_owned()), out);
         }
     }
@@ -73,7 +74,7 @@ impl Driver {
         if self.is_stopped() { None } else { set }
     }
 
-    /// Returns the set of a handle, but not a later set of the same name.
+    /// Returns the shard set that `handle` opened. Returns `None` if another handle has since reopened it.
     pub(crate) fn shards_of(&self, name: &str, handle: u64) -> Option<shards::View<'_>> {
         self.shard_users.sets.get(name).filter(|set| set.handle == Some(handle))?;
         self.running_shards(name)
@@ -83,14 +84,14 @@ impl Driver {
         self.shard_users.sets.get(name).is_some_and(|set| !set.gained.is_empty())
     }
 
-    /// Takes a gained shard and its token.
+    /// Takes the number and the fencing token of a newly gained shard, for the application to work on.
     pub(crate) fn take_shard(&mut self, name: &str) -> Option<(u16, u64)> {
         self.shard_users.sets.get_mut(name)?.gained.pop_first()
     }
 
     pub(super) fn release_untaken_shards(&mut self, out: &mut Outbox) {
         for release in std::mem::take(&mut self.shard_users.releases) {
-            // Only a node that has stopped rejects a release.
+            // The error can be ignored, because only a stopped node rejects a release.
             let _ = self.run_shard_command(release, out);
         }
     }

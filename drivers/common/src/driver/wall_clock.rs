@@ -7,19 +7,22 @@ use bruit_core::{Command, Event, Outbox, Time};
 use super::Driver;
 use crate::trouble::Trouble;
 
-/// A smaller error is not corrected, so that slewing and jitter do not fill the journal.
+/// The largest difference between the node's and the host's wall clock that is left uncorrected. Corrections
+/// for slewing and jitter would otherwise fill the journal.
 const TOLERANCE: Duration = Duration::from_millis(100);
-/// A step of at least this size causes a warning.
+/// The smallest jump of the wall clock that causes a warning.
 const LARGE_STEP: Duration = Duration::from_secs(10);
-/// How often ticks read the wall clock. KV writes always read it.
+/// The minimum time before a tick reads the wall clock again. A KV write always reads the wall clock.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An offset is the wall clock minus the monotonic clock, in nanoseconds. Only a correction changes it.
+/// Detects adjustments of the host's wall clock by tracking its offset: the wall clock minus the monotonic
+/// clock, in nanoseconds. The offset is constant unless the wall clock is adjusted.
 #[derive(Debug, Default)]
 pub(super) struct WallClockWatch {
-    /// The offset that the node uses. At the start, it can come from a stored epoch that is in the future.
+    /// The wall-clock offset that the node uses. Its initial value comes from the epoch, which a stored epoch
+    /// can push ahead of the host's wall clock.
     node_offset: i128,
-    /// The offset of the host at the latest reading.
+    /// The host's wall clock minus its monotonic clock, at the latest reading.
     host_offset: i128,
     read_at: Time,
 }
@@ -40,7 +43,8 @@ impl Driver {
             return;
         }
 
-        // A pause of the process between the readings of the two clocks would look like a step.
+        // Discard the reading if the process paused between reading the two clocks, because the pause would
+        // look like a jump of the wall clock.
         let now = self.clock.now();
         let nanos = self.environment.calendar_nanos();
         if self.clock.now().since(now) > TOLERANCE / 2 {

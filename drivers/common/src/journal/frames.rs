@@ -6,13 +6,14 @@ use super::error::JournalError;
 use super::{FORMAT, FRAME_HEADER_BYTES, HASH_BYTES, MAGIC, PREAMBLE_BYTES};
 use crate::state::CRC;
 
-/// The damage reason for a segment without events: the disk was full or the process died during its creation.
-const NO_EVENTS: &str = "it ends before its first event";
+/// The reason in the error for a segment without events. Such a segment remains if the disk was full or the
+/// process died while the segment was being created.
+const NO_EVENTS_REASON: &str = "it ends before its first event";
 
 impl JournalError {
     /// Returns whether the segment ends before its first event, so that skipping it loses nothing.
     pub(super) fn is_empty_segment(&self) -> bool {
-        matches!(self, Self::Damaged { reason: NO_EVENTS, .. })
+        matches!(self, Self::Damaged { reason: NO_EVENTS_REASON, .. })
     }
 }
 
@@ -31,7 +32,7 @@ impl<'a> Frames<'a> {
     pub(super) fn open(path: PathBuf, bytes: &'a [u8]) -> Result<Self, JournalError> {
         let mut frames = Self { path, bytes, at: 0, torn: false };
         if MAGIC.starts_with(bytes) {
-            return Err(frames.damaged(NO_EVENTS));
+            return Err(frames.damaged(NO_EVENTS_REASON));
         }
 
         let preamble = bytes.get(..PREAMBLE_BYTES).ok_or_else(|| frames.damaged("it is too short"))?;
@@ -58,7 +59,7 @@ impl<'a> Frames<'a> {
         match next_frame(self.bytes, &mut self.at) {
             Frame::Payload(payload) => Ok(payload),
             Frame::Bad(reason) => Err(self.damaged(reason)),
-            Frame::Torn | Frame::End => Err(self.damaged(NO_EVENTS)),
+            Frame::Torn | Frame::End => Err(self.damaged(NO_EVENTS_REASON)),
         }
     }
 

@@ -10,7 +10,7 @@ use super::error::JournalError;
 use super::frames::Frames;
 use super::record::EventRecord;
 
-/// The first command index that differs in version 0.1.0.
+/// The lowest serialised variant index that means a different command in journals of version 0.1.0.
 const FIRST_RENUMBERED_COMMAND: u8 = 12;
 
 /// An event from a segment that another version wrote. It was read, but not replayed.
@@ -54,7 +54,7 @@ pub struct Listing {
 enum Fault {
     /// Another version wrote the segment.
     Version,
-    /// The offset and the description of damage. The events before the offset were replayed.
+    /// The segment is damaged. Contains the byte offset and a description. Earlier events were replayed.
     Damaged(usize, &'static str),
     /// The IPv6 scope ids are unknown, because the first segment of the boot is missing.
     Scopes,
@@ -157,7 +157,7 @@ fn event<'a>(bytes: &'a [u8], version: &str) -> Option<Event<'a>> {
         }
     };
 
-    // Trailing bytes belong to a field that this version does not know.
+    // Treat the event as unknown if bytes remain, because they belong to a field that this version lacks.
     (rest == 0).then_some(event)
 }
 

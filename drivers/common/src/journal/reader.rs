@@ -191,7 +191,8 @@ struct PreviousSegment {
     /// The number of the segment that continues from this state. `None` if the replay was incomplete.
     next: Option<u32>,
     hash: RunningHash,
-    /// The node, if it knows scoped IPv6 addresses. The next checkpoint lacks their scope ids.
+    /// The replayed node, kept only if it knows IPv6 addresses with scope ids. The serialised node at the
+    /// start of the next segment lacks those ids.
     node: Option<Node>,
 }
 
@@ -201,7 +202,7 @@ impl Replay {
         Self { report: Report::default(), previous: None, keys }
     }
 
-    /// Replays a segment, or lists it if another version wrote it.
+    /// Replays a segment. If another version wrote the segment, only lists its events.
     #[inline]
     fn run_or_list(
         &mut self,
@@ -285,7 +286,7 @@ impl<'a> Segment<'a> {
         Ok(Head::read(head).is_some() && has_node)
     }
 
-    /// Reads the head and the node of a segment that this version wrote.
+    /// Reads the header and the serialised node of a segment that this version wrote.
     #[inline]
     fn open(mut frames: Frames<'a>, head: &[u8]) -> Result<Self, JournalError> {
         let head = Head::read(head).ok_or_else(|| frames.damaged("the head is unreadable"))?;

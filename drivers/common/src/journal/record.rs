@@ -18,9 +18,9 @@ pub(super) struct Head {
     pub(super) crate_version: String,
     pub(super) boot: Boot,
     pub(super) config: Config,
-    /// The `now` of `Node::new`.
+    /// The time that was passed to `Node::new`.
     pub(super) started: Time,
-    /// The running hash at the segment's start.
+    /// The running hash of all the node's actions before this segment.
     pub(super) hash: u64,
 }
 
@@ -152,7 +152,7 @@ fn addrs(command: &mut Command) -> Vec<&mut SocketAddr> {
     }
 }
 
-/// SipHash-2-4 of all actions so far, chained: each step is keyed by the hash before it.
+/// A chained SipHash-2-4 of all the node's actions so far. Each hash is the key for computing the next one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RunningHash(pub(super) u64);
 

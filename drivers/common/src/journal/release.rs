@@ -1,7 +1,7 @@
 //! The releases of bruit. Only the release that wrote a journal can replay it.
 
-/// Each earlier version with the commits that were released under it. A release cannot name its own commit,
-/// so **each release adds the row of the one before it**.
+/// The released commits of each earlier version. A release cannot contain its own commit hash, so **each
+/// release must add the row for the previous release**.
 const RELEASES: [(&str, &str); 3] =
     [("0.1.0", "7517a0c"), ("0.1.1", "1d98d4a or 2e71a09"), ("0.1.2", "44b95e9")];
 

@@ -13,7 +13,7 @@ use super::{CRATE_VERSION, FORMAT, FRAME_HEADER_BYTES, MAGIC, file_name, segment
 use crate::lock::{DirLock, create_private_dir, private_file, try_lock};
 use crate::state::{self, CRC, SpaceBudget, check_space};
 
-/// The number of bytes written between checks that the disk has space and that the file still exists.
+/// The number of bytes after which the writer checks again that the disk has space and the file exists.
 const SPACE_CHECK_INTERVAL_BYTES: u64 = 16 * 1024;
 
 /// The location and retention limits of a journal.
@@ -185,7 +185,7 @@ impl PendingJournal {
 
     /// Records that the node starts to handle events before the journal starts.
     pub(crate) fn delayed(mut self) -> Self {
-        // A replay treats a segment with hash 0 as the first segment of its boot.
+        // Avoid the hash 0, or a replay would assume that the segment begins at the start of the boot.
         self.head.hash = self.head.hash.max(1);
         self.has_gap = true;
         self

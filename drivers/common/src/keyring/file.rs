@@ -285,7 +285,7 @@ fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Writes the temporary file `temp`. It stays private until it gets the owner and the mode of `path`.
 fn write_temp_file(path: &Path, temp: &Path, bytes: &[u8]) -> io::Result<()> {
-    // A temporary file left by a crash may have a different mode.
+    // Remove any temporary file left by a crash, because it may have different permissions.
     match fs::remove_file(temp) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
@@ -317,7 +317,8 @@ fn is_world_accessible(metadata: &fs::Metadata) -> bool {
     std::os::unix::fs::PermissionsExt::mode(&metadata.permissions()) & 0o006 != 0
 }
 
-/// Returns whether a file that was opened by path has no links: it is bind-mounted, and was replaced outside.
+/// Returns whether an opened file has a link count of zero. This happens if the file is bind-mounted into a
+/// container and was replaced on the host.
 #[cfg(unix)]
 fn is_detached(metadata: &fs::Metadata) -> bool {
     std::os::unix::fs::MetadataExt::nlink(metadata) == 0

@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A handle to the thread that watches the key file. Dropping the handle stops the thread.
 #[derive(Debug)]
 pub(crate) struct KeyWatch {
-    /// `None` if the application supplied the keys.
+    /// The watched file, or `None` if the application supplied the keys directly.
     file: Option<KeyFile>,
     _stop: Sender<()>,
 }

@@ -236,7 +236,8 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
                 1 => " and 1 key".to_owned(),
                 keys => format!(" and {keys} keys"),
             };
-            // Only a member that was running with a verified roster keeps its keys.
+            // The KV stores can merge only if no keys were archived. A member keeps its keys only if it was
+            // running with a verified roster.
             let merge = if *keys == 0 {
                 "; if both clusters were running, their KV stores merge (different cluster names or \
                  encryption keys prevent that)"

@@ -7,16 +7,16 @@ use bruit_core::{Lives, NodeId, Slot, wire::cluster_tag};
 
 use super::{StateError, io_error};
 
-/// The slots that belong to one cluster.
+/// The slots (state files) whose content is valid only in the cluster in which it was written.
 pub(super) const CLUSTER_SLOTS: [Slot; 5] =
     [Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest];
 
-/// A cluster's tag in the names of archived files.
+/// Returns the tag that identifies a cluster in the names of archived files.
 pub(super) fn cluster_archive_tag(cluster: &str) -> String {
     format!("of-{:016x}", cluster_tag(cluster))
 }
 
-/// The file in which a slot is archived under a tag.
+/// Returns the path of a slot's file in the archive that `tag` identifies.
 pub(super) fn archive_path(dir: &Path, slot: Slot, tag: &str) -> PathBuf {
     let stem = slot.file_name().trim_end_matches(".slot");
     dir.join(format!("{stem}.{tag}.slot"))

@@ -50,7 +50,7 @@ impl Aside {
         Ok(tags.iter().map(|mark| Self::read(dir, mark)).collect())
     }
 
-    /// Reads the archive with this tag.
+    /// Reads the archived files whose names contain the tag `mark`.
     pub(super) fn read(dir: &Path, mark: &str) -> Self {
         let mut aside = Self { mark: mark.to_owned(), cluster: cluster(dir, mark), ..Self::default() };
         let mut keys = MergedKv::default();
@@ -82,7 +82,7 @@ impl Aside {
             }
         } else {
             let parts = Segment::read(content).ok()?.parts();
-            // A value with a TTL does not outlive its process (rule D5).
+            // Skip the values with a TTL, because they do not outlive the process that wrote them (rule D5).
             let permanent = parts.filter(|part| part.life.is_none());
             let mut pairs: Vec<_> =
                 permanent.filter_map(|part| Some((part.key.to_owned(), part.value?.to_vec()))).collect();
@@ -93,10 +93,10 @@ impl Aside {
     }
 }
 
-/// The KV entries, merged from the full table and the slots with later changes.
+/// The archived KV entries, merged from the file with the full table and the files with later changes.
 #[derive(Default)]
 struct MergedKv {
-    /// The hash of the table that was read.
+    /// The hash of the full KV table that was read. Only changes that refer to this hash are merged.
     table: Option<u64>,
     /// The timestamp and the value of each key's latest write. The value is `None` if the key is deleted or
     /// may have expired.
@@ -108,7 +108,7 @@ impl MergedKv {
         for item in entries.iter() {
             let value = match item.state {
                 KvState::Value(value) => Some(value.to_vec()),
-                // A value with a TTL may have expired.
+                // Treat a value with a TTL as deleted, because it may have expired.
                 KvState::Deleted { .. }
                 | KvState::Ended { .. }
                 | KvState::Mortal { .. }
@@ -132,7 +132,7 @@ fn cluster(dir: &Path, mark: &str) -> Option<String> {
     clusters.into_iter().find(|cluster| cluster_archive_tag(cluster) == first)
 }
 
-/// The tag in the name of an archived file.
+/// Returns the tag in an archived file's name, which identifies the archive that the file belongs to.
 fn archive_tag(file: &str) -> Option<String> {
     let file = file.strip_suffix(".slot")?;
     let (stem, mark) = file.split_once('.')?;
@@ -140,7 +140,7 @@ fn archive_tag(file: &str) -> Option<String> {
     (mark.starts_with("of-") || mark.starts_with("life-")).then(|| mark.to_owned())
 }
 
-/// Decodes a roster slot by starting a temporary node with it.
+/// Decodes a stored roster by restoring it into a temporary node.
 fn roster(content: &[u8]) -> Option<Roster> {
     let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let mut boot = Boot::new(NodeId::from_name("reader"), "reader", addr, 1, [0; 32]);

@@ -12,7 +12,7 @@ const UNCHECKED_BYTES_MAX: usize = 4 * 1024;
 /// ballots, no leader can be elected.
 #[cfg(unix)]
 const RESERVE_BYTES: u64 = 1024 * 1024;
-/// On a small disk, the reserve is the disk size divided by this number.
+/// On a small disk, the space reserved for essential state is the disk size divided by this number.
 #[cfg(unix)]
 const RESERVE_DIVISOR: u64 = 8;
 
@@ -21,9 +21,9 @@ const RESERVE_DIVISOR: u64 = 8;
 pub(crate) enum SpaceBudget {
     /// All free space.
     All,
-    /// All free space except the reserve.
+    /// All free space except the reserve for essential state.
     KeepReserve,
-    /// All free space except twice the reserve.
+    /// All free space except twice the reserve for essential state.
     KeepDoubleReserve,
 }
 
@@ -60,7 +60,7 @@ pub(super) fn write_flushed(path: &Path, bytes: &[u8]) -> io::Result<()> {
 #[cfg(unix)]
 pub(crate) fn check_space(path: &Path, len: u64, budget: SpaceBudget) -> io::Result<()> {
     let Some(Ok(disk)) = path.parent().map(rustix::fs::statvfs) else { return Ok(()) };
-    // A file system that reports no size does not report its free space either.
+    // Skip the check if the file system reports no size, because its free space is then unknown too.
     if disk.f_blocks == 0 {
         return Ok(());
     }
@@ -110,8 +110,8 @@ fn cannot_flush_dirs(error: &io::Error) -> bool {
     unsupported.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
-/// Does nothing: other systems cannot open a directory, and their file systems order a rename by their own
-/// journal.
+/// Does nothing. Non-Unix systems cannot open a directory to fsync it, and rely on the file system's own
+/// journaling to order renames.
 #[cfg(not(unix))]
 pub(crate) fn flush_dir(_: &Path) -> io::Result<()> {
     Ok(())

@@ -28,11 +28,11 @@ use crate::trouble::Trouble;
 pub(crate) struct Restored {
     /// The content of each stored slot.
     pub(crate) slots: Vec<(Slot, Vec<u8>)>,
-    /// The report that this start has archived another cluster's state.
+    /// The report for the application, if another cluster's state was archived during this start.
     pub(crate) archive_report: Option<Trouble>,
     /// The files that are damaged. The member starts without them.
     pub(crate) damaged: Vec<Trouble>,
-    /// The error, if the owner could not be recorded. The write is retried later.
+    /// The error from writing which cluster and member own the directory, if any. The write is retried later.
     pub(crate) write_error: Option<StateError>,
 }
 
@@ -43,12 +43,12 @@ enum MigrationStep {
         from: PathBuf,
         to: PathBuf,
     },
-    /// Writes the generations of the archived state to `path`.
+    /// Records in the file `path` which generations the archived state belongs to.
     ArchiveGenerations {
         path: PathBuf,
         generations: Lives,
     },
-    /// Records the owner in `life.slot`.
+    /// Records in `life.slot` which cluster and member own the directory.
     RecordOwner(Lives),
     Remove(PathBuf),
 }
@@ -86,7 +86,8 @@ impl StateDir {
                     }
                     changed = true;
                 }
-                // The start must fail: a new roster or map would later be attributed to the former cluster.
+                // Fail the start. Otherwise, a new roster or map would later be attributed to the former
+                // cluster.
                 (Err(error), _) if former.is_some() => return Err(error),
                 (Err(error), MigrationStep::RecordOwner(generations)) => {
                     self.write_later(Slot::Life, &generations.bytes());
@@ -102,7 +103,8 @@ impl StateDir {
             slots = self.restore()?;
         }
         if let Some(generations) = unrecorded {
-            // The driver retries this write, so the node must not request it and wait for it.
+            // Present the owner record to the node as already stored. The driver retries the write, so the
+            // node must neither request it nor wait for it.
             slots.retain(|(slot, _)| *slot != Slot::Life);
             slots.push((Slot::Life, generations.bytes()));
         }
@@ -126,8 +128,8 @@ impl StateDir {
                 continue;
             }
 
-            // A write replaces the slot's file, so a hard link preserves the current content. Some file
-            // systems have no hard links.
+            // A write replaces the slot's file, so a hard link preserves the current content. Fall back to a
+            // copy, because some file systems have no hard links.
             let copied = fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop));
             match copied {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -151,7 +153,7 @@ impl StateDir {
     fn with_owner_name(&self, error: StateError, name: &str) -> StateError {
         let StateError::ForeignOwner { .. } = error else { return error };
         match Self::owner_name(&self.path) {
-            // Only the ids differ.
+            // The names are equal, so keep the original error, which shows the differing ids.
             Some(owner) if owner == name => error,
             owner => StateError::OtherMember { dir: self.path.clone(), owner, name: name.to_owned() },
         }
@@ -192,7 +194,7 @@ impl StateDir {
             return Ok(Some(MigrationStep::RecordOwner(wanted)));
         }
 
-        // Restore this cluster's archive. Its generations file is removed only once the archive is empty.
+        // Restore this cluster's archived files. The file that records their generations is removed last.
         let renames = CLUSTER_SLOTS.into_iter().map(|slot| (self.archive(slot, cluster), self.file(slot)));
         let mut archived = renames.filter(|(from, _)| from.exists()).peekable();
         let has_archive = archived.peek().is_some();
@@ -225,8 +227,8 @@ impl StateDir {
         Some(MigrationStep::Rename { from: self.file(slot), to })
     }
 
-    /// Reads the generations of a cluster's archived state. They are unknown if the file is missing or
-    /// damaged.
+    /// Reads which generations a cluster's archived state belongs to. Returns `None` if the file that records
+    /// them is missing or damaged.
     fn archived_generations(&self, cluster: &str) -> Option<Lives> {
         read_generations(&self.archive(Slot::Life, cluster))
             .ok()
@@ -234,7 +236,7 @@ impl StateDir {
             .map(|(_, generations)| generations)
     }
 
-    /// The file in which this slot of a cluster is archived.
+    /// Returns the path at which the file of `slot` is archived for `cluster`.
     fn archive(&self, slot: Slot, cluster: &str) -> PathBuf {
         archive_path(&self.path, slot, &cluster_archive_tag(cluster))
     }

@@ -30,7 +30,7 @@ impl WrittenFiles {
 
     /// Reopens the file of a slot after a write has replaced it.
     pub(crate) fn reopen(&mut self, dir: &StateDir, slot: Slot) {
-        // Other platforms cannot replace a file while it is open.
+        // Keep the file open only on Unix, because other platforms cannot replace an open file.
         if cfg!(unix)
             && let Ok(file) = File::open(dir.path.join(slot.file_name()))
         {
@@ -55,7 +55,7 @@ impl StateDir {
         let locked = try_lock(&self.path)
             .map_err(|source| io_error("lock the state directory", &self.path, source))?;
 
-        // Another member may have used the directory in the meantime, and exited.
+        // Check the owner again, because another member may have used the directory while it was unlocked.
         let owner = read_generations(&self.path.join(Slot::Life.file_name()))?.map(|(owner, _)| owner);
         if owner.is_some_and(|owner| owner != self.owner) {
             return Err(StateError::Locked(self.path.clone()));
@@ -69,7 +69,8 @@ impl StateDir {
     pub(crate) fn rewrite_missing(&self, files: &mut WrittenFiles) -> Result<(), StateError> {
         let is_missing =
             |slot: &Slot| files.0.contains_key(slot) && !self.path.join(slot.file_name()).exists();
-        // Write the owner first, because it identifies the cluster that the roster and the map belong to.
+        // Write the owner record first, because it identifies the cluster that the roster and the map belong
+        // to.
         let others = Slot::ALL.iter().copied().filter(|slot| *slot != Slot::Life);
         let missing: Vec<Slot> = std::iter::once(Slot::Life).chain(others).filter(is_missing).collect();
 

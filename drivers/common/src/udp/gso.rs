@@ -143,8 +143,9 @@ mod linux {
         v4.or_else(|| from.as_sockaddr_in6().map(v6))
     }
 
-    /// Returns whether the kernel supports GSO. Linux before 4.18 ignores the control message without an
-    /// error and sends a batch as one datagram, but it rejects the socket option.
+    /// Returns whether the kernel supports generic segmentation offload (GSO), by testing the socket option.
+    /// A send would not reveal this: Linux before 4.18 silently ignores the control message, and sends the
+    /// batch as one datagram.
     pub(in crate::udp) fn is_supported(socket: &UdpSocket) -> bool {
         getsockopt(socket, sockopt::UdpGsoSegment).is_ok()
     }

@@ -31,8 +31,8 @@ pub struct Multicast {
 }
 
 impl Multicast {
-    /// Joins the group, and makes the node's socket send to it on the interface. Returns a second socket if
-    /// the node's socket cannot receive from the group.
+    /// Joins the multicast group, and selects the interface on which the node's socket sends to the group.
+    /// Returns a second socket if the node's socket cannot receive from the group.
     pub(crate) fn join(&self, node_socket: &mut NodeSocket) -> io::Result<Option<UdpSocket>> {
         if !self.group.ip().is_multicast() || self.group.port() == 0 {
             return Err(invalid("a group needs a multicast address and a port"));
@@ -52,7 +52,7 @@ impl Multicast {
                 let is_refused = |error: &io::Error| error.kind() == io::ErrorKind::InvalidInput;
                 joined.map_err(|error| {
                     if node_socket.local().is_ipv6() && is_refused(&error) {
-                        needs_ipv4(&error)
+                        with_ipv4_remedy(&error)
                     } else {
                         error
                     }
@@ -143,7 +143,7 @@ const BINDS_TO_GROUP: bool = cfg!(unix);
 fn shared_socket(addr: SocketAddr) -> io::Result<socket2::Socket> {
     let socket = datagram_socket(addr)?;
     socket.set_reuse_address(true)?;
-    // Where both options exist, another process may have set only one of them.
+    // Set `SO_REUSEPORT` as well as `SO_REUSEADDR`, because another process might use just one of the two.
     #[cfg(all(unix, not(any(target_os = "solaris", target_os = "illumos"))))]
     socket.set_reuse_port(true)?;
     if addr.is_ipv6() {
@@ -154,7 +154,7 @@ fn shared_socket(addr: SocketAddr) -> io::Result<socket2::Socket> {
 }
 
 /// Adds a remedy to the error of a platform whose IPv6 sockets cannot join an IPv4 group.
-fn needs_ipv4(error: &io::Error) -> io::Error {
+fn with_ipv4_remedy(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{error}; for an IPv4 group bind an IPv4 address, such as 0.0.0.0"))
 }
 

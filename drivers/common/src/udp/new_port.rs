@@ -25,7 +25,7 @@ pub(super) struct NewPort(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     socket: Option<Arc<NodeSocket>>,
-    /// The time until which the socket is read.
+    /// The time at which the temporary socket expires and is no longer read.
     deadline: Time,
     /// Whether the reader thread is running.
     has_reader: bool,

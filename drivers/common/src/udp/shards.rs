@@ -14,7 +14,7 @@ use crate::waiters::Topic;
 #[derive(Debug)]
 pub struct ShardsUse<W: WakeUp> {
     shared: Arc<Shared<W>>,
-    /// The settings at the time of opening.
+    /// The settings with which the shard set was opened.
     options: ShardSet,
     handle: u64,
 }
@@ -78,7 +78,8 @@ impl<W: WakeUp> ShardsUse<W> {
     /// Returns whether a caller that waits for a shard can stop, because there is one or the set is closed.
     #[must_use]
     pub fn is_ready(&self, driver: &Driver) -> bool {
-        // After a stop, the caller waits for the last disk write.
+        // A stopped driver is not ready, so that the caller keeps waiting until the last disk write
+        // completes.
         !driver.is_stopped() && (self.view(driver).is_none() || driver.has_gained_shard(&self.options.name))
     }
 
@@ -167,7 +168,7 @@ impl<W: WakeUp> Drop for ShardUse<W> {
             shard: self.number,
             token: self.token,
         };
-        // Only a node that has stopped rejects a release.
+        // The error can be ignored, because only a stopped node rejects a release.
         let _ = self.shared.change(|driver, out| driver.run_shard_command(release, out));
     }
 }

@@ -53,8 +53,8 @@ pub trait WakeUp: fmt::Debug + Send + Sync + 'static {
     /// Interrupts the loop's current wait, or its next wait if it is running.
     fn wake_loop(&self);
 
-    /// Called with the mutex held after the status has changed. A driver that uses [`Waiter`] does not need
-    /// it.
+    /// Wakes the callers that wait for a status change. It is called with the driver's mutex held. A driver
+    /// that uses [`Waiter`] need not implement this method.
     fn wake_callers(&self, _driver: &Driver) {}
 
     /// Returns whether the loop shares a runtime with the application's tasks, which can then starve it.
@@ -70,9 +70,10 @@ pub struct Shared<W> {
     driver: Mutex<Driver>,
     /// The thread that is inside [`read`](Self::read), recorded to detect re-entrant calls.
     reader: Mutex<Option<ThreadId>>,
-    /// A detached copy of the socket, used only for address conversions.
+    /// The socket's address information, used for address conversions. It does not keep the socket open.
     socket: NodeSocket,
-    /// The socket itself. A stop closes it, because a leftover handle must not keep the port.
+    /// The socket used for sending. It is closed when the node stops, so that a leftover handle does not keep
+    /// the port bound.
     sending: Mutex<Option<Arc<NodeSocket>>>,
     waiters: Waiters,
     new_port: NewPort,
@@ -98,7 +99,8 @@ pub struct Shared<W> {
     tracing: AtomicBool,
 }
 
-/// Ignores poisoning: a panic can leave only the node inconsistent, and that stops the driver.
+/// Locks a mutex, even if it is poisoned. The node is the only state that a panic can leave inconsistent, and
+/// such a panic stops the driver.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -188,7 +190,8 @@ impl<W: WakeUp> Shared<W> {
     /// # Panics
     /// Panics if `read` locks the driver or panics.
     pub fn read<R>(&self, read: impl FnOnce(&Node) -> R) -> R {
-        /// Clears the recorded thread, even after a panic. It must be dropped before the driver is unlocked.
+        /// Clears the record of which thread is inside `read`, even after a panic. The guard must be dropped
+        /// before the driver is unlocked.
         struct ReadGuard<'a>(&'a Mutex<Option<ThreadId>>);
         impl Drop for ReadGuard<'_> {
             fn drop(&mut self) {
@@ -246,7 +249,7 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Handles one event and sends the resulting datagrams. Only the event loop may call this method, because
-    /// it does not wake the loop for an earlier deadline.
+    /// the method does not wake a sleeping loop when the next deadline moves earlier.
     pub(crate) fn step(&self, event: Event<'_>, out: &mut Outbox) {
         let mut driver = self.lock();
         driver.step(event, out);
@@ -263,7 +266,7 @@ impl<W: WakeUp> Shared<W> {
             self.wake_up.wake_callers(&driver);
         }
 
-        // Once the mutex is free, another thread can close the socket.
+        // Get the socket before unlocking the driver, because another thread can close the socket afterwards.
         let socket = self.open_socket();
         drop(driver);
 
@@ -286,7 +289,8 @@ impl<W: WakeUp> Shared<W> {
         let mut driver = self.lock();
         let result = panic::catch_unwind(AssertUnwindSafe(|| change(&mut driver, &mut out)));
         let result = result.unwrap_or_else(|cause| {
-            // Only this thread unwinds. The loop must end too, which releases the socket and the disk.
+            // The panic unwinds only this thread, so end the event loop explicitly. That releases the socket
+            // and the state directory.
             self.end_loop();
             panic::resume_unwind(cause)
         });
@@ -318,7 +322,7 @@ impl<W: WakeUp> Shared<W> {
         answer.expect("every command returns a result, even after a stop")
     }
 
-    /// Sends the datagrams of `out`, in batches where the receiver is one of `batched`.
+    /// Sends the datagrams of `out`. Datagrams to an address in `batched` are sent in batches.
     fn send_all(&self, socket: &NodeSocket, out: &Outbox, batched: &[SocketAddr]) {
         let datagram =
             |action| if let Action::Send { to, bytes } = action { Some((to, bytes)) } else { None };

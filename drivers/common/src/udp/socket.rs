@@ -43,7 +43,7 @@ pub(crate) struct NodeSocket {
     socket: Transport,
     local: SocketAddr,
     family: Family,
-    /// The index of the interface to which link-local IPv6 addresses without a scope belong; 0 for none.
+    /// The index of the interface used for link-local IPv6 addresses that have no scope id, or 0 if unset.
     default_scope: u32,
     /// Whether dual-stack peers are contacted over IPv4 only.
     prefers_v4: bool,
@@ -106,7 +106,7 @@ impl NodeSocket {
         })
     }
 
-    /// Returns a description of this socket's addresses that does not keep it open.
+    /// Returns a copy that has this socket's address information, but does not keep the socket open.
     pub(crate) const fn detached(&self) -> Self {
         Self { socket: Transport::Detached, ..*self }
     }

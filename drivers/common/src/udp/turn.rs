@@ -16,14 +16,15 @@ use crate::udp::socket::DATAGRAM_BYTES_MAX;
 use crate::udp::trace::Direction;
 
 /// The maximum number of reads from one socket before the timers run.
-const BATCH_MAX: usize = 256;
+const BATCH_READS_MAX: usize = 256;
 /// The maximum time spent reading from one socket before the timers run.
 const BATCH_TIME: Duration = Duration::from_millis(10);
 
-/// A socket that returns only errors for this long has failed. Further reads would only waste CPU time.
+/// The time after which a socket that returns only errors counts as failed. Further reads would waste CPU
+/// time.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A tick that is this late causes a warning, at most once per [`WARNING_INTERVAL`].
+/// The lateness of a tick at which the loop warns of starvation, at most once per [`WARNING_INTERVAL`].
 const STARVED_AFTER: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -31,7 +32,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// does not report the remaining datagrams again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sockets {
-    /// All sockets are empty: the next datagram will be reported.
+    /// All sockets are empty, so the loop may wait until a socket becomes readable.
     Drained,
     /// A socket may have more datagrams: read again without waiting.
     HaveMore,
@@ -107,7 +108,7 @@ impl<W: WakeUp> Turn<W> {
 
     fn read_socket(&mut self, receive: impl Fn(&mut [u8]) -> io::Result<Received>) -> Sockets {
         let started = self.shared.clock().now();
-        for _ in 0..BATCH_MAX {
+        for _ in 0..BATCH_READS_MAX {
             let failing_since = self.failing_since.take().unwrap_or(started);
             match receive(&mut self.buffer) {
                 Ok(received) => self.on_received(received),

@@ -65,7 +65,7 @@ pub(super) struct Read {
     pub(super) node: usize,
     pub(super) invoked: Moment,
     pub(super) ok: Moment,
-    /// Whether this is the node's final read, after the recovery period.
+    /// Whether this is the node's final read, made after the cluster has had time to recover from partitions.
     pub(super) is_final: bool,
     pub(super) elements: Elements,
     /// The first element that the response contained twice.

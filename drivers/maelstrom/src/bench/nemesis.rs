@@ -71,7 +71,8 @@ impl DropMatrix {
         drop_matrix
     }
 
-    /// Arranges the nodes in a ring, where each node receives only from the nearest majority.
+    /// Arranges the nodes in a ring. Each node receives only from its nearest neighbours, with which it forms
+    /// a majority.
     fn ring(nodes: &[usize]) -> Self {
         let count = nodes.len();
         let majority = nodes.len() / 2 + 1;

@@ -14,7 +14,7 @@ use super::world::{NetStats, Router};
 use crate::workload::Workload;
 
 /// The maximum number of violations and errors that a report lists. Additional violations are only counted.
-const LISTED_MAX: usize = 10;
+const LISTED_PROBLEMS_MAX: usize = 10;
 
 /// The verdict on a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -129,8 +129,8 @@ impl Report {
         };
 
         let violation_count = violations.len();
-        violations.truncate(LISTED_MAX);
-        errors.truncate(LISTED_MAX);
+        violations.truncate(LISTED_PROBLEMS_MAX);
+        errors.truncate(LISTED_PROBLEMS_MAX);
         Self {
             options: options.clone(),
             net: router.stats,

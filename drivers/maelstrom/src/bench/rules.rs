@@ -21,11 +21,11 @@ pub struct Violation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Rule {
-    /// The final read of every node shows every element that was known before.
+    /// Each node's final read contains every element that was previously acknowledged or read.
     FinalReads,
     /// No read shows an element twice.
     NoDuplicates,
-    /// No read shows a value that was not broadcast before.
+    /// A read contains only values that have already been broadcast.
     NothingInvented,
     /// Once a read at a node returns an element, all later reads at that node return it.
     NothingVanishes,
@@ -45,11 +45,11 @@ fn violation(rule: Rule, text: String) -> Violation {
     Violation { rule, text }
 }
 
-/// The known elements that are missing from the final read of at least one node.
+/// The elements that were acknowledged or read, but are missing from the final read of at least one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Missing(pub(super) BTreeSet<u64>);
 
-/// Checks the reads of `nodes` nodes.
+/// Checks all reads in the history of a cluster whose size is `nodes`.
 pub(super) fn check_reads(history: &History, nodes: usize) -> (Vec<Violation>, Missing) {
     let mut violations = Vec::new();
     check_read_contents(history, &mut violations);

@@ -14,8 +14,8 @@ use super::report::{Cut, Report};
 use super::world::World;
 use crate::workload::Workload;
 
-/// The time between the last heal and the final reads.
-const RECOVERY: Duration = Duration::from_secs(10);
+/// The time between healing the last partition and the final reads.
+const RECOVERY_PERIOD: Duration = Duration::from_secs(10);
 
 /// The random streams that a run uses in addition to the simulator's. Changing a discriminant changes the run
 /// of every seed.
@@ -137,7 +137,8 @@ impl Run<'_> {
         self.options.latency_dist != LatencyDist::Constant
     }
 
-    /// Returns when each node receives `topology` in a staggered start, latest first.
+    /// Returns the time at which each node receives `topology` and therefore joins, with the latest time
+    /// first.
     fn staggered_starts(&self) -> Vec<(Time, usize)> {
         let Options { workload, latency, latency_dist, node_count, seed, .. } = *self.options;
         if workload != Workload::Broadcast || !self.has_staggered_start() {
@@ -186,7 +187,7 @@ impl Run<'_> {
     fn finish(&mut self) {
         self.heal();
         if self.options.workload.is_set() || self.options.workload.is_counter() {
-            self.world.run_until(self.world.now() + RECOVERY);
+            self.world.run_until(self.world.now() + RECOVERY_PERIOD);
             for node in 0..self.options.node_count {
                 self.call(node, Call::Read { is_final: true });
             }

@@ -67,7 +67,8 @@ impl Quantiles {
 
 /// The result for one element.
 enum Outcome {
-    /// The element is stable, with this stable latency in milliseconds.
+    /// All reads eventually contain the element. The value is the time until they do (Jepsen's stable
+    /// latency), in milliseconds.
     Stable(u64),
     Lost,
     NeverRead,
@@ -165,8 +166,8 @@ mod tests {
 
     #[test]
     fn checker_pools_reads_of_all_nodes() {
-        // Node 0 never returns the element. A later read at node 1 satisfies this checker, but not the
-        // additional rules.
+        // Node 0 never returns the element. This checker accepts a later read at node 1 instead, although the
+        // checks in `rules.rs` would not.
         let result = check(&HistoryBuilder::new().add(0).read(0, &[]).read(1, &[0]).history());
         assert_eq!((result.stable_count, result.lost.len()), (1, 0));
     }

@@ -95,8 +95,9 @@ fn single_node_run_is_valid() {
     assert_eq!((report.verdict, report.net.servers.msg_count), (Verdict::Valid, 0), "{report}");
 }
 
-/// Each target consists of the messages per 100 operations, and the median and maximum stable latency in
-/// milliseconds. The runs use 25 nodes, 100 ms of latency and 100 operations per second.
+/// Each target limits three figures: the messages per 100 operations, and the median and the maximum time in
+/// milliseconds until all reads contain a value. The runs use 25 nodes, 100 ms of latency and 100 operations
+/// per second.
 #[test]
 #[ignore = "long"]
 fn presets_meet_performance_targets() {

@@ -106,7 +106,7 @@ pub(super) struct Router {
     pub(super) refused: Vec<String>,
     /// The lines that the nodes log, if they are kept.
     pub(super) log: Option<Vec<String>>,
-    /// The number of datagrams with a message of each kind, if they are counted.
+    /// For each message kind, the number of datagrams that contained it. `None` if counting is off.
     pub(super) kinds: Option<BTreeMap<&'static str, u64>>,
 }
 

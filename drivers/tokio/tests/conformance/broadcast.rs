@@ -49,7 +49,7 @@ pub(crate) fn delivered_so_far(node: &mut Node) -> Vec<Delivery> {
     std::iter::from_fn(|| node.try_recv()).filter_map(delivery).collect()
 }
 
-/// Waits until all nodes have the same high-water marks and no gaps.
+/// Waits until all nodes have received the same broadcasts: their high-water marks match, without gaps.
 #[track_caller]
 pub(crate) fn wait_for_convergence(nodes: &[&Node]) {
     let marks = |node: &Node| node.read(|node| node.marks().collect::<Vec<_>>());

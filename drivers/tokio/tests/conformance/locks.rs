@@ -10,7 +10,7 @@ use crate::support::{DriverKind, Node, Options, TIMEOUT, cluster_of_three_with, 
 
 const LEASE: Duration = Duration::from_millis(600);
 
-/// A lock on either driver.
+/// A lock of the blocking driver or of the Tokio driver.
 pub(crate) enum Lock {
     Udp(bruit_udp::Lock),
     Tokio(bruit_tokio::Lock, runtime::Handle),
@@ -64,7 +64,7 @@ fn new_cluster(voters: &[&'static str], lease: Duration) -> Options {
     Options { voters: Some((voters.to_vec(), lease)), new_cluster: true, ..Options::default() }
 }
 
-/// Three members that have a roster with these voters.
+/// Starts three members whose roster lists these voters.
 fn cluster(kinds: [DriverKind; 3], voters: &[&'static str]) -> [Node; 3] {
     let nodes = cluster_of_three_with(kinds, &new_cluster(voters, LEASE));
     until("a roster", || nodes.iter().all(|node| node.read(|node| node.quorum().roster().is_some())));
@@ -148,7 +148,7 @@ pub(crate) fn stop_sends_pending_lock_release(kinds: [DriverKind; 3]) {
     held.wait(TIMEOUT).expect("the lock is free");
     let next = request(&c);
 
-    // `read` blocks the leader, so it cannot confirm the lock.
+    // The leader cannot confirm the lock while this `read` blocks it.
     a.read(|_| {
         drop(held);
         drop(b);

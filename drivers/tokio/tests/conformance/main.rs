@@ -17,7 +17,8 @@ mod support;
 mod tcp;
 mod transport;
 
-/// Defines one test for each scenario and each cluster. A scenario takes the drivers of its three nodes.
+/// Defines one test for each scenario and each combination of drivers. A scenario is a function whose
+/// argument gives the drivers of its three nodes.
 macro_rules! conformance {
     ($($module:ident::$scenario:ident,)*) => {
         conformance!(@cluster udp [Udp, Udp, Udp] $($module::$scenario,)*);

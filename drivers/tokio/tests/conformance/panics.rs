@@ -12,7 +12,7 @@ use bruit_tokio::{Command, Rejected};
 use crate::locks::Lock;
 use crate::support::{DriverKind, Node, Options, TIMEOUT, on_either, until};
 
-/// Long enough that no token expires during a test.
+/// A lease so long that no fencing token expires during a test.
 const LEASE: Duration = Duration::from_secs(600);
 
 /// Starts a leader with a held lock, a waiter and readers, and checks that `trigger_panic` ends all of them.

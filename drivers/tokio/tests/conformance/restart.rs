@@ -14,7 +14,7 @@ use bruit_tokio::core::{
 use crate::broadcast::{delivered_so_far, deliveries, wait_for_convergence};
 use crate::support::{DriverKind, Options, TIMEOUT, config, until};
 
-const AT_INTERVALS: PersistSeen = PersistSeen::Every(Duration::from_millis(10));
+const PERSIST_PERIODICALLY: PersistSeen = PersistSeen::Every(Duration::from_millis(10));
 
 /// How each boot ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +35,8 @@ fn settings(persist_seen: PersistSeen, dir: &Path) -> Options {
 }
 
 /// Returns the payloads that `b` delivers in each of three boots, while `a` keeps running. Both members
-/// broadcast once per boot. `wait_persisted` receives the previous seen set, and waits until a newer set is
-/// on disk.
+/// broadcast once per boot. `wait_persisted` receives the previous seen set (the record of delivered
+/// broadcasts), and waits until a newer set is on disk.
 fn deliveries_per_boot(
     kinds: [DriverKind; 3],
     options: &Options,
@@ -85,7 +85,7 @@ fn deliveries_per_boot(
     deliveries_per_boot
 }
 
-/// Reads the persisted seen set.
+/// Reads the persisted seen set, which records the broadcasts that the member has delivered.
 fn read_seen_set(dir: &Path) -> Option<Vec<u8>> {
     fs::read(dir.join("seen-set.slot")).ok()
 }
@@ -96,7 +96,7 @@ pub(crate) fn periodically_persisted_seen_set_survives_crash(kinds: [DriverKind;
     let dir = tempfile::tempdir().expect("a directory");
     let wait_persisted = |before| until("the seen set is persisted", || read_seen_set(dir.path()) != before);
     assert_eq!(
-        deliveries_per_boot(kinds, &settings(AT_INTERVALS, dir.path()), Exit::Crash, wait_persisted),
+        deliveries_per_boot(kinds, &settings(PERSIST_PERIODICALLY, dir.path()), Exit::Crash, wait_persisted),
         DELIVERED_ONCE
     );
 }

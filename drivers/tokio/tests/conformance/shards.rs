@@ -11,20 +11,20 @@ use crate::transport::{join_all, start_on};
 
 const LEASE: Duration = Duration::from_millis(600);
 
-/// A shard set on either driver.
+/// A shard set of the blocking driver or of the Tokio driver.
 #[derive(Clone)]
 enum Shards {
     Udp(bruit_udp::Shards),
     Tokio(bruit_tokio::Shards, runtime::Handle),
 }
 
-/// A shard on either driver.
+/// A shard of the blocking driver or of the Tokio driver.
 enum Shard {
     Udp(bruit_udp::Shard),
     Tokio(bruit_tokio::Shard, runtime::Handle),
 }
 
-/// Evaluates an expression on the set or the shard of either driver.
+/// Evaluates an expression on a shard set or a shard, whichever driver it belongs to.
 macro_rules! either {
     ($kind:ident, $value:expr, $inner:ident => $call:expr) => {
         match $value {
@@ -88,7 +88,7 @@ impl Shard {
     }
 }
 
-/// Three members, of which the last is the only voter.
+/// Starts three members. The last member is the only voter.
 fn cluster(kinds: [DriverKind; 3], network: &MemoryNetwork) -> [Node; 3] {
     let options = Options { voters: Some((vec!["c"], LEASE)), new_cluster: true, ..Options::default() };
     let nodes = [0, 1, 2].map(|i| start_on(kinds[i], ["a", "b", "c"][i], network.socket(), options.clone()));
@@ -168,7 +168,7 @@ pub(crate) fn shard_set_opens_once_and_closes_with_its_last_clone(kinds: [Driver
     drop(clone);
     shard.ended();
 
-    // The set is still closing, and a new handle cancels that.
+    // The set is still closing. Reopening it cancels the close.
     let mut reopened = open(&a, set(1));
     drop(shard);
     drop((reopened.gain(), reopened));

@@ -31,7 +31,7 @@ pub(crate) enum DriverKind {
     TokioDedicated,
 }
 
-/// The settings of a node that scenarios choose.
+/// The node settings that a test scenario can choose.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
     pub(crate) state_dir: Option<PathBuf>,
@@ -55,7 +55,7 @@ pub(crate) fn config() -> Config {
     config
 }
 
-/// The builder of either driver, with the settings that `$options` gives.
+/// Creates a builder for the blocking driver or the Tokio driver, with the settings in `$options`.
 macro_rules! builder {
     ($driver:ident, $name:expr, $options:expr) => {{
         let mut config = config();
@@ -135,14 +135,14 @@ impl DriverKind {
     }
 }
 
-/// A running node on either driver, and the reader of its notices.
+/// A node that runs on the blocking driver or the Tokio driver, with the reader of its notices.
 pub(crate) enum Node {
     Udp { bruit: bruit_udp::Bruit, notices: bruit_udp::Notices },
     // The handle is dropped before the runtime that its node runs on.
     Tokio { bruit: bruit_tokio::Bruit, notices: bruit_tokio::Notices, host: Host },
 }
 
-/// Evaluates an expression on the handle of either driver.
+/// Evaluates an expression on a node's handle, whichever driver the node runs on.
 macro_rules! on_either {
     ($node:expr, $bruit:ident => $call:expr) => {
         match $node {
@@ -154,7 +154,7 @@ macro_rules! on_either {
 
 pub(crate) use on_either;
 
-/// The methods that both handles have.
+/// The methods that are the same on the blocking handle and the Tokio handle.
 impl Node {
     pub(crate) fn local_addr(&self) -> SocketAddr {
         on_either!(self, bruit => bruit.local_addr())
@@ -350,7 +350,7 @@ impl Node {
     }
 }
 
-/// The views of either driver.
+/// A subscription to membership views, on the blocking driver or the Tokio driver.
 pub(crate) enum Views {
     Udp(bruit_udp::Views),
     Tokio(bruit_tokio::Views, runtime::Handle),
@@ -365,7 +365,7 @@ impl Views {
     }
 }
 
-/// A subscription on either driver.
+/// A subscription on the blocking driver or the Tokio driver.
 pub(crate) enum Reader<U, T> {
     Udp(U),
     Tokio(T, runtime::Handle),

@@ -15,9 +15,9 @@ use self::socket::{Limits, TcpTransport};
 use crate::support::{DriverKind, Host, Options, TIMEOUT, until, wait, wait_change};
 use crate::transport::{has, join_all, put, start_on};
 
-const SHORT: Duration = Duration::from_millis(50);
-/// Longer than a test waits, so that this timeout cannot make a test pass.
-const NEVER: Duration = Duration::from_secs(3_600);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(50);
+/// A timeout that is longer than any test waits, so that its expiry cannot make a test pass.
+const LONG_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 fn host() -> Host {
     Host::start(runtime::Builder::new_current_thread())
@@ -30,14 +30,14 @@ fn transport(host: &Host, port: u16, limits: Limits) -> io::Result<Arc<dyn Socke
     })
 }
 
-/// A transport on a free port, and the runtime that it needs.
+/// Starts a transport on a free port, and returns it with the runtime that it runs on.
 fn start(limits: Limits) -> (Arc<dyn Socket>, Host) {
     let host = host();
     (transport(&host, 0, limits).expect("bound"), host)
 }
 
 fn no_timeouts() -> Limits {
-    Limits { stall: NEVER, idle: NEVER, ..Limits::default() }
+    Limits { stall: LONG_TIMEOUT, idle: LONG_TIMEOUT, ..Limits::default() }
 }
 
 fn connect(socket: &dyn Socket, bytes: &[u8]) -> TcpStream {
@@ -131,14 +131,14 @@ fn bad_greeting_or_oversized_frame_closes_connection() {
 
 #[test]
 fn stalled_and_idle_connections_are_closed() {
-    let (socket, _host) = start(Limits { stall: SHORT, ..no_timeouts() });
+    let (socket, _host) = start(Limits { stall: SHORT_TIMEOUT, ..no_timeouts() });
     assert_closed(connect(&*socket, b""));
     assert_closed(connect(&*socket, &[GREETING, b"\0\x02h"].concat()));
 
-    let (socket, _host) = start(Limits { stall: SHORT, idle: SHORT, ..no_timeouts() });
+    let (socket, _host) = start(Limits { stall: SHORT_TIMEOUT, idle: SHORT_TIMEOUT, ..no_timeouts() });
     assert_closed(connect(&*socket, GREETING));
 
-    let (socket, _host) = start(Limits { idle: SHORT, ..no_timeouts() });
+    let (socket, _host) = start(Limits { idle: SHORT_TIMEOUT, ..no_timeouts() });
     let (peer, addr) = silent_peer();
     socket.try_send_to(b"x", addr).expect("queued");
     assert_closed(peer.accept().expect("connected").0);
@@ -146,7 +146,8 @@ fn stalled_and_idle_connections_are_closed() {
 
 #[test]
 fn stalled_peer_causes_drops_and_reconnect() {
-    let (socket, _host) = start(Limits { queue: 4, frame_bytes: 60_000, stall: SHORT, ..no_timeouts() });
+    let (socket, _host) =
+        start(Limits { queue: 4, frame_bytes: 60_000, stall: SHORT_TIMEOUT, ..no_timeouts() });
     let (peer, addr) = silent_peer();
     peer.set_nonblocking(true).expect("set");
 

@@ -28,7 +28,7 @@ impl<W: WakeUp> Shared<W> {
 
     /// Signals the event loop to exit.
     pub fn ask_to_stop(&self) {
-        // The process may exit before the loop runs again.
+        // Send the pending lock releases now, because the process may exit before the loop runs again.
         self.change(Driver::flush_unlocks);
         self.end_loop();
     }
@@ -46,7 +46,7 @@ impl<W: WakeUp> Shared<W> {
     /// Stops the node without waiting for anything.
     pub fn halt(&self) {
         if thread::panicking() {
-            // The tracer may be the cause, and a second panic would abort the process.
+            // Disable the tracer. It may have caused this panic, and a second panic would abort the process.
             self.tracing.store(false, Ordering::Relaxed);
         }
         self.change(|driver, out| {
