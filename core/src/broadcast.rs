@@ -88,11 +88,11 @@ pub use crate::config::{FirstPhase, History, Order, PersistSeen, Ratio, Repair, 
 /// The timers of the broadcast subsystem. Timers that are due together fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
-    /// The acknowledgement of a delegate is overdue.
+    /// A delegate (a member that relays a message onwards) has not acknowledged in time.
     Relay,
     /// The acknowledgements of a push are late.
     Push,
-    /// A batch is due, or the hub has not forwarded a local message in time.
+    /// A batch is due, or the hub (the member that sends batches) has not forwarded a local message in time.
     Collect,
     /// Missing messages must be requested, or declared lost.
     Request,
@@ -104,7 +104,7 @@ enum Timer {
     Order,
     /// A delivery report expires, or must poll the members that have not acknowledged.
     Report,
-    /// The seen set must be written to disk.
+    /// The set of seen messages must be written to disk.
     Persist,
 }
 
@@ -162,7 +162,7 @@ impl<'c> BroadcastCtx<'_, 'c> {
 
     /// Returns how long to wait for an acknowledgement from this member.
     fn timeout(&mut self, id: NodeId) -> Duration {
-        // The fallback without any sample, a tenth of the probe timeout, exceeds most round trips.
+        // Without a round-trip sample, use a tenth of the probe timeout, which exceeds most round trips.
         let fallback =
             || self.peers.timeout().unwrap_or_else(|| self.cx.config.membership.probe_timeout / 10);
         self.links.timeout(id, fallback) * self.cx.backoff
@@ -369,8 +369,8 @@ impl Broadcast {
         parts.repair.on_states(from.id, states.purpose, &all, bcx);
     }
 
-    /// Returns whether the payload is visible to the application, or `None` if it is not accepted. Accepting
-    /// it requires the member record of the broadcast's origin, or of the store write's owner.
+    /// Returns whether the payload is visible to the application, or `None` if it is not accepted. A payload
+    /// is accepted only if this node has the member record of its origin (for a store write, its owner).
     fn visibility(payload: Payload, peers: Peers<'_>) -> Option<bool> {
         match payload {
             Payload::Broadcast(id) => peers.is_origin_visible(id.origin, id.epoch),
@@ -397,7 +397,7 @@ impl Broadcast {
         known
     }
 
-    /// Compares the root that a member sent with its ping or ack.
+    /// Compares the local root hash of the high-water marks with the one in a member's ping or ack.
     pub(crate) fn on_marks_root(&mut self, from: Partner, root: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.on_heard(from.id, peers, cx);
         let config = cx.config;
@@ -420,8 +420,8 @@ impl Broadcast {
         self.process_events(peers, cx);
     }
 
-    /// Counts this node as a member only from now on, if it has been alone since its start (rule C4). A node
-    /// that rejoins and still has live members in its table has been probing them, so its start counts.
+    /// Moves this node's join time to now, if it has been alone since its start (rule C4). A rejoining node
+    /// that still knows live members has been probing them, so its join time remains its start.
     pub(crate) fn on_first_contact(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if peers.others() == 0 {
             self.log.postpone_join(cx.now);
@@ -460,7 +460,7 @@ impl Broadcast {
         self.process_events(peers, cx);
     }
 
-    /// Stops sharing an origin, because its member record is no longer shared.
+    /// Stops sharing an origin's messages with peers, because its member record has expired.
     pub(crate) fn on_member_expired(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.log.on_absent(id, cx);
         self.process_events(peers, cx);
@@ -508,7 +508,7 @@ impl Broadcast {
         self.queue.lateness(now)
     }
 
-    /// Returns the members whose data waits for the congestion window, and for how long that has been so.
+    /// Returns each member whose data is blocked by the congestion window, with the duration of the wait.
     pub(crate) fn blocked_peers(&self, now: Time) -> impl Iterator<Item = (NodeId, Duration)> {
         self.queue.blocked(now)
     }

@@ -92,15 +92,15 @@ enum Timer {
     Quiet,
     /// A value or a tombstone expires.
     Expiry,
-    /// The next request of the initial sync or of the handover is due.
+    /// The next request is due, for the initial sync or for handing keys over before a leave.
     SyncRequest,
     /// The initial sync times out.
     Complete,
     /// The table must be written to disk.
     Persist,
-    /// The table has been quiet for long enough to be written whole.
+    /// The table has been unchanged for long enough to be written to disk in full.
     Compact,
-    /// This node has more tombstones than older releases retain, so it must check for such peers.
+    /// This node must check for peers of older releases, because it has more tombstones than they retain.
     LegacyPeers,
     /// The application must be notified that tombstones are evicted early.
     RetentionNotice,
@@ -120,10 +120,10 @@ pub(crate) struct Kv {
     timestamps: TimestampSource,
     comparison: Comparison,
     completeness: Completeness,
-    /// Until this time the table does not become complete while this node has no live peer (rule D16).
+    /// Before this time, the initial sync does not complete unless this node has a live peer (rule D16).
     lone_until: Time,
-    /// Whether the application has declared that the cluster is new, until this node has started or met a
-    /// member.
+    /// Whether the application has declared that the cluster is new. Cleared once this node has started or
+    /// met a member.
     pub(crate) is_new_cluster: bool,
     sync_request: SyncRequest,
     hand_over: Option<HandOver>,
@@ -294,8 +294,8 @@ impl Kv {
         }
     }
 
-    /// Restarts the initial sync when a lone member is given peers to join, which may have other keys (rule
-    /// D16).
+    /// Restarts the initial sync when a lone member is given peers to join, because they may have keys that
+    /// it lacks (rule D16).
     pub(crate) fn on_contacts(&mut self, peers: Peers<'_>) {
         if self.completeness.is_complete() && peers.is_running() && peers.may_publish().is_err() {
             self.completeness = Completeness::NoContact;
@@ -378,7 +378,7 @@ impl Kv {
         }
     }
 
-    /// Compares the root that a member has sent with a ping or an ack.
+    /// Compares the local table's root hash with the one in a member's ping or ack.
     pub(crate) fn on_root(&mut self, from: Partner, summary: KvSummary, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let (root, is_complete) = match summary {
             KvSummary::Absent => return,

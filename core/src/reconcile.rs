@@ -51,8 +51,8 @@ pub(crate) const MEMBERS: u8 = 0;
 pub(crate) const FRONTIERS: u8 = 1;
 /// The table id of the broadcast's high-water marks, keyed by origin (rule C3).
 pub(crate) const MARKS: u8 = 2;
-/// The table id of the KV store (rule D9). Its root follows the other roots, and is sent only if the store is
-/// in use.
+/// The table id of the KV store (rule D9). Its root hash is sent after those of the other tables, and only if
+/// the store is in use.
 pub(crate) const KV: u8 = 3;
 /// The table id of the KV store including recently changed keys, for the initial sync. Its root is never sent
 /// (rule D12).
@@ -75,7 +75,7 @@ pub(crate) enum PushResult {
     TooLong,
 }
 
-/// A member to exchange with, and its address.
+/// The peer in an anti-entropy exchange, and its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Partner {
     pub(crate) id: NodeId,

@@ -61,7 +61,7 @@ use replica::{ApplyResult, Replica};
 pub use crate::base::changes::{Cursor, Resync};
 pub use read::{Change, Holding, Maps, Revision, Snapshot, Usage, Value};
 
-/// The size of the response to one pull, which the requested maps share.
+/// The maximum size of the response to one pull request, for all requested maps together.
 const SERVED_BYTES: usize = 48 * 1_024;
 /// The minimum share of one map in a response.
 const SHARE_BYTES_MIN: usize = 1_024;
@@ -69,8 +69,8 @@ const SHARE_BYTES_MIN: usize = 1_024;
 const STALE_MAP_RETENTION: Duration = Duration::from_secs(30);
 /// No correct member reaches this timestamp, so a segment that contains it is rejected (rule D6).
 const TIMESTAMP_END: u64 = 1 << 62;
-/// The Lamport clock follows received timestamps up to this value. The distance to [`TIMESTAMP_END`] keeps
-/// local writes valid after an invented timestamp.
+/// The Lamport clock adopts received timestamps up to this value. It is far below [`TIMESTAMP_END`], so that
+/// local writes stay valid after a forged timestamp.
 const TIMESTAMP_FOLLOWED_MAX: u64 = 1 << 61;
 /// Above [`TIMESTAMP_FOLLOWED_MAX`], one segment advances the Lamport clock by at most this much.
 const TIMESTAMP_STEP_MAX: u64 = 1 << 24;
@@ -108,11 +108,11 @@ pub(crate) struct Store {
     comparison: Comparison,
     pulls: Pulls,
     changes: Changes<(NodeId, Key)>,
-    /// Whether a map may have become current or ceased to be, which needs a notice even if no key has
-    /// changed.
+    /// Whether a map may have started or stopped belonging to its owner's current boot. That needs a notice
+    /// even if no key has changed.
     has_new_epoch: bool,
     keeps_left: bool,
-    /// The segments that wait to be passed to the relay.
+    /// The encoded map changes (segments) that wait to be passed to the broadcast relay.
     outgoing: VecDeque<StorePayload>,
     deadlines: Deadlines<Timer>,
     rng: Rng,
@@ -246,7 +246,7 @@ impl Store {
         peers.store_epoch_of(owner)
     }
 
-    /// Applies a segment from a received store payload (rule D2).
+    /// Applies a received segment: the entries of a map between two versions (rule D2).
     pub(crate) fn on_segment(
         &mut self,
         from: NodeId,
@@ -402,7 +402,8 @@ impl Store {
                 continue;
             }
 
-            // Tombstones below the floor are gone, so the reader must start from the beginning (rule D1).
+            // Tombstones up to version `map.floor` are purged, so a reader that may have missed them must
+            // start from the beginning (rule D1).
             let from = if from >= map.floor || floor == map.floor { from } else { 0 };
             let bytes = map.encode_segment(from, share, cx.now);
             let id = StoreWrite::new(owner, epoch, self.rng.next_u64());

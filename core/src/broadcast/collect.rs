@@ -21,7 +21,8 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{ForwardTask, Payload};
 
-/// The collector of one node, which may be the hub itself.
+/// The batching state of one node. Members send their messages to one member, the hub, which forwards them in
+/// batches. This node may be the hub.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Collector {
     /// The messages of the next batch, and the time at which it is sent.
@@ -50,7 +51,8 @@ impl Collector {
             return relay.submit(id, handle, None, bcx);
         }
 
-        // All members know each other, so they agree on the lowest hash without coordination.
+        // The hub is the member with the lowest hash. All members know each other, so they agree on the hub
+        // without coordination.
         let is_eligible = |id: &NodeId| bcx.peers.is_alive(*id) && !bcx.links.is_silent(*id);
         let others = bcx.peers.receivers().filter(is_eligible);
         let hub = others.chain([bcx.log.me()]).min_by_key(|id| member_hash(*id)).unwrap_or(bcx.log.me());
@@ -106,7 +108,7 @@ impl Collector {
             let batch = core::mem::take(&mut self.batch);
             for to in bcx.peers.receivers() {
                 for (id, handle) in &batch {
-                    // The origin already has the message, so it only gets an offer as confirmation.
+                    // The origin already has the message, so it gets only the id (an offer) as confirmation.
                     let fragment_mask = u128::from(to != id.origin());
                     let transmission =
                         Transmission { handle: *handle, task: ForwardTask::Keep { age: 0 }, fragment_mask };

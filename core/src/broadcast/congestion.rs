@@ -26,7 +26,8 @@ const SEGMENT: u64 = 1_024;
 const WINDOW_INITIAL: u64 = 16 * SEGMENT;
 const WINDOW_MAX: u64 = 2 << 20;
 
-/// The minimum window of each of a few paths, and the sum of the minimum windows of many.
+/// With up to `FEW_PATHS` paths, each has a window of at least `WINDOW_MIN`. With more paths, the minimum is
+/// an equal share of `SHARED_WINDOW_MIN`.
 const WINDOW_MIN: u64 = 3 * SEGMENT;
 const SHARED_WINDOW_MIN: u64 = 6 * SEGMENT;
 const FEW_PATHS: usize = 4;
@@ -36,9 +37,10 @@ const MARKERS_MAX: usize = 64;
 
 /// The queueing delay above which the window shrinks. It is just above one period of a CPU quota.
 const DELAY_MAX: Duration = Duration::from_millis(120);
-/// The smallest queueing delay that attributes a loss to a full queue.
+/// A loss is attributed to a full queue only if the queueing delay is at least this long.
 const DELAY_MIN: Duration = Duration::from_millis(4);
-/// A delay that lasts this long despite the minimum window has another cause, such as a new route.
+/// If a delay lasts this long at the minimum window, its cause is not this path's traffic. The route may have
+/// changed, for example.
 const FOREIGN_DELAY_AFTER: Duration = Duration::from_secs(5);
 
 /// With this many of the last 32 markers lost, the loss counts as congestion even without a queue.
@@ -48,7 +50,8 @@ const HEAVY_LOSS: u32 = 22;
 const POLL_MIN: Duration = Duration::from_millis(5);
 const POLL_MAX: Duration = Duration::from_secs(1);
 
-/// Without an echo for this long, the member is unreachable. Without traffic, the window is outdated.
+/// A member that echoes no marker for this long counts as unreachable. The window of a path that is idle for
+/// this long is outdated.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// A position in the stream to one member.
@@ -59,7 +62,8 @@ struct Position {
     transmissions: u64,
 }
 
-/// A marker whose echo has not arrived.
+/// A probe that is sent after data, and that the receiver has not echoed yet. The echo shows that the data
+/// has left the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Marker {
     tag: u32,
@@ -115,11 +119,11 @@ pub(super) struct Path {
     markers: VecDeque<Marker>,
     /// One bit for each of the latest markers, which is set if the marker was lost.
     losses: u32,
-    /// The number of markers without new data since the last echo.
+    /// The number of markers since the last echo that were sent only to poll, with no new data before them.
     polls: u8,
-    /// Whether the next data gets a marker, to measure the round trip.
+    /// Whether a marker must follow the next data, to measure the round trip.
     needs_sample: bool,
-    /// The time of the last echo, or at which an idle path began to wait for one.
+    /// The time at which the last echo arrived, or at which a previously idle path began to wait for an echo.
     progress_at: Time,
     sent_at: Time,
 
@@ -131,11 +135,11 @@ pub(super) struct Path {
     recovery: Position,
     /// The bytes that had been sent when the window was last full. An unused window does not grow.
     filled: u64,
-    /// The end of the pause of a window that is smaller than a datagram.
+    /// The time at which sending resumes. A window smaller than one datagram is enforced by pausing.
     resumes_at: Time,
 
     delay: Delay,
-    /// Since when the delay has been too high despite the minimum window.
+    /// The time since which the delay has been too high even at the minimum window.
     delayed_since: Option<Time>,
 }
 
@@ -178,7 +182,7 @@ impl Path {
         transmission <= self.passed.transmissions
     }
 
-    /// Returns for how long an echo has been missing.
+    /// Returns how long this path has been waiting for the echo of a marker.
     pub(super) fn silence(&self, now: Time) -> Duration {
         if self.awaits_echo() { now.since(self.progress_at) } else { Duration::ZERO }
     }
@@ -187,7 +191,8 @@ impl Path {
         self.polls >= 3 && self.silence(now) >= (self.delay.timeout() * 3).clamp(SILENCE_MAX, SILENCE_MAX * 2)
     }
 
-    /// Returns when the sender must act if it has data or needs an echo, and no echo arrives.
+    /// Returns the next send time, assuming that no echo arrives first. Applies only to a sender that has
+    /// data or needs an echo.
     pub(super) fn next_wake(&self, has_data: bool) -> Time {
         if has_data && !self.is_full() { self.resumes_at } else { self.poll_at() }
     }
@@ -287,8 +292,9 @@ impl Path {
         Some(sample)
     }
 
-    /// Removes the lost markers among the first `overtaken`, and returns the position of the last one. A
-    /// marker that was only reordered has one timeout to return (RFC 9002, section 6.1.2).
+    /// Removes those of the oldest `overtaken` markers that are lost, and returns the position of the last
+    /// lost one. A marker may only be reordered, so it counts as lost after one timeout (RFC 9002, section
+    /// 6.1.2).
     fn detect_loss(&mut self, overtaken: usize, sample: Duration, now: Time) -> Option<Position> {
         let timeout = self.delay.timeout().max(sample);
         let lost =
@@ -307,7 +313,7 @@ impl Path {
             return is_delayed;
         }
 
-        // Yielding forever would starve this path beside a TCP flow, or after a change of the route.
+        // Stop backing off eventually, or a competing TCP flow or a longer route would starve this path.
         if now.since(*self.delayed_since.get_or_insert(now)) >= FOREIGN_DELAY_AFTER {
             self.delay.base = Some(self.delay.current());
         }
@@ -324,9 +330,10 @@ impl Path {
         }
     }
 
-    /// Handles a loss that the caller has detected. Markers are sparse in a large window, and can miss it.
+    /// Handles a loss that the caller has detected. A large window has few markers, so they can miss a loss.
     pub(super) fn on_lost(&mut self, transmission: u64) {
-        // The caller's timeout may be outdated, and a retransmission cannot measure it (Karn's rule).
+        // The caller's timeout may be outdated, and a retransmission yields no round-trip sample (Karn's
+        // rule), so take a sample with a marker.
         self.needs_sample = !self.awaits_echo();
 
         if self.has_passed(transmission) && transmission > self.recovery.transmissions {
@@ -366,7 +373,7 @@ impl Path {
         self.window = (self.window + increase).min(WINDOW_MAX);
     }
 
-    /// Pauses for as long as a window below one datagram needs for the bytes that it has just sent.
+    /// Enforces a window smaller than one datagram by pausing in proportion to the bytes sent beyond it.
     fn pace(&mut self, acknowledged: u64, round_trip: Duration, now: Time) {
         if self.window < SEGMENT && acknowledged > self.window {
             let percent = (acknowledged.min(SEGMENT) - self.window) * 100 / self.window.max(1);
@@ -389,7 +396,7 @@ impl Path {
         self.progress_at = now;
     }
 
-    /// Lifts the limit for the last messages before a leave, after which no echo can arrive.
+    /// Lifts the window limit for the last messages before a leave, because no echo can arrive afterwards.
     pub(super) const fn open_for_leave(&mut self, now: Time) {
         self.window = WINDOW_MAX;
         self.resumes_at = now;

@@ -14,13 +14,13 @@ use crate::membership::Peers;
 use crate::reconcile::Partner;
 use crate::wire::{Accused, AckCount, Content, ForwardTask, Item, Payload, Progress, Publish, Run};
 
-/// The fan-out for forwarding a push if this node is configured with another first phase.
+/// The fan-out for forwarding a pushed message if this node is not configured for `FirstPhase::Push`.
 const PUSH_FAN_OUT: u8 = 3;
-/// The batching interval of a hub that is configured with another first phase.
+/// The interval for batching peers' messages if this node is not configured for `FirstPhase::Collect`.
 const COLLECT_EVERY: Duration = Duration::from_millis(100);
 
 impl Broadcast {
-    /// Handles a message, a fragment or an offer.
+    /// Handles a message, a fragment, or an offer (a message id without the payload).
     pub(super) fn on_publish(
         &mut self,
         from: Partner,
@@ -44,7 +44,8 @@ impl Broadcast {
             return self.on_local_message(from.id, id, task, peers, cx);
         }
 
-        // A duplicate counts too. Otherwise a repair that has overtaken the relay would keep doing so.
+        // A duplicate also postpones the next repair request. Otherwise, once repair is ahead of the relay,
+        // it would keep requesting messages that the relay is about to deliver.
         if let Payload::Broadcast(id) = id
             && content != Content::Offer
         {
@@ -63,7 +64,7 @@ impl Broadcast {
             Content::Piece(fragment) => {
                 let whole = self.log.reassembly.add(id, &fragment, cx.now);
 
-                // A store payload for this member alone is a response to its request.
+                // A store payload that is addressed only to this node is a response to this node's request.
                 let is_addressed = matches!(task, ForwardTask::Relay { arc, .. } if arc.first == arc.last);
                 if is_addressed && !id.is_broadcast() {
                     let timeout = cx.config.broadcast.request_timeout * 2;
@@ -99,7 +100,7 @@ impl Broadcast {
         }
     }
 
-    /// Handles the offer of a message that is missing here.
+    /// Handles an offer (a message id without the payload) for a message that this node is missing.
     fn on_offer(
         &mut self,
         from: Partner,
@@ -119,7 +120,7 @@ impl Broadcast {
         }
     }
 
-    /// Inserts a complete message into the log, and runs its forward task.
+    /// Inserts a complete message into the log, and forwards it as the sender has requested.
     pub(super) fn on_received(&mut self, received: &Received<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Received { from, id, task, item, .. } = *received;
         if item.payload().len() > cx.config.broadcast.payload_bytes_max as usize && id.is_broadcast() {
@@ -164,14 +165,14 @@ impl Broadcast {
         }
     }
 
-    /// Responds to a relay request that the message cannot be accepted now.
+    /// Declines a relay request, because the message cannot be accepted now.
     fn reject(&mut self, from: NodeId, task: ForwardTask, cx: &Ctx<'_>) {
         if let ForwardTask::Relay { tag, .. } = task {
             self.queue.acknowledge(from, tag, Progress::Full, cx.now);
         }
     }
 
-    /// Runs the forward task of a known message. `new` is its cache handle if it was just received.
+    /// Forwards a known message as `task` specifies. `new` is its cache handle if it was just received.
     fn run_forward_task(
         &mut self,
         from: Partner,
@@ -233,8 +234,8 @@ impl Broadcast {
         self.process_events(peers, cx);
     }
 
-    /// Informs a member that its id was used with a higher epoch. The member checks whether that process
-    /// still runs, and otherwise moves above that epoch (rule A1).
+    /// Informs a member that another process has used its id with a higher epoch. Unless that process is
+    /// still running, the member then switches to an even higher epoch (rule A1).
     fn report_higher_epoch(&mut self, origin: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Some(epoch) = self.log.epoch_above_record(origin) else { return };
         let incarnation = Incarnation::first(epoch);
@@ -310,7 +311,7 @@ impl Broadcast {
         self.log.cache.pinned()
     }
 
-    /// Delivers the messages that have waited until the seen set with this serial was durable.
+    /// Delivers the messages that were waiting for this disk write of the set of seen messages.
     pub(crate) fn on_stored(&mut self, serial: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.log.on_stored(serial, cx);
         self.process_events(peers, cx);

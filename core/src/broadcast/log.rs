@@ -45,7 +45,7 @@ use store_payloads::StorePayloads;
 /// network delay.
 const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
-/// The assumed duration of the suspension of a process that has resumed from a snapshot.
+/// How long a process is assumed to have been suspended if it has resumed from a snapshot.
 const ASSUMED_SUSPENSION: Duration = Duration::from_secs(24 * 3_600);
 
 /// The received and the missing broadcasts of all origins.
@@ -58,7 +58,7 @@ pub(super) struct Log {
     seq: u64,
     /// The time at which this node joined.
     joined: Time,
-    /// For how long the node's clock may have been suspended since the join.
+    /// An upper bound on the time for which the node's clock has been suspended since the join.
     suspended_for: Duration,
     origins: ByMember<Origin>,
     /// Origins that are not members, because they have expired or are only known from disk. Their seen sets
@@ -100,7 +100,7 @@ pub(super) enum Event {
     OriginUpdated(NodeId),
     /// Delivery in this origin's new epoch waits for the last messages of its previous epoch.
     AwaitsPreviousEpoch(NodeId),
-    /// Peers have messages in the local epoch that an earlier process with this id sent (rule A1).
+    /// An earlier process with this node's id has used the same epoch, and peers have its messages (rule A1).
     EpochUsed,
     /// This origin uses a lower epoch than an earlier process with its id (rule A1).
     EpochRegressed(NodeId),
@@ -108,7 +108,7 @@ pub(super) enum Event {
     Lost(Run),
     /// This message must be delivered to the application next.
     Ready(Handle),
-    /// These bytes must be written to disk as the seen set with this serial.
+    /// The encoded set of seen messages must be written to disk. `serial` identifies the write.
     Store { serial: u64, bytes: Vec<u8> },
 }
 
@@ -216,7 +216,8 @@ impl Log {
         }
     }
 
-    /// Whether the origin is this node, in its current epoch or a later one. Peers cannot add such messages.
+    /// Whether `origin` is this node and `epoch` is its current epoch or a later one. Such messages are not
+    /// accepted from peers.
     pub(super) fn is_local(&self, origin: NodeId, epoch: u64) -> bool {
         origin == self.me && epoch >= self.epoch
     }
@@ -238,7 +239,7 @@ impl Log {
         epoch >= Incarnation::EPOCH_END || matches!(self.epochs(origin), [oldest, _] if epoch < oldest.epoch)
     }
 
-    /// Opens an epoch, unless it is open. Returns false if it can no longer be opened.
+    /// Starts tracking an epoch, if it is not open yet. Returns false if it can no longer be opened.
     #[inline]
     fn open(&mut self, origin: NodeId, epoch: u64, cx: &Ctx<'_>) -> bool {
         self.get(origin, epoch).is_some() || self.open_new_epoch(origin, epoch, cx)
@@ -564,8 +565,8 @@ impl Log {
     /// Evicts broadcasts until they fit in the cache (rule C5).
     pub(super) fn evict(&mut self, settings: &BroadcastConfig) {
         let bytes_max = settings.cache_bytes_max as usize;
-        // A small cache may have less than one message per origin, so fair shares would evict the newest
-        // ones.
+        // A small cache may hold fewer messages than there are origins. Equal shares per origin would then
+        // evict the newest messages, so evict by age.
         while settings.is_compact()
             && self.cache.bytes() > bytes_max
             && self.cache.oldest_evictable_origin().is_some_and(|origin| self.evict_oldest(origin))
@@ -573,8 +574,8 @@ impl Log {
         self.shrink(bytes_max);
     }
 
-    /// Evicts broadcasts until they take at most `bytes_max` bytes. Undelivered messages stay, and so do this
-    /// node's messages during their first phase.
+    /// Evicts broadcasts until they take at most `bytes_max` bytes. Keeps undelivered messages, and local
+    /// messages whose initial dissemination is still running.
     fn shrink(&mut self, bytes_max: usize) {
         while self.cache.bytes() > bytes_max {
             let (largest, others) = self.largest;
@@ -585,7 +586,8 @@ impl Log {
         }
     }
 
-    /// Evicts the oldest payload of the largest origin that has an evictable payload.
+    /// Evicts one payload: the oldest of the origin with the most cached bytes. Skips origins that have
+    /// nothing evictable.
     fn evict_from_largest(&mut self) -> bool {
         let mut by_bytes: Vec<(usize, NodeId)> =
             self.origins.iter().map(|(origin, known)| (known.bytes, origin)).collect();
@@ -706,7 +708,8 @@ impl Log {
         }
     }
 
-    /// Records that an origin is a member. Returns whether any of its epochs became published (rule C3).
+    /// Records that an origin is a member. Returns whether any of its epochs has thereby become acceptable to
+    /// peers (rule C3).
     pub(super) fn on_present(&mut self, origin: NodeId, is_published: impl Fn(u64) -> bool) -> bool {
         self.absent.retain(|absent| *absent != origin);
         let Some(known) = self.origins.get_mut(origin) else { return false };

@@ -66,7 +66,8 @@ impl Pushes {
         }
     }
 
-    /// Records that a message was new to a member. Returns false if no push has this tag.
+    /// Records a member's acknowledgement that a pushed message was new to it. Returns false if no push has
+    /// this tag.
     pub(super) fn on_ack(&mut self, from: NodeId, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) -> bool {
         let Some(push) = self.open.get_mut(&tag) else { return false };
         if push.contacted.contains(&from) && !push.acked.contains(&from) {

@@ -41,12 +41,13 @@ pub(super) struct Queue {
     /// The bytes in the token bucket at `refilled_at`. Negative if the last datagram exceeded the balance.
     tokens: i64,
     refilled_at: Time,
-    /// Whether `rate_bytes_max` is set. Otherwise only multicast, which has no window, needs tokens.
+    /// Whether `rate_bytes_max` is set. If not, only multicast is rate-limited, because it has no congestion
+    /// window.
     has_rate_limit: bool,
     tags: MarkerTags,
     /// The member that is served first when not all can be served.
     next_receiver: NodeId,
-    /// The addresses to which the last flush sent datagrams that a driver may batch, and its time.
+    /// The addresses whose datagrams from the last flush a driver may batch, and the time of that flush.
     #[serde(skip)]
     batchable: (Vec<SocketAddr>, Time),
     /// A reusable buffer for encoding acknowledgements.
@@ -54,18 +55,18 @@ pub(super) struct Queue {
     bytes: Vec<u8>,
 }
 
-/// How much unacknowledged data a node has on all of its paths, which may share one thin link.
+/// How much unacknowledged data a node has in flight to all members, who may share one slow link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Load {
     Light,
     Heavy,
 }
 
-/// The bucket holds at most the bytes of one second divided by this number.
+/// The capacity of the token bucket is the rate in bytes per second divided by this number.
 const BURST_DIVISOR: i64 = 8;
 
-/// For how long a member that has missed data gets no batches.
-const UNBATCHED_FOR: Duration = Duration::from_secs(10);
+/// How long datagrams to a member are not batched after that member has missed data.
+const BATCHING_PAUSE: Duration = Duration::from_secs(10);
 
 /// The time to wait for tokens when there are none.
 const REFILL_INTERVAL: Duration = Duration::from_millis(5);
@@ -77,12 +78,12 @@ const COALESCE_INTERVAL: Duration = Duration::from_millis(1);
 /// The interval for short messages on a busy path, where system calls dominate the sender's CPU time.
 const FLOOD_COALESCE_INTERVAL: Duration = Duration::from_micros(2_500);
 
-/// The maximum number of acknowledgements in one message. Without it, a member that falls silent during a
-/// flood could make them overflow the message's length field.
+/// The maximum number of acknowledgements in one message. If a member falls silent during a flood, so many
+/// can accumulate that they would overflow the message's length field.
 const ACKS_MAX: usize = 256;
 
-/// The number of transmissions at the end of a queue that are searched for the same message.
-const SEARCHED_MAX: usize = 64;
+/// The search for a duplicate covers this many transmissions at the end of a queue.
+const DUPLICATE_SEARCH_DEPTH: usize = 64;
 
 /// Returns the hash that represents a member in an [`AckCount`](crate::wire::AckCount).
 pub(super) fn member_hash(id: NodeId) -> u64 {
@@ -170,7 +171,7 @@ impl Queue {
         };
 
         let waiting = self.peers.get_mut(to).map(|peer| &mut peer.transmissions);
-        match waiting.and_then(|all| all.iter_mut().rev().take(SEARCHED_MAX).flatten().find(is_same)) {
+        match waiting.and_then(|all| all.iter_mut().rev().take(DUPLICATE_SEARCH_DEPTH).flatten().find(is_same)) {
             Some(queued) => {
                 queued.fragment_mask |= fragment_mask;
                 self.peer(to, due, |peer| (peer.payload_sent_at, COALESCE_INTERVAL)).due
@@ -258,8 +259,8 @@ impl Queue {
         }
     }
 
-    /// Cancels the relay's transmission with this number and tag, unless it has begun. Returns whether it
-    /// did.
+    /// Cancels the relay's transmission with this number and tag, unless sending has begun. Returns whether
+    /// the transmission was cancelled.
     pub(super) fn cancel(&mut self, to: NodeId, number: u64, tag: u32) -> bool {
         let Some(peer) = self.peers.get_mut(to) else { return false };
         let index = usize::try_from(number.saturating_sub(peer.path.transmissions() + 1)).unwrap_or(0);
@@ -267,7 +268,7 @@ impl Queue {
         index > 0 && peer.transmissions.get_mut(index).and_then(|slot| slot.take_if(has_tag)).is_some()
     }
 
-    /// Returns the round trip if this acknowledgement is the echo of a marker.
+    /// Returns the round trip if this acknowledgement echoes a marker (a congestion control probe).
     pub(super) fn on_echo(
         &mut self,
         from: NodeId,
@@ -289,7 +290,7 @@ impl Queue {
         Some(round_trip)
     }
 
-    /// Records that the last transmission for a member responds to its request.
+    /// Marks the last transmission queued for a member as a response to that member's repair request.
     pub(super) fn on_repair(&mut self, to: NodeId, now: Time) {
         let peer = self.peers.get_or_default(to);
         if peer.last_repair <= peer.path.transmissions() {
@@ -298,7 +299,7 @@ impl Queue {
         peer.last_repair = peer.last();
     }
 
-    /// Returns for how long responses to a member have waited for the window.
+    /// Returns how long the congestion window has blocked repair responses to a member.
     pub(super) fn repair_delay(&self, to: NodeId, now: Time) -> Duration {
         match self.peers.get(to) {
             Some(peer) if self.is_repairing(to, now) => now.since(peer.repair_since),
@@ -306,14 +307,15 @@ impl Queue {
         }
     }
 
-    /// Whether an earlier response to a member waits for the window. A request would ask for the same data.
+    /// Whether the congestion window blocks an earlier response to a member. If so, a new request from that
+    /// member would ask for the same data.
     pub(super) fn is_repairing(&self, to: NodeId, now: Time) -> bool {
         self.peers
             .get(to)
             .is_some_and(|peer| !peer.path.is_open(now) && peer.last_repair > peer.path.transmissions())
     }
 
-    /// Returns the members whose data waits for the window, and for how long that has been so.
+    /// Returns each member whose data is blocked by the congestion window, with the duration of the wait.
     pub(super) fn blocked(&self, now: Time) -> impl Iterator<Item = (NodeId, Duration)> {
         self.peers.iter().filter_map(move |(id, peer)| {
             let (first, latest) = peer.blocked?;
@@ -351,7 +353,7 @@ impl Queue {
         Some(if self.tokens <= 0 { due.max(self.refilled_at + REFILL_INTERVAL) } else { due })
     }
 
-    /// For how long messages that are due have waited for tokens (rule D3).
+    /// Returns how long the rate limit has delayed messages that are due (rule D3).
     pub(super) fn lateness(&self, now: Time) -> Duration {
         if self.tokens > 0 {
             return Duration::ZERO;
@@ -387,10 +389,10 @@ impl Queue {
     /// Stops batching datagrams to a member for a while. Some network paths lose every batch without an
     /// error.
     pub(super) fn suspend_batching(&mut self, to: NodeId, now: Time) {
-        self.peers.get_or_default(to).unbatched_until = now + UNBATCHED_FOR;
+        self.peers.get_or_default(to).unbatched_until = now + BATCHING_PAUSE;
     }
 
-    /// The addresses whose datagrams of the call at `now` may be batched.
+    /// Returns the addresses for which a driver may batch the datagrams that were produced at `now`.
     pub(super) fn batch_receivers(&self, now: Time) -> &[SocketAddr] {
         if self.batchable.1 == now { &self.batchable.0 } else { &[] }
     }

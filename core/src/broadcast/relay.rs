@@ -55,16 +55,17 @@ use stall::{STALL_AFTER, Stall};
 use task::Task;
 use window::Window;
 
-/// The number of parts of an arc if this node is configured with another first phase.
+/// The fan-out for relaying a message if this node is not configured for `FirstPhase::Relay`.
 const FAN_OUT: u8 = 12;
-/// The number of parts into which the part of an unresponsive delegate is split.
+/// If a delegate does not respond, its range of the member ring is split into this many parts.
 const SPLIT_PARTS: usize = 3;
 /// The number of transmissions or status requests after which a member counts as silent.
 const ATTEMPTS_MAX: u8 = 12;
-/// The number of forward tasks that a node accepts for one message, apart from those as a bridge.
+/// The number of relay requests that a node accepts for one message. Requests to forward it to members that
+/// the sender cannot reach are counted separately.
 const TASKS_PER_MESSAGE_MAX: u8 = 3;
-/// Local messages wait while this many forward tasks and children exist. The window does not bound them,
-/// because a message leaves it when only late members remain.
+/// Local messages wait while this many forward tasks and delegated parts exist. The send window does not
+/// bound that number, because a message leaves the window while late members are still missing it.
 const OPEN_MAX: usize = 3 * ERRANDS_MAX;
 /// The maximum interval between status requests to a delegate that has the message.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -97,9 +98,9 @@ pub(super) struct Relay {
     /// The number of store payloads in `waiting`.
     store_payloads_waiting: usize,
     events: VecDeque<Event>,
-    /// This node's store payloads that are in their first phase, with their send times, by task.
+    /// The send times of this node's store payloads that are still being relayed, by task index.
     store_payloads: BTreeMap<u32, Time>,
-    /// The duration of the first phase of the last store payload.
+    /// The time that it took to relay the last store payload.
     latency: Duration,
     stall: Stall,
 }
@@ -117,7 +118,7 @@ struct Waiting {
 /// The progress of a local message.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Event {
-    /// The counted members of an arc have the message.
+    /// The members that `ack_count` counts in this range of the member ring have the message.
     Reached { id: Payload, arc: RingArc, ack_count: AckCount },
     /// A forward task for the message has completed.
     Ended { id: Payload },
@@ -128,7 +129,7 @@ impl Relay {
         self.events.pop_front()
     }
 
-    /// Returns the number of retained forward tasks and children.
+    /// Returns the number of retained forward tasks, plus the number of their delegated parts.
     pub(super) fn len(&self) -> usize {
         self.tasks.len() + self.children.len()
     }
@@ -155,7 +156,7 @@ impl Relay {
     }
 
     /// Returns how well members keep up with this node's store payloads. An unreachable member soon counts as
-    /// late, and does not block the others (rule D3).
+    /// late, so it does not delay payloads for other members (rule D3).
     pub(super) fn flow(&self, now: Time) -> Flow {
         Flow {
             is_full: self.store_payloads_waiting > 0,
@@ -168,7 +169,8 @@ impl Relay {
         }
     }
 
-    /// For how long this node's store payloads have failed, or have waited to be sent, if that is a stall.
+    /// Returns how long this node's store payloads have been failing or waiting to be sent. Returns `None`
+    /// unless replication counts as stalled.
     pub(super) fn replication_stall(&self, now: Time) -> Option<Duration> {
         let waiting =
             self.waiting.iter().filter(|waiting| !waiting.id.is_broadcast()).map(|waiting| waiting.since);
@@ -246,7 +248,7 @@ impl Relay {
         self.complete_if_done(task, bcx);
     }
 
-    /// Sends a message directly to each of these members. With `is_offer`, sends only an offer.
+    /// Sends a message directly to each of these members. With `is_offer`, sends only the message id.
     pub(super) fn send_direct(
         &mut self,
         id: Payload,
@@ -300,7 +302,7 @@ impl Relay {
         let Some(cached) = bcx.log.cache.get_mut(handle) else { return };
         let awaits_disk = persists_before_delivery && !cached.is_delivered();
 
-        // A node with an incomplete view would skip most of the arc.
+        // A node with an incomplete view would skip most of the members that it must forward to.
         let has_full_view = bcx.peers.has_converged();
         if has_full_view && !awaits_disk && self.ring.is_empty(arc, bcx.peers, me) {
             // A leaf of the relay tree keeps no state.
@@ -321,11 +323,12 @@ impl Relay {
         bcx.queue.acknowledge(key.0, key.1, progress, bcx.cx.now);
     }
 
-    /// Splits an arc among delegates, excluding this node and the position `around` (rule B17).
+    /// Splits an arc (a range of the member ring) among delegates, which each forward the message to one
+    /// part. Excludes this node and the position `around` (rule B17).
     ///
-    /// A part that this node can only reach through another member is delegated to that member last, so that
-    /// it already has the message and an offer suffices. That member is not on the part's arc, and does not
-    /// delegate it again.
+    /// If this node can reach a part only through another member (a bridge), the bridge becomes the delegate.
+    /// Such parts are delegated last, so that the bridge already has the message and needs only its id. The
+    /// bridge is not on the part's arc, and does not delegate it again.
     fn split(
         &mut self,
         index: u32,
@@ -356,7 +359,7 @@ impl Relay {
         }
     }
 
-    /// Retransmits a child's message, the given fragments of it, or an offer.
+    /// Retransmits to a delegate: the whole message, the given fragments, or only the message id.
     fn retransmit(&mut self, tag: u32, fragment_mask: Option<u128>, bcx: &mut BroadcastCtx<'_, '_>) {
         self.children.update(tag, |child| {
             if let Some(task) = self.tasks.get(child.task) {
@@ -370,7 +373,8 @@ impl Relay {
         bcx.arm_by(Timer::Relay, due);
     }
 
-    /// Handles the acknowledgement of a delegate. Returns `false` if the tag matches none of its children.
+    /// Handles the acknowledgement of a delegate. Returns `false` if no part was delegated to it under this
+    /// tag.
     pub(super) fn on_progress(
         &mut self,
         from: NodeId,
@@ -445,26 +449,28 @@ impl Relay {
         }
     }
 
-    /// Reassigns a child's part to other delegates. The child then covers only its own delegate.
+    /// Reassigns a delegate's part of the ring to other delegates. The original delegate then only has to
+    /// receive the message itself.
     fn split_around(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(child) = self.children.get(tag).copied().filter(|child| !child.is_single) else { return };
         self.children.update(tag, |child| child.is_single = true);
         let around = position(child.to, bcx.peers.zone(child.to));
         self.split(child.task, child.arc, Some(around), SPLIT_PARTS, true, bcx);
         if is_bridged(&child, bcx) {
-            // The delegate is a bridge, which another child already covers.
+            // The delegate is only an intermediary for this part. Another child tracks the delegate's own
+            // copy.
             self.close(tag, AckCount::default(), bcx);
         }
     }
 
-    /// Removes a child, and records the result for its part.
+    /// Stops tracking a delegated part, and records its result.
     fn close(&mut self, tag: u32, ack_count: AckCount, bcx: &mut BroadcastCtx<'_, '_>) {
         if let Some(child) = self.children.remove(tag) {
             self.count(&child, ack_count, bcx);
         }
     }
 
-    /// Adds the result of a removed child to its forward task.
+    /// Adds the result of a finished delegated part to its forward task.
     fn count(&mut self, child: &Child, ack_count: AckCount, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(task) = self.tasks.get_mut(child.task) else { return };
         task.open -= 1;
@@ -579,7 +585,7 @@ impl Relay {
         }
     }
 
-    /// Sends repeated acknowledgements, and handles the children that have timed out.
+    /// Sends repeated acknowledgements, and handles the delegates that have timed out.
     pub(super) fn on_due(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
         let now = bcx.cx.now;
         while let Some((at, key, ack_count)) = self.repeated_acks.pop_front() {
@@ -636,8 +642,8 @@ impl Relay {
 
 /// Counts a forward task against the limits of its message, and returns whether it is within them (rule C12).
 ///
-/// A bridge gets one task for each part that it forwards to. Those tasks do not count until they have covered
-/// the ring once.
+/// A member that forwards to parts that the sender cannot reach gets one task for each such part. Those tasks
+/// count only after they have covered as many members as the ring has.
 fn admit(message: &mut Cached, arc: RingArc, ring: &Ring) -> bool {
     if !ring.is_on(arc) && usize::from(message.bridged) < ring.members().len() {
         let members = u16::try_from(ring.count(arc)).unwrap_or(u16::MAX);

@@ -48,7 +48,7 @@ const POLL_ATTEMPTS: u8 = 12;
 const UNKNOWN_POLL_PEERS: usize = 64;
 /// The maximum number of known sources for the missing messages of an epoch.
 const SOURCES_MAX: usize = 4;
-/// The number of fruitless requests after which a member with a queued response loses its preference.
+/// After this many unsuccessful requests, stop preferring the member that has a response queued.
 const QUEUED_ATTEMPTS_MAX: u8 = 8;
 
 /// The repair state of one node.
@@ -57,7 +57,7 @@ pub(super) struct Repairs {
     /// The epochs that have missing messages.
     schedules: BTreeMap<(NodeId, u64), RequestSchedule>,
     pub(super) marks: Comparison,
-    /// The number of members from which this node has requested the history before its join.
+    /// The number of members that this node has asked for the messages that predate its join.
     history_requests: usize,
     /// The current limit for `history_requests`.
     history_requests_max: usize,
@@ -74,9 +74,11 @@ struct RequestSchedule {
     /// The receiver of the current request, and the number of messages still expected from it.
     requested_from: Option<NodeId>,
     expected: u64,
-    /// Whether that member has reported that it has the messages, so that they probably wait in its queue.
+    /// Whether `requested_from` has reported that it has the messages. If so, they are probably in its send
+    /// queue.
     is_queued: bool,
-    /// The highest number that the relay has brought recently, and until when it is expected to bring more.
+    /// The highest sequence number recently received through the relay, and the time until which more relayed
+    /// messages are expected.
     relayed: u64,
     relayed_until: Time,
     /// The number of requests since the last progress.
@@ -363,7 +365,8 @@ impl Repairs {
             && schedule.attempts < QUEUED_ATTEMPTS_MAX
             && schedule.requested_from.is_some()
         {
-            // Only that member knows what it has queued. Another one would send a second copy (rule C17).
+            // Ask the same member again, because only it knows what it has queued. Any other member would
+            // send a second copy (rule C17).
             schedule.requested_from
         } else {
             // The polled messages have arrived. Close the poll, or each response would trigger another
@@ -560,9 +563,8 @@ impl Repairs {
         self.arm_round(bcx);
     }
 
-    /// Records a round, and returns the greatest age of a message that has been in fewer than `rounds`
-    /// digests. A multiple of the period would be off by a round for some messages, because the period has
-    /// jitter.
+    /// Records a gossip round, and returns the age up to which a message has appeared in fewer than `rounds`
+    /// digests. Uses the actual round times, because jitter would make a multiple of the period inexact.
     fn count_round(&mut self, rounds: u8, now: Time) -> Duration {
         self.last_rounds.push_back(now);
         let oldest = if self.last_rounds.len() > rounds.into() { self.last_rounds.pop_front() } else { None };
@@ -604,7 +606,8 @@ impl Repairs {
         }
     }
 
-    /// Requests the history from the first peers of a new member, which may be the last to have it (rule C4).
+    /// Requests earlier messages from the first peers that this node discovers, because those peers may have
+    /// the last copies (rule C4).
     pub(super) fn on_peer_discovered(&mut self, id: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
         if self.history_requests < self.history_requests_max && bcx.peers.receiver(id).is_some() {
             self.history_requests += 1;
@@ -761,7 +764,7 @@ fn request(to: NodeId, runs: &[Run], bcx: &mut BroadcastCtx<'_, '_>) {
     }
 }
 
-/// Sends states to a member in as many datagrams as needed. An empty list is sent too.
+/// Sends digest entries to a member in as many datagrams as needed. Sends a message even if there are none.
 fn send_states(to: NodeId, purpose: Purpose, states: &[State], bcx: &mut BroadcastCtx<'_, '_>) {
     let room = bcx.cx.config.payload_max() - 8;
     let mut bytes = Vec::new();

@@ -21,7 +21,7 @@ use crate::context::Ctx;
 use crate::wire::{AckCount, Payload, RingArc};
 
 /// The maximum number of members that are polled individually in one round.
-const POLLED_MAX: usize = 32;
+const POLLED_MEMBERS_MAX: usize = 32;
 
 /// The delivery reports of local messages.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -32,8 +32,8 @@ pub(super) struct Reports {
 /// The delivery state of one message.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct OpenReport {
-    /// The other members alive at submission that have not failed since: ring position, id, and whether the
-    /// member has the message.
+    /// The peers that were alive when the message was submitted and have not failed since. Each entry has the
+    /// ring position, the id, and whether the peer has the message.
     members: Vec<(u64, NodeId, bool)>,
     /// The members that failed or left before they had the message.
     without: Vec<NodeId>,
@@ -72,8 +72,8 @@ impl Reports {
         Some(Report { id, of: report.member_count(), have: report.reached_count(), missing })
     }
 
-    /// Opens a report that expires after `within`. `after` is the delay of the first poll, for first phases
-    /// that return no acknowledgement counts.
+    /// Opens a report that expires after `within`. If the dissemination method does not count
+    /// acknowledgements, `after` is the delay until members are first polled.
     pub(super) fn open(
         &mut self,
         id: MessageId,
@@ -125,7 +125,8 @@ impl Reports {
         });
     }
 
-    /// Marks all members of an arc as reached if its acknowledgement count matches the local view.
+    /// Marks all members in a range of the ring as reached, if the acknowledgement count matches the local
+    /// view.
     pub(super) fn on_reached(
         &mut self,
         id: MessageId,
@@ -176,8 +177,8 @@ impl Reports {
             let id = Payload::Broadcast(*id);
             let Some(handle) = bcx.log.find(id) else { continue };
 
-            let missing: Vec<NodeId> = report.missing().take(POLLED_MAX).collect();
-            if report.missing().nth(POLLED_MAX).is_some() {
+            let missing: Vec<NodeId> = report.missing().take(POLLED_MEMBERS_MAX).collect();
+            if report.missing().nth(POLLED_MEMBERS_MAX).is_some() {
                 relay.offer(id, handle, bcx);
             } else {
                 relay.send_direct(id, handle, &missing, true, bcx);

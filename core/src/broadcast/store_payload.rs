@@ -13,11 +13,11 @@ use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::wire::{Payload, StoreWrite, encode_item};
 
-/// Another subsystem's bytes, and their recipient.
+/// Encoded entries of a member map or of the KV store, to be sent through the broadcast relay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StorePayload {
     pub(crate) id: StoreWrite,
-    /// The only receiver; all members if there is none.
+    /// The only receiver, or `None` to send to all members.
     pub(crate) to: Option<NodeId>,
     pub(crate) bytes: Vec<u8>,
 }
@@ -66,7 +66,8 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Returns whether a payload may be sent now, and records the send. It may not while earlier ones wait.
+    /// Returns whether a payload may be sent now, and if so records the send. Returns false while earlier
+    /// payloads are waiting.
     pub(crate) fn allows(&mut self, flow: Flow, now: Time) -> bool {
         let is_due = !flow.is_full && self.last.is_none_or(|last| now.since(last) >= flow.interval());
         if is_due {
@@ -120,8 +121,8 @@ impl Broadcast {
         self.queue.is_repairing(to, now)
     }
 
-    /// Whether responses to this member have waited so long that its pull may be a retry. An earlier pull asks
-    /// for the next part of a map, or for another map (rule C17).
+    /// Whether responses to this member have been queued for so long that its pull request may be a retry. A
+    /// pull that comes sooner asks for new data: the next part of a map, or another map (rule C17).
     pub(crate) fn is_repair_overdue(&self, to: NodeId, cx: &Ctx<'_>) -> bool {
         self.queue.repair_delay(to, cx.now) > cx.config.broadcast.request_timeout / 2
     }
@@ -131,7 +132,7 @@ impl Broadcast {
         now < self.repair_expected_until
     }
 
-    /// Brings store payloads back within their budget. The store must have read those that have arrived.
+    /// Evicts store payloads that exceed their cache budget. The store must first read all received payloads.
     pub(crate) fn evict_store_payloads(&mut self, cx: &Ctx<'_>) {
         self.log.store_payloads.evict(
             cx.config.broadcast.cache_bytes_max as usize,
@@ -140,7 +141,8 @@ impl Broadcast {
         );
     }
 
-    /// For how long this node's writes to the store have reached no other member, if that is a stall.
+    /// Returns how long this node's store writes have reached no other member, or `None` unless replication
+    /// counts as stalled.
     pub(crate) fn replication_stall(&self, now: Time) -> Option<Duration> {
         self.relay.replication_stall(now)
     }

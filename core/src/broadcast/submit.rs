@@ -64,7 +64,7 @@ impl Broadcast {
         Ok(id)
     }
 
-    /// Starts the first phase of a local message, and its delivery report.
+    /// Starts the initial dissemination of a local message, and opens its delivery report.
     fn start(
         &mut self,
         id: MessageId,
@@ -76,7 +76,8 @@ impl Broadcast {
     ) {
         let (parts, bcx) = &mut self.parts(peers, cx);
         if let Some(within) = report {
-            // The relay returns acknowledgement counts. Other first phases need a poll.
+            // Only the relay counts acknowledgements. With any other method, the report must poll the
+            // members.
             let after = match first {
                 FirstPhase::Relay { .. } => None,
                 FirstPhase::Collect { every } => Some(every.saturating_add(bcx.settings().ack_timeout)),
@@ -140,8 +141,8 @@ fn multicast(handle: Handle, bcx: &mut BroadcastCtx<'_, '_>) {
         return;
     }
 
-    // A queued copy keeps the message pending, so a member that is far behind is left to the repair (rule
-    // C13).
+    // Skip members that are far behind, because a queued copy would keep the message pending. They get the
+    // message through repair (rule C13).
     let backlog_max = backlog_max(handle, bcx);
     for to in bcx.peers.receivers() {
         if bcx.queue.backlog(to) <= backlog_max {
@@ -150,7 +151,8 @@ fn multicast(handle: Handle, bcx: &mut BroadcastCtx<'_, '_>) {
     }
 }
 
-/// Returns the median backlog, plus as many messages of this size as make an eighth of `pending_bytes_max`.
+/// Returns the queue length above which a member is far behind: the median length, plus the number of
+/// messages of this size that fit in an eighth of `pending_bytes_max`.
 fn backlog_max(handle: Handle, bcx: &BroadcastCtx<'_, '_>) -> usize {
     let mut backlogs: Vec<usize> = bcx.peers.receivers().map(|to| bcx.queue.backlog(to)).collect();
     backlogs.sort_unstable();

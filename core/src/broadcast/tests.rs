@@ -296,7 +296,7 @@ fn delayed_request_does_not_skip_messages_sent_after_join() {
         first = first.or_else(|| requests.into_values().next());
     }
 
-    // The message is now older than the membership age in node 4's delayed request.
+    // The message's age now exceeds the time since joining that node 4's delayed request states.
     lan.in_flight.insert((lan.now, 0), first.expect("node 4 knows of the message"));
     lan.run(8_000);
     assert_eq!(lan.delivered(4), ["a"]);

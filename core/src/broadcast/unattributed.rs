@@ -36,7 +36,7 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    /// Returns the message without its forward task, which was rejected on arrival.
+    /// Returns the message without the request to forward it, which was declined on arrival.
     pub(super) fn received(&self) -> Received<'_> {
         let Self { from, id, hops, .. } = *self;
         let item = Item::read(&self.item).expect("the item was validated on arrival");

@@ -40,8 +40,8 @@ impl Kv {
         self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
     }
 
-    /// Updates the anti-entropy fingerprint of a key. Restored entries are excluded while they may belong to
-    /// another cluster. So are the tombstones that older releases have evicted, while such peers exist.
+    /// Updates the anti-entropy fingerprint of a key. Excludes restored entries while they may belong to
+    /// another cluster. While a peer runs an older release, also excludes the tombstones that it has evicted.
     pub(super) fn update_fingerprint(&mut self, id: NodeId) {
         let is_excluded = |(key, entry): (&Key, &Entry)| self.table.is_earlier(key, entry);
         let sum = if self.has_legacy_peers && self.table.of_id(id).any(is_excluded) {
@@ -69,7 +69,7 @@ impl Kv {
         }
     }
 
-    /// Responds to stale values with their tombstones, if anti-entropy excludes those tombstones (rule D10).
+    /// Sends tombstones to a peer that has sent stale values, if anti-entropy would not send them (rule D10).
     pub(super) fn send_excluded_tombstones(&mut self, to: NodeId, stale_keys: Vec<Key>, cx: &mut Ctx<'_>) {
         let is_excluded =
             |key: &Key| self.table.get(key.as_str()).is_some_and(|entry| self.table.is_earlier(key, entry));

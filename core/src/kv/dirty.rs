@@ -29,23 +29,24 @@ const TABLES_MAX: usize = 8;
 /// The bytes reserved for an entry's numeric fields and for the table hashes.
 const OVERHEAD_BYTES: usize = 128;
 
-/// The changes that are missing from the larger slots, each with a sequence number.
+/// Tracks the keys that have changed since the whole table was written to disk. Each change has a sequence
+/// number.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct DirtyKeys {
     /// The table on the disk, if there is one, and those that are being written.
     tables: Vec<TableWrite>,
     /// The serial of the latest durable table.
     durable: u64,
-    /// The keys changed since that table was written, each with the sequence number of its latest change.
+    /// The keys changed since the latest durable table, each with the sequence number of its latest change.
     numbers: BTreeMap<Key, u64>,
-    /// The same keys, indexed by sequence number.
+    /// The keys of `numbers`, indexed by sequence number.
     keys: BTreeMap<u64, Key>,
     /// The highest sequence number so far. Writes of the small slots take their serials from the same
     /// counter.
     last: u64,
     /// The serial of the latest durable write of [`Slot::KvRecent`].
     recent: u64,
-    /// Evicted tombstones of dirty keys. They must still be written, because a larger slot may have an older
+    /// Evicted tombstones of dirty keys. They must still be written, because the disk may have an older
     /// value.
     evicted: BTreeMap<Key, Entry>,
 }
@@ -128,7 +129,8 @@ impl DirtyKeys {
         self.tables.push(TableWrite { serial, hash, number: self.last });
     }
 
-    /// Returns the serial and the contents of a small slot, or `None` if they exceed `max` bytes.
+    /// Encodes an incremental disk write. Returns its serial and its bytes, or `None` if it exceeds `max`
+    /// bytes.
     pub(super) fn encode_changes(
         &mut self,
         since: Since,

@@ -32,7 +32,7 @@ pub(super) struct Disk {
     /// The serial and the time of the latest write of the whole table.
     serial: u64,
     written: Time,
-    /// The bytes written to [`Slot::KvRecent`] since then.
+    /// The bytes written to [`Slot::KvRecent`] since the latest write of the whole table.
     recent_bytes: usize,
     /// Replaces [`LATEST_BYTES`] in simulations.
     latest_bytes: Option<usize>,
@@ -41,8 +41,8 @@ pub(super) struct Disk {
     /// Whether restored entries are withheld from peers until this member's generation is verified. They may
     /// belong to another cluster (rule E17).
     pub(super) is_withheld: bool,
-    /// The changes that the table on disk is missing. `None` if the driver may not support the small slots,
-    /// in which case every write contains the whole table (rule D14).
+    /// The changes that the table on disk is missing. `None` if the driver may not support the storage slots
+    /// for incremental writes, in which case every write contains the whole table (rule D14).
     dirty: Option<DirtyKeys>,
 }
 
@@ -73,7 +73,8 @@ impl Disk {
     }
 }
 
-/// Rejects a slot with a timestamp that no write can exceed and that peers would reject (rule A3).
+/// Rejects stored entries with an out-of-range timestamp. No write could supersede them, and peers would
+/// reject them (rule A3).
 fn check_timestamps(slot: Slot, entries: KvEntries<'_>) -> Result<(), ConfigError> {
     if entries.iter().all(|item| item.stamp < TIMESTAMP_END) {
         Ok(())
@@ -153,8 +154,8 @@ impl Kv {
         }
     }
 
-    /// Schedules the next write. Without the small slots, larger tables are written less often. Tombstones
-    /// are rewritten periodically to update their remaining retention.
+    /// Schedules the next disk write. Without incremental writes, larger tables are written less often.
+    /// Tombstones are rewritten periodically to update their remaining retention.
     pub(super) fn arm_persist(&mut self, cx: &Ctx<'_>) {
         let settings = &cx.config.store;
         if settings.persist_after == Duration::ZERO {
@@ -191,7 +192,8 @@ impl Kv {
         self.arm_persist(cx);
     }
 
-    /// Writes the whole table if [`Slot::KvRecent`] has changes, which older releases cannot read.
+    /// Writes the whole table if [`Slot::KvRecent`] has changes, because older releases cannot read that
+    /// slot.
     pub(super) fn compact(&mut self, cx: &mut Ctx<'_>) {
         let is_writing = self.disk.dirty.as_ref().is_some_and(DirtyKeys::awaits_table);
         if self.disk.recent_bytes > 0 && !is_writing {
@@ -285,7 +287,7 @@ impl Kv {
         let Some(dirty) = &mut self.disk.dirty else { return };
         dirty.on_stored(slot, serial);
         if fits_smallest_slot && slot == Slot::Kv && dirty.has_changes() {
-            // Changes made during the write may be in a small slot only.
+            // Changes made while the table was being written may exist only in an incremental write.
             self.disk.has_changed = true;
             self.arm_persist(cx);
         }
@@ -309,8 +311,8 @@ impl Kv {
         self.table.range("").filter(|(_, entry)| entry.is_restored && entry.is_value()).count()
     }
 
-    /// Drops the restored entries, because they belong to another generation. Anti-entropy fetches again
-    /// those that peers have.
+    /// Drops the restored entries, because they belong to another generation. If peers have any of them,
+    /// anti-entropy fetches those again.
     pub(crate) fn discard_restored(&mut self, cx: &mut Ctx<'_>) {
         let restored = self.table.range("").filter(|(_, entry)| entry.is_restored);
         let restored: Vec<Key> = restored.map(|(key, _)| key.clone()).collect();

@@ -100,9 +100,9 @@ impl Entry {
         Version { epoch: self.stamp, number: self.hash }
     }
 
-    /// Returns whether this entry must block older values although it has no value itself. That holds for a
-    /// delete, and for an expired value that replaced a longer-lived one. The writer of a value with a TTL
-    /// records this in the lowest bit of its timestamp.
+    /// Returns whether this entry's tombstone must last, to block older values. That holds for a delete, and
+    /// for an expired value that replaced a longer-lived one. The writer of a value with a TTL records the
+    /// second case in the lowest bit of the timestamp.
     pub(super) const fn is_lasting(&self) -> bool {
         self.hash & HAS_TTL == 0 || self.stamp & 1 == 1
     }
@@ -138,8 +138,8 @@ impl Entry {
         }
     }
 
-    /// Returns the fingerprint of the write, which excludes its expiry. It is even, so that the lowest bit of
-    /// a root is free for a flag (rule D12).
+    /// Returns the fingerprint of the write, ignoring its expiry. Fingerprints are even, so that the lowest
+    /// bit of their sum, the root hash, is free for a flag (rule D12).
     pub(super) fn fingerprint(&self, key: &Key) -> u64 {
         let words =
             [hash64(key.as_bytes()), self.stamp, self.hash, u64::from(self.state == State::Unconfirmed)];

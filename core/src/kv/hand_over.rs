@@ -12,7 +12,7 @@ use crate::base::id::NodeId;
 use crate::context::Ctx;
 use crate::membership::Peers;
 
-/// The state of a handover.
+/// The state of a handover, in which a leaving member makes sure that a peer has all of its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HandOver {
     Running,
@@ -23,7 +23,7 @@ impl Kv {
     /// Starts the handover. Returns whether the leave must wait for it.
     pub(crate) fn hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
         let may_have_peers = self.supports_sync && peers.is_running() && peers.may_publish().is_ok();
-        if self.table.len() == 0 || !may_have_peers || !self.has_unshared() {
+        if self.table.len() == 0 || !may_have_peers || !self.may_have_only_copy() {
             return false;
         }
         if peers.receivers().any(|id| peers.keeps_kv(id) && !peers.compares_recent(id)) {
@@ -38,7 +38,7 @@ impl Kv {
 
     /// Whether this member may have the only copy of an entry. A syncing member that has written nothing has
     /// all its entries from peers or from its disk.
-    fn has_unshared(&self) -> bool {
+    fn may_have_only_copy(&self) -> bool {
         self.completeness.is_complete() || self.has_written
     }
 
@@ -46,7 +46,8 @@ impl Kv {
         self.hand_over.is_some()
     }
 
-    /// Whether this member may confirm a peer's table. While leaving, it confirms only peers with a lower id.
+    /// Whether this member may confirm that it has a peer's entries. A leaving member does so only for peers
+    /// with a lower id.
     pub(super) fn may_confirm(&self, to: NodeId) -> bool {
         self.hand_over.is_none() || to < self.me
     }

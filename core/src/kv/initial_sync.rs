@@ -42,10 +42,11 @@ pub(super) fn lone_wait(config: &Config) -> Duration {
     LONE_WAIT_MAX.min(config.membership.heal_interval * 6 / 5)
 }
 
-/// The credit that marks a `Compare` as the response of a synced member. It is too small for any item, so the
-/// response triggers no further response.
+/// The value of the credit (byte budget) that marks a `Compare` as the response of a synced member. No item
+/// fits in this budget, so the response triggers no further response.
 const CREDIT_SYNCED: u32 = 0;
-/// The credit that marks the response of a member that is still syncing.
+/// The value of the credit (byte budget) that marks a `Compare` as the response of a member that is still
+/// syncing.
 const CREDIT_SYNCING: u32 = 1;
 
 /// The progress of the initial sync, as far as this node can determine it.
@@ -55,9 +56,9 @@ pub(super) enum Completeness {
     Stopped,
     /// The node is running, and has not contacted another member yet.
     NoContact,
-    /// The node may be missing keys. From `comparable` on, matching the table of a synced member of an older
-    /// release completes the sync: anti-entropy then covers all earlier writes, and the relay delivers later
-    /// ones.
+    /// The node may be missing keys. After the time `comparable`, the sync also completes if the table
+    /// matches that of a synced member of an older release. By then anti-entropy covers all earlier writes,
+    /// and the relay delivers later ones.
     Syncing {
         comparable: Time,
     },
@@ -78,7 +79,7 @@ impl Completeness {
         matches!(self, Self::Complete)
     }
 
-    /// Whether matching a synced member of an older release completes the sync.
+    /// Whether the sync may now complete by matching the table of a synced member that runs an older release.
     pub(super) fn may_complete(self, now: Time) -> bool {
         matches!(self, Self::Syncing { comparable } if now >= comparable)
     }
@@ -92,7 +93,7 @@ pub(super) struct SyncRequest {
     next: Option<Partner>,
     /// The fingerprints in the last request, and its time.
     last_request: Option<([u64; SUB_RANGES], Time)>,
-    /// A bit for each part that has matched a synced member since an entry was last found missing.
+    /// One bit for each key range that has matched a synced member's. Cleared when an entry is found missing.
     matched: u16,
     /// The time of the last message from a synced member that supports the initial sync.
     synced_peer_at: Option<Time>,
@@ -184,11 +185,11 @@ impl Kv {
             self.sync_request.next = peers.receiver(from).map(|addr| Partner { id: from, addr });
             self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
 
-            // A series of repairs ends, but new writes may not, so they must not postpone the request.
+            // Only repairs postpone the request. New writes may never stop, and would postpone it forever.
             let arm = if purpose == KvPurpose::Fresh { Deadlines::arm_by } else { Deadlines::arm };
 
-            // Only the last payload of a response announces more, and the link is idle until the next
-            // request.
+            // Only the last payload of a response sets `has_more`. The link is idle after it, so send the
+            // next request sooner.
             let is_last = purpose == KvPurpose::Repair { has_more: true };
             let retry_delay = cx.config.membership.reconcile_interval / if is_last { 64 } else { 4 };
             arm(&mut self.deadlines, Timer::SyncRequest, cx.now + retry_delay, cx.now);
@@ -245,8 +246,9 @@ impl Kv {
         self.enqueue_repairs(from.id, writers, cx);
     }
 
-    /// Records which parts of a response match the last request. Once all have matched, the sync or handover
-    /// is complete. A responder that is still syncing can only confirm a handover.
+    /// Records which key ranges have the same fingerprint in a response as in the last request. Once all have
+    /// matched, the sync or handover is complete. A responder that is still syncing can complete only a
+    /// handover.
     fn on_parts(&mut self, response: &Compare<'_>, cx: &mut Ctx<'_>) {
         let is_complete = response.credit == CREDIT_SYNCED;
         let Some((local, _)) = self.sync_request.last_request else { return };
@@ -279,7 +281,7 @@ impl Kv {
         self.must_notify = true;
     }
 
-    /// Discards all matches, because an older entry was found missing.
+    /// Forgets which key ranges have matched, because an older entry was found missing.
     pub(super) const fn on_missing(&mut self) {
         self.sync_request.matched = 0;
     }
@@ -294,8 +296,8 @@ impl Kv {
         }
     }
 
-    /// Completes the sync without confirmation, unless entries were missing recently or a synced member is
-    /// still available.
+    /// Completes the initial sync on timeout, although no peer has confirmed the table. Keeps waiting if
+    /// entries were missing recently or a synced member is still available.
     pub(super) fn on_complete_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if self.awaits_first_contact() {
             // `try_start_sync` checks again at the end of each event.

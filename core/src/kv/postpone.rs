@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::time::Time;
 
-/// Anti-entropy is postponed for at most this long. It then runs for [`RUNS_FOR`], whatever the backlog.
-const POSTPONED_MAX: Duration = Duration::from_secs(30);
-const RUNS_FOR: Duration = Duration::from_secs(2);
+/// Anti-entropy is postponed for at most this long. It then runs for [`FORCED_RUN`], whatever the backlog.
+const POSTPONEMENT_MAX: Duration = Duration::from_secs(30);
+const FORCED_RUN: Duration = Duration::from_secs(2);
 
 /// Why anti-entropy is postponed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,24 +19,24 @@ pub(super) enum Reason {
     Backlog,
 }
 
-/// The current reason, and the start of the period. All reasons share the period, so that alternating ones
-/// cannot extend it.
+/// Why anti-entropy is postponed, and since when. A change of reason keeps the start time, so that
+/// alternating reasons cannot extend the postponement.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Postponement(Option<(Reason, Time)>);
 
 impl Postponement {
     pub(super) fn update(&mut self, reason: Option<Reason>, now: Time) {
         let since = match self.0 {
-            Some((_, since)) if now < since + POSTPONED_MAX + RUNS_FOR => since,
+            Some((_, since)) if now < since + POSTPONEMENT_MAX + FORCED_RUN => since,
             Some(_) | None => now,
         };
         self.0 = reason.map(|reason| (reason, since));
     }
 
-    /// Returns `None` if anti-entropy may run.
+    /// Returns why anti-entropy is postponed, or `None` if it may run.
     pub(super) fn reason(self, now: Time) -> Option<Reason> {
         let (reason, since) = self.0?;
-        (now < since + POSTPONED_MAX).then_some(reason)
+        (now < since + POSTPONEMENT_MAX).then_some(reason)
     }
 
     pub(super) fn is_for_repair(self, now: Time) -> bool {

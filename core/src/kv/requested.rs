@@ -17,7 +17,8 @@ const HEADER_BYTES_MIN: usize = 4;
 /// The entries to transfer. They do not fit in datagrams and are sent as store payloads.
 pub(super) struct RequestedKeys<'a, F> {
     table: &'a Table,
-    /// Recent writes do not count towards the limit, so that they cannot starve the other keys.
+    /// Returns whether a key was written recently. Such keys do not count towards the response size limit, so
+    /// that they cannot starve older keys.
     is_recent: F,
     entries: RefCell<Vec<Requested<'a>>>,
     /// A lower bound of the encoded size.
@@ -42,7 +43,7 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
         for (key, entry) in self.table.of_id(id) {
             self.entries.borrow_mut().push((id, (key, entry)));
             if !(self.is_recent)(id) {
-                // One entry beyond the limit is collected, so that the response announces more.
+                // Collect one entry beyond the limit, so that the response is marked as truncated.
                 self.is_full.set(self.bytes.get() >= SERVED_BYTES);
                 let value = if let State::Value(value) = &entry.state { value.len() } else { 0 };
                 self.bytes.set(self.bytes.get() + HEADER_BYTES_MIN + key.as_bytes().len() + value);

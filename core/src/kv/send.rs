@@ -21,14 +21,14 @@ const REPAIR_PAYLOAD_BYTES: usize = 32 * 1_024;
 /// The maximum size of one response. If it is truncated, the receiver starts another exchange.
 pub(super) const SERVED_BYTES: usize = 256 * 1_024;
 
-/// A requested entry, with its id in the comparison.
+/// A requested entry, with the id that anti-entropy uses for its key.
 pub(super) type Requested<'a> = (NodeId, (&'a Key, &'a Entry));
 
 /// Keys that were written locally and have not been sent. Only the last write of each key is sent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct UnsentWrites {
     keys: BTreeSet<Key>,
-    /// The same keys in the order of their first unsent write, so that a busy key cannot starve the others.
+    /// The unsent keys, ordered by their first unsent write, so that a busy key cannot starve other keys.
     order: VecDeque<Key>,
     pace: Pace,
 }
@@ -51,7 +51,8 @@ impl Kv {
         !self.unsent.keys.is_empty() || !self.outgoing.is_empty()
     }
 
-    /// Whether local writes wait for so long, here or in the relay, that anti-entropy would send them too.
+    /// Whether local writes are queued, here or in the relay, for so long that anti-entropy would duplicate
+    /// them.
     pub(super) fn is_backlogged(&self, flow: Flow) -> bool {
         let is_compared = |key| !self.comparison.recent_changes().has(super::table::id_of(key));
         self.unsent.order.front().is_some_and(is_compared) || flow.is_backlogged()
@@ -135,8 +136,8 @@ impl Kv {
     }
 }
 
-/// Packs entries into the payloads of one response. They keep their order, so that those beyond the limit
-/// form whole ranges, which the next comparison finds cheaply.
+/// Packs entries into the payloads of one response, in order. The entries that do not fit then form
+/// contiguous ranges, which the next anti-entropy exchange finds cheaply.
 pub(super) fn pack<'a>(
     entries: impl Iterator<Item = (&'a Key, &'a Entry)>,
     purpose: KvPurpose,

@@ -13,15 +13,15 @@ use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::reconcile::position;
 
-/// The multiple of the quota that a member accepts from peers. The two sides of a partition can exceed the
-/// quota together.
+/// A member accepts up to this multiple of the quota from peers, because the two sides of a partition can
+/// together exceed the quota.
 const QUOTA_FACTOR: usize = 4;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Table {
     entries: BTreeMap<Key, Entry>,
-    /// The keys by their positions in the comparison, which is the order in which a joiner is served.
-    /// Keys with equal hashes form a single anti-entropy item.
+    /// The keys by their position in the anti-entropy tree, which is the order in which a new member receives
+    /// them. Keys with equal hashes form a single anti-entropy item.
     ids: BTreeSet<(u64, Key)>,
     /// The values and tombstones that expire, ordered by expiry.
     expiries: BTreeSet<(Time, Key)>,
@@ -176,7 +176,8 @@ impl Table {
         Some(ExpiryResult::Expired)
     }
 
-    /// Rebalances the tombstones by one step. Returns the affected key, with its entry if it was evicted.
+    /// Moves or evicts one tombstone to satisfy the limits. Returns its key, with its entry if it was
+    /// evicted.
     pub(super) fn balance(&mut self) -> Option<(Key, Option<Entry>)> {
         Some(match self.tombstones.balance()? {
             Balance::Moved(key) => (key, None),

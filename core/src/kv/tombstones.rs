@@ -22,16 +22,17 @@ type SortKey = (u64, Key);
 /// The retained tombstones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Tombstones {
-    /// The limit on `latest`, and separately on all lasting tombstones.
+    /// The maximum size of `latest`. The same limit applies separately to the `lasting` count.
     max: usize,
     /// Whether to keep only `latest`, as older releases do.
     only_latest: bool,
     /// The newest tombstones, and whether each is [lasting](Entry::is_lasting). Older releases keep only
     /// these.
     latest: BTreeMap<SortKey, bool>,
-    /// Older tombstones, all of which are lasting.
+    /// Tombstones older than those in `latest`. Only lasting ones, which must block older values, are kept
+    /// here.
     earlier: BTreeSet<SortKey>,
-    /// The number of lasting tombstones in both collections.
+    /// The number of tombstones in `latest` and `earlier` that must block older values.
     lasting: usize,
 }
 

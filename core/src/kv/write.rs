@@ -120,8 +120,8 @@ impl Kv {
         first.map_or(Version { epoch: 0, number: 0 }, Entry::version)
     }
 
-    /// Returns whether a write would change nothing. During the initial sync, and for an entry that only the
-    /// disk has confirmed, the local replica may be stale, so the write counts as a change.
+    /// Returns whether a write would change nothing. Returns false if the local replica may be stale: during
+    /// the initial sync, or for a restored entry that no peer has confirmed.
     fn is_unchanged(&self, write: &Write, now: Time) -> bool {
         let entry = self.table.get(&write.key);
         let current = entry.and_then(|entry| Some((entry.value(now)?, entry.until)));

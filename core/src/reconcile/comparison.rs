@@ -37,12 +37,12 @@ impl Comparison {
         self.tree.root()
     }
 
-    /// Returns the fingerprint of an item, or `None` if it is excluded.
+    /// Returns the fingerprint of an item, or `None` if the item is excluded from anti-entropy.
     pub(crate) fn leaf(&self, id: NodeId) -> Option<u64> {
         self.tree.leaf(id)
     }
 
-    /// Returns the number of included items.
+    /// Returns the number of items that anti-entropy compares.
     pub(crate) fn len(&self) -> usize {
         self.tree.len()
     }

@@ -15,15 +15,15 @@ use crate::context::Ctx;
 use crate::wire::{self, Compare, Delta, Items, KeyRange, Message, Reconcile, SUB_RANGES, Want};
 
 /// The number of partners that are served in one interval; further partners wait for the next one.
-const SERVED_MAX: usize = 4_096;
+const SERVED_PARTNERS_MAX: usize = 4_096;
 /// The maximum number of items in one list entry. Only an indivisible range can need several entries.
-const LISTED_MAX: usize = 32;
-type ItemList = SmallVec<[(NodeId, u64); LISTED_MAX]>;
+const LISTED_ITEMS_MAX: usize = 32;
+type ItemList = SmallVec<[(NodeId, u64); LISTED_ITEMS_MAX]>;
 /// The initial capacity of id buffers: about the number of differences in one datagram of lists.
 const IDS_CAPACITY: usize = 128;
-/// The fingerprint bytes that a partner may get in one interval, per level of depth. Lists count as depth 8.
-/// Because deeper levels have a larger budget, the first ranges are resolved to their items within the
-/// interval however much differs, and at least half of [`CREDIT_MAX`] remains for items.
+/// The budget for fingerprints, in bytes per partner, interval and level of tree depth. Item lists count as
+/// depth 8. Deeper levels have a larger budget, so some ranges are resolved to their items in each interval,
+/// even if everything differs. At least half of [`CREDIT_MAX`] remains for the items.
 const FINGERPRINT_BYTES: usize = CREDIT_MAX / 16;
 
 /// Runs the exchanges of one table. The only state is the number of bytes sent to each partner.
@@ -75,7 +75,7 @@ impl Exchange {
         }
     }
 
-    /// Starts an exchange: sends the fingerprints of the parts of the whole table, and returns them.
+    /// Starts an exchange: sends the fingerprints of the table's top-level ranges, and returns them.
     pub(crate) fn begin(
         &mut self,
         tree: &impl Fingerprints,
@@ -86,7 +86,8 @@ impl Exchange {
         self.send_parts(tree, with, cx.config.membership.reconcile_credit, cx)
     }
 
-    /// Sends the top-level fingerprints with a credit that is too small for a response.
+    /// Sends the top-level fingerprints, granting a byte budget (`credit`) so small that the partner cannot
+    /// respond.
     pub(crate) fn send_summary(
         &mut self,
         tree: &impl Fingerprints,
@@ -151,12 +152,12 @@ impl Exchange {
         }
 
         let lists = steps.iter().filter_map(Step::listed).flat_map(|range| {
-            let entries = tree.items(range).count().div_ceil(LISTED_MAX).max(1);
+            let entries = tree.items(range).count().div_ceil(LISTED_ITEMS_MAX).max(1);
             (0..entries).map(move |entry| (range, entry))
         });
         let lists = lists.map(|list| (KeyRange::DEPTH_MAX, list));
         self.send_ranges(from, lists, BUILD_ITEMS, &mut credit, cx, |bytes, (range, entry)| {
-            let items = tree.items(range).skip(entry * LISTED_MAX).take(LISTED_MAX);
+            let items = tree.items(range).skip(entry * LISTED_ITEMS_MAX).take(LISTED_ITEMS_MAX);
             wire::put_items_range(bytes, range, &items.collect::<ItemList>());
         });
 
@@ -253,7 +254,7 @@ impl Exchange {
             self.served.clear();
         }
 
-        let full = self.served.len() == SERVED_MAX && !self.served.contains_key(&to);
+        let full = self.served.len() == SERVED_PARTNERS_MAX && !self.served.contains_key(&to);
         let served = if full { CREDIT_MAX } else { self.served.get(&to).copied().unwrap_or(0) };
         let remaining = (granted as usize).min(CREDIT_MAX.saturating_sub(served));
         Credit { remaining, start: remaining, served }

@@ -14,21 +14,22 @@ use crate::wire::Reconcile;
 
 /// The number of probe intervals after startup in which every difference starts an exchange.
 const STARTUP_PERIODS: u32 = 10;
-/// The maximum number of tracked members with a different root. Beyond it, nearly every root differs, and
-/// `mismatch_since` triggers the exchange.
-const DIFFERING_MAX: usize = 1_024;
+/// The maximum number of members that are tracked for having a different root hash. If there are more, nearly
+/// every root hash differs, so `mismatch_since` triggers the exchange.
+const DIFFERING_MEMBERS_MAX: usize = 1_024;
 
-/// The number of probe intervals after the return of a member in which every difference starts an exchange.
+/// For this many probe intervals after a member returns, every difference starts an exchange.
 const EAGER_PERIODS: u32 = 5;
 
 /// The anti-entropy schedule of one table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Sync {
     exchange: Exchange,
-    /// Since when all received roots have differed from the local root. `None` if the last root matched.
+    /// The time since which all received root hashes have differed from the local one. `None` if the last
+    /// matched.
     mismatch_since: Option<Time>,
-    /// Since when each member's roots have differed from the local root. This detects a single divergent
-    /// member among many that match.
+    /// For each member, the time since which its root hash has differed from the local one. This detects a
+    /// single divergent member among many that match.
     differing: BTreeMap<NodeId, Time>,
     /// This node starts no exchange before this time.
     not_before: Time,
@@ -66,8 +67,9 @@ impl Sync {
         self.converged = false;
     }
 
-    /// Starts an exchange at every difference for a few seconds, because a partition may have healed (rule
-    /// B26). Otherwise each probe from this node's own side would restart the wait for a lasting difference.
+    /// Makes every difference start an exchange for a few seconds, because a partition may have healed (rule
+    /// B26). Normally a difference must persist, and each matching probe from this node's side of the
+    /// partition would restart that wait.
     pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
         self.eager_until = cx.now + cx.config.membership.probe_interval * EAGER_PERIODS;
     }
@@ -126,7 +128,7 @@ impl Sync {
         self.converged |= cx.now >= self.startup_until;
         let waited = cx.now.since(self.note_difference(sender, cx.now).min(all_since));
 
-        // A first mismatch cannot exceed the spread time, so the latter is not computed.
+        // At the first mismatch no time has passed, so skip computing the spread time.
         if cx.now < self.startup_until.max(self.eager_until) || !waited.is_zero() && waited > spread_time() {
             self.compare_with(tree, partner, cx);
         }
@@ -137,7 +139,7 @@ impl Sync {
         match self.differing.get(&sender) {
             Some(since) => *since,
             None => {
-                if self.differing.len() < DIFFERING_MAX {
+                if self.differing.len() < DIFFERING_MEMBERS_MAX {
                     self.differing.insert(sender, now);
                 }
                 now
@@ -156,7 +158,7 @@ impl Sync {
             return;
         }
 
-        // The interval is far shorter than a probe period, so it must grow faster (rule B27).
+        // Square the backoff factor, because this interval is far shorter than a probe interval (rule B27).
         self.not_before = cx.now + cx.config.membership.reconcile_interval * cx.backoff.pow(2);
         self.found_difference = false;
         self.exchange.begin(tree, with, cx);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::NodeId;
 use crate::wire::{KeyRange, SUB_RANGES};
 
-/// A part with at most this many local items is listed rather than divided.
+/// If a differing range has at most this many local items, the response lists them instead of subdividing it.
 pub(super) const LIST_MAX: usize = 8;
 /// A [`Tree`] that reaches this many items starts to keep the sums of its ranges.
 const SUMS_THRESHOLD: usize = 1_024;
@@ -25,7 +25,7 @@ pub(crate) trait Fingerprints {
     /// Returns the items of a range, ordered by position.
     fn items(&self, range: KeyRange) -> impl Iterator<Item = (NodeId, u64)>;
 
-    /// The parts of a range.
+    /// Returns the fingerprint and the item count of each sub-range of `range`.
     fn parts(&self, range: KeyRange) -> [Part; SUB_RANGES] {
         self.sum_parts(range)
     }
@@ -89,7 +89,7 @@ pub(crate) trait Fingerprints {
     }
 }
 
-/// One of the parts of a range.
+/// The fingerprint and the item count of one sub-range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) fingerprint: u64,

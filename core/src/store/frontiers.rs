@@ -15,7 +15,7 @@ use crate::reconcile::{Partner, PushResult, Table};
 use crate::wire::{Frontier, Frontiers, Reconcile};
 
 impl Store {
-    /// Compares the root that a member sent with its ping or ack.
+    /// Compares the local root hash of the map versions with the one in a member's ping or ack.
     pub(crate) fn on_root(&mut self, from: Partner, root: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let config = cx.config;
         let partner = || peers.receiver(from.id).map(|_| from);
@@ -73,7 +73,8 @@ impl Store {
         }
     }
 
-    /// Detects a peer's replica of the local map that this process has not written (rule A1).
+    /// Detects that a peer's replica of this member's map has writes that this process did not make (rule
+    /// A1).
     fn on_local_frontier(&self, frontier: Frontier, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let local_map = self.maps.get(&self.me).map(|replica| &replica.map);
         let (version, sum) = local_map.map_or((0, 0), |map| (map.version, map.sum()));

@@ -21,7 +21,7 @@ use crate::error::Rejected;
 use crate::membership::Peers;
 use crate::wire::{Segment, StoreWrite};
 
-/// The bytes of one segment that is sent to all members.
+/// The target size of one batch of new writes (a segment) that is sent to all members.
 const SEGMENT_BYTES: usize = 16 * 1_024;
 /// The maximum number of keys deleted in one version, because a version cannot be split across segments.
 const DELETES_PER_VERSION_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_BYTES);
@@ -85,8 +85,8 @@ impl Store {
         // Deleting an absent key has no effect.
         last.retain(|key, write| write.value.is_some() || live(key).is_some());
         if unchanged == Unchanged::Skip {
-            // A restored value is rewritten, or it would be deleted with a disk of another cluster (rule
-            // E17).
+            // Never skip the rewrite of a restored value. It would still count as restored, and be deleted if
+            // the disk turns out to belong to another cluster (rule E17).
             let written = |key: &str| live(key).filter(|entry| entry.version > local.restored);
             let current =
                 |key: &str| written(key).and_then(|entry| Some((entry.live(cx.now)?, entry.expires_at)));
@@ -201,8 +201,8 @@ impl Store {
         }
     }
 
-    /// Purges the tombstones that are older than the grace period. Raising the floor increments the version,
-    /// so that all replicas at one version have the same tombstones (rule D1).
+    /// Purges the tombstones that are older than the grace period. A purge increments the version, so that
+    /// all replicas at one version have the same tombstones (rule D1).
     pub(super) fn purge(&mut self, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get_mut(&self.me) else { return };
         let map = &mut replica.map;

@@ -105,7 +105,7 @@ impl Map {
         Some(before)
     }
 
-    /// Rebuilds the version index with full nodes. Appending versions leaves each node half empty.
+    /// Rebuilds the version index compactly, because appending versions leaves each B-tree node half empty.
     fn pack_order(&mut self) {
         self.order = core::mem::take(&mut self.order).into_iter().collect();
     }

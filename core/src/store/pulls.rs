@@ -18,7 +18,7 @@ use crate::wire::{Position, Pull};
 const POSITIONS_MAX: usize = 32;
 /// After this many unanswered requests, a map is not pulled until a peer announces it again.
 const ATTEMPTS_MAX: u8 = 20;
-/// The maximum send queue delay that is considered when postponing requests.
+/// Requests are postponed according to the send queue delay, which is capped at this value.
 const LATENESS_MAX: Duration = Duration::from_secs(30);
 
 /// The missing part of one map.
@@ -30,8 +30,8 @@ struct Missing {
     /// A member that has this version, and the receiver of the last request.
     source: Option<NodeId>,
     requested_from: Option<NodeId>,
-    /// When the gap was last detected, requested, or reduced by an unrequested segment. `None` after a
-    /// response.
+    /// The time of the last activity: the gap was detected or requested, or an unrequested segment reduced
+    /// it. `None` after a response.
     since: Option<Time>,
     due: Time,
     attempts: u8,

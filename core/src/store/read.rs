@@ -106,7 +106,8 @@ impl Change<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revision {
     version: Version,
-    /// An expiry does not change the version of a replica (rule D5).
+    /// The number of unexpired values with a TTL. It reveals an expiry, which does not change `version` (rule
+    /// D5).
     expiring: usize,
 }
 

@@ -18,7 +18,7 @@ use crate::base::time::Time;
 use crate::wire::Segment;
 
 /// The maximum number of buffered segments that arrived out of order.
-const BUFFERED_MAX: usize = 16;
+const BUFFERED_SEGMENTS_MAX: usize = 16;
 /// The maximum total size of the buffered segments.
 const BUFFERED_BYTES_MAX: usize = 64 * 1_024;
 
@@ -29,8 +29,8 @@ pub(super) struct Replica {
     pub(super) map: Map,
     incoming: Option<Incoming>,
     buffered: VecDeque<BufferedSegment>,
-    /// If the map belongs to a previous process of its owner, the time at which it is dropped unless
-    /// replaced.
+    /// The time at which the map is dropped unless it is replaced. Set only if a previous process of the
+    /// owner wrote the map.
     pub(super) stale_until: Option<Time>,
     /// An epoch of the map, and the boot number of the process that used that epoch.
     writer: Option<(u64, u64)>,
@@ -77,8 +77,8 @@ impl Replica {
         Self { map, incoming: None, buffered: VecDeque::new(), stale_until: None, writer: None }
     }
 
-    /// Remembers which process wrote the map, if that is the owner's latest `process`: its epoch and boot
-    /// number.
+    /// Records `process` as the writer if it wrote the map. `process` is the epoch and the boot number of the
+    /// owner's latest process.
     pub(super) fn record_writer(&mut self, process: Option<(u64, u64)>) {
         let has_map_epoch = |(epoch, _): (u64, u64)| epoch == self.map.epoch;
         if process.is_some_and(has_map_epoch) && !self.writer.is_some_and(has_map_epoch) {
@@ -92,7 +92,8 @@ impl Replica {
         writer.map_or(epoch == self.map.epoch, |(_, writer)| writer == boot)
     }
 
-    /// Returns the floor and the version from which the replica continues in this epoch.
+    /// Returns where replication continues in this epoch: the version up to which tombstones are purged, and
+    /// the last version received.
     pub(super) fn position(&self, epoch: u64) -> (u64, u64) {
         match &self.incoming {
             Some(incoming) if incoming.epoch == epoch => (incoming.floor, incoming.to),
@@ -220,7 +221,7 @@ impl Replica {
         let total_bytes = |buffered: &VecDeque<BufferedSegment>| {
             buffered.iter().map(|buffered| buffered.bytes.len()).sum::<usize>()
         };
-        while self.buffered.len() > BUFFERED_MAX || total_bytes(&self.buffered) > BUFFERED_BYTES_MAX {
+        while self.buffered.len() > BUFFERED_SEGMENTS_MAX || total_bytes(&self.buffered) > BUFFERED_BYTES_MAX {
             self.buffered.pop_front();
         }
     }

@@ -371,7 +371,8 @@ fn partial_update_is_invisible_until_complete() {
     assert_eq!(reader.apply(7, &segment, now, now), ApplyResult::Known, "a replayed segment changes nothing");
 }
 
-/// Lets member 3 send member 1 a second write to the map of member 2, which claims to end at version `until`.
+/// Forges a second write to member 2's map, and sends it from member 3 to member 1. The update claims to end
+/// at version `until`.
 fn forge_second_write(lan: &mut Lan, stamp: u64, until: u64) {
     let mut writer = SegmentWriter::new(1);
     writer.push(&Part { version: 2, stamp, key: "x", value: Some(b"y"), life: None });

@@ -9,7 +9,7 @@ const DATAGRAM: u32 = 1_100;
 /// A drop-tail link, and the paths that share it.
 struct Bottleneck {
     paths: Vec<Path>,
-    /// The time to transmit one datagram, the longest wait in the queue, and the round trip without it.
+    /// The time to transmit one datagram, the longest wait in the queue, and the round trip without queueing.
     service: Duration,
     queue: Duration,
     round_trip: Duration,
@@ -84,7 +84,7 @@ impl Bottleneck {
         }
     }
 
-    /// Asserts that ten seconds use at least 80 % of the link, and drop at most 10 %.
+    /// Runs for ten seconds, and asserts a link utilisation of at least 80 % and a drop rate of at most 10 %.
     #[track_caller]
     fn assert_efficient(&mut self) -> Outcome {
         let outcome = self.run(10);

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::base::time::{Time, nanos};
 use crate::config::BroadcastConfig;
 
-/// The maximum number of samples. Each is less than 2.5 times as old as the next, even after years.
+/// The maximum number of samples. It keeps the ages of adjacent samples within a factor of 2.5, even after
+/// years.
 const SAMPLES_MAX: usize = 32;
 /// The maximum number of samples with a small cache. Ages are then underestimated by a larger factor.
 const SAMPLES_COMPACT_MAX: usize = 10;
@@ -48,7 +49,7 @@ impl Ages {
 
         let limit = if settings.is_compact() { SAMPLES_COMPACT_MAX } else { SAMPLES_MAX };
         if self.samples.len() > limit / 2 {
-            // Doubling would allocate up to twice the limit.
+            // Reserve exactly, because the default growth of a `Vec` would allocate up to twice the limit.
             self.samples.reserve_exact((limit + 1).saturating_sub(self.samples.len()));
         }
 
@@ -82,7 +83,7 @@ impl Ages {
         index.checked_sub(1).map_or(0, |index| self.samples[index].1)
     }
 
-    /// For how long this number has been known.
+    /// Returns how long this sequence number has been known.
     pub(crate) fn age_of(&self, seq: u64, now: Time) -> Duration {
         let index = self.samples.partition_point(|(_, known)| *known < seq);
         let since = self.samples.get(index).map_or(signed(now), |(since, _)| *since);

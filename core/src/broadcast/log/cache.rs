@@ -55,16 +55,18 @@ pub(crate) struct Cached {
     pub(crate) hops: u8,
     /// Whether the origin is hidden from the application (rule B5).
     pub(crate) hidden: bool,
-    /// The number of forward tasks that this node was given for the message.
+    /// The number of times that this node was asked to relay the message.
     pub(crate) relays: u8,
-    /// The number of members to which this node has forwarded the message as a bridge.
+    /// The number of members to which this node has forwarded the message for a sender that cannot reach
+    /// them.
     pub(crate) bridged: u16,
     stage: Stage,
-    /// Whether this is a local message in its first phase. Later repairs do not keep it pending.
+    /// Whether this is a local message in its initial dissemination (first phase). Later repairs do not
+    /// count.
     in_first_phase: bool,
     /// The number of queued transmissions and tasks that keep the first phase open.
     holds: u32,
-    /// Whether no epoch references the message, so that it is evicted after delivery.
+    /// Whether the message must be evicted after delivery, because no epoch references it.
     unlisted: bool,
     /// The slab indices of the previous and the next message in delivery order.
     older: Option<u32>,
@@ -150,7 +152,7 @@ pub(crate) struct Cache {
     store_bytes_pending: usize,
     pinned: usize,
     pinned_bytes: usize,
-    /// Local messages whose first phase has not completed.
+    /// The count and size of the local messages whose initial dissemination has not completed.
     pending: Pending,
     oldest: Option<u32>,
     newest: Option<u32>,
@@ -294,7 +296,7 @@ impl Cache {
         }
     }
 
-    /// Returns the message if it is local and in its first phase.
+    /// Returns the message if this node sent it and its initial dissemination is still running.
     fn pending_mut(&mut self, handle: Handle) -> Option<&mut Cached> {
         self.get_mut(handle).filter(|cached| cached.in_first_phase)
     }
@@ -348,7 +350,7 @@ impl Cache {
         })
     }
 
-    /// The origin of the first delivered broadcast that may be evicted.
+    /// Returns the origin of the oldest evictable broadcast, in delivery order.
     pub(super) fn oldest_evictable_origin(&self) -> Option<NodeId> {
         let first = self.slab.get(self.oldest?);
         core::iter::successors(first, |cached| self.slab.get(cached.newer?)).find_map(|cached| {

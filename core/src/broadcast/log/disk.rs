@@ -15,7 +15,7 @@ use crate::wire::{Put as _, Reader, SEQ_END};
 
 const VERSION: u8 = 2;
 
-/// The state of the seen set in memory, compared with the one on disk.
+/// Tracks whether the set of seen messages has been written to disk.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SeenSet {
     /// The serial of the last set that was written.
@@ -37,7 +37,7 @@ impl SeenSet {
         !self.changed
     }
 
-    /// Makes a message wait for the next set that is written, which will contain it.
+    /// Holds a message back until the next write of the seen set, which will include the message.
     pub(crate) fn wait(&mut self, handle: Handle) {
         self.changed = true;
         self.waiting.push_back((self.serial + 1, handle));

@@ -14,12 +14,12 @@ use crate::base::time::Time;
 use crate::broadcast::read::Mark;
 use crate::wire::{STATE_GAPS_MAX, State};
 
-/// One epoch of one origin.
+/// The received, missing and cached messages of one epoch of one origin.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::broadcast) struct Epoch {
     pub(in crate::broadcast) epoch: u64,
-    /// Whether the origin's record has this epoch or a later one, so that peers accept its high-water mark. A
-    /// restored epoch may belong to a process that no peer knows.
+    /// Whether peers accept this epoch's high-water mark, which requires that the origin's record has reached
+    /// this epoch. It can be false for a restored epoch, whose process may be unknown to all peers.
     pub(super) published: bool,
     pub(in crate::broadcast) seen: Seen,
     pub(in crate::broadcast) ages: Ages,
@@ -95,8 +95,8 @@ impl Epoch {
         }
     }
 
-    /// Adds a cached payload. If it becomes the first, the gap up to the next payload is recorded as
-    /// uncached.
+    /// Adds a cached payload. If it has the lowest sequence number, the numbers between it and the next
+    /// payload are recorded as uncached.
     pub(super) fn insert(&mut self, seq: u64, handle: Handle) {
         let (Ok(index) | Err(index)) = self.search(seq);
         if index == 0 {

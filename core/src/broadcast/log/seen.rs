@@ -80,7 +80,7 @@ impl Ranges {
     }
 }
 
-/// The seen set of one epoch of one origin.
+/// The sequence numbers that this node has seen in one epoch of one origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Seen {
     top: u64,
@@ -94,7 +94,7 @@ pub(crate) enum SeenResult {
     New,
     /// The number was received before, or is not wanted.
     Known,
-    /// There would be too many ranges. The number stays unknown or missing.
+    /// Inserting the number would exceed the limit on missing ranges, so it stays unknown or missing.
     Full,
 }
 

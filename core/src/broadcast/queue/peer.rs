@@ -18,10 +18,10 @@ use crate::wire::{
 /// A message that waits to be sent to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::broadcast) struct Transmission {
-    /// The payload, which may have been dropped since.
+    /// The cache handle of the payload, which may be evicted while the transmission is queued.
     pub(in crate::broadcast) handle: Handle,
     pub(in crate::broadcast) task: ForwardTask,
-    /// A bit mask of the unsent fragments. If it is zero, only an offer is sent.
+    /// A bit mask of the unsent fragments. If it is zero, only the message id is sent (an offer).
     pub(in crate::broadcast) fragment_mask: u128,
 }
 
@@ -30,7 +30,7 @@ pub(in crate::broadcast) struct Transmission {
 pub(in crate::broadcast) enum TransmissionStatus {
     /// The transmission is queued here or in the network, so a retransmission would only queue behind it.
     Delayed {
-        /// For how long the member has echoed nothing.
+        /// How long the member has not responded to congestion control probes.
         silence: Duration,
     },
     /// The transmission or its acknowledgement is probably lost.
@@ -39,7 +39,8 @@ pub(in crate::broadcast) enum TransmissionStatus {
     Abandoned,
 }
 
-/// Generates the tags of markers, which a sender that cannot see the traffic cannot guess (rule C12).
+/// Generates the tags of markers (congestion control probes). An off-path attacker cannot guess the tags
+/// (rule C12).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct MarkerTags(pub(super) u64);
 
@@ -61,18 +62,18 @@ pub(super) struct PeerQueue {
     /// Datagrams to this member are not batched until this time.
     pub(super) unbatched_until: Time,
     pub(super) acks: Vec<(u32, Progress)>,
-    /// A cancelled transmission leaves a gap, so that the others keep their numbers.
+    /// The queued transmissions. A cancelled one becomes `None`, so that later ones keep their numbers.
     pub(super) transmissions: VecDeque<Option<Transmission>>,
     pub(super) path: Path,
     /// The last transmission whose outcome the relay waits for.
     pub(super) awaited: u64,
     /// The last transmission that responds to a request.
     pub(super) last_repair: u64,
-    /// Since when responses have been queued without interruption.
+    /// The time since which the queue has continuously held repair responses.
     pub(super) repair_since: Time,
     /// The last transmission that was dropped because the member was unreachable.
     pub(super) abandoned: u64,
-    /// The first and the latest time of the current period in which data has waited for the window.
+    /// The times at which the congestion window first and last blocked data in the current blocked period.
     pub(super) blocked: Option<(Time, Time)>,
 }
 
@@ -85,7 +86,7 @@ impl PeerQueue {
         self.path.transmissions() + self.transmissions.len() as u64
     }
 
-    /// Returns when there is something to send, if no echo arrives until then.
+    /// Returns the next send time, assuming that the member echoes no marker before then.
     pub(super) fn next_wake(&self) -> Option<Time> {
         let has_data = !self.transmissions.is_empty();
         let needs_echo = self.path.is_full() || !self.path.has_passed(self.awaited);
@@ -94,15 +95,15 @@ impl PeerQueue {
         (has_data || needs_echo).then(|| self.path.next_wake(has_data)).filter(|at| *at < Time::MAX)
     }
 
-    /// Whether this queue depends on an echo that does not come.
+    /// Whether this queue is waiting for a member that has stopped echoing markers.
     pub(super) fn is_unreachable(&self, now: Time) -> bool {
         self.path.is_unreachable(now) && (!self.path.is_open(now) || !self.path.has_passed(self.awaited))
     }
 
-    /// Adds a marker if one is due.
+    /// Adds a marker (a congestion control probe) if one is due.
     ///
-    /// A marker offers the receiver a store payload of its own. Every release acknowledges that without
-    /// keeping state, so members of earlier releases give the same feedback.
+    /// A marker is encoded as the offer of a store payload that the receiver itself owns. Every release
+    /// acknowledges such an offer without keeping state, so earlier releases echo markers too.
     pub(super) fn pack_marker(
         &mut self,
         to: NodeId,
@@ -192,8 +193,9 @@ impl Transmission {
         Self { handle, task: ForwardTask::Keep { age: u32::MAX }, fragment_mask }
     }
 
-    /// Whether a local message stays pending while this is queued. The relay decides that itself, and repairs
-    /// for unresponsive members could keep it pending indefinitely.
+    /// Whether this queued transmission keeps a local message pending. Relay transmissions do not, because
+    /// the relay tracks them itself. Nor do repairs, which could wait indefinitely for an unresponsive
+    /// member.
     const fn keeps_pending(&self) -> bool {
         !matches!(self.task, ForwardTask::Relay { .. } | ForwardTask::Keep { age: u32::MAX })
     }

@@ -14,7 +14,7 @@ use crate::wire::RingArc;
 /// The hash key. A constant is safe, because tags are random and peers cannot choose them.
 const HASH_KEY: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A part of a forward task that was given to a delegate.
+/// A range of the member ring (an arc) to which another member, the delegate, must forward a message.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Child {
     /// The slab index of the forward task.
@@ -25,9 +25,9 @@ pub(super) struct Child {
     pub(super) has_message: bool,
     /// Whether the child covers only the delegate itself, and no other member of the arc.
     pub(super) is_single: bool,
-    /// Whether the message is offered and not sent, because the member may have it already.
+    /// Whether only the message id is sent, because the delegate may have the message already.
     pub(super) is_offer: bool,
-    /// Whether the message may be sent through a bridge if the delegate is not directly reachable.
+    /// Whether the message may be sent through another member if the delegate is not directly reachable.
     pub(super) may_use_bridge: bool,
     /// Whether an acknowledgement was overdue.
     pub(super) late: bool,
@@ -39,11 +39,12 @@ pub(super) struct Child {
     pub(super) due: Time,
     /// The number of the latest transmission in the delegate's send queue.
     pub(super) transmission: u64,
-    /// Whether the message was delayed in a queue, so that its acknowledgement is no round-trip sample.
+    /// Whether the message was delayed in a queue. If so, its acknowledgement does not measure the round
+    /// trip.
     pub(super) was_delayed: bool,
 }
 
-/// All children of one node.
+/// All parts of forward tasks that this node has delegated, by tag.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Children {
     open: Lookup<u32, Child>,

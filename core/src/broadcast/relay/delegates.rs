@@ -12,13 +12,13 @@ use crate::broadcast::queue::{ACK_COALESCE_INTERVAL, Queue, Transmission};
 use crate::broadcast::{BroadcastCtx, Timer};
 use crate::wire::{ForwardTask, Payload};
 
-/// Whether a child's delegate is a bridge, which forwards to an arc that it is not on.
+/// Whether a child's delegate is a bridge: an intermediary outside the ring range that it forwards to.
 pub(super) fn is_bridged(child: &Child, bcx: &BroadcastCtx<'_, '_>) -> bool {
     !child.arc.contains(position(child.to, bcx.peers.zone(child.to)))
 }
 
-/// Chooses a bridge to a silent member. Any responsive member qualifies until the failure detector has found
-/// a bridge or suspects the silent member.
+/// Chooses a bridge: a member through which to reach a silent member. Any responsive member qualifies until
+/// the failure detector has found a bridge or suspects the silent member.
 pub(super) fn bridge_to(silent: NodeId, bcx: &mut BroadcastCtx<'_, '_>) -> Option<NodeId> {
     let now = bcx.cx.now;
     let cutoff = now - bcx.timeout(silent) * u32::from(ATTEMPTS_MAX);
@@ -70,7 +70,7 @@ pub(super) fn add_child(
     }
 }
 
-/// Sends a child's message, the given fragments of it, or an offer, and schedules the retry.
+/// Sends a delegate the whole message, the given fragments, or only the message id. Schedules the retry.
 pub(super) fn send(
     tag: u32,
     child: &mut Child,
@@ -80,10 +80,11 @@ pub(super) fn send(
 ) {
     let all = bcx.log.cache.get(task.handle).map_or(0, Cached::fragment_mask);
 
-    // A fragmented message is retried as an offer, so that the delegate reports the missing fragments.
-    let repeats_long = child.sends > 0 && all > 1;
+    // The retry of a fragmented message carries only the id, so that the delegate reports the missing
+    // fragments.
+    let is_fragmented_retry = child.sends > 0 && all > 1;
     let fragment_mask = fragment_mask
-        .map_or(if child.is_offer || child.has_message || repeats_long { 0 } else { all }, |requested| {
+        .map_or(if child.is_offer || child.has_message || is_fragmented_retry { 0 } else { all }, |requested| {
             requested & all
         });
     let forward = ForwardTask::Relay { tag, arc: child.arc };
@@ -105,7 +106,7 @@ pub(super) fn send(
 fn await_ack(child: &mut Child, start: Time, bcx: &mut BroadcastCtx<'_, '_>) {
     let timeout = bcx.timeout(child.to);
     let timeout = match child.sends {
-        // The first check may come early, and then does not retransmit.
+        // The first check may run before the timeout. Such an early check does not retransmit.
         0 if !child.has_message => timeout.min(LATE_GRACE),
         0..=2 => timeout,
         3 => timeout * 3 / 2,

@@ -32,7 +32,7 @@ struct Link {
     round_trip: RoundTrip,
     /// The recent retransmission rate, in units of 1/65 536.
     loss_rate: u16,
-    /// When the latest silence ended; [`Time::MAX`] until its first echo.
+    /// The time of the first marker echo after the member's latest silence; [`Time::MAX`] until it arrives.
     resumed: Time,
     /// The bytes that the member may still request, and the time of the last refill.
     credit: i64,
@@ -59,8 +59,8 @@ impl Links {
         }
     }
 
-    /// Records the round trip of a marker. A sample that spans a silence probably includes a pause of the
-    /// member, so only the first is used, capped at twice `timeout`.
+    /// Records the round trip of a marker (a congestion control probe). Samples that span a silence probably
+    /// include a pause of the member, so only the first of them is used, capped at twice `timeout`.
     pub(in crate::broadcast) fn on_echo(&mut self, id: NodeId, rtt: Duration, timeout: Duration, now: Time) {
         let link = self.links.get_or_default(id);
         let sample = if link.resumed == Time::MAX {

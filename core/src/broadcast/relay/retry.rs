@@ -20,7 +20,7 @@ use crate::wire::{AckCount, RingArc};
 const SPLIT_AFTER: u8 = 3;
 /// The number of status requests after which an unfinished part is split again, if its delegate has the
 /// message.
-const SPLIT_HELD_AFTER: u8 = 6;
+const SPLIT_AFTER_POLLS: u8 = 6;
 /// Above this many unacknowledged bytes, a timeout alone causes no retransmission.
 const LIGHT_LOAD_MAX: usize = 24 << 10;
 
@@ -44,7 +44,7 @@ impl Relay {
         }
     }
 
-    /// Estimates the node's load, assuming that all open children have messages of this child's size.
+    /// Estimates the node's load, assuming that every unacknowledged message is as large as this child's.
     fn load(&self, child: &Child, bcx: &BroadcastCtx<'_, '_>) -> Load {
         let cached = self.tasks.get(child.task).and_then(|task| bcx.log.cache.get(task.handle));
         let bytes = cached.map_or(0, Cached::len).min(FRAGMENT_BYTES) * self.children.len();
@@ -66,8 +66,8 @@ impl Relay {
         }
     }
 
-    /// Waits for a message that is delayed and not lost. It stays pending, which pushes back on the
-    /// application, unless only a few slow members are missing it.
+    /// Keeps waiting for a message that is delayed rather than lost. The message stays pending, which applies
+    /// backpressure to the application, unless only a few slow members are missing it.
     fn wait_for(&mut self, tag: u32, child: &Child, silence: Duration, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(task) = self.tasks.get(child.task) else { return };
         let now = bcx.cx.now;
@@ -76,8 +76,8 @@ impl Relay {
         let is_silent = silence >= timeout * SPLIT_AFTER.into();
         let has_reached_others = task.open < task.parts;
 
-        // A paused member must get no more arcs, and must not keep the tasks above it open. Its copy stays
-        // queued.
+        // Give up on a paused member, so that it is not chosen as a delegate again and upstream tasks can
+        // complete. Its copy of the message stays queued.
         let is_paused =
             silence >= LATE_GRACE.max(timeout * ATTEMPTS_MAX.into()) || bcx.links.is_silent(child.to);
         if is_paused && (has_reached_others || task.parent.is_some()) && !was_recently_heard(child, bcx) {
@@ -96,8 +96,8 @@ impl Relay {
         };
         let is_far_behind = !task.is_addressed && waited >= limit && (is_straggler || task.parent.is_some());
 
-        // If the local link is full, all delegates are silent, and offers to further members only add to
-        // that.
+        // If the local link is saturated, all delegates appear silent, and bypassing them would only add
+        // load.
         let may_bypass = child.has_message
             || task.is_outlier(waited)
             || waited >= POLL_INTERVAL_MAX
@@ -110,14 +110,15 @@ impl Relay {
             self.mark_late(tag, bcx);
         }
         if silence >= LATE_GRACE.max(timeout * SPLIT_AFTER.into()) {
-            // A shorter silence is usually the scheduler of a busy host, which needs batches most.
+            // A shorter silence does not suspend batching. It is usually a scheduling delay on a busy host,
+            // which needs batching most.
             bcx.queue.suspend_batching(child.to, now);
         } else if !is_silent {
             // A flood must not evict the message from the cache while the member is catching up.
             self.window.prolong(offset, now);
         }
 
-        // The other members of its part must not wait for a slow delegate.
+        // A slow delegate must not delay the members that it should forward to.
         if is_far_behind && bcx.queue.cancel(child.to, child.transmission, tag) {
             self.split_around(tag, bcx);
             self.close(tag, AckCount::missing(child.to), bcx);
@@ -134,7 +135,7 @@ impl Relay {
         let now = bcx.cx.now;
 
         self.mark_late(tag, bcx);
-        if sends >= if has_message { SPLIT_HELD_AFTER } else { SPLIT_AFTER } {
+        if sends >= if has_message { SPLIT_AFTER_POLLS } else { SPLIT_AFTER } {
             self.split_around(tag, bcx);
         }
 
@@ -181,7 +182,8 @@ impl Relay {
         self.end_phase_if_late(task, bcx);
     }
 
-    /// Sends a short message for a silent delegate through a bridge (rule B17). Returns whether it was sent.
+    /// Sends a short message to a silent delegate through another member (rule B17). Returns whether it was
+    /// sent.
     fn send_via_bridge(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) -> bool {
         let Some(Child { task: index, to, may_use_bridge: true, has_message: false, .. }) =
             self.children.get(tag).copied()

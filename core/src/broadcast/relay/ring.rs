@@ -16,7 +16,7 @@ use crate::wire::RingArc;
 /// The number of low bits of a position that come from the id. The rest come from the zone.
 const ID_BITS: u32 = 48;
 
-/// The position of a member.
+/// Returns the position of a member on the ring.
 pub(in crate::broadcast) fn position(id: NodeId, zone: &str) -> u64 {
     let zone = if zone.is_empty() { EMPTY_HASH } else { hash64(zone.as_bytes()) };
     zone >> ID_BITS << ID_BITS | hash64(&id.0.to_le_bytes()) >> (u64::BITS - ID_BITS)
@@ -27,7 +27,7 @@ pub(in crate::broadcast) fn position(id: NodeId, zone: &str) -> u64 {
 pub(in crate::broadcast) struct Ring {
     /// The version of the view that the ring was made from.
     version: Option<u64>,
-    /// The position of this node, which is not among the members.
+    /// The position of this node, which `members` does not include.
     local_position: u64,
     members: Vec<(u64, NodeId)>,
     /// Caches the last arc found empty, with the view version. The next message usually has the same arc.
@@ -37,7 +37,7 @@ pub(in crate::broadcast) struct Ring {
     parts: Vec<Part>,
 }
 
-/// A part of an arc, with the index range of its members.
+/// A part of an arc (a range of ring positions), with the index range of its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::broadcast) struct Part {
     pub(in crate::broadcast) arc: RingArc,
@@ -99,8 +99,8 @@ impl Ring {
         self.empty == Some((arc, peers.version())) || self.find_empty(arc, peers, me)
     }
 
-    /// Checks whether an arc is empty. Most members are leaves of the relay tree, so the first check of a
-    /// view scans the members, and only the second builds the ring.
+    /// Checks whether an arc has no members. Most nodes are leaves of the relay tree and need no ring, so the
+    /// first check after a view change scans the member list, and only the second check builds the ring.
     fn find_empty(&mut self, arc: RingArc, peers: Peers<'_>, me: NodeId) -> bool {
         let version = peers.version();
         let is_first = self.version != Some(version) && self.empty.is_none_or(|(_, then)| then != version);
@@ -169,7 +169,7 @@ impl Ring {
         if split.by_zone { self.split_zones(&sides, split.parts) } else { self.balance(&sides, split.parts) }
     }
 
-    /// Splits each side into parts, in proportion to its members.
+    /// Splits each of `sides`, the ranges between excluded positions, in proportion to its member count.
     fn balance(&self, sides: &[Part], parts_max: usize) -> Vec<Part> {
         let count: usize = sides.iter().map(Part::len).sum();
         let parts = min_fanout(count, parts_max);

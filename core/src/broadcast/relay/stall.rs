@@ -11,7 +11,8 @@ use crate::base::time::Time;
 
 /// Failures must continue for this long to be a stall.
 pub(super) const STALL_AFTER: Duration = Duration::from_secs(10);
-/// A series ends after this long without a failure. Anti-entropy retries more often while tables differ.
+/// A series of failures ends after this long without another one. While tables differ, anti-entropy retries
+/// at shorter intervals than this.
 const SERIES_GAP: Duration = Duration::from_secs(30);
 
 /// How the transfer of one store payload ended.

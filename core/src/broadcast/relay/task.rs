@@ -10,17 +10,17 @@ use crate::base::time::Time;
 use crate::broadcast::log::cache::Handle;
 use crate::wire::{AckCount, Payload, Progress};
 
-/// A member is slow if it takes this many times as long as the others.
+/// A member counts as slow if it takes this many times as long to acknowledge as the other members.
 const STRAGGLER_FACTOR: u32 = 8;
 
-/// The task of forwarding one message to all members of an arc.
+/// The task of forwarding one message to all members in a range of the member ring.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Task {
     /// The member that delegated the task and its tag, or `None` for a local task.
     pub(super) parent: Option<Key>,
     pub(super) id: Payload,
     pub(super) handle: Handle,
-    /// The number of open children, and how many of them are not late.
+    /// The number of unfinished children (delegated parts), and how many of them are not late.
     pub(super) open: u32,
     pub(super) on_time: u32,
     /// The total number of children, including closed ones.
@@ -66,7 +66,7 @@ impl Task {
         }
     }
 
-    /// Returns the result of a completed local task for stall detection, if it is relevant there.
+    /// Returns the result of a completed local task, or `None` if stall detection ignores this task.
     pub(super) const fn outcome(&self) -> Option<Outcome> {
         match (self.id.is_broadcast(), !self.is_addressed, self.ack_count.count) {
             (false, true, 0) => Some(Outcome::WriteFailed),
@@ -76,8 +76,8 @@ impl Task {
         }
     }
 
-    /// Whether a child that has `waited` is so far behind the others that later messages need not wait for it
-    /// (rule C13). If the local link is the bottleneck, every path waits and one of them is always last.
+    /// Whether a delegate is so far behind the other delegates that later messages need not wait for it (rule
+    /// C13). Being last is not enough: if the local link is the bottleneck, all are delayed and one is last.
     pub(super) fn is_outlier(&self, waited: Duration) -> bool {
         let is_among_last = self.on_time < self.parts && self.on_time <= (self.parts / 3).max(1);
         is_among_last && waited >= self.slowest_ack * STRAGGLER_FACTOR

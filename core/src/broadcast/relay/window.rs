@@ -12,18 +12,18 @@ use serde::{Deserialize, Serialize};
 use crate::base::time::Time;
 
 const SIZE_INITIAL: usize = 64 << 10;
-/// With a smaller window, the send queues run empty while they wait for the slowest path.
+/// The minimum window. Below it, the send queues would run empty while waiting for the slowest path.
 const SIZE_MIN: usize = 20 << 10;
-/// The window shrinks while messages take this much longer than the round trips explain.
+/// The window shrinks while messages are delayed by more than this, beyond the network round trips.
 const BACKLOG_MAX: Duration = Duration::from_millis(400);
 /// The overhead of a message, which approximates that of a small datagram in a receive buffer.
 const MESSAGE_COST: usize = 256;
-/// How long a message that a late member is missing is protected from eviction by later messages.
+/// How long a message is protected from cache eviction while a late member is missing it.
 pub(super) const LATE_GRACE: Duration = Duration::from_millis(250);
-/// The extended protection, which applies while that member is responsive.
+/// How long a message is protected from cache eviction if the late member is still responsive.
 pub(super) const LATE_GRACE_MAX: Duration = Duration::from_secs(2);
 
-/// The window of one node.
+/// The send window, which limits the bytes of local messages that are being relayed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::broadcast) struct Window {
     size: usize,
@@ -61,7 +61,8 @@ impl Window {
         self.offset
     }
 
-    /// Returns until when new messages must wait, if a protected message is more than `bytes` behind.
+    /// Returns the time until which new messages must wait. They wait if more than `bytes` were sent after a
+    /// message that is protected from eviction.
     pub(in crate::broadcast) fn waits_until(&mut self, bytes: u64, now: Time) -> Option<Time> {
         while self.late.first_key_value().is_some_and(|(_, awaited)| awaited.end <= now) {
             self.late.pop_first();
@@ -77,8 +78,8 @@ impl Window {
     /// Extends the protection of a message during a flood, because a member that is missing it is responsive.
     /// Returns whether the extended protection applies.
     pub(in crate::broadcast) fn prolong(&mut self, offset: u64, now: Time) -> bool {
-        // Measure from the oldest late message, because the offset stops growing while the flood waits for
-        // it.
+        // Measure from the oldest late message, because the offset stops growing while that message blocks
+        // new ones.
         let oldest = self.late.first_key_value().map_or(offset, |(oldest, _)| *oldest);
         let is_flood = self.offset - oldest > SIZE_INITIAL as u64;
         if !is_flood {

@@ -49,7 +49,7 @@ impl Repairs {
         self.marks.set(origin, log.fingerprint(origin));
     }
 
-    /// Returns the states of the origins that have changed within this time.
+    /// Returns the digest entries of the origins that have changed within this time.
     pub(super) fn recent(
         &self,
         within: Duration,

@@ -23,7 +23,8 @@ pub(in crate::broadcast) fn on_request(from: NodeId, request: &Request<'_>, bcx:
     let mut unknown = Vec::new();
     let is_complete = queue_messages(from, request, &mut unknown, bcx);
 
-    // The states bypass the window, and show the requester that a delayed response will follow.
+    // The digest bypasses the congestion window, so it shows the requester that a delayed response will
+    // follow.
     if !is_complete || !unknown.is_empty() || bcx.queue.is_repairing(from, now) {
         let mut states = known_states(request, bcx);
         states.append(&mut unknown);
