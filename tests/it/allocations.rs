@@ -51,7 +51,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // An allocator that copies needs both blocks for a moment.
+        // Count the new block before freeing the old one, because a reallocation may briefly need both.
         count(size);
         count_freed(layout.size());
         // SAFETY: the pointer came from the system's allocator.

@@ -61,7 +61,7 @@ fn run(seed: u64, restore_ppm: u32) -> Result<(u64, u64), Violation> {
     Ok((sim.trace_hash(), restores))
 }
 
-// Rule G1.
+// Rule G1: each journal segment starts with a snapshot.
 #[test]
 #[ignore = "long"]
 fn restoring_checkpoints_does_not_change_trace() -> Checked {

@@ -42,7 +42,7 @@ fn crash_among_128_members_is_detected_within_20_s_at_25_percent_loss() -> Check
     Ok(())
 }
 
-// Rule B19.
+// Rule B19: probes are retried.
 #[test]
 #[ignore = "deep"]
 fn hour_at_5_percent_loss_causes_no_false_down() -> Checked {
@@ -53,7 +53,7 @@ fn hour_at_5_percent_loss_causes_no_false_down() -> Checked {
     Ok(())
 }
 
-// Rule B9.
+// Rule B9: reconciliation (anti-entropy) is triggered by root hashes.
 #[test]
 #[ignore = "deep"]
 fn one_thousand_nodes_join_through_one_seed_within_10_s() -> Checked {

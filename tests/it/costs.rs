@@ -57,7 +57,7 @@ fn ping(node: &Node, to: u64) -> Vec<u8> {
     forge::datagram(&header, &[Ping { seq: 1, roots: node.roots(), kv: None }.into()])
 }
 
-// Rule B4.
+// Rule B4: fingerprints exclude local state.
 #[test]
 #[ignore = "deep"]
 fn equal_tables_cost_32_bytes_per_ping_at_any_size() {
@@ -80,7 +80,7 @@ fn equal_tables_cost_32_bytes_per_ping_at_any_size() {
     }
 }
 
-// Rule B9.
+// Rule B9: reconciliation (anti-entropy) is triggered by root hashes.
 #[test]
 #[ignore = "deep"]
 fn one_changed_record_among_10_000_is_found_in_4_round_trips_and_2_kb() {
@@ -123,7 +123,8 @@ fn one_changed_record_among_10_000_is_found_in_4_round_trips_and_2_kb() {
                 read.messages.map(|message| message.expect("the datagram is valid")).collect();
 
             let delta = messages.iter().position(|message| message.kind() == Kind::Delta);
-            // The records after a Delta belong to it; other records in the datagram are gossip.
+            // Keep the records that follow a Delta message, which are part of the reconciliation. Other
+            // records are gossip.
             let kept: Vec<Message<'_>> = messages
                 .iter()
                 .enumerate()

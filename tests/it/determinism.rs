@@ -148,7 +148,7 @@ fn golden_hashes_of_broadcasts() -> Checked {
 
 /// The seeds whose traces are pinned. Together their plans contain every generated operation. Most have few
 /// members, because the running time grows with the size of the cluster.
-const PINNED: [(Generator, &[u64]); 8] = [
+const PINNED_SEEDS: [(Generator, &[u64]); 8] = [
     (Generator::Only(Plans::Basic), &[13, 15, 32]),
     (Generator::Only(Plans::Wide), &[3, 106, 140]),
     (Generator::Only(Plans::Elections), &[48]),
@@ -178,12 +178,12 @@ fn operations(generator: Generator, seed: u64) -> BTreeSet<&'static str> {
 #[test]
 fn pinned_plans_contain_every_generated_operation() {
     let mut pinned = BTreeSet::new();
-    for (generator, seeds) in PINNED {
+    for (generator, seeds) in PINNED_SEEDS {
         pinned.extend(seeds.iter().flat_map(|seed| operations(generator, *seed)));
     }
 
     // The rarest operations occur in about one plan in 40, so 800 plans show all of them.
-    for (generator, _) in PINNED {
+    for (generator, _) in PINNED_SEEDS {
         for seed in 0..100 {
             let missing = &operations(generator, seed) - &pinned;
             assert!(missing.is_empty(), "no pinned plan has {missing:?}; pin one such as {generator} {seed}");
@@ -194,7 +194,7 @@ fn pinned_plans_contain_every_generated_operation() {
 #[test]
 fn pinned_plans_are_distinct() {
     let mut plans = Vec::new();
-    for (generator, seeds) in PINNED {
+    for (generator, seeds) in PINNED_SEEDS {
         for &seed in seeds {
             let plan = generator.plan(seed);
             assert!(!plans.contains(&plan), "{generator} {seed} repeats another pinned plan");
@@ -210,7 +210,7 @@ fn golden_hashes_of_fault_plans() {
     let mut hashes = String::new();
     let mut exercised = BTreeSet::new();
 
-    for (plans, seeds) in PINNED {
+    for (plans, seeds) in PINNED_SEEDS {
         for &seed in seeds {
             let outcome = trial::run(&plans.plan(seed), Vec::new());
             if let Verdict::Violated(violation) = outcome.verdict {

@@ -41,7 +41,8 @@ fn readme_program_matches_example() {
     );
 }
 
-/// Each package has a copy of the file, because a packed example cannot include a file of another package.
+/// Each driver has its own copy of the flag service, because a published example cannot include a file from
+/// another package.
 #[test]
 fn both_drivers_show_the_same_flag_service() {
     let [udp, tokio] = ["udp/examples/flags", "tokio/examples/flags_tokio"]

@@ -160,7 +160,7 @@ fn bully_elects_highest_member_without_repeated_notices() -> Checked {
     Ok(())
 }
 
-// Rule E7.
+// Rule E7: leases favour a stable leader over priority.
 #[test]
 #[ignore = "long"]
 fn bully_leader_fails_over_and_takes_over_after_restart() -> Checked {
@@ -218,7 +218,7 @@ fn bully_with_quorum_elects_only_on_majority_side() -> Checked {
     Ok(())
 }
 
-// Rule E10.
+// Rule E10: Bully mode sends no election messages.
 #[test]
 fn elections_converge_under_loss_and_duplication() -> Checked {
     for mode in [ElectionMode::Bully, ElectionMode::Lease] {
@@ -274,7 +274,7 @@ fn isolated_leader_steps_down_before_next_election() -> Checked {
     lan.finish()
 }
 
-// Rule E8.
+// Rule E8: the clock includes suspend time.
 #[test]
 fn leader_paused_past_its_lease_does_not_lead_on_resume() -> Checked {
     let (mut lan, leader) = Lan::with_leader(751, 3, &config(ElectionMode::Lease))?;
@@ -289,7 +289,7 @@ fn leader_paused_past_its_lease_does_not_lead_on_resume() -> Checked {
     lan.finish()
 }
 
-// Rule E6.
+// Rule E6: pre-vote protects the current leader.
 #[test]
 #[ignore = "long"]
 fn voters_with_one_way_or_flapping_links_do_not_unseat_leader() -> Checked {
@@ -315,7 +315,7 @@ fn voters_with_one_way_or_flapping_links_do_not_unseat_leader() -> Checked {
 }
 
 /// One voter restarts and forgets the lease, so it becomes a candidate while the leader is isolated.
-// Rule E6.
+// Rule E6: pre-vote protects the current leader.
 #[test]
 #[ignore = "long"]
 fn leader_marked_down_keeps_lease_if_it_returns_before_expiry() -> Checked {
@@ -364,7 +364,7 @@ fn fail_over_with_drift(
     Ok((lan, leader))
 }
 
-// Rule E4.
+// Rule E4: a lease expires at the leader first.
 #[test]
 #[ignore = "long"]
 fn leases_do_not_overlap_within_configured_drift() -> Checked {
@@ -397,7 +397,7 @@ fn excessive_drift_overlaps_leases_but_tokens_stay_ordered() -> Checked {
     Ok(())
 }
 
-// Rule F5.
+// Rule F5: replay protection.
 #[test]
 #[ignore = "deep"]
 fn replayed_votes_do_not_elect_second_leader() -> Checked {

@@ -66,7 +66,7 @@ fn record_and_verdict_merge_in_any_order() {
 
 #[test]
 fn second_hand_down_only_causes_suspicion() {
-    // Rule B1.
+    // Rule B1: a second-hand Down is only a suspicion.
     let mut bench = pair();
     let bytes = record(9, at(1, 0), 9);
     inject(&mut bench, &[Alive(Record::read(&bytes).expect("the record is valid")).into()]);
@@ -100,7 +100,7 @@ fn down_verdict_for_unknown_member_blocks_older_records() {
 
 #[test]
 fn out_of_range_incarnation_is_rejected() {
-    // Rule A3: one forged record at the maximum would remove its subject forever.
+    // One forged record with the maximum incarnation would remove its member forever (rule A3).
     let mut bench = pair();
     let before = bench.node(1).incarnation();
     for incarnation in [at(u64::MAX, 0), at(1 << 63, 0), at(1, u32::MAX), at(1, 1 << 31)] {
@@ -139,7 +139,7 @@ fn unknown_record_extension_is_relayed_unchanged() {
     assert_eq!(bench.node(1).roots(), bench.node(3).roots());
 }
 
-// Rule G5.
+// Rule G5: records are relayed byte for byte.
 #[test]
 fn unknown_messages_are_skipped_and_counted() {
     let mut bench = pair();
@@ -192,7 +192,7 @@ fn reconciliations_of_unknown_tables_are_ignored_and_counted() {
     assert!(ignored == 0 && sent > 0, "the table of members is answered: {ignored} ignored, {sent} sent");
 }
 
-// Rule B3.
+// Rule B3: tombstones carry their age.
 #[test]
 #[ignore = "long"]
 fn replayed_join_does_not_revive_forgotten_member() -> Checked {
@@ -331,7 +331,7 @@ fn random_message_bodies_preserve_invariants() {
     let _ = BRUIT_PORT;
 }
 
-// Rule B11.
+// Rule B11: tombstones are bounded under churn.
 #[test]
 fn member_table_stops_growing_at_limit() {
     let mut config = lan();

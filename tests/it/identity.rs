@@ -88,7 +88,7 @@ fn check_duplicate_stops(seed: u64, clock: WallClock, loss_ppm: u32) -> Checked 
     Ok(())
 }
 
-// Rule A2a.
+// Rule A2a: a new process waits until its id is free.
 #[test]
 #[ignore = "deep"]
 fn duplicate_cannot_take_id_of_running_process() -> Checked {
@@ -103,7 +103,7 @@ fn duplicate_cannot_take_id_of_running_process() -> Checked {
     Ok(())
 }
 
-// Rule A2a.
+// Rule A2a: a new process waits until its id is free.
 #[test]
 #[ignore = "long"]
 fn waiting_duplicate_takes_over_when_original_leaves() -> Checked {
@@ -124,7 +124,7 @@ fn waiting_duplicate_takes_over_when_original_leaves() -> Checked {
     Ok(())
 }
 
-// Rule A2a.
+// Rule A2a: a new process waits until its id is free.
 #[test]
 #[ignore = "long"]
 fn waiting_duplicate_takes_over_when_original_is_down() -> Checked {
@@ -141,7 +141,8 @@ fn waiting_duplicate_takes_over_when_original_is_down() -> Checked {
             (0..3).any(|observer| is_down(cluster, observer))
         })?;
 
-        // Allow for the next request to the members, and two challenges to the original's address.
+        // Allow time for the duplicate's next request to the members, and for two challenges to the
+        // original's address.
         let within = lan.config.membership.probe_interval + lan.config.membership.probe_timeout + millis(100);
         lan.until(within, |cluster| is_running(cluster, NEW))?;
         lan.until(secs(1), |cluster| all_see_id_at(cluster, NEW))?;
@@ -173,7 +174,7 @@ fn check_single_survivor(mut lan: Lan, first: Index, second: Index, case: &str) 
     lan.finish()
 }
 
-// Rule A2c.
+// Rule A2c: cloned processes reseed.
 #[test]
 #[ignore = "deep"]
 fn exactly_one_snapshot_copy_survives() -> Checked {
@@ -220,7 +221,7 @@ fn exactly_one_snapshot_copy_survives() -> Checked {
     Ok(())
 }
 
-// Rule A2b.
+// Rule A2b: rank decides between duplicate processes.
 #[test]
 #[ignore = "long"]
 fn id_duplicated_during_partition_has_one_survivor() -> Checked {
@@ -250,7 +251,7 @@ fn id_duplicated_during_partition_has_one_survivor() -> Checked {
     Ok(())
 }
 
-// Rule A2c.
+// Rule A2c: cloned processes reseed.
 #[test]
 #[ignore = "deep"]
 fn snapshot_of_crashed_process_rejoins() -> Checked {
@@ -296,7 +297,7 @@ fn snapshot_of_crashed_process_rejoins() -> Checked {
     Ok(())
 }
 
-// Rule B14.
+// Rule B14: flap damping.
 #[test]
 fn flap_damping_applies_to_third_quick_restart_unless_disabled() -> Checked {
     for (probation_returns, expected) in [(3, [false, false, true]), (0, [false; 3])] {

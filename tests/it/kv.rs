@@ -136,7 +136,7 @@ fn key_outlives_its_writer() -> Checked {
 /// the 5 ms interval between store payloads.
 const FIRST_REPLICA_DELAY: Duration = millis(10 + 5 + 1);
 
-// Rule D3.
+// Rule D3: out-of-order segments are buffered.
 #[test]
 #[ignore = "long"]
 fn unreachable_members_do_not_delay_replication() -> Checked {
@@ -162,7 +162,7 @@ fn unreachable_members_do_not_delay_replication() -> Checked {
     Ok(())
 }
 
-// Rule D3.
+// Rule D3: out-of-order segments are buffered.
 #[test]
 #[ignore = "long"]
 fn write_survives_writer_crash_while_members_are_unreachable() -> Checked {
@@ -209,7 +209,7 @@ fn rolling_restart_without_disks_loses_no_key() -> Checked {
     lan.finish()
 }
 
-// Rule D15.
+// Rule D15: readiness and leaving protect KV data.
 #[test]
 #[ignore = "long"]
 fn rolling_replacement_gated_on_readiness_loses_no_key() -> Checked {
@@ -235,7 +235,7 @@ fn rolling_replacement_gated_on_readiness_loses_no_key() -> Checked {
     lan.finish()
 }
 
-// Rule D10.
+// Rule D10: KV deletes leave tombstones.
 #[test]
 #[ignore = "long"]
 fn values_and_tombstones_survive_full_cluster_restart() -> Checked {
@@ -283,7 +283,7 @@ fn small_write_to_large_store_is_persisted_promptly() -> Checked {
     lan.finish()
 }
 
-// Rule D9.
+// Rule D9: the last of concurrent KV writes wins.
 #[test]
 #[ignore = "long"]
 fn last_write_wins_after_partition() -> Checked {
@@ -310,7 +310,7 @@ fn last_write_wins_after_partition() -> Checked {
     lan.finish()
 }
 
-// Rule D10.
+// Rule D10: KV deletes leave tombstones.
 #[test]
 fn deleted_key_resurrects_only_after_grace_period_and_is_reported() -> Checked {
     let mut config = lan();
@@ -338,7 +338,7 @@ fn deleted_key_resurrects_only_after_grace_period_and_is_reported() -> Checked {
     Ok(())
 }
 
-// Rule D12.
+// Rule D12: conditional writes wait for the initial KV sync.
 #[test]
 fn put_if_absent_during_initial_sync_does_not_overwrite_value() -> Checked {
     let mut lan = Lan::of(608, 6)?;
@@ -360,7 +360,7 @@ fn put_if_absent_during_initial_sync_does_not_overwrite_value() -> Checked {
     lan.finish()
 }
 
-// Rule D11.
+// Rule D11: expired KV values leave tombstones.
 #[test]
 #[ignore = "long"]
 fn expired_value_stays_expired_after_restart() -> Checked {
@@ -384,7 +384,7 @@ fn expired_value_stays_expired_after_restart() -> Checked {
     lan.finish()
 }
 
-// Rule D9.
+// Rule D9: the last of concurrent KV writes wins.
 #[test]
 fn running_member_uses_its_new_wall_clock_for_conflicts() -> Checked {
     let mut lan = Lan::new(610, &lan())?;
@@ -401,7 +401,7 @@ fn running_member_uses_its_new_wall_clock_for_conflicts() -> Checked {
     lan.finish()
 }
 
-// Rule D9.
+// Rule D9: the last of concurrent KV writes wins.
 #[test]
 fn clock_one_year_ahead_does_not_block_later_writes() -> Checked {
     let config = lan();
@@ -419,7 +419,7 @@ fn clock_one_year_ahead_does_not_block_later_writes() -> Checked {
     lan.finish()
 }
 
-// Rule D9.
+// Rule D9: the last of concurrent KV writes wins.
 #[test]
 #[ignore = "long"]
 fn frequently_written_key_triggers_no_reconciliation() -> Checked {
@@ -445,7 +445,7 @@ fn frequently_written_key_triggers_no_reconciliation() -> Checked {
     lan.finish()
 }
 
-// Rule D13.
+// Rule D13: compatibility with members without the KV store.
 #[test]
 #[ignore = "long"]
 fn members_without_kv_support_relay_writes_but_get_no_requests() -> Checked {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use Coverage::{Sweep, Test};
 
-/// What drives the code to a limit.
+/// The kind of test that makes the code reach a limit.
 #[derive(Clone, Copy, Debug)]
 enum Coverage {
     /// A counter in `sim/src/kernel/applied.rs`.
@@ -15,8 +15,8 @@ enum Coverage {
     Test(&'static str),
 }
 
-/// The coverage of each constant in `core/src/base/limits.rs`, and of each row of its table, by the row's
-/// first column. A limit with several effects may have several entries.
+/// The coverage of each limit in `core/src/base/limits.rs`. The key is the name of a constant, or the first
+/// column of that file's table. A limit with several effects may have several entries.
 #[rustfmt::skip]
 const COVERAGE: &[(&str, Coverage)] = &[
     ("MTU_MIN", Test("mtu_outside_its_limits_is_refused")),

@@ -28,8 +28,8 @@ fn crash_is_detected_by_all_members() -> Checked {
     let mut lan = Lan::of(2, 3)?;
     lan.sim.crash(Index(0))?;
 
-    // Detection takes one period until the probe, one until it fails, two for the suspicion timeout with
-    // three members, and the final pings.
+    // Detection takes one probe period until the probe starts, one until it fails, and two for the suspicion
+    // timeout with three members. The final pings add to that.
     let elapsed =
         lan.until(secs(8), |cluster| all_views_match(cluster, 0, |state| state == Some(MemberState::Down)))?;
     assert!(elapsed > millis(1_900), "{elapsed:?} is less than the suspicion lasts");
@@ -83,7 +83,7 @@ fn captured_datagrams_decode_to_pings_and_acks() -> Checked {
     Ok(())
 }
 
-// Rule B6.
+// Rule B6: an isolated node postpones verdicts for a bounded time.
 #[test]
 fn crash_is_detected_in_two_member_cluster() -> Checked {
     let mut lan = Lan::of(6, 2)?;
@@ -155,7 +155,7 @@ fn leaving_member_does_not_refute_suspicion() -> Checked {
     Ok(())
 }
 
-// Rule B12.
+// Rule B12: a leaving member does not refute.
 #[test]
 fn member_can_rejoin_after_leave() -> Checked {
     let mut lan = Lan::of(11, 4)?;
@@ -172,7 +172,7 @@ fn member_can_rejoin_after_leave() -> Checked {
     lan.finish()
 }
 
-// Rule A7.
+// Rule A7: operators can add and remove members.
 #[test]
 fn removed_member_stops_and_rejoins_with_higher_incarnation() -> Checked {
     let mut lan = Lan::of(12, 4)?;
@@ -256,7 +256,7 @@ fn member_rejoins_at_new_address() -> Checked {
     lan.sim.move_to_new_address(Index(0))?;
     lan.sim.restart(Index(0), Memory::Disk)?;
 
-    // The seed of n1 is its own old address, which no process has now, so it returns through n3.
+    // n1 rejoins through n3, because its original seed is its own old address, which is now unused.
     let seeds = vec![lan.sim.cluster().addr(Index(2))];
     lan.command(0, Command::Join { seeds })?.expect("the join is accepted");
 
@@ -299,7 +299,7 @@ fn crash_is_detected_when_another_member_reuses_address() -> Checked {
     lan.finish()
 }
 
-// Rule B13.
+// Rule B13: the cluster name has no default.
 #[test]
 #[ignore = "long"]
 fn clusters_with_different_names_do_not_merge() -> Checked {
@@ -351,7 +351,7 @@ fn incompatible_protocol_versions_are_hidden_from_view() -> Checked {
     Ok(())
 }
 
-// Rule B5.
+// Rule B5: filters apply to the view, not the table.
 #[test]
 fn vetoed_member_is_hidden_and_the_roots_stay_equal() -> Checked {
     let uses_admission = |id: NodeId| id == NodeId(1);
@@ -386,7 +386,7 @@ fn vetoed_member_is_hidden_and_the_roots_stay_equal() -> Checked {
     Ok(())
 }
 
-// Rule B5.
+// Rule B5: filters apply to the view, not the table.
 #[test]
 fn admission_request_times_out_as_accepted() -> Checked {
     let mut config = lan();
@@ -495,7 +495,7 @@ fn commands_are_rejected_before_join_and_after_leave() -> Checked {
 
 #[test]
 fn mismatch_in_shared_setting_is_reported() -> Checked {
-    // Rule G4.
+    // Rule G4: mismatched shared settings are reported.
     let checks = bruit_sim::checks::Checks::new(&lan(), ROUND_TRIP, DECLARED_LOSS_PPM).without(&["CM4"]);
     let config_of = |boot: &bruit_core::Boot| {
         let mut config = lan();

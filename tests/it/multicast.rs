@@ -23,7 +23,7 @@ fn count(capture: &Capture, kind: Kind) -> usize {
     capture.datagrams().iter().map(|datagram| kinds(&datagram.bytes)).sum()
 }
 
-// Rule B15.
+// Rule B15: responses to multicast Joins are sampled.
 #[test]
 #[ignore = "deep"]
 fn five_members_discover_each_other_within_2_s() -> Checked {
@@ -52,11 +52,11 @@ fn late_member_joins_at_25_percent_loss() -> Checked {
     Ok(())
 }
 
-// Rule B15.
+// Rule B15: responses to multicast Joins are sampled.
 #[test]
 #[ignore = "deep"]
 fn partition_heals_after_sides_have_forgotten_each_other() -> Checked {
-    // Rule B8.
+    // Rule B8: partition healing never stops.
     for (seed, left, members) in [(930, 1, 2), (931, 2, 4), (932, 3, 20)] {
         let mut lan = Lan::new(seed, &lan())?;
         start(&mut lan, members)?;
@@ -81,7 +81,7 @@ fn large_cluster(seed: u64) -> Result<Lan, Violation> {
     Lan::with_checks(seed, &config.clone(), move |_| config.clone(), checks)
 }
 
-// Rule B15.
+// Rule B15: responses to multicast Joins are sampled.
 #[test]
 #[ignore = "deep"]
 fn few_members_respond_to_joiner_at_any_cluster_size() -> Checked {
@@ -107,7 +107,7 @@ fn few_members_respond_to_joiner_at_any_cluster_size() -> Checked {
     Ok(())
 }
 
-// Rule B15.
+// Rule B15: responses to multicast Joins are sampled.
 #[test]
 #[ignore = "deep"]
 fn simultaneous_start_of_200_members_converges_with_few_echoes() -> Checked {

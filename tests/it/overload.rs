@@ -73,7 +73,7 @@ impl Check<Cluster<Node>> for Recorder {
     }
 }
 
-/// The time without the first leader, with a lock missing, and with a shard missing.
+/// The total durations for which the first leader did not lead, a lock was not held, or a shard was unowned.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Outages {
     leader: Duration,
@@ -199,8 +199,8 @@ enum Workload {
     Kv,
 }
 
-/// Offers `load` times the capacity. Returns whether there was no outage, the goodput reached `goodput_min`,
-/// and no link was offered more than 1.05 times its rate.
+/// Runs a workload at `load` times the link capacity. Returns whether all targets were met: no outage, a
+/// goodput of at least `goodput_min`, and at most 1.05 times its rate offered to each link.
 fn meets_targets(workload: Workload, senders: u32, load: f64, goodput_min: f64) -> Result<bool, Violation> {
     // The capacity is the rate at which a sender's link carries one copy, with headers, to each receiver.
     let copy_bytes = match workload {
@@ -286,7 +286,8 @@ fn thirty_two_senders_keep_the_leader_and_all_members() -> Checked {
 #[test]
 #[ignore = "long"]
 fn flood_of_lock_requests_on_slow_members_causes_no_outage() -> Checked {
-    // The cost is 200 times that of a release build. The nominal capacity is then 200 locks per second.
+    // Each event takes 200 times as long as in a release build, for a nominal capacity of 200 locks per
+    // second.
     let mut voters = Voters::new(64)?;
     for node in members() {
         voters.sim.set_event_cost(node, Duration::from_micros(800))?;
@@ -373,7 +374,7 @@ fn shards_survive_half_bandwidth_and_recover_from_one_tenth() -> Checked {
     Ok(())
 }
 
-// Rule E31.
+// Rule E31: responses pace lock requests.
 #[test]
 #[ignore = "long"]
 fn slow_members_keep_their_shards_across_a_broken_link() -> Checked {

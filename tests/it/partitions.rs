@@ -29,7 +29,7 @@ fn partition_of_25_hours_heals_through_seed() -> Checked {
 #[test]
 #[ignore = "deep"]
 fn long_partition_causes_no_false_down_within_either_side() -> Checked {
-    // Rule B1.
+    // Rule B1: a second-hand Down is only a suspicion.
     for seed in 101..105 {
         let mut lan = Lan::of(seed, 20)?;
         split_at(&mut lan, 10)?;
@@ -49,7 +49,7 @@ fn long_partition_causes_no_false_down_within_either_side() -> Checked {
     Ok(())
 }
 
-// Rule B1.
+// Rule B1: a second-hand Down is only a suspicion.
 #[test]
 #[ignore = "deep"]
 fn partition_of_10_minutes_merges_within_30_s() -> Checked {
@@ -77,7 +77,7 @@ fn short_partition_causes_no_down() -> Checked {
     lan.finish()
 }
 
-// Rule B6.
+// Rule B6: an isolated node postpones verdicts for a bounded time.
 #[test]
 fn isolated_member_is_marked_down_and_rejoins() -> Checked {
     let mut lan = Lan::of(107, 3)?;
@@ -119,7 +119,7 @@ fn member_resumed_with_full_inbox_marks_no_peer_down() -> Checked {
     Ok(())
 }
 
-// Rule B7.
+// Rule B7: late wake-ups extend deadlines.
 #[test]
 #[ignore = "long"]
 fn short_pauses_cause_no_down() -> Checked {
@@ -171,7 +171,7 @@ fn staggered_tombstone_expiry_keeps_root_hashes_equal() -> Checked {
     lan.finish()
 }
 
-// Rule B1.
+// Rule B1: a second-hand Down is only a suspicion.
 #[test]
 #[ignore = "long"]
 fn flapping_link_causes_no_down() -> Checked {

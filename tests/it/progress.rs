@@ -100,7 +100,7 @@ fn busy_key_does_not_starve_a_later_key() {
     assert_eq!(verdict(header, &[steps]), Verdict::Passed);
 }
 
-// Rule C13. The slow member reads its socket for 10 ms in every 200 ms, so the flood runs at its pace.
+// The slow member reads its socket for 10 ms in every 200 ms, so the flood runs at its pace (rule C13).
 #[test]
 #[ignore = "long"]
 fn small_writes_do_not_wait_behind_a_flood_with_a_slow_member() {

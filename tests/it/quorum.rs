@@ -170,7 +170,7 @@ fn node_added_to_roster_is_never_seen_until_it_starts() -> Checked {
     Ok(())
 }
 
-// Rule E9.
+// Rule E9: the quorum state is advisory.
 #[test]
 fn node_without_quorum_blames_itself_for_unreachable_peer() -> Checked {
     let mut lan = Lan::of_voters(605, 3)?;
@@ -210,7 +210,7 @@ fn quorum_follows_roster_growth_partition_and_heal() -> Checked {
     lan.finish()
 }
 
-// Rule E9.
+// Rule E9: the quorum state is advisory.
 #[test]
 #[ignore = "long"]
 fn majority_side_keeps_quorum() -> Checked {
@@ -297,7 +297,7 @@ fn zone(zone: u32, active: bool) -> RosterChange {
     RosterChange::SetActive { domain: format!("zone{zone}"), active }
 }
 
-// Rule E14.
+// Rule E14: an unreachable domain is not immediately down.
 #[test]
 fn members_of_failed_zone_are_suspected_before_down() -> Checked {
     let mut lan = Lan::configured(615, 6, &config())?;
@@ -323,7 +323,7 @@ fn members_of_failed_zone_are_suspected_before_down() -> Checked {
     Ok(())
 }
 
-// Rule E15.
+// Rule E15: dormant nodes can be reactivated.
 #[test]
 #[ignore = "long"]
 fn deactivating_failed_zones_restores_quorum_and_is_reversible() -> Checked {

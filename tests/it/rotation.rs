@@ -45,7 +45,7 @@ fn rotation_reaches_300_members_within_20_s() -> Checked {
     Ok(())
 }
 
-// Rule F4.
+// Rule F4: old keys are retired only when no longer needed.
 #[test]
 #[ignore = "long"]
 fn member_that_missed_rotation_rejoins() -> Checked {
@@ -67,7 +67,7 @@ fn member_that_missed_rotation_rejoins() -> Checked {
     lan.finish()
 }
 
-// Rule F4.
+// Rule F4: old keys are retired only when no longer needed.
 #[test]
 #[ignore = "long"]
 fn rotation_completes_after_initiator_crashes() -> Checked {
@@ -146,7 +146,7 @@ fn enabling_encryption_survives_partition() -> Checked {
     lan.finish()
 }
 
-// Rule F4.
+// Rule F4: old keys are retired only when no longer needed.
 #[test]
 #[ignore = "deep"]
 fn rotation_among_100_members_survives_partition() -> Checked {
@@ -165,7 +165,7 @@ fn rotation_among_100_members_survives_partition() -> Checked {
     lan.finish()
 }
 
-// Rule F5.
+// Rule F5: replay protection.
 #[test]
 #[ignore = "deep"]
 fn replayed_traffic_does_not_affect_restarted_member() -> Checked {

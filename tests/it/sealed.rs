@@ -37,7 +37,7 @@ fn reaction(node: &mut Node, bytes: &[u8], bench: &BareCluster) -> Vec<Action<'s
     actions
 }
 
-// Rule F2.
+// Rule F2: datagrams are authenticated before use.
 #[test]
 fn forged_datagrams_get_no_response() {
     let bench = pair();
@@ -121,7 +121,7 @@ fn all_keyrings_match(lan: &Lan, keys: usize, unencrypted: bool) -> bool {
     lan.sim.cluster().nodes().all(|(_, node)| read(node) == Some((keys, unencrypted)))
 }
 
-// Rule F3.
+// Rule F3: each pair of members uses a shared key.
 #[test]
 #[ignore = "long"]
 fn enabling_and_disabling_encryption_causes_no_false_down() -> Checked {
@@ -138,7 +138,7 @@ fn enabling_and_disabling_encryption_causes_no_false_down() -> Checked {
     lan.finish()
 }
 
-// Rule F3.
+// Rule F3: each pair of members uses a shared key.
 #[test]
 fn member_without_key_stays_until_encryption_is_enforced() -> Checked {
     let config = lan();

@@ -288,7 +288,7 @@ fn limits(pointer: &str) -> String {
                 lower_bound = (limit_field == field).then(|| format_limit(limit));
             }
 
-            // Each error names one upper bound. Retry at that bound to find the next lower bound.
+            // Each error names only one upper bound. Retry with that value to find any stricter upper bound.
             let mut value = Duration::from_secs(400 * 86_400);
             while let Some(ConfigError::Exceeds { field: found, limit_field, limit, .. }) =
                 error_for(time(value))

@@ -14,7 +14,8 @@ use bruit_sim::{Check, Cluster, Happening, Index, Memory, Op, Spawn, Violation};
 use crate::support::{Checked, Lan, ROUND_TRIP, lan, millis, secs};
 
 const SET: &str = "orders";
-/// A release is confirmed and then sent, and the grant follows: four messages of at most 10 ms.
+/// The longest time for which a moving shard has no owner. Confirming the release, sending it and granting
+/// the shard take four messages of at most 10 ms each.
 const GAP_MAX: Duration = millis(40);
 
 /// The shard moves and traffic since the last [`Workers::take`].
@@ -170,7 +171,7 @@ fn join_and_drain_move_minimum_number_of_shards_quickly() -> Checked {
 #[test]
 #[ignore = "long"]
 fn shards_stay_during_pause_and_move_after_crash() -> Checked {
-    // After an election, the reservation is rounded up to whole leases.
+    // After an election, the time for which the shards stay reserved is rounded up to whole lease durations.
     for (ttl, expiry, leases) in [(None, millis(20_420), 4), (Some(secs(9)), millis(12_260), 3)] {
         let mut workers = Workers::new(1, 6, &[(SET, 64)], ttl)?;
         workers.lan.sim.pause(Index(4))?;
@@ -191,7 +192,7 @@ fn shards_stay_during_pause_and_move_after_crash() -> Checked {
     Ok(())
 }
 
-/// Restarts all members one after the other. Returns the moves per shard, and the gaps in ascending order.
+/// Restarts all members in turn. Returns the moves per shard, and the sorted durations without an owner.
 fn rolling_restart(seed: u64, members: u32, pause: Duration) -> Result<(f64, Vec<Duration>), Violation> {
     let mut workers = Workers::new(seed, members, &[(SET, 64)], None)?;
     for node in (0..members).map(Index) {

@@ -108,7 +108,7 @@ fn large_map_does_not_delay_sync_of_small_maps() -> Checked {
 
 /// The members write 25% more than their rate limit for 30 s. The replicas fall behind, and redundant traffic
 /// must not keep them from catching up.
-// Rule D3.
+// Rule D3: out-of-order segments are buffered.
 #[test]
 #[ignore = "deep"]
 fn replicas_catch_up_after_write_overload() -> Checked {
@@ -136,10 +136,10 @@ fn replicas_catch_up_after_write_overload() -> Checked {
     Ok(())
 }
 
-/// Each member reaches only the nearest majority on a ring, so the other writes arrive late. A member must
-/// not mistake this delay for overload: after the heal, it requests missing writes as soon as it learns of
-/// them.
-// Rule D3.
+/// Each member reaches only its nearest neighbours on a ring, which form a majority. Writes from the
+/// remaining members therefore arrive late. A member must not mistake this delay for overload: after the
+/// partition heals, it requests missing writes as soon as it learns of them.
+// Rule D3: out-of-order segments are buffered.
 #[test]
 #[ignore = "deep"]
 fn writes_delayed_by_partition_arrive_soon_after_heal() -> Checked {

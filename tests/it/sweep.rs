@@ -9,12 +9,12 @@ use bruit_sim::faults::trial::{self, Verdict};
 use bruit_sim::faults::{Kind, Plan, Plans};
 use bruit_sim::scenario::{self, Scenario};
 
-/// The seeds of the basic plans that the deep test runs. `bruit-sim sweep` covers other plans and seeds.
+/// The seeds of the basic fault plans that are tested here. `bruit-sim sweep` covers other plans and seeds.
 const SEEDS: core::ops::Range<u64> = 0..150;
 
 /// Regression seeds for basic plans, each with the cause of its failure. Basic plans never change. Wide plans
 /// change when a fault kind is added, so their regressions are stored as complete plans in `tests/it/plans`.
-const FAILED: [(u64, &str); 5] = [
+const REGRESSION_SEEDS: [(u64, &str); 5] = [
     (206, "a random choice may miss the one member that could answer, so healing is round-robin"),
     (
         1_287_458_441,
@@ -31,7 +31,7 @@ const FAILED: [(u64, &str); 5] = [
 #[test]
 #[ignore = "long"]
 fn regression_seeds_pass() {
-    for (seed, reason) in FAILED {
+    for (seed, reason) in REGRESSION_SEEDS {
         let verdict = trial::run(&Plan::draw(seed), Vec::new()).verdict;
         assert!(!matches!(verdict, Verdict::Violated(_)), "seed {seed} ({reason}): {verdict:?}");
     }

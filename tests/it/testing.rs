@@ -327,7 +327,7 @@ impl App for Worker {
     }
 }
 
-// Rule E17.
+// Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "deep"]
 fn named_voters_agree_on_roster_and_grant_lock() {
@@ -390,14 +390,14 @@ fn a_rolling_restart_waits_for_each_application_and_keeps_the_shared_state() {
 #[test]
 fn the_wall_clock_continues_across_a_restart() {
     #[derive(Debug)]
-    struct NotesEpoch;
-    impl App for NotesEpoch {
+    struct EpochRecorder;
+    impl App for EpochRecorder {
         fn start(&mut self, cx: &mut Context<'_>) {
             cx.note(cx.node().incarnation().epoch.to_string());
         }
     }
 
-    let test = check(|| NotesEpoch).nodes(1..=1).seeds(0..10).faults([Kind::Crashes]);
+    let test = check(|| EpochRecorder).nodes(1..=1).seeds(0..10).faults([Kind::Crashes]);
     test.finally("epochs follow the true time", |cluster| {
         let origin = |note: &bruit_sim::Note| {
             note.text.parse::<i128>().expect("an epoch") - i128::from(note.at.as_nanos())

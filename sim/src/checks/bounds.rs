@@ -179,7 +179,7 @@ impl Bounds {
 
 const MILLION: u64 = 1_000_000;
 
-/// The length of a datagram with an Ask or a Claim.
+/// The length of a datagram with an Ask or a Claim message, which establish whether an id is in use.
 const ID_REQUEST_BYTES: u64 = 100;
 
 /// Returns the probability that an exchange of this many datagrams fails, in parts per million.

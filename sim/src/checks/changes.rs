@@ -10,7 +10,7 @@ use super::nodes::Nodes;
 use crate::base::Index;
 use crate::kernel::Happening;
 
-/// A tick that is later than this counts as a fault of its process.
+/// A tick that is overdue by more than this counts as a fault of its process.
 const LATENESS_MAX: Duration = Duration::from_millis(50);
 
 /// The changes that interrupt progress, in addition to those that `World` records.

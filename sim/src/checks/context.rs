@@ -29,7 +29,7 @@ pub(crate) struct CheckContext<'a> {
     pub(crate) nodes: &'a dyn Nodes,
     /// The configuration of the members.
     pub(crate) config: &'a Config,
-    /// The bounds for that configuration at the current cluster size.
+    /// The time and traffic bounds for `config` at the current cluster size.
     pub(crate) bounds: &'a Bounds,
 }
 

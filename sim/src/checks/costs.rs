@@ -28,13 +28,13 @@ pub struct Costs(Arc<Mutex<Ledger>>);
 struct Ledger {
     /// The time at which each broadcast was accepted.
     accepted: BTreeMap<MessageId, Time>,
-    /// The deliveries at members other than the origin, and the bytes of their payloads.
+    /// The number of deliveries at members other than the origin, and their total payload bytes.
     delivered: (u64, u64),
     /// The payload bytes received, including redundant copies.
     received: u64,
     hops: u8,
     delays: Vec<Duration>,
-    /// The messages sent by kind, and their bytes.
+    /// The number and total size of the sent messages of each kind.
     kinds: BTreeMap<Kind, (u64, u64)>,
     /// The payload bytes that arrived from another zone.
     cross_zone_bytes: u64,

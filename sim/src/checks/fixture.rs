@@ -277,7 +277,7 @@ impl Fixture {
         self
     }
 
-    /// Process `observer` reports a change of the member `id` at this counter, and shows the new state.
+    /// Makes `observer` report a change of member `id` at this incarnation counter, and updates its view.
     pub(super) fn reports_member(
         &mut self,
         observer: usize,
@@ -316,7 +316,7 @@ impl Fixture {
         self.notices(observer, &Notice::Member { change, member })
     }
 
-    /// Process `observer` shows the member in this state, without a notice.
+    /// Sets the state of a member in the view of `observer`, without a notice.
     pub(super) fn shows(&mut self, observer: usize, id: u64, state: MemberState) -> &mut Self {
         self.cluster.views.insert((observer, NodeId(id)), state);
         self
@@ -383,7 +383,7 @@ impl Fixture {
         self.observes(&Happening::Handled { node: Index::new(node) })
     }
 
-    /// From now on, no process counts as late, although its node is not ticked.
+    /// Disables the detection of overdue timers, so that a test need not tick its nodes.
     pub(super) const fn without_timers(&mut self) -> &mut Self {
         self.cluster.ignores_timers = true;
         self
@@ -412,7 +412,7 @@ impl Fixture {
         self.observes(&Happening::Sent { from: Index::new(from), to, port: BRUIT_PORT, bytes, fate })
     }
 
-    /// A spoofer impersonates a process. Its source address is the destination that `sends` uses.
+    /// Makes a spoofer impersonate a process. The spoofer has the address to which `sends` sends datagrams.
     pub(super) fn is_spoofed(&mut self, name: usize, bytes: &[u8]) -> &mut Self {
         let name = Index::new(name);
         let from = virtual_addr(1);

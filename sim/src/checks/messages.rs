@@ -142,7 +142,7 @@ pub(crate) struct Messages {
     /// The queries, each with the boot that sent it. Queries share the sequence numbers of messages, but are
     /// not delivered.
     queries: BTreeMap<MessageId, u32>,
-    /// The receiver in the latest snapshot of each id.
+    /// The delivery history in the latest snapshot of each id.
     saved: BTreeMap<NodeId, Receiver>,
     /// The broadcast command that each process is handling, with the message id once the message is delivered
     /// locally.
@@ -224,7 +224,7 @@ impl Messages {
         }
     }
 
-    /// Records the part of a trace event that the checks must see.
+    /// Records the effects of a trace event that must be visible before the checks run.
     pub(crate) fn before(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
         match *event {
             Happening::Started { node } => self.begin(node, at),

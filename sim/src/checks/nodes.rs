@@ -32,8 +32,8 @@ pub trait Nodes {
     fn status(&self, index: Index) -> Status {
         if self.node(index).is_some() { Status::Running } else { Status::Crashed }
     }
-    /// Returns whether no partition affects datagrams from `from` to `to`. Gray partitions count, and so do
-    /// flapping partitions that are currently open.
+    /// Returns whether no partition affects datagrams from `from` to `to`. The result is also false for a
+    /// partition that drops only some datagrams, and for a flapping partition that currently drops none.
     fn connected(&self, from: Index, to: Index) -> bool;
     /// Returns the highest current loss rate of any link, in parts per million.
     fn loss_ppm(&self) -> u32;
@@ -89,8 +89,8 @@ pub trait Nodes {
     fn is_member(&self, index: Index) -> bool {
         self.node(index).is_some_and(|node| node.phase() == Phase::Running)
     }
-    /// Returns whether the node has received a join command. A node restored from a snapshot may have, but a
-    /// new node has not.
+    /// Returns whether the node has received a join command. This may be true for a node restored from a
+    /// snapshot, but is false for a new node.
     fn has_begun(&self, index: Index) -> bool {
         self.node(index).is_some_and(|node| node.phase() != Phase::Idle)
     }
@@ -135,7 +135,7 @@ pub trait Nodes {
     fn usage(&self, index: Index) -> Usage {
         self.node(index).map(Node::usage).unwrap_or_default()
     }
-    /// Returns the node's own broadcasts whose first phase has not completed.
+    /// Returns the node's own broadcasts whose initial transmission has not completed.
     fn pending(&self, index: Index) -> Pending {
         self.node(index).map(Node::pending).unwrap_or_default()
     }
@@ -196,9 +196,10 @@ impl<P: Process> Nodes for Cluster<P> {
 
         let mtu = self.config().map_or(0, |config| config.mtu.into());
         let loss = |link: &Link| match link.loss {
-            // A node's largest datagrams never arrive.
+            // The link drops all of a node's largest datagrams, which counts as total loss.
             _ if link.mtu < mtu => MILLION,
-            // A burst is a link outage, which can drop all the pings that would clear a suspicion.
+            // Burst loss counts as total loss, because a burst can drop all pings that would clear a
+            // suspicion.
             Loss::Bursts { .. } => MILLION,
             Loss::None | Loss::Independent { .. } => link.loss.ppm() + link.corrupt_ppm,
         };

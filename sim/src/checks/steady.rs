@@ -7,10 +7,10 @@ use super::changes::is_late;
 use super::context::CheckContext;
 use crate::base::Index;
 
-/// The precondition compares all pairs, so it is not evaluated for more processes than this.
+/// The maximum number of processes for the progress checks, whose precondition compares all pairs.
 const PROCESSES_MAX: usize = 64;
 
-/// A period in which the cluster must make progress.
+/// A period without faults, in which the cluster must make progress.
 pub(super) struct Steady {
     pub(super) since: Time,
     pub(super) members: Vec<Index>,

@@ -27,8 +27,7 @@ fn sources() -> Vec<(PathBuf, String)> {
     found
 }
 
-/// Returns whether a file's tests name this check, and the name of one of them states that a violation is
-/// detected.
+/// Returns whether a file's tests mention this check id, and include a test named for detecting a violation.
 fn has_bad_history(source: &str, id: &str) -> bool {
     let tests = source.find("#[cfg(test)]\nmod tests").map_or(source, |start| &source[start..]);
     let found = ["_is_detected", "_are_detected"].iter().any(|marker| tests.contains(marker));

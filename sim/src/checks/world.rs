@@ -30,7 +30,8 @@ struct History {
     disturbed: Option<Time>,
     /// When the process received a join command, in the current boot and since it last left.
     join_requested: Option<Time>,
-    /// When the process then claimed its id. Until that time it is not a member (rule A2a).
+    /// The time at which the process claimed its id after the join command, and so became a member (rule
+    /// A2a).
     joined: Option<Time>,
     /// When the process last reported its first contact with a member.
     contacted: Option<Time>,
@@ -50,7 +51,7 @@ impl History {
     }
 }
 
-/// Tracks until when the loss rate exceeded a limit. `until` is `Time::MAX` while the limit is exceeded.
+/// Tracks the last time that the loss rate exceeded a limit. `until` is `Time::MAX` while it does.
 #[derive(Clone, Copy, Debug)]
 struct LossHistory {
     limit_ppm: u32,
@@ -91,22 +92,23 @@ pub(crate) struct World {
     was_partitioned: bool,
     /// Whether some processes cannot reach each other at any of their addresses.
     has_disjoint_networks: bool,
-    /// The time of the latest disturbance or change.
+    /// The time of the latest fault or cluster change.
     changed: Time,
-    /// Loss above the declared rate.
+    /// The history of packet loss above the rate that the run declares.
     above_declared_loss: LossHistory,
-    /// Loss above the rate that failure detection must tolerate.
+    /// The history of packet loss above the rate that failure detection must tolerate.
     above_tolerated_loss: LossHistory,
     /// When `RemovePeer` was last issued for each id.
     removals: BTreeMap<NodeId, Time>,
-    /// For each process that has moved, the senders that have reached it since either of them last moved.
+    /// For each process that has changed its address, the senders that have reached it since then. A sender
+    /// is removed when its own address changes.
     reached: BTreeMap<Index, BTreeSet<Index>>,
     pub(super) changes: Changes,
     pub(super) delays: DelayHistory,
     pub(super) voters: VoterHistory,
-    /// Any loss, regardless of the delays.
+    /// The history of packet loss at any rate. Long delays do not count as loss here.
     any_loss: LossHistory,
-    /// The processes with a link rate or an event cost.
+    /// The processes with a bandwidth limit or a simulated processing time per event.
     limited: BTreeSet<Index>,
     /// The round trip that the bounds assume.
     round_trip: Duration,
@@ -152,7 +154,7 @@ impl World {
             Happening::Cloned { node, id } => {
                 self.add_process(at, node, nodes);
                 self.on_network_change(at, nodes);
-                // A duplicate that has already joined resumes from a snapshot. Any other duplicate is a new
+                // If the duplicate has already joined, it was resumed from a snapshot. Otherwise it is a new
                 // process.
                 if nodes.has_begun(node) {
                     self.admissions.resume(node, id);
@@ -200,8 +202,8 @@ impl World {
             }
             Happening::Moved { node, .. } => {
                 self.disturb(node, at);
-                // The moved process may have reached others only by responding to a source address, which it
-                // does not store.
+                // Forget which peers the moved process has reached. It may merely have responded to their
+                // source addresses, which it does not store.
                 for senders in self.reached.values_mut() {
                     senders.remove(&node);
                 }
@@ -314,7 +316,8 @@ impl World {
             id,
             runs: true,
             paused: false,
-            // A resumed member is a member immediately, but has missed all events since the snapshot.
+            // A process that resumes as a member counts as disturbed, because it has missed all events since
+            // the snapshot.
             disturbed: runs,
             join_requested: runs.or(waits),
             joined: runs,
@@ -552,7 +555,7 @@ impl World {
         (!disturbed && !self.has_limits()).then_some(self.changed)
     }
 
-    /// Returns whether any process has a link rate or an event cost.
+    /// Returns whether any process has a bandwidth limit or a simulated processing time per event.
     pub(crate) fn has_limits(&self) -> bool {
         !self.limited.is_empty()
     }

@@ -38,7 +38,7 @@ fn stream(
     Ok(accepted)
 }
 
-// Rule C1.
+// Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "deep"]
 fn no_message_is_lost_at_thousands_per_second() -> Checked {
@@ -56,7 +56,7 @@ fn no_message_is_lost_at_thousands_per_second() -> Checked {
     Ok(())
 }
 
-// Rule C7.
+// Rule C7: each missing message is requested once at a time.
 #[test]
 #[ignore = "long"]
 fn origin_restarted_twice_causes_no_retransmission_storm() -> Checked {
@@ -83,7 +83,7 @@ fn origin_restarted_twice_causes_no_retransmission_storm() -> Checked {
     Ok(())
 }
 
-// Rule C1.
+// Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
 fn partition_longer_than_forget_after_causes_no_duplicates() -> Checked {
@@ -107,7 +107,7 @@ fn partition_longer_than_forget_after_causes_no_duplicates() -> Checked {
     Ok(())
 }
 
-// Rule C4.
+// Rule C4: messages from before a join are not reported lost.
 #[test]
 #[ignore = "long"]
 fn concurrent_joiners_see_no_loss_or_delay() -> Checked {
@@ -143,7 +143,7 @@ fn concurrent_joiners_see_no_loss_or_delay() -> Checked {
     Ok(())
 }
 
-// Rule C4.
+// Rule C4: messages from before a join are not reported lost.
 #[test]
 fn existing_members_receive_first_burst_with_history_disabled() -> Checked {
     for (name, broadcast) in presets() {
@@ -162,7 +162,7 @@ fn existing_members_receive_first_burst_with_history_disabled() -> Checked {
     Ok(())
 }
 
-// Rule C1.
+// Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
 fn origin_order_delivers_old_epoch_before_new_epoch() -> Checked {
@@ -170,7 +170,7 @@ fn origin_order_delivers_old_epoch_before_new_epoch() -> Checked {
         let config = config_with(BroadcastConfig { order: Order::Origin, ..broadcast });
         let mut group = cluster_with_limit_check(7, 8, &config)?;
 
-        // A member waits only for an epoch that it knows of.
+        // Send one message first, because a member waits for an epoch's messages only if it knows that epoch.
         let first = group.broadcast_text(0, "first")?;
         group.until_delivered(&[first], secs(60))?;
 
@@ -195,7 +195,7 @@ fn origin_order_delivers_old_epoch_before_new_epoch() -> Checked {
     Ok(())
 }
 
-// Rule C6.
+// Rule C6: delivery reports identify the members.
 #[test]
 fn pending_report_times_out_once_after_leave() -> Checked {
     let mut group = cluster_with_limit_check(29, 4, &config_with(BroadcastConfig::relay()))?;
@@ -214,7 +214,7 @@ fn pending_report_times_out_once_after_leave() -> Checked {
     Ok(())
 }
 
-// Rule C2.
+// Rule C2: persisting the seen set.
 #[test]
 fn stalled_disk_is_reported_and_blocks_delivery() -> Checked {
     let durable = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
@@ -274,7 +274,7 @@ fn broadcast_during_partition(
     Ok((group, ids))
 }
 
-// Rule C8.
+// Rule C8: fragments have a fixed size.
 #[test]
 #[ignore = "long"]
 fn large_messages_are_repaired_after_partition() -> Checked {
@@ -303,7 +303,7 @@ fn rate_limited_repair_delivers_or_reports_every_message() -> Checked {
     Ok(())
 }
 
-// Rule C1.
+// Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
 fn refusal_for_one_origin_does_not_affect_another_origin() -> Checked {

@@ -89,7 +89,7 @@ fn check_single_origin_flood((name, broadcast): (&str, BroadcastConfig)) -> Chec
     group.finish()
 }
 
-// Rule C13.
+// Rule C13: flow control for bursts.
 #[test]
 #[ignore = "deep"]
 fn flood_from_all_members_is_throttled() -> Checked {
@@ -142,11 +142,11 @@ fn flood_from_first(
     Ok(accepted)
 }
 
-// Rule C13.
+// Rule C13: flow control for bursts.
 #[test]
 #[ignore = "deep"]
 fn frequently_paused_member_loses_nothing_in_flood() -> Checked {
-    // With 16 KiB, the redundancy is between 0.5 and 0.8, depending on the seed.
+    // With 16 KiB payloads, the measured redundancy is between 0.5 and 0.8, depending on the seed.
     let cases = [(64, 8, 0.5), (1_000, 30, 0.5), (16 << 10, 30, 0.9), (65_000, 30, 0.5)];
     for (bytes, pauses, redundancy_max) in cases {
         let mut group = low_latency_cluster(3, BroadcastConfig::relay())?;
@@ -172,7 +172,7 @@ fn frequently_paused_member_loses_nothing_in_flood() -> Checked {
     Ok(())
 }
 
-// Rule C13.
+// Rule C13: flow control for bursts.
 #[test]
 #[ignore = "deep"]
 fn crash_during_flood_keeps_survivors_within_limits() -> Checked {

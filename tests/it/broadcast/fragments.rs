@@ -148,7 +148,7 @@ fn evicted_reassemblies_are_requested_again() -> Checked {
 }
 
 /// The link to the last member carries 200 fragments per second (2 Mbit/s) and queues 27 fragments (30 kB).
-// Rule C8.
+// Rule C8: fragments have a fixed size.
 #[test]
 #[ignore = "long"]
 fn large_messages_cross_slow_link_with_short_queue() -> Checked {

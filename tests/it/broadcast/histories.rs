@@ -13,7 +13,8 @@ use bruit_sim::{BRUIT_PORT, Cluster, Index, Input, Io, Join, NetworkConfig, Proc
 use super::group::{BroadcastCluster, Deliveries, config_with, presets};
 use crate::support::{Checked, link, millis, secs};
 
-/// The settings of bimodal-multicast's tests: only anti-entropy, with β = 0.3 and a round every 100 ms.
+/// Returns the settings that the bimodal-multicast library's tests use: only anti-entropy, with β = 0.3 and a
+/// round every 100 ms.
 fn anti_entropy() -> BroadcastConfig {
     let bimodal = BroadcastConfig::bimodal();
     let Repair::Tell(rounds) = bimodal.repair else { panic!("bimodal multicast repairs by rounds") };

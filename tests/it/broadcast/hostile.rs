@@ -148,10 +148,10 @@ fn unknown_sender_causes_no_delivery_or_amplification() {
     }
 }
 
-// Rule C12.
+// Rule C12: forged forward tasks have a bounded cost.
 #[test]
 fn spoofed_source_address_causes_no_amplification() {
-    // A forged sender can have the id and epoch of a member and the address of a victim.
+    // A forged datagram can combine a member's id and epoch with a victim's source address.
     for body in messages_of_each_kind(1) {
         let mut bench = pair(BroadcastConfig::relay());
         let bytes = forge::raw(&header(bench.node(2)), &body);
@@ -195,7 +195,7 @@ fn forward_task_from_unvalidated_address_is_ignored() {
     assert!(bench.sent.iter().all(|(_, to, _)| *to != virtual_addr(3)), "the message is not relayed");
 }
 
-// Rule C12.
+// Rule C12: forged forward tasks have a bounded cost.
 #[test]
 fn repair_responses_use_at_most_quarter_of_rate_limit() {
     let mut bench = pair(BroadcastConfig { rate_bytes_max: 1 << 20, ..BroadcastConfig::bimodal() });
@@ -241,7 +241,7 @@ fn out_of_range_numbers_and_unknown_epochs_are_ignored() {
     assert_eq!(local_highest(bench.node(1)), Some(50), "no other member changes its own numbers");
 }
 
-// Rule C12.
+// Rule C12: forged forward tasks have a bounded cost.
 #[test]
 fn forged_high_water_mark_does_not_block_later_messages() {
     for order in [Order::Arrival, Order::Origin] {
@@ -257,8 +257,8 @@ fn forged_high_water_mark_does_not_block_later_messages() {
 
         let lost = bench.notices.iter().filter(|(_, notice)| matches!(notice, Notice::Lost { .. })).count();
         assert_eq!(delivered(&bench), 2 * 60, "{order:?}");
-        // The origin learns of numbers that it never used, so it starts a new epoch, which closes the forged
-        // gap.
+        // The origin starts a new epoch when it learns of sequence numbers that it never used. The new epoch
+        // closes the forged gap.
         assert!(lost <= 2, "{lost}, {order:?}");
         assert!(bench.node(1).usage().gaps <= 1, "{:?}", bench.node(1).usage());
     }

@@ -27,7 +27,7 @@ const DEADLINE: Duration = secs(1);
 
 /// The number of timely deliveries at the healthy members.
 fn deliveries(broadcast: BroadcastConfig, fault: Fault) -> Result<usize, Violation> {
-    // Such slow members are correctly marked Down, so only the broadcast checks apply.
+    // Run only the broadcast checks, because the faulty members are slow enough to be marked Down.
     let config = config_with(broadcast);
     let checks = Checks::new(&config, ROUND_TRIP, 0).only(&["CB1", "CB2", "CB3", "CB7"]);
     let mut group = BroadcastCluster::with_checks(370, MEMBERS, &config, checks)?;

@@ -37,7 +37,7 @@ fn broadcast_and_evict(group: &mut BroadcastCluster) -> Result<MessageId, Violat
     Ok(id)
 }
 
-// Rule C1.
+// Rule C1: exactly-once delivery with bounded memory.
 #[test]
 fn loss_is_reported_despite_broken_link() -> Checked {
     for order in [Order::Arrival, Order::Origin] {
@@ -50,7 +50,7 @@ fn loss_is_reported_despite_broken_link() -> Checked {
     Ok(())
 }
 
-// Rule C1.
+// Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
 fn loss_is_reported_when_round_trip_exceeds_request_timeout() -> Checked {
@@ -68,7 +68,7 @@ fn loss_is_reported_when_round_trip_exceeds_request_timeout() -> Checked {
     Ok(())
 }
 
-// Rule C5.
+// Rule C5: the cache is bounded by bytes, not rounds.
 #[test]
 fn next_message_in_order_is_accepted_when_reorder_buffer_is_full() -> Checked {
     let mut group = group(61, 4, &config_with(with_small_caches(Order::Origin)))?;
@@ -88,7 +88,7 @@ fn next_message_in_order_is_accepted_when_reorder_buffer_is_full() -> Checked {
     Ok(())
 }
 
-// Rule C6.
+// Rule C6: delivery reports identify the members.
 #[test]
 #[ignore = "long"]
 fn member_with_failed_disk_is_reported_missing_and_polled_with_backoff() -> Checked {
@@ -141,7 +141,7 @@ fn sender_respects_rate_limit() -> Checked {
     Ok(())
 }
 
-// Rule C16.
+// Rule C16: one congestion window for each member.
 #[test]
 fn message_stops_being_pending_if_no_marker_is_echoed() -> Checked {
     let mut group = group(61, 4, &config_with(with_small_caches(Order::Origin)))?;

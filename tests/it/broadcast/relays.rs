@@ -37,7 +37,7 @@ fn relay_redundancy_is_at_most_2_percent() -> Checked {
     group.finish()
 }
 
-// Rule C10.
+// Rule C10: forward tasks are acknowledged twice.
 #[test]
 #[ignore = "deep"]
 fn crashed_relays_delay_messages_briefly_without_loss() -> Checked {
@@ -56,7 +56,7 @@ fn crashed_relays_delay_messages_briefly_without_loss() -> Checked {
 }
 
 /// The first member cannot reach the last two members, so other members must forward its messages to them.
-// Rule B17.
+// Rule B17: nodes remember which helper reaches a member.
 #[test]
 #[ignore = "long"]
 fn message_is_forwarded_around_broken_links() -> Checked {
@@ -82,7 +82,7 @@ fn message_is_forwarded_around_broken_links() -> Checked {
 }
 
 /// KV writes have no sequence numbers that would reveal a gap, so anti-entropy alone would take seconds.
-// Rule B17.
+// Rule B17: nodes remember which helper reaches a member.
 #[test]
 #[ignore = "long"]
 fn kv_write_is_forwarded_around_undetected_broken_link() -> Checked {

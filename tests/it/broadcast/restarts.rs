@@ -59,7 +59,7 @@ fn durable_seen_set_prevents_redelivery() -> Checked {
 #[test]
 #[ignore = "long"]
 fn restart_without_seen_set_redelivers_messages() -> Checked {
-    // This shows that the test above can fail.
+    // This is the negative control for the previous test: without a seen set, redelivery does occur.
     let never = BroadcastConfig { persist_seen: PersistSeen::Never, ..BroadcastConfig::relay() };
     assert_eq!(deliveries_after_restart(never, Memory::Disk)?, [2; 10]);
     let wiped = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
@@ -130,7 +130,7 @@ fn origin_that_reuses_epoch_moves_to_new_epoch() -> Checked {
 }
 
 /// After the restarts, no member knows when the messages of the previous boots were sent.
-// Rule C4.
+// Rule C4: messages from before a join are not reported lost.
 #[test]
 #[ignore = "long"]
 fn fast_rolling_restart_reports_no_earlier_message_as_lost() -> Checked {

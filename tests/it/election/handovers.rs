@@ -7,7 +7,7 @@ use bruit_sim::{Index, Link, Memory, NetworkConfig, Partition, Reorder};
 use super::{config, elected_cluster};
 use crate::support::{Checked, ROUND_TRIP, link, millis, secs};
 
-// Rule E16.
+// Rule E16: a released lease ends promptly.
 #[test]
 #[ignore = "long"]
 fn resigning_leader_hands_over_within_three_round_trips() -> Checked {
@@ -20,8 +20,9 @@ fn resigning_leader_hands_over_within_three_round_trips() -> Checked {
     Ok(())
 }
 
-/// Members that learn of the leave before the release ignore further messages from the former leader.
-// Rule E16.
+/// The hand-over must work even if members learn of the leave before the lease is released. Such members
+/// ignore further messages from the former leader.
+// Rule E16: a released lease ends promptly.
 #[test]
 fn leaving_leader_hands_over() -> Checked {
     for seed in 0..20 {
@@ -32,7 +33,7 @@ fn leaving_leader_hands_over() -> Checked {
     Ok(())
 }
 
-// Rule E16.
+// Rule E16: a released lease ends promptly.
 #[test]
 #[ignore = "long"]
 fn late_duplicate_of_release_does_not_unseat_successor() -> Checked {
@@ -50,7 +51,7 @@ fn late_duplicate_of_release_does_not_unseat_successor() -> Checked {
     Ok(())
 }
 
-// Rule E16.
+// Rule E16: a released lease ends promptly.
 #[test]
 fn resigning_candidate_releases_its_votes() -> Checked {
     for wait in 10..30 {

@@ -29,7 +29,7 @@ fn change(lan: &mut Lan, by: u32, change: &RosterChange) -> Result<Result<Answer
 }
 
 /// A voter with a shorter lease duration would vote again while the leader still holds the lease.
-// Rule E3.
+// Rule E3: a restarted voter waits for one lease.
 #[test]
 fn mismatched_lease_durations_do_not_cause_two_leaders() -> Checked {
     for seed in 0..5 {
@@ -47,7 +47,7 @@ fn mismatched_lease_durations_do_not_cause_two_leaders() -> Checked {
     Ok(())
 }
 
-// Rule E2.
+// Rule E2: rosters change one voter at a time.
 #[test]
 fn member_with_elections_off_cannot_change_roster() -> Checked {
     let config = config(ElectionMode::Lease);
@@ -68,7 +68,7 @@ fn member_with_elections_off_cannot_change_roster() -> Checked {
 
 /// One of three voters is isolated, and a second voter's disk rejects writes. The leader adds a fourth and a
 /// fifth voter. A partition then puts the two faulty voters on the same side, with the first roster.
-// Rule E2.
+// Rule E2: rosters change one voter at a time.
 #[test]
 fn voter_with_failing_disk_does_not_count_towards_roster_commit() -> Checked {
     let mut config = config(ElectionMode::Lease);
@@ -103,7 +103,7 @@ fn voter_with_failing_disk_does_not_count_towards_roster_commit() -> Checked {
     lan.sim.run_for(secs(60))
 }
 
-// Rule E2.
+// Rule E2: rosters change one voter at a time.
 #[test]
 fn roster_change_with_too_few_voters_is_rejected() -> Checked {
     let (mut lan, leader) = elected_cluster(1, 5, &config(ElectionMode::Lease))?;
@@ -121,7 +121,7 @@ fn roster_change_with_too_few_voters_is_rejected() -> Checked {
     assert_eq!(change(&mut lan, leader, &none)?, Err(Rejected::TooFewVoters));
     assert!(lan.leads(leader));
 
-    // The leader is in the domain "west", and hands over before it becomes dormant.
+    // The leader is in the domain "west", so it hands over before the deactivation makes it dormant.
     change(&mut lan, leader, &deactivate("west"))?.expect("a majority stays");
     let elapsed = lan.until(secs(30), |cluster| cluster.leaders().any(|index| index.0 != leader))?;
     assert!(elapsed < secs(20), "{elapsed:?}");
@@ -147,7 +147,7 @@ fn removed_leader_hands_over_and_removed_voter_does_not_lead() -> Checked {
     Ok(())
 }
 
-// Rule E16.
+// Rule E16: a released lease ends promptly.
 #[test]
 fn leader_that_loses_its_vote_hands_over() -> Checked {
     let (mut lan, leader) = elected_cluster(1, 4, &config(ElectionMode::Lease))?;

@@ -51,7 +51,7 @@ impl Lan {
 
 /// Depending on the seed, the foreign disk contains a closed roster, or a roster that deactivates the
 /// member's domain.
-// Rule E17.
+// Rule E17: a stale disk cannot change a running cluster.
 #[test]
 fn foreign_disk_does_not_affect_cluster() -> Checked {
     for seed in 700..712 {
@@ -77,7 +77,7 @@ fn foreign_disk_does_not_affect_cluster() -> Checked {
     Ok(())
 }
 
-// Rule E17.
+// Rule E17: a stale disk cannot change a running cluster.
 #[test]
 fn host_with_stale_disk_joins_rebuilt_cluster() -> Checked {
     let mut lan = Lan::of_voters(713, 3)?;
@@ -99,7 +99,7 @@ fn host_with_stale_disk_joins_rebuilt_cluster() -> Checked {
     Ok(())
 }
 
-// Rule E17.
+// Rule E17: a stale disk cannot change a running cluster.
 #[test]
 fn full_restart_keeps_generation_in_any_order() -> Checked {
     for (seed, order) in (720..).zip([[0, 1, 2], [2, 1, 0], [1, 2, 0], [2, 0, 1]]) {
@@ -159,7 +159,7 @@ fn rebuilt_cluster(seed: u64, old: Roster) -> Result<Lan, bruit_sim::Violation> 
     Ok(lan)
 }
 
-// Rule E17.
+// Rule E17: a stale disk cannot change a running cluster.
 #[test]
 fn rebuilt_cluster_wins_when_old_voters_return_together() -> Checked {
     let mut lan = rebuilt_cluster(740, voters(2..5))?;
@@ -206,7 +206,7 @@ fn stale_inactive_domain_does_not_prevent_join() -> Checked {
     Ok(())
 }
 
-// Rule E17.
+// Rule E17: a stale disk cannot change a running cluster.
 #[test]
 fn forced_roster_wins_over_restored_roster() -> Checked {
     for (seed, is_partitioned) in [(743, false), (744, true)] {
@@ -247,7 +247,7 @@ fn forced_roster_wins_over_restored_roster() -> Checked {
     Ok(())
 }
 
-// Rule E17.
+// Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "long"]
 fn merging_clusters_keep_one_generation_and_one_leader() -> Checked {
@@ -323,7 +323,7 @@ fn upgrade_from_legacy_members_keeps_roster_and_maps() -> Checked {
 }
 
 /// A rolling update, in which the leader changes the roster while members of both versions run.
-// Rule E17.
+// Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "long"]
 fn mixed_version_cluster_elects_one_leader() -> Checked {

@@ -10,7 +10,7 @@ fn add(node: u64) -> RosterChange {
     RosterChange::Add { id: NodeId(node), seat: Seat::new("spare") }
 }
 
-// Rule E12.
+// Rule E12: the highest roster version wins.
 #[test]
 fn joiner_cannot_change_roster_before_fetching_it() -> Checked {
     let mut lan = Lan::of_voters(620, 3)?;
@@ -26,7 +26,7 @@ fn joiner_cannot_change_roster_before_fetching_it() -> Checked {
     Ok(())
 }
 
-// Rule E12.
+// Rule E12: the highest roster version wins.
 #[test]
 fn roster_spreads_after_its_author_crashes() -> Checked {
     let mut lan = Lan::of_voters(621, 5)?;
@@ -110,7 +110,7 @@ fn toggle_zone(seed: u64, wait: Duration) -> Checked {
     Ok(())
 }
 
-// Rule E15.
+// Rule E15: dormant nodes can be reactivated.
 #[test]
 #[ignore = "long"]
 fn zone_can_be_reactivated_at_any_stage_of_deactivation() -> Checked {
@@ -120,7 +120,7 @@ fn zone_can_be_reactivated_at_any_stage_of_deactivation() -> Checked {
     Ok(())
 }
 
-// Rule E15.
+// Rule E15: dormant nodes can be reactivated.
 #[test]
 fn dormant_node_that_leaves_and_rejoins_is_reactivated_with_its_zone() -> Checked {
     let mut lan = Lan::configured(624, 6, &config())?;
@@ -232,7 +232,7 @@ fn dormant_zone_is_reactivated_after_restarts_or_being_forgotten() -> Checked {
     check_reactivation(627, without_addrs, |lan| lan.sim.run_for(secs(1_800)).map(|()| 0))?;
 
     check_reactivation(628, zones(), |lan| {
-        // The members that reactivate the zone are inactive in the last roster that the zone has read.
+        // In the dormant zone's latest roster, the members that will reactivate it are themselves inactive.
         lan.change_roster(0, zone(2, false))?;
         lan.sim.run_for(secs(30))?;
         restart(lan, &[2, 3])?;
@@ -245,7 +245,7 @@ fn dormant_zone_is_reactivated_after_restarts_or_being_forgotten() -> Checked {
 }
 
 /// After its domain is deactivated, a node keeps running briefly so that other members can fetch the roster.
-// Rule E15.
+// Rule E15: dormant nodes can be reactivated.
 #[test]
 fn join_during_deactivation_does_not_prevent_dormancy() -> Checked {
     let mut lan = Lan::configured(629, 6, &config())?;

@@ -33,7 +33,7 @@ fn has_leader_after_crash(lan: &mut Lan, others: &[u32]) -> Result<bool, Violati
     Ok(has_leader(lan.sim.cluster()))
 }
 
-// Rule E18.
+// Rule E18: only a permanent leave removes a vote.
 #[test]
 #[ignore = "long"]
 fn permanent_leave_removes_vote() -> Checked {
@@ -67,7 +67,7 @@ fn permanent_leave_removes_vote() -> Checked {
     Ok(())
 }
 
-// Rule E18.
+// Rule E18: only a permanent leave removes a vote.
 #[test]
 fn temporary_leave_keeps_vote() -> Checked {
     let (mut lan, leaver, others) = four_voters(742)?;

@@ -173,7 +173,8 @@ fn deployment_faults_follow_the_warm_up_and_a_stubborn_process_is_killed() {
 #[test]
 #[ignore = "long"]
 fn faults_and_explanations_use_the_node_of_the_service() {
-    // Without a leader, the fault would hit n1. The delay separates the starts of the process and the node.
+    // n1 starts last so that it does not lead, because a fault that finds no leader hits n1 by default. The
+    // delay also makes each node start later than its process.
     let service = |host: Host, ()| async move {
         sleep(secs(if host.index() == Index(0) { 9 } else { 3 })).await;
         let bruit = start(&host).await;

@@ -22,7 +22,8 @@ fn ignored_token(has_bug: bool) -> Test<Arc<Mutex<Ledger>>> {
     invoices::test(Behaviour { checks_token: !has_bug, drops_guard_early: false })
 }
 
-/// Without pauses, the lock alone protects a ledger that checks no token.
+/// Tests a service that may drop its lock guard early. No process is paused, so the lock protects the ledger
+/// even without fencing tokens.
 fn early_drop(has_bug: bool) -> Test<Arc<Mutex<Ledger>>> {
     let test = invoices::test(Behaviour { checks_token: false, drops_guard_early: has_bug });
     test.faults([Kind::Leaves, Kind::Crashes, Kind::Split, Kind::Loss, Kind::FullStops])

@@ -60,14 +60,15 @@ impl BroadcastBounds {
             settings.request_delay + settings.batch + (settings.request_timeout + round_trip) * attempts;
         let compare = (membership.reconcile_interval + round_trip * 4) * attempts;
         let spread = Estimate::new(config, members).spread + membership.gossip_interval * 2;
-        // The first root hash mismatch starts a timer. The first mismatch after `spread` starts the exchange.
+        // The first root hash mismatch only starts a timer. Reconciliation starts at the first mismatch after
+        // `spread` has passed.
         let detect_mismatch = |period: Duration| (period + round_trip) * attempts * 2 + spread;
         let hop_at = |period: Duration| settings.quiet_after + detect_mismatch(period) + compare + ask;
         let healthy_period = membership.probe_interval;
         let worst_period = membership.probe_interval * u32::from(membership.health_max);
         let repair = agreement + hop_at(worst_period) * log2_members;
 
-        // A member waits for a silent delegate for three attempts, each at most four round trips long.
+        // A member tries an unresponsive relay three times, and each attempt takes at most four round trips.
         let step = settings.batch + round_trip * 12 * attempts;
         let everywhere = match settings.first {
             FirstPhase::Relay { .. } => step * log2_members,
@@ -87,8 +88,8 @@ impl BroadcastBounds {
             Repair::None => Duration::ZERO,
             Repair::Tell(rounds) | Repair::Ask(rounds) => rounds.period * (u32::from(rounds.rounds) + 1),
         };
-        // A message is reported as lost after all members have been polled. Its high-water mark is then
-        // compared once more.
+        // A message is reported as lost after all members have been polled for it. The members then compare
+        // the origin's high-water mark once more.
         let poll =
             (settings.request_timeout + round_trip) * members.min(settings.lost_peers.into()) * attempts;
         let quiet = repair

@@ -14,8 +14,8 @@ use crate::checks::messages::Sent;
 use crate::checks::nodes::is_quiescent;
 use crate::kernel::{Check, Violation};
 
-/// CB4: checked at the end, if the bound has passed since the last disturbance. Messages that are younger
-/// than the bound are skipped.
+/// Checks that broadcasts reach connected members (CB4). The check runs at the end, if the bound has passed
+/// since the last disturbance. Messages that are younger than the bound are skipped.
 ///
 /// A member that considered the origin alive at send time must deliver the message or report it as lost. With
 /// history, the same applies to a member that joined later, if all other members still cache the message.

@@ -20,7 +20,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// A joiner cannot tell a message sent this soon after its join from one sent before it (rule C4).
 const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
-/// CB3: checks each delivery, each loss report, and each node's final high-water marks.
+/// Checks that gaps are reported, and a message reported as lost is never delivered (CB3). The check inspects
+/// each delivery, each loss report, and each node's final high-water marks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Gaps;
 
@@ -150,7 +151,7 @@ impl Gaps {
         let waiting: Vec<u64> = (contiguous + 1..=*highest)
             .filter(|seq| !is_accounted_for(*seq) && !in_gap(*seq) && !may_skip(*seq))
             .collect();
-        // With per-origin order, a message that follows a gap may be held back.
+        // With per-origin order, a message that follows a gap may be received but not yet delivered.
         let may_wait = match cx.config.broadcast.order {
             Order::Arrival => 0,
             Order::Origin => cx.nodes.usage(node).held_back,

@@ -11,7 +11,8 @@ use crate::checks::context::CheckContext;
 use crate::kernel::payload::read_header;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CB1: checks each delivery, and the result of each broadcast command.
+/// Checks that only sent messages are delivered (CB1). The check inspects each delivery, and the result of
+/// each broadcast command.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Integrity;
 

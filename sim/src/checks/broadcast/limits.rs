@@ -5,10 +5,11 @@ use bruit_core::limits::{ERRANDS_MAX, QUEUE_MAX, RANGES_MAX, REASSEMBLIES_MAX};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The number of epochs of one origin that are open (rule C1).
+/// The number of epochs per origin from which a member accepts messages (rule C1).
 pub(super) const EPOCHS_OPEN: usize = 2;
 
-/// CB7: checks a node's resource usage after each event.
+/// Checks that buffers stay within their limits (CB7). The check inspects a node's resource usage after each
+/// event.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limits;
 
@@ -22,7 +23,7 @@ impl Check<CheckContext<'_>> for Limits {
         let settings = &cx.config.broadcast;
         let counted = [
             ("cached bytes", usage.cached_bytes, settings.cache_bytes_max as usize),
-            // A single message may exceed the limit.
+            // A single pending message may exceed the byte limit, so its size is not checked.
             (
                 "pending bytes",
                 if pending.messages > 1 { pending.bytes } else { 0 },

@@ -6,7 +6,8 @@ use bruit_core::Notice;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CB2: checks each delivery. `Receiver` in `messages.rs` tracks which deliveries a boot must remember.
+/// Checks that no message is delivered twice (CB2). The check inspects each delivery. `Receiver` in
+/// `messages.rs` tracks which deliveries a boot must remember.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Once;
 

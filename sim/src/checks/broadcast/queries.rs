@@ -11,17 +11,18 @@ use crate::checks::context::CheckContext;
 use crate::kernel::queries::{reply, responds_after};
 use crate::kernel::{Check, Happening, Violation};
 
-/// The time in which a response arrives, including retries through other members.
+/// The maximum time for a response to arrive, including retries through other members.
 const RESPONSE_TIME: Duration = Duration::from_secs(5);
 
-/// CB12: checks each response, each received query, and the members that a completed query reports as silent.
+/// Checks that query responses arrive only once (CB12). The check inspects each response, each received
+/// query, and the members that a completed query reports as silent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queries {
     /// The timeout of the query command that each process is handling.
     pending_timeouts: BTreeMap<Index, Duration>,
-    /// The members named by the command that a process is handling.
+    /// The target members of the query command that each process is handling.
     pending_targets: BTreeMap<Index, Vec<NodeId>>,
-    /// The members that each direct query names.
+    /// The target members of each direct query.
     targets: BTreeMap<MessageId, Vec<NodeId>>,
     /// The direct queries that each member has run, in any of its processes.
     executed: BTreeSet<(NodeId, MessageId)>,
@@ -64,7 +65,7 @@ impl Queries {
         Ok(())
     }
 
-    /// Checks that a direct query in a steady cluster has reached every member that it names.
+    /// Checks that a direct query has reached all its target members, if no fault was active.
     fn check_targets_reached(
         &self,
         node: Index,
@@ -144,7 +145,7 @@ impl Queries {
         }
 
         let is_prompt = |id| silent.contains(&id) && responds_after(id, query) == Some(Duration::ZERO);
-        // Progress under load: a response needs a path, but no direct link.
+        // Without faults, a response must arrive even under load, and even if it needs an indirect path.
         if cx.at.since(outgoing.at) >= outgoing.within
             && let Some(steady) = cx.steady_since(outgoing.at)
         {

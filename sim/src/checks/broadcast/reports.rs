@@ -8,7 +8,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
-/// CB11: compares each report with the members that have received the message.
+/// Checks that delivery reports are accurate (CB11). The check compares each report with the members that
+/// have received the message.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reports {
     /// The members that have delivered each message, in any boot.
@@ -16,7 +17,7 @@ pub(crate) struct Reports {
     open: BTreeMap<(Index, MessageId), OpenReport>,
     /// The completed reports. A report can complete before its broadcast command returns.
     completed: BTreeSet<(Index, MessageId)>,
-    /// When each process resumed from a snapshot. The check does not know its earlier reports.
+    /// The time at which each process resumed from a snapshot. Its earlier reports are unknown to this check.
     resumed: BTreeMap<Index, Time>,
     /// The members that a spoofer has impersonated. The spoofer may have acknowledged messages for them.
     spoofed: BTreeSet<NodeId>,
@@ -127,7 +128,7 @@ impl Check<CheckContext<'_>> for Reports {
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        // A paused process may have its tick late, and clocks run at different speeds.
+        // Allow a margin, because a pause delays a process's tick and clocks run at different speeds.
         let late = |open: &OpenReport| open.deadline + cx.bounds.agreement < cx.at;
         match self.open.iter().find(|((node, _), open)| late(open) && cx.world.is_up(*node)) {
             Some(((node, id), open)) => Err(cx.violation(

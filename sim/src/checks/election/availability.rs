@@ -17,7 +17,8 @@ use crate::checks::context::CheckContext;
 use crate::checks::world::Delays;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CE10: checked twice per lease, and when a lock or a lease is lost.
+/// Checks that a connected majority has a leader (CE10). The check runs twice per lease, and when a lock or a
+/// lease is lost.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Availability {
     health: Health,
@@ -45,14 +46,16 @@ enum TenureEnd {
 
 /// Returns the time from the last request of a failed leader or candidate to the next lease.
 fn election_time(config: &Config, delays: Delays, majority: &Majority) -> Duration {
-    // Each absent voter may outrank the first healthy candidate, which waits one turn for each.
+    // Each absent voter may outrank the first healthy candidate, and so delay that candidate by one turn.
     let turn = config.election.patience.max(delays.round_trip * 3);
-    // Pre-vote, Prepare and Propose. The ballot may have to wait for a write that is in progress.
+    // An attempt has three phases: Pre-vote, Prepare and Propose. Persisting the ballot may have to wait for
+    // a disk write that is in progress.
     let attempt = delays.round_trip * 3 + delays.write * 2;
     config.election.grant() + turn * (majority.absent + 1) + attempt
 }
 
-/// Returns the worst delays since this time, or `None` if they are too long to require progress.
+/// Returns the worst network and disk delays since `since`, or `None` if they are so long that the cluster
+/// need not make progress.
 fn tolerable_delays(since: Time, cx: &CheckContext<'_>) -> Option<Delays> {
     Some(cx.world.delays.worst_since(since)).filter(|delays| delays.exchange() < cx.config.election.lease / 2)
 }
@@ -83,7 +86,8 @@ impl Availability {
     /// The bound allows for two elections, because a candidate may fail or split the vote after it has won
     /// some votes.
     fn vacancy_bound(&self, member: Index, cx: &CheckContext<'_>) -> Option<Duration> {
-        // A longer period may have had fewer healthy voters or longer delays, which raise the bound in turn.
+        // A higher bound covers a longer period. That period may include fewer healthy voters or longer
+        // delays, which raise the bound again.
         let mut bound = cx.config.election.grant();
         loop {
             let since = cx.at - bound;
@@ -96,7 +100,7 @@ impl Availability {
         }
     }
 
-    /// Ends the tenure of a process, and returns whether it had one.
+    /// Ends a process's tenure as the leader. Returns whether the process was the leader.
     fn end_tenure(&mut self, node: Index, ending: TenureEnd, at: Time) -> bool {
         let open = self.tenures.iter_mut().rfind(|tenure| tenure.leader == node && tenure.end.is_none());
         let Some(tenure) = open else { return false };
@@ -108,7 +112,7 @@ impl Availability {
     fn on_lease_lost(&mut self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         self.health.sample(cx);
 
-        // The voters must have stopped abstaining before the last renewal that succeeded.
+        // Voters abstain after a restart. That abstention must have ended before the last successful renewal.
         let since = cx.at - cx.config.election.grant() * 2;
         let term = cx.node(node).and_then(|node| node.extended_config().election.lease_term);
         let fits_term = |delays: Delays| term.is_none_or(|term| delays.exchange() < term / 2);
@@ -155,7 +159,7 @@ impl Availability {
             return Some(delays.exchange());
         }
 
-        // A leader that crashed after the next renewal was due had some other fault before.
+        // If the leader crashed only after its next renewal was due, it had another fault before the crash.
         let (crashed, TenureEnd::Crash) = first.end? else { return None };
         let is_crash_loop = |tenure: &Tenure| {
             tenure.leader == first.leader && matches!(tenure.end, Some((_, TenureEnd::Crash)))

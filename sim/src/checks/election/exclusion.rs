@@ -10,15 +10,15 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CE1: checked after each event of a leader. A paused process keeps its lease until the lease expires on its
-/// own clock.
+/// Checks that leader leases never overlap (CE1). The check runs after each event of a leader. A paused
+/// process keeps its lease until the lease expires on its own clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exclusion {
     /// The processes that were leaders after their latest event.
     leaders: BTreeSet<Index>,
     /// Whether the current command forces a roster.
     is_forcing: bool,
-    /// Once a roster was forced, the latest time at which the members had different rosters.
+    /// The latest time at which the members had different rosters. Tracking starts when a roster is forced.
     diverged: Option<Time>,
 }
 
@@ -43,9 +43,10 @@ fn rosters_agree(cx: &CheckContext<'_>) -> bool {
     versions.next().is_none_or(|first| versions.all(|version| version == first))
 }
 
-/// Returns whether two processes follow rosters of different generations, which each have a leader until one
-/// replaces the other (rule E17). No voter supports both, unless the two rosters have the same version. A
-/// member of version 0.1.0 names no generation, so after a forced roster it may be in either one.
+/// Returns whether two processes follow rosters of different generations. Each generation may have its own
+/// leader until one generation replaces the other (rule E17). No voter supports both leaders, unless the two
+/// rosters have the same version. A member of version 0.1.0 reports no generation, so after a forced roster
+/// it may belong to either generation.
 fn in_different_generations(one: Index, other: Index, has_forced: bool, cx: &CheckContext<'_>) -> bool {
     let version = |index| cx.node(index).map(|node| node.quorum().version());
     let generation = super::generation_of(one, cx);
@@ -58,7 +59,7 @@ fn in_different_generations(one: Index, other: Index, has_forced: bool, cx: &Che
 
 impl Check<CheckContext<'_>> for Exclusion {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        // Two processes of one voter can vote for two leaders (rule E8).
+        // Two processes with one voter's id can vote for two leaders, so such runs are not checked (rule E8).
         if cx.config.election.mode != ElectionMode::Lease || cx.world.has_duplicate_voter() {
             return Ok(());
         }

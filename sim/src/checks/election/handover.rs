@@ -14,21 +14,22 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The number of lease durations after a change until all voters have a lock summary. It covers two for the
-/// election and four for the new leader's wait.
+/// The number of lease durations after a change until all voters have the summary of held locks. It includes
+/// two for the election, and four in which the new leader waits before it grants locks.
 const SETTLE_LEASES: u32 = 7;
 const GRANT_WITHIN: Duration = Duration::from_secs(1);
 
-/// CE9: checked after each event of a member that waits for an unused lock.
+/// Checks that a hand-over delays no unused lock (CE9). The check runs after each event of a member that
+/// waits for an unused lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Handover {
     /// The latest change in the cluster, as of the previous event.
     changed: Time,
-    /// When the leader resigned, and the token of its lease.
+    /// The time at which the leader resigned, and the fencing token of its lease.
     resigned: Option<(Time, u64)>,
     used: BTreeSet<String>,
-    /// The first request for each unused lock, with the time since which the requester has known the
-    /// successor.
+    /// The first request for each unused lock, with the time at which the requester learned of the new
+    /// leader.
     waiting: BTreeMap<(Index, String), Option<Time>>,
 }
 
@@ -111,7 +112,7 @@ mod tests {
     #[test]
     fn delayed_grant_of_an_unused_lock_after_handover_is_detected() {
         let (former, at) = leader(1, Duration::from_secs(60));
-        // This successor has just started, so it has no summary.
+        // The new leader has just started, so it has no summary of the held locks.
         let (mut successor, now) = leader_from(1, 1 << 40, at, at);
         let request = Command::Lock("x".to_owned());
         successor.handle(Event::Command(request.clone()), Time::ZERO + now);

@@ -10,20 +10,21 @@ use crate::checks::changes::is_late;
 use crate::checks::context::CheckContext;
 use crate::kernel::Happening;
 
-/// The latest disturbances, in addition to those that `World` records.
+/// The latest faults and changes that can delay an election, in addition to those that `World` records.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Health {
-    /// When the candidates or the encryption keys last changed, or members were in different generations.
+    /// The last time that the candidates or encryption keys changed, or that the members' generations
+    /// differed.
     cluster_disturbed_at: Time,
     members: BTreeMap<Index, Time>,
-    /// When a process last considered a member down, or did not know its address.
+    /// The last time that each process considered each member down, or did not know that member's address.
     views: BTreeMap<(Index, NodeId), Time>,
 }
 
 /// A majority of the voters that are healthy and directly connected. At least one of them is a candidate.
 pub(super) struct Majority {
     pub(super) voters: Vec<Index>,
-    /// The number of other voters in the roster.
+    /// The number of voters in the roster that are not part of this majority.
     pub(super) absent: u32,
 }
 
@@ -37,7 +38,7 @@ fn node_with_latest_roster<'a>(cx: &'a CheckContext<'_>) -> Option<&'a Node> {
     members(cx).map(|(_, node)| node).max_by_key(|node| node.quorum().version())
 }
 
-/// Returns whether `from` sends its requests to `to`. A suspicion does not prevent that.
+/// Returns whether `from` sends its requests to `to`. A member also sends requests to a suspected member.
 fn sends_requests_to(from: Index, to: Index, cx: &CheckContext<'_>) -> bool {
     let state = cx.nodes.shown(from, cx.world.id(to));
     from == to
@@ -80,7 +81,7 @@ impl Health {
         }
     }
 
-    /// Records the disturbances whose end no trace event reports.
+    /// Polls for ongoing faults, because for some faults no trace event reports the end.
     pub(super) fn sample(&mut self, cx: &CheckContext<'_>) {
         let Some(latest) = node_with_latest_roster(cx).map(Node::quorum) else { return };
         let voters: Vec<Index> =

@@ -10,7 +10,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CE3: checked at each leadership notice, whenever a process starts or stops leading, and at the end.
+/// Checks that a leader is eventually elected (CE3). The check runs at each leadership notice, whenever a
+/// process starts or stops leading, and at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leaders {
     /// The latest leadership notice of each process.
@@ -32,7 +33,7 @@ struct Candidate {
 }
 
 impl Leaders {
-    /// Returns whether the last change is so long ago that the leader must not change any more.
+    /// Returns whether enough time has passed since the last cluster change to require a stable leader.
     fn is_stable(&self, bound: Duration, cx: &CheckContext<'_>) -> bool {
         let stable_since = cx.world.stable_since().map(|stable_since| stable_since.max(self.changed));
         stable_since
@@ -76,7 +77,7 @@ impl Leaders {
     fn check_notice(&self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let (Some(notified), Some(state)) = (self.notified.get(&node), cx.node(node)) else { return Ok(()) };
         if state.next_wake().is_some_and(|wake| wake <= cx.nodes.local_now(node)) {
-            // The lease may have just expired. The tick that is due will report that.
+            // The lease may have just expired, in which case the next tick emits the notice.
             return Ok(());
         }
 

@@ -24,7 +24,8 @@ pub(in crate::checks) fn is_snapshot_copy(index: Index, cx: &CheckContext<'_>) -
     cx.world.has_resumed_snapshot(cx.world.id(index))
 }
 
-/// With tiny limits, a leader resigns and rejects requests under load by design.
+/// Returns whether a process uses the tiny limits for tests. With these limits, a leader resigns and rejects
+/// requests under load by design.
 pub(in crate::checks) fn has_tiny_limits(index: Index, cx: &CheckContext<'_>) -> bool {
     cx.node(index).is_some_and(|node| node.locks().has_tiny_limits())
 }
@@ -44,8 +45,8 @@ pub(super) fn token(index: Index, name: &str, cx: &CheckContext<'_>) -> Option<u
     cx.node(index)?.locks().token(name, cx.nodes.local_now(index))
 }
 
-/// CE4: checked after each event of a lock holder. A paused process keeps its locks until they expire on its
-/// own clock.
+/// Checks that locks are mutually exclusive (CE4). The check runs after each event of a lock holder. A paused
+/// process keeps its locks until they expire on its own clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Holders {
     /// For each lock, the processes that held it after their latest event, with the token and the generation
@@ -75,7 +76,8 @@ impl Check<CheckContext<'_>> for Holders {
             let (_, granted_in) =
                 *holders.entry(node).or_insert_with(|| (own_token, generation_of(node, cx)));
 
-            // Two generations of a cluster each have a leader until they meet.
+            // Two generations each have a leader until they merge, so only holders in one generation
+            // conflict.
             if let Some((other, _)) =
                 holders.iter().find(|(other, (_, generation))| **other != node && *generation == granted_in)
             {
@@ -89,7 +91,7 @@ impl Check<CheckContext<'_>> for Holders {
     }
 }
 
-/// CE5: checked whenever a process acquires a lock.
+/// Checks that lock fencing tokens increase (CE5). The check runs whenever a process acquires a lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LockTokens {
     highest: BTreeMap<(Life, String), u64>,
@@ -122,14 +124,14 @@ impl Check<CheckContext<'_>> for LockTokens {
     }
 }
 
-/// CE6: checked when a lock is lost, and at the end.
+/// Checks that every waiter gets the lock (CE6). The check runs when a lock is lost, and at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LockLiveness {
     /// When each process last requested each lock.
     requested_at: BTreeMap<(Index, String), Time>,
     /// When a member last left, or a candidacy or the roster last changed.
     changed: Time,
-    /// When a leader last had a full table, and so rejected new requests.
+    /// The last time that a leader's lock table was full, which makes the leader reject new requests.
     table_full_at: Time,
 }
 
@@ -186,14 +188,15 @@ impl Check<CheckContext<'_>> for LockLiveness {
             return Ok(());
         }
 
-        // A full table excuses only the requests that it rejects, and only if all its entries are in use.
+        // If the lock table is full, only the rejected requests may remain unserved, and only if all table
+        // entries are in use.
         let entries = full_table(cx).unwrap_or_default();
         let is_wanted = |(name, id): &(String, NodeId)| {
             cx.world
                 .active(*id)
                 .any(|index| cx.node(index).is_some_and(|node| node.locks().ttl(name).is_some()))
         };
-        // A rejected request is repeated within a lease.
+        // A requester repeats a rejected request within one lease duration.
         let may_reject =
             self.table_full_at + cx.config.election.lease > cx.at && entries.iter().all(is_wanted);
 

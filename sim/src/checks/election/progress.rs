@@ -18,7 +18,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// grants no unclaimed lock, and two for retries.
 const SETTLE_LEASES: u32 = 8;
 
-/// CE8: checked twice per lease, and when a lock or a lease is lost.
+/// Checks that leases and locks work under load (CE8). The check runs twice per lease, and when a lock or a
+/// lease is lost.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LockProgress {
     next_poll: Time,
@@ -30,15 +31,15 @@ pub(crate) struct LockProgress {
     used: BTreeMap<String, Time>,
 }
 
-/// Returns the steady period if it is long enough.
+/// Returns the current fault-free period, if it has lasted for at least `SETTLE_LEASES` lease durations.
 fn steady(cx: &CheckContext<'_>) -> Option<Steady> {
     let before = cx.at.since(Time::ZERO).checked_sub(cx.config.election.grant() * SETTLE_LEASES)?;
     cx.steady_since(Time::ZERO + before)
 }
 
 impl LockProgress {
-    /// With tiny limits, a request must be served only while it is in the table of an established leader. The
-    /// wait of every other request starts again.
+    /// Restarts the waiting time of each request that is not in an established leader's lock table. With the
+    /// tiny limits for tests, the leader need not serve such requests.
     fn excuse_rejected_requests(&mut self, cx: &CheckContext<'_>) {
         let is_established = self.elected + cx.config.election.grant() * SETTLE_LEASES <= cx.at;
         let leader = if is_established { self.leader.and_then(|leader| cx.node(leader)) } else { None };

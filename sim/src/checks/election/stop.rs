@@ -13,7 +13,7 @@ use crate::base::{Index, MILLION};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CE7: checked at each grant.
+/// Checks that a lock holder has time to stop (CE7). The check runs at each grant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TimeToStop {
     holders: BTreeMap<(Life, String), Holder>,
@@ -32,8 +32,8 @@ struct Holder {
     stops_by: Time,
 }
 
-/// Returns the earliest global time at which a holder's time to stop ends, if its lock is valid for another
-/// `left`.
+/// Returns the earliest global time by which a holder must have stopped its work. `left` is the remaining
+/// validity of its lock.
 fn stops_by(left: Duration, ttl: Duration, cx: &CheckContext<'_>) -> Time {
     let settings = &cx.config.election;
     cx.at + (left + ttl / 3) / MILLION * (MILLION - settings.drift_ppm)

@@ -8,7 +8,7 @@ use bruit_core::{ElectionMode, Life, Notice};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CE2: checked whenever a process becomes the leader.
+/// Checks that leader fencing tokens increase (CE2). The check runs whenever a process becomes the leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tokens {
     highest: BTreeMap<Life, u64>,

@@ -11,22 +11,23 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
-/// The time between two restores of one disk. A restore costs as much as a process start.
+/// The minimum time between two restores of one disk, because a restore costs as much as a process start.
 const INTERVAL: Duration = Duration::from_secs(4);
 
-/// CK7: marks a point in a member's change log, and restores its disk once `persist_after` has passed.
+/// Checks that KV writes reach the disk in time (CK7). The check marks a point in a member's change log, and
+/// restores its disk once `persist_after` has passed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Durability(BTreeMap<Index, DiskState>);
 
 #[derive(Clone, Debug, Default)]
 struct DiskState {
-    /// The position in the change log, and the local time by which everything before it must be written.
+    /// A position in the change log, and the local time by which all earlier changes must be on disk.
     checkpoint: Option<(Cursor, Time)>,
     has_changed: bool,
     next_checkpoint: Time,
     /// The latest write of each slot that is not durable yet.
     pending_writes: Vec<(Slot, u64)>,
-    /// Whether the process did not start from the current content of its disk.
+    /// Whether the process is not checked, because it did not start from the current content of its disk.
     is_exempt: bool,
 }
 
@@ -53,7 +54,7 @@ impl DiskState {
     }
 }
 
-/// Returns the values without a TTL. A restored node hides the others until a member confirms them.
+/// Returns the values without a TTL. A restored node hides values with a TTL until a member confirms them.
 fn permanent(kv: Keys<'_>) -> BTreeMap<String, Version> {
     kv.list("")
         .filter(|entry| entry.life.is_none())

@@ -12,7 +12,8 @@ use crate::base::{Index, hash_bytes};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CK5: checks each KV change of a node, and at the end the writes of all running processes.
+/// Checks that the last KV write wins (CK5). The check inspects each KV change of a node, and at the end the
+/// writes of all running processes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LastWrite {
     /// The writes of the command that each process is handling.

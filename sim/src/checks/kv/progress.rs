@@ -9,14 +9,14 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The time in which a write arrives if nothing is lost, even during a flood (rule C13).
+/// The maximum time for a write to replicate without packet loss, even during a broadcast flood (rule C13).
 const REPLICATION_TIME: Duration = Duration::from_secs(2);
-/// The time that members have after a change before their writes are checked.
+/// The grace period after a cluster change, during which writes are not checked.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
-/// The largest value of a small write.
+/// The maximum value size for which a write counts as small.
 const SMALL_VALUE_BYTES: usize = 1_024;
 
-/// CK8: tracks one write per member at a time.
+/// Checks that KV writes replicate under load (CK8). The check tracks one write per member at a time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WriteProgress {
     /// The key of the current command, if it is a small write.
@@ -65,7 +65,7 @@ impl WriteProgress {
         let before = Time::ZERO + write.at.since(Time::ZERO).saturating_sub(SETTLE_TIME);
         let Some(steady) = cx.steady_since(before) else { return Ok(()) };
 
-        // A delete with a later timestamp can have been written earlier, on a clock that is ahead.
+        // An earlier delete can still win against this write, if the deleting member's clock is ahead.
         if self.removed.get(&write.key).is_some_and(|at| *at >= steady.since.min(before))
             || !steady.members.contains(&writer)
         {

@@ -12,7 +12,8 @@ use crate::kernel::{Check, Happening, Violation};
 
 type Values = BTreeMap<String, Vec<u8>>;
 
-/// CK6: runs a watcher at every process, and compares it with the node at the end.
+/// Checks that KV watchers miss no change (CK6). The check runs a watcher at every process, and compares it
+/// with the node at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KvWatched {
     watchers: BTreeMap<Index, (Cursor, Values)>,
@@ -50,7 +51,7 @@ impl Check<CheckContext<'_>> for KvWatched {
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        // A stopped node issues no more notices, although its values still expire.
+        // Skip stopped nodes, because their values expire without a notice.
         for (node, (_, known)) in self.watchers.iter().filter(|(node, _)| cx.nodes.is_member(**node)) {
             let Some(kv) = cx.node(*node).map(bruit_core::Node::kv) else { continue };
             cx.count_evaluation();

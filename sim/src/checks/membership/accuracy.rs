@@ -11,7 +11,8 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM2: compares each Down notice with the faults of the observer, the subject, and the link between them.
+/// Checks that no healthy member is marked down (CM2). The check compares each Down notice with the faults of
+/// the observer, the subject, and the link between them.
 ///
 /// A suspicion that began during a disturbance may still end in Down shortly afterwards. CM6 covers a
 /// suspicion that began after the last disturbance, unless the pair was never disturbed.
@@ -36,8 +37,8 @@ impl Accuracy {
         let suspected_later = suspected.is_some_and(|since| since > reachable_since);
         let is_excused =
             reachable_since > Time::ZERO && (suspected_later || cx.at < reachable_since + cx.bounds.doubt);
-        // A verdict about a previous process of the member is correct. A member that has moved responds only
-        // at its new address.
+        // A Down verdict is correct if it refers to a previous process of the member, or to an address that
+        // the member no longer has.
         let is_former = cx.node(subject).is_some_and(|node| {
             (member.boot != 0 && node.boot() != member.boot) || node.addr() != member.addr
         });

@@ -7,7 +7,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Violation};
 
-/// CM7: checked at the end, if nothing has changed for the agreement bound.
+/// Checks that connected members agree (CM7). The check runs at the end, if nothing has changed for the
+/// agreement bound.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Agreement;
 

@@ -17,7 +17,7 @@ use crate::network::BRUIT_PORT;
 /// The period over which steady-state traffic is measured.
 const WINDOW: Duration = Duration::from_secs(20);
 
-/// CM9: decodes every datagram that is sent.
+/// Checks that traffic stays within its bounds (CM9). The check decodes every datagram that is sent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Budget {
     gossip_counts: HashMap<Index, HashMap<Update, u32>>,
@@ -29,8 +29,8 @@ pub(crate) struct Budget {
     latest: HashMap<Index, (u64, u64)>,
 }
 
-/// The verdicts other than Alive in the datagram that a node is handling. A node that knows a refutation
-/// sends it in response to each such verdict (rule B1).
+/// The accusations (verdicts other than Alive) in the datagram that a node is handling. The node responds to
+/// each accusation with a refutation, if it knows one (rule B1).
 #[derive(Clone, Debug, Default)]
 struct Accusations {
     receiver_and_sender: Option<(Index, NodeId)>,
@@ -123,8 +123,8 @@ impl Budget {
 
             let count = counts.entry(update).or_insert(0);
             *count += 1;
-            // A verdict has twice the limit. Its record may arrive later and restart the transmissions, and a
-            // refutation is sent again after the record.
+            // A verdict may be sent twice as often as a record. The member's record may arrive later and
+            // restart the transmissions, and a refutation is sent again after the record.
             let is_record = update.4 != 0;
             let limit = cx.bounds.transmissions * if is_record { 1 } else { 2 };
             if *count > limit {
@@ -144,7 +144,7 @@ impl Budget {
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let stable_since = if cx.world.is_fully_connected() { cx.world.stable_since() } else { None };
-        // The estimate does not include broadcasts.
+        // The traffic estimate excludes broadcasts, so it applies only after broadcast traffic has ended.
         let stable_since = stable_since
             .map(|stable_since| (stable_since + cx.bounds.agreement).max(cx.quiet_from(stable_since)));
         if stable_since.is_none_or(|stable_since| stable_since > cx.at) {
@@ -191,7 +191,7 @@ impl Budget {
             return Ok(());
         }
 
-        // Two healing rounds are at least nine tenths of the interval apart.
+        // Two rounds of partition healing are at least 90 % of the healing interval apart.
         let healing_rounds =
             length.as_millis() * 10 / (cx.config.membership.heal_interval.as_millis() * 9) + 1;
         let contacts = window.contacts.iter().max_by_key(|(node, count)| (**count, **node));
@@ -224,8 +224,8 @@ impl Budget {
     }
 }
 
-/// Returns the budget for the renewals to one voter. A leader renews three times per lease, or ten times per
-/// term if it has one and there are at least three voters.
+/// Returns the traffic budget for the lease renewals to one voter. A leader renews three times per lease.
+/// With `lease_term` set and at least three voters, it renews ten times per term instead.
 fn lease_bytes_per_second(voters: u64, cx: &CheckContext<'_>) -> u64 {
     let default_rate = cx.bounds.lease_bytes_per_second;
     if voters < 3 {
@@ -240,9 +240,9 @@ fn lease_bytes_per_second(voters: u64, cx: &CheckContext<'_>) -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
-/// Rejects a request to forward a message, if every direct link has long worked without loss (rule B24).
+/// Reports a forwarding request as a violation if all direct links have long been lossless (rule B24).
 fn check_forwarding(from: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
-    // A full lock table does not respond, which looks like a broken link.
+    // A leader with a full lock table does not respond, which looks like a broken link to the requester.
     if cx.nodes.loss_ppm() > 0 || !cx.world.is_fully_connected() || has_tiny_limits(from, cx) {
         return Ok(());
     }
@@ -295,7 +295,7 @@ impl Check<CheckContext<'_>> for Budget {
             self.gossip_counts.remove(&node);
         }
         if let Some((observer, MemberChange::Forgotten, member)) = change(event) {
-            // If the member appears again, its updates are new.
+            // Reset the member's gossip counts, because its updates count as new if it reappears.
             if let Some(counts) = self.gossip_counts.get_mut(&observer) {
                 counts.retain(|update, _| update.0 != member.id);
             }

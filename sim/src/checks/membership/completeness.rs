@@ -10,7 +10,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM1: checks each crash once the completeness bound has passed without a new disturbance.
+/// Checks that every crash is detected in time (CM1). The check inspects each crash once the completeness
+/// bound has passed without a new disturbance.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Completeness {
     /// The time of each crash that has not been checked yet.

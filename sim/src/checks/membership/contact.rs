@@ -14,7 +14,7 @@ use crate::network::BRUIT_PORT;
 /// Acks do not count, because they go to the source address of a ping instead of the member's known address.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contact {
-    /// When a ping of the first process last arrived at the second one.
+    /// The arrival time of the latest ping, by sender and receiver.
     last_ping: Lookup<(u32, u32), Time>,
 }
 

@@ -14,7 +14,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// accusations (CM4).
 const EPOCHS_MAX: usize = 8;
 
-/// CM13: tracks conflicts between processes with the same id.
+/// Checks that a duplicate id stops one process (CM13). The check tracks conflicts between processes with the
+/// same id.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DuplicateId {
     conflicts: BTreeMap<NodeId, Conflict>,
@@ -38,7 +39,7 @@ impl Check<CheckContext<'_>> for DuplicateId {
                 conflict.cloned = cx.at;
                 conflict.epochs = 0;
             }
-            // A restart of either process restarts the conflict.
+            // A restart of any process with this id resets the conflict's epoch count.
             Happening::Restarted { node, .. } => {
                 if let Some(conflict) = self.conflicts.get_mut(&cx.world.id(node)) {
                     conflict.epochs = 0;

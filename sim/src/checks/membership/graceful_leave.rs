@@ -9,8 +9,8 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM8: checks a node's own state after each event, each Down notice about a member that has left, and the
-/// final state.
+/// Checks that a leave is not reported as a failure (CM8). The check inspects a node's own state after each
+/// event, each Down notice about a member that has left, and the final state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GracefulLeave {
     /// For each member that left, the observers that reported the leave, and when.
@@ -72,7 +72,7 @@ impl Check<CheckContext<'_>> for GracefulLeave {
         let Some(subject) = cx.world.sole_process(member.id) else { return Ok(()) };
         let Some(left) = cx.world.left(subject) else { return Ok(()) };
         let undisturbed_since = cx.world.undisturbed(observer, subject);
-        // A member that joined after the leave depends on other members, which may all have missed the leave.
+        // A member that joined after the leave can learn of it only from peers, which may all have missed it.
         let was_member = cx.world.joined(observer).is_some_and(|joined| joined < left);
         let is_undisturbed = undisturbed_since.is_some_and(|since| since == Time::ZERO || since < left);
         if was_member

@@ -16,8 +16,8 @@ use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Memory, Violation};
 use boots::BootHistory;
 
-/// CM4: checks each node's own incarnation after each event, the accusations that arrive, and the incarnation
-/// in each notice.
+/// Checks that incarnations rise only with cause (CM4). The check inspects each node's own incarnation after
+/// each event, the accusations that arrive, and the incarnation in each notice.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Incarnations {
     /// The current incarnation of each node.
@@ -84,8 +84,8 @@ impl Incarnations {
         let budget = self.budgets.entry(index).or_default();
         budget.increases += increases(before, now);
         let reasons = budget.reasons + budget.accusations.len() as u64;
-        // A node that resumed from a snapshot learns from digests that its original kept running. That cause
-        // is not counted.
+        // A node that resumed from a snapshot is exempt. It raises its incarnation when digests show that the
+        // original process kept running, and this check does not count that cause.
         if budget.increases > reasons && !cx.world.has_resumed_snapshot(node.id()) {
             let text =
                 format!("raised its incarnation {} times, but had only {reasons} reasons", budget.increases);
@@ -111,7 +111,8 @@ impl Incarnations {
                 Swim::Accused(accused) => {
                     budget.accusations.insert((accused.incarnation, accused.state));
                 }
-                // A record of another boot or process with the same id.
+                // A record with the local id may come from another boot or process, which justifies an
+                // increase.
                 Swim::Alive(Alive(record)) if record.id() == local_id => {
                     budget.accusations.insert((record.incarnation(), MemberState::Alive));
                 }

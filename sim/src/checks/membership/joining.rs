@@ -11,7 +11,8 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM10: checks each join once the bound has passed without a new disturbance.
+/// Checks that every join completes in time (CM10). The check inspects each join once the bound has passed
+/// without a new disturbance.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Joining {
     /// The joins that have not been checked yet.
@@ -27,7 +28,7 @@ pub(crate) struct Joining {
 struct PendingJoin {
     since: Time,
     seeds: Vec<SocketAddr>,
-    /// The time by which two sides that have just met must have exchanged their members.
+    /// The deadline by which two newly connected sides must have exchanged their member lists.
     merged_by: Time,
 }
 
@@ -132,8 +133,8 @@ impl Joining {
                 continue;
             }
 
-            // If no member knows both, they are on two sides that have not met yet, like a process that
-            // started alone. CM7 checks that sides merge.
+            // If no member knows both processes, they are on two sides that have not merged yet, for example
+            // because one process started alone. CM7 checks that sides merge.
             let knows_both = |observer: Index| {
                 // A record of the member's previous process does not count.
                 let is_same_boot = |peer: &Node| {
@@ -149,7 +150,8 @@ impl Joining {
                 continue;
             }
 
-            // An observer that has known both members for one `spread` must have gossiped them.
+            // An observer that has known both members for the gossip time `spread` must have gossiped their
+            // records.
             let since = |observer: Index| {
                 let reported_up = [id, theirs.id()].map(|id| self.reported_up.get(&(observer, id)).copied());
                 reported_up.into_iter().flatten().max().unwrap_or(Time::ZERO)

@@ -22,17 +22,18 @@ use crate::network::forge;
 
 /// The number of updates that are kept.
 const UPDATES_MAX: usize = 512;
-/// The number of shuffled orders.
-const ORDERS: u64 = 4;
+/// The number of random orders in which the updates are replayed.
+const SHUFFLE_COUNT: u64 = 4;
 /// The number of shuffled orders in the pass that waits for suspicions to expire. It is lower because each
 /// order needs a long run.
-const EXPIRY_ORDERS: u64 = 2;
-/// The id of the fresh nodes. No member has it.
-const FRESH: NodeId = NodeId(u64::MAX);
+const EXPIRY_SHUFFLE_COUNT: u64 = 2;
+/// The id of the new nodes into which the updates are replayed. No member has this id.
+const FRESH_NODE_ID: NodeId = NodeId(u64::MAX);
 /// The id of the sender of the updates. No member has it.
 const SENDER: NodeId = NodeId(u64::MAX - 1);
 
-/// CM5: records the first updates that process 0 receives, and checks them at the end.
+/// Checks that the order of membership updates does not matter (CM5). The check records the first updates
+/// that process 0 receives, and checks them at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lattice {
     updates: Vec<Update>,
@@ -95,25 +96,25 @@ impl Lattice {
 
     /// Returns a fresh node that has received the updates twice in this order.
     fn replay(&self, order: &[usize], cx: &CheckContext<'_>) -> Node {
-        let boot = Boot::new(FRESH, "fresh", virtual_addr(FRESH.0), 1, [5; 32]);
+        let boot = Boot::new(FRESH_NODE_ID, "fresh", virtual_addr(FRESH_NODE_ID.0), 1, [5; 32]);
         let mut config = cx.config.clone();
         // The fresh node and the sender need two additional rows in the member table.
         config.membership.members_max += 2;
-        // A candidate would change its own record.
+        // Disable elections, because a candidate would change its own record.
         config.election.mode = ElectionMode::Off;
         // If verdicts about unknown members exceeded the limit, the first verdicts would win and order would
         // matter.
         let updates = u32::try_from(UPDATES_MAX).expect("the limit fits in a u32");
         config.membership.tombstones_max = config.membership.tombstones_max.max(updates);
-        // Tombstones that are held back are excluded from the root hash. Their timer starts with the verdict,
-        // whose time depends on the order.
+        // Keep tombstones from ageing out of the root hash. Their timer starts with the verdict, whose time
+        // depends on the order of the updates.
         config.membership.forget_after = Duration::from_secs(24 * 3_600);
 
         let mut node = Node::new(boot, config, Time::ZERO).expect("the cluster's configuration is valid");
         node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
         forge::introduce(&mut node, &cx.config.cluster, SENDER, Time::ZERO);
 
-        let mut header = forge::header(&cx.config.cluster, SENDER, FRESH);
+        let mut header = forge::header(&cx.config.cluster, SENDER, FRESH_NODE_ID);
         for i in order.iter().chain(order) {
             let message = match &self.updates[*i] {
                 Update::Alive(bytes) => {
@@ -133,12 +134,12 @@ impl Lattice {
     fn roots_after_expiry(&self, order: &[usize], cx: &CheckContext<'_>) -> [u64; 3] {
         let mut node = self.replay(order, cx);
 
-        // Members that wait for admission are not counted by the node.
+        // Count the members from the updates, because the node omits members that wait for admission.
         let ids: BTreeSet<NodeId> = self.updates.iter().map(Update::id).collect();
         let members = 3 + u32::try_from(ids.len()).unwrap_or(u32::MAX);
         let bounds = Bounds::new(cx.config, members, Duration::ZERO, 0);
-        // No other member probes, so each member may have to wait for its turn among the probes outside the
-        // ring.
+        // This node is the only prober, so allow time for it to reach every member with the probes that do
+        // not go to its ring neighbours.
         let turns = 2 * members * (u32::from(cx.config.membership.ring_probes) + 1);
         let end = Time::ZERO + bounds.period * turns + bounds.completeness + bounds.freeze;
 
@@ -190,13 +191,13 @@ impl Check<CheckContext<'_>> for Lattice {
         if self.updates.is_empty() {
             return Ok(());
         }
-        self.check_orders(|order| self.roots_after_expiry(order, cx), EXPIRY_ORDERS, cx)?;
+        self.check_orders(|order| self.roots_after_expiry(order, cx), EXPIRY_SHUFFLE_COUNT, cx)?;
 
         let second_hand: Vec<Verdict> =
             self.updates.iter().filter_map(|update| self.second_hand_down(update)).collect();
         self.updates
             .retain(|update| !matches!(update, Update::Verdict(verdict) if second_hand.contains(verdict)));
-        self.check_orders(|order| self.replay(order, cx).roots(), ORDERS, cx)
+        self.check_orders(|order| self.replay(order, cx).roots(), SHUFFLE_COUNT, cx)
     }
 }
 

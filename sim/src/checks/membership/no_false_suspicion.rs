@@ -8,9 +8,9 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM16: if indirect probes are enabled and nothing has changed for 20 probes, no member starts to suspect a
-/// running member that a third member can reach. The return of either member, which the others report as up
-/// again, counts as a change. Receiving an earlier suspicion does not count as starting one.
+/// Checks that no member starts to suspect a running member that a third member can reach (CM16). This
+/// applies if indirect probes are enabled and nothing has changed for 20 probes. A new Up notice about the
+/// observer or the subject counts as a change. Receiving an earlier suspicion does not count as starting one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoFalseSuspicion {
     /// When each member was first suspected at each incarnation. A refutation raises the incarnation.

@@ -11,14 +11,14 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// CM18: a member never pings a spoofer's address if it has received from the impersonated member since the
-/// two became reachable to each other.
+/// Checks that a member never pings a spoofer's address (CM18). This applies once the member has received a
+/// datagram from the impersonated member, after the two members became mutually reachable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoHijack {
     spoofers: BTreeMap<SocketAddr, Spoofer>,
     /// The datagrams that spoofers have sent.
     forged: BTreeSet<Vec<u8>>,
-    /// When a datagram of the first process last arrived at the second one.
+    /// The arrival time of the latest datagram, by sender and receiver.
     last_received: Lookup<(u32, u32), Time>,
     /// The current address of each process that has moved.
     moved: BTreeMap<Index, SocketAddr>,

@@ -28,7 +28,8 @@ impl Told {
     }
 }
 
-/// CM11: tracks each observer's latest notice about each member.
+/// Checks that member notices are in a valid order (CM11). The check tracks each observer's latest notice
+/// about each member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Order {
     reported: BTreeMap<(Index, NodeId), Told>,
@@ -69,8 +70,8 @@ fn contradiction(before: Option<Told>, change: MemberChange, now: Told) -> Optio
     }
 }
 
-/// Returns the state after a change, or `None` if the grammar forbids the change. An inner `None` stands for
-/// an unknown or forgotten member.
+/// Returns the state after a change, or `None` if the change is invalid in this state. An inner `None` stands
+/// for an unknown or forgotten member.
 const fn next_state(state: Option<MemberState>, change: MemberChange) -> Option<Option<MemberState>> {
     use MemberState::{Alive, Down, Left, Suspect};
     Some(match (state, change) {
@@ -92,7 +93,7 @@ impl Check<CheckContext<'_>> for Order {
         }
         match *event {
             Happening::Saved { node } => self.save(node, cx),
-            // A duplicate that has already joined resumes from a snapshot. Any other duplicate is a new
+            // If the duplicate has already joined, it was resumed from a snapshot. Otherwise it is a new
             // process.
             Happening::Cloned { node, .. } if cx.nodes.has_begun(node) => {
                 self.resume(node, cx);

@@ -41,7 +41,7 @@ impl Recovery {
         self.budget.discard_window();
     }
 
-    /// Advances the phase, and returns whether the budget applies now.
+    /// Advances the recovery phase, and returns whether the steady-state traffic budget applies now.
     fn advance(&mut self, cx: &CheckContext<'_>) -> bool {
         match self.phase {
             Phase::NeverLimited => {}
@@ -59,7 +59,8 @@ impl Recovery {
     }
 }
 
-/// Returns whether no fault or limit is active, all members have the same data, and none waits for any.
+/// Returns whether the backlog has drained: no fault or limit is active, all members have the same data, and
+/// no member waits for data.
 fn is_drained(cx: &CheckContext<'_>) -> bool {
     let Some(steady) = cx.steady_since(cx.at) else { return false };
 

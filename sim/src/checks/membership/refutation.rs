@@ -11,7 +11,8 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM6: tracks since when each observer has suspected each member.
+/// Checks that false suspicions are refuted in time (CM6). The check tracks since when each observer has
+/// suspected each member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refutation {
     suspected: BTreeMap<(Index, NodeId), Time>,
@@ -79,7 +80,7 @@ impl Check<CheckContext<'_>> for Refutation {
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        // A freeze postpones the end of a suspicion at most once.
+        // A node that receives nothing postpones its verdicts by `freeze`, but at most once per suspicion.
         let bound = cx.bounds.suspicion.1 + cx.bounds.freeze + cx.bounds.period;
         let overdue = self.suspected.iter().filter(|(_, since)| **since + bound < cx.at);
         for ((observer, id), since) in overdue {

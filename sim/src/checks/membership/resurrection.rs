@@ -9,8 +9,8 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM3: tracks the highest incarnation at which each observer marked each member Down or Left, and when each
-/// verdict was first reported.
+/// Checks that a member returns only with a new incarnation (CM3). The check tracks the highest incarnation
+/// at which each observer marked each member Down or Left, and when each verdict was first reported.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoResurrection {
     dead_incarnation: HashMap<(Index, NodeId), Incarnation>,

@@ -13,22 +13,24 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// How often a member may return per minute at one observer. A link that flaps every ten seconds reaches this
-/// limit.
+/// The maximum number of times per minute that one observer may see a Down member return. A link that flaps
+/// every ten seconds reaches this limit.
 const RETURNS_MAX: usize = 6;
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// CM12: tracks the recent returns of each member at each observer, and the observers that consider it Down.
+/// Checks that member states do not flap (CM12). The check tracks the recent returns of each member at each
+/// observer, and the observers that consider it Down.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stability {
     returns: BTreeMap<(Index, NodeId), VecDeque<Time>>,
     /// For each member, the observers that consider it Down, with the times of their notices.
     down: BTreeMap<NodeId, BTreeMap<Index, Time>>,
-    /// When `down` is next examined. Each examination visits every pair of members.
+    /// The time of the next scan of `down`. Scans are periodic, because each visits every pair of members.
     next_poll: Time,
 }
 
-/// The minimum time between two examinations. An overdue verdict is assumed to last at least this long.
+/// The minimum time between two scans of the Down verdicts. An overdue verdict is assumed to last at least
+/// this long.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Stability {
@@ -49,9 +51,9 @@ impl Stability {
 
     /// Checks that no majority of the healthy observers considers a running member Down for too long.
     ///
-    /// An observer is healthy if the pair has been undisturbed for `refutation`. It may consider the member
-    /// Down for that long. If a disturbance caused the verdict, the limit is `reunion` instead. A disturbance
-    /// can cause a verdict up to `doubt` after it ends (check CM2).
+    /// An observer is healthy if no fault has affected it or the member for the `refutation` bound. The
+    /// observer may consider the member Down for the same time, or for the `reunion` bound if a fault caused
+    /// the verdict. A fault can cause a verdict until the `doubt` bound has passed since its end (check CM2).
     fn check_majorities(&self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let bound = cx.bounds.refutation;
         for (id, down) in &self.down {

@@ -14,11 +14,12 @@ use crate::kernel::{Check, Happening, Violation};
 /// How long a stopped process may still be reported as a duplicate. Its datagrams may be in flight, or other
 /// members may still consider it alive.
 const REPORT_WINDOW: Duration = Duration::from_secs(60);
-/// How recently a duplicate must have run for a process to yield to it. This is twice the time limit for the
-/// duplicate's claim (rule A2b), to allow for clock drift.
+/// A process may stop in favour of a duplicate only if the duplicate was running within this time. This is
+/// twice the time limit for the duplicate's claim (rule A2b), to allow for clock drift.
 const STOP_WINDOW: Duration = Duration::from_secs(2);
 
-/// CM14: checks each notice that a node has stopped, and each node that ceases to be a member.
+/// Checks that no member stops without cause (CM14). The check inspects each notice that a node has stopped,
+/// and each node that ceases to be a member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stopping {
     /// The boot number of each process that is running as a member.
@@ -85,7 +86,8 @@ impl Stopping {
             self.ended.insert((cx.world.id(node), former), cx.at);
         }
 
-        // A quorum state notice has already reported that the domain is inactive.
+        // A node in an inactive domain needs no stop notice, because a quorum state notice has reported the
+        // cause.
         let is_domain_inactive =
             cx.node(node).is_some_and(|node_state| node_state.quorum().reason() == Reason::InactiveDomain);
         if boot.is_none() && former.is_some() && !is_domain_inactive && cx.world.joined(node).is_some() {

@@ -9,20 +9,24 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
-/// CQ3: checked when a process starts to follow a roster from its disk, or a roster with a different origin.
+/// Checks that a stale disk affects no other member (CQ3). The check runs when a process starts to follow a
+/// roster from its disk, or a roster with a different origin.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lives {
-    /// The origin of the roster that each process follows.
+    /// The roster origin that each process follows. An origin is the random number that all rosters of one
+    /// cluster share.
     followed: BTreeMap<Index, u64>,
-    /// When any process last followed a roster of each origin.
+    /// For each roster origin (a cluster's random id), the last time that any process followed such a roster.
     last_followed: BTreeMap<u64, Time>,
-    /// When each member last had a roster of each origin. The unknown origin stands for a lost disk.
+    /// The last time that each member had a roster, by roster origin (a cluster's random id). The unknown
+    /// origin stands for a lost disk.
     holders: BTreeMap<(u64, NodeId), Time>,
-    /// When a roster of each origin first appeared.
+    /// For each roster origin (a cluster's random id), the time at which a process first had such a roster.
     first_seen: BTreeMap<u64, Time>,
     /// The processes that received a roster from an operator, or resumed from a snapshot.
     authorized: BTreeSet<Index>,
-    /// The processes that have named voters and have not held a roster yet.
+    /// The processes that may create the first roster: they were given voter names and have had no roster
+    /// yet.
     may_create: BTreeSet<Index>,
 }
 
@@ -82,8 +86,8 @@ impl Lives {
         awaited.is_empty() || present.count() > awaited.len() / 2
     }
 
-    /// Returns whether a process must know that another member has a roster of a different origin. If so,
-    /// voters without a roster do not count.
+    /// Returns whether a process must know that another member has a roster from a different cluster. If so,
+    /// voters without a roster do not count towards the majority.
     fn is_disputed(&self, index: Index, cx: &CheckContext<'_>) -> bool {
         let own_origin = generation_of(index, cx).origin();
         let bound = cx.bounds.agreement;
@@ -108,7 +112,7 @@ fn generation_of(index: Index, cx: &CheckContext<'_>) -> Life {
     cx.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
 }
 
-/// Returns whether a state held so recently that other members may not have noticed its end.
+/// Returns whether `at` is so recent that other members may not have noticed a change since then.
 fn is_recent(at: Option<&Time>, cx: &CheckContext<'_>) -> bool {
     at.is_some_and(|at| *at + cx.bounds.completeness + cx.bounds.freeze >= cx.at)
 }
@@ -143,7 +147,8 @@ impl Check<CheckContext<'_>> for Lives {
         for side in sides {
             let members = side.into_iter().filter(|node| cx.nodes.is_member(*node));
             let members: Vec<Index> = members.filter(supports_generations).collect();
-            // An unverified roster waits for its voters, or for an operator.
+            // Unverified rosters may differ, because they have no effect until voters or an operator confirm
+            // them.
             let Some(first) = members.iter().find(|member| self.followed.contains_key(member)) else {
                 continue;
             };

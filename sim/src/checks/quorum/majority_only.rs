@@ -13,7 +13,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// The time between two evaluations.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// CQ2: checked once per second after the time bound, and at the end of the run.
+/// Checks that only a majority has a quorum (CQ2). The check runs once per second after the time bound, and
+/// at the end of the run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MajorityOnly {
     next_poll: Time,
@@ -68,7 +69,8 @@ impl MajorityOnly {
         let has_lost_disk = |node: &Index| life(node).is_unknown();
         let is_undisputed =
             members.iter().all(|member| life(member) == quorum.life() || has_lost_disk(member));
-        // For an unverified roster, only voters that have the same generation or have lost their disks count.
+        // A voter counts towards an unverified roster only if it has the same generation or has lost its
+        // disk.
         let counts = |member: &Index| {
             !quorum.sleeps() || life(member) == quorum.life() || is_undisputed && has_lost_disk(member)
         };

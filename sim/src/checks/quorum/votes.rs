@@ -10,7 +10,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CQ1: recounts the votes of each node after each event.
+/// Checks that quorum state matches the votes (CQ1). The check recounts the votes of each node after each
+/// event.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Votes {
     /// The quorum state in each process's latest notice.

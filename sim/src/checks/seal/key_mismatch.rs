@@ -10,8 +10,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CF4: checked at the end of the run, for members that have run undisturbed with their current keys for long
-/// enough.
+/// Checks that key mismatches are reported (CF4). The check runs at the end of the run, for members that have
+/// run undisturbed with their current keys for long enough.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyMismatch {
     /// The reported key mismatches, by observer and peer.

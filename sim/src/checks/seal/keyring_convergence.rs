@@ -15,7 +15,8 @@ const SPREADS_WITHIN: Duration = Duration::from_secs(60);
 /// every ten seconds.
 const RETIRES_WITHIN: Duration = Duration::from_secs(ENDS_KEYS_AFTER.as_secs() + 30);
 
-/// CF3: checked at the end of the run, for members that have been undisturbed for a minute.
+/// Checks that a new key reaches all members (CF3). The check runs at the end of the run, for members that
+/// have been undisturbed for a minute.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyringConvergence;
 

@@ -7,7 +7,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CF5: checked for each repeated datagram in an encrypted cluster.
+/// Checks that replayed datagrams have no effect (CF5). The check runs for each repeated datagram in an
+/// encrypted cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplaySafety {
     /// The process that is handling a replayed datagram, its node before the replay, and the datagram's
@@ -46,7 +47,8 @@ impl Check<CheckContext<'_>> for ReplaySafety {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
             Happening::Replayed { to, bytes } => {
-                // A datagram that names no receiver is new to a process that has started since.
+                // A datagram without a receiver id is not a replay for a process that started after the
+                // original was sent.
                 let header = describe(bytes).ok().map(|datagram| datagram.header);
                 let header = header.filter(|header| header.receiver != NodeId::NOBODY);
                 // A process that resumed from a snapshot has forgotten the datagrams that it received after
@@ -60,8 +62,9 @@ impl Check<CheckContext<'_>> for ReplaySafety {
             }
             Happening::Handled { node } if self.is_replaying_at(node) => {
                 let Some((_, mut baseline, sender)) = self.before.take() else { return Ok(()) };
-                // If a tick is overdue, any event applies timeouts such as the loss of quorum. The baseline
-                // therefore handles an empty datagram.
+                // If a tick is overdue, any event applies timeouts such as the loss of quorum. The copy of
+                // the node from before the replay therefore handles an empty datagram, to apply the same
+                // timeouts.
                 let now = cx.node(node).map_or(Time::ZERO, Node::now);
                 baseline.handle(Event::Datagram { from: baseline.addr(), bytes: &[] }, now);
                 let before = View::of(&baseline, sender);

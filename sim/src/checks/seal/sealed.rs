@@ -7,7 +7,8 @@ use bruit_core::{KeyId, Keyring};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CF1: checked for each datagram of a cluster with key files.
+/// Checks that encrypted members send no plaintext (CF1). The check runs for each datagram of a cluster with
+/// key files.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sealed;
 

@@ -15,12 +15,12 @@ use crate::kernel::{Check, Happening, Violation};
 /// The number of lease durations after a change until a set is balanced: eight until locks are granted, two
 /// until a member takes shards from healthy owners, and two for the moves.
 const SETTLE_LEASES: u32 = 12;
-/// The number of lease durations after a backoff until the shares are exact: the last four of
-/// [`SETTLE_LEASES`].
+/// The number of lease durations after a backoff until each member owns exactly its quota. These are the last
+/// four lease durations of `SETTLE_LEASES`.
 const REBALANCE_LEASES: u32 = 4;
 
-/// Returns the participants of a set, if the cluster has been steady since `since` and can serve the set.
-/// With tiny limits the leader has no room for all shards.
+/// Returns the participants of a shard set, if the cluster has had no fault since `since` and can serve the
+/// set. It cannot with the tiny limits for tests, because the leader then has no room for all shards.
 fn participants<'a>(set: &str, since: Time, cx: &'a CheckContext<'_>) -> Option<Vec<(Index, View<'a>)>> {
     if !lease_guarantees_apply(cx) {
         return None;
@@ -56,7 +56,8 @@ fn shares(views: &[(Index, View<'_>)], cx: &CheckContext<'_>) -> Vec<Share> {
     views.iter().map(share).collect()
 }
 
-/// Returns each member's quota by rule H7. The placement of the set's name gives the order for ties.
+/// Returns the number of shards that each member should own (rule H7). Ties are broken by the members'
+/// placement order for the set's name.
 fn quotas(set: &ShardSet, shares: &[Share]) -> BTreeMap<NodeId, usize> {
     let count = usize::from(set.count);
     let total = shares.iter().map(|share| share.weight).sum::<usize>().max(1);
@@ -111,15 +112,15 @@ fn backoff_leases(failures: u8) -> u32 {
     4 + (1 << failures.clamp(1, 6)) + 1
 }
 
-/// CH4: checked at the end.
+/// Checks that shards end up owned and balanced (CH4). The check runs at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Balance {
     sets: BTreeSet<String>,
     /// When a member last opened a set or changed its weight.
     changed: Time,
-    /// Since when each process has been backing off in each set, and after how many failures.
+    /// The start time and failure count of each backoff, by process and shard set.
     backoffs: BTreeMap<(Index, String), (Time, u8)>,
-    /// Until when shards may move because a backoff has ended.
+    /// The deadline for the shard moves that follow the end of a backoff.
     rebalanced_by: Time,
 }
 
@@ -167,7 +168,8 @@ impl Check<CheckContext<'_>> for Balance {
         for views in self.sets.iter().filter_map(|set| participants(set, since, cx)) {
             cx.count_evaluation();
 
-            // A backoff suspends only the shares, and only for its documented time.
+            // During a backoff, only the check of the shares is skipped, and only for the backoff's
+            // documented duration.
             let wrong_share = if has_backoff(&views) { None } else { wrong_share(&views, cx) };
             let fault = wrong_route(&views, cx).or(wrong_share).or_else(|| self.overdue_backoff(cx));
             if let Some((node, text)) = fault {
@@ -178,7 +180,8 @@ impl Check<CheckContext<'_>> for Balance {
     }
 }
 
-/// CH5: checked whenever a process gains a shard after a weight has changed in a balanced set.
+/// Checks that no more shards move than necessary (CH5). The check runs whenever a process gains a shard
+/// after a weight has changed in a balanced set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FewMoves(BTreeMap<String, Moves>);
 

@@ -13,7 +13,7 @@ use crate::checks::context::CheckContext;
 use crate::checks::election::{generation_of, is_snapshot_copy, lease_guarantees_apply};
 use crate::kernel::{Check, Happening, Violation};
 
-/// A shard of a set. Two clusters with the same name have their own shards until they meet.
+/// Identifies a shard by generation, set and number. Two generations have separate shards until they merge.
 type ShardKey = (Life, String, u16);
 
 /// Returns the process, the shard and the change of a shard notice, if the lock guarantees apply to that
@@ -26,8 +26,8 @@ fn change(event: &Happening<'_>, cx: &CheckContext<'_>) -> Option<(Index, ShardK
         .then(|| (node, (generation_of(node, cx), set.to_string(), *shard), *change))
 }
 
-/// CH1: checked whenever a process gains a shard. A paused process keeps its shards until they expire on its
-/// own clock.
+/// Checks that a shard has one owner at a time (CH1). The check runs whenever a process gains a shard. A
+/// paused process keeps its shards until they expire on its own clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OneOwner(BTreeMap<ShardKey, (Index, u64)>);
 
@@ -56,7 +56,7 @@ impl Check<CheckContext<'_>> for OneOwner {
     }
 }
 
-/// CH2: checked whenever a process gains a shard.
+/// Checks that shard fencing tokens increase (CH2). The check runs whenever a process gains a shard.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardTokens {
     highest: BTreeMap<ShardKey, u64>,
@@ -79,19 +79,20 @@ impl Check<CheckContext<'_>> for ShardTokens {
     }
 }
 
-/// CH3: checked whenever a process gains a shard.
+/// Checks that a shard's owner has time to stop (CH3). The check runs whenever a process gains a shard.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TimeToFinish {
     /// The latest owner of each shard, with its token. The key has the generation in which the shard was
     /// gained.
     owners: BTreeMap<ShardKey, (Index, u64)>,
-    /// The lost shards that were not released: their owner, its token, and until when it may be working.
+    /// The shards that were lost without a release, each with its former owner, the fencing token, and the
+    /// time by which the owner must stop working.
     stopping: BTreeMap<ShardKey, (Index, u64, Time)>,
-    /// When each process last resumed or was ticked late. It may then report a loss late.
+    /// The last time that each process resumed or had a late tick. Both can delay its notice of a lost shard.
     delayed: BTreeMap<Index, Time>,
 }
 
-/// The tick delay that does not yet count as a fault.
+/// The longest tick delay that does not count as a fault.
 const LATENESS_MAX: Duration = Duration::from_millis(50);
 
 impl Check<CheckContext<'_>> for TimeToFinish {

@@ -9,14 +9,15 @@ use bruit_core::Node;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// A node is checked after one in this many events. Sampling suffices, because a broken invariant stays
+/// The number of events between two invariant checks. Sampling suffices, because a broken invariant stays
 /// broken.
 const SAMPLE_INTERVAL: usize = 8;
-/// The interval grows by `SAMPLE_INTERVAL` for every this many members, because a larger node takes longer to
-/// check.
+/// The number of members that adds one `SAMPLE_INTERVAL` to the interval between checks. A node with more
+/// members takes longer to check.
 const MEMBERS_PER_STEP: usize = 8;
 
-/// CS10: calls `Node::check`, which compares a node's entries, deadlines and sets with their limits.
+/// Checks that internal invariants hold (CS10). The check calls `Node::check`, which compares a node's
+/// entries, deadlines and sets with their limits.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Bookkeeping {
     events: usize,

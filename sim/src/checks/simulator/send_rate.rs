@@ -13,7 +13,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// thousand members takes 72,000.
 const DATAGRAMS_MAX: u32 = 100_000;
 
-/// CS11: counts the datagrams that each process has sent in the current second.
+/// Checks that every send rate is bounded (CS11). The check counts the datagrams that each process has sent
+/// in the current second.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SendRate {
     second: u64,

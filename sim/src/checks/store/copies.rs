@@ -9,7 +9,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
-/// CK1: checked whenever a map changes, and at the end if nothing has changed for the agreement bound.
+/// Checks that member map replicas converge (CK1). The check runs whenever a map changes, and at the end if
+/// nothing has changed for the agreement bound.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Copies {
     /// The fingerprint of each version of each map, and the first process that had that version.
@@ -37,7 +38,7 @@ impl Check<CheckContext<'_>> for Copies {
         let Some(node_state) = cx.node(node) else { return Ok(()) };
         let store = node_state.store();
         for owner in node_state.members().map(|member| member.id) {
-            // Two processes with the same id may write the same version until they meet.
+            // Skip duplicated ids: two processes may write the same version until they detect each other.
             if cx.world.processes(owner).len() != 1 {
                 continue;
             }

@@ -8,8 +8,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CK9: records which process uses each epoch, and checks a member's map whenever a view of that member
-/// changes.
+/// Checks that the map of a member's previous process is never shown as current (CK9). The check records
+/// which process uses each epoch, and checks a member's map whenever a view of that member changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CurrentMaps {
     /// The boot numbers of the processes that have used each epoch of each member.

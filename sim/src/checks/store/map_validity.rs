@@ -10,7 +10,7 @@ use crate::base::{Index, hash_bytes};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CK2: checks each change that a node exposes.
+/// Checks that maps contain only written values (CK2). The check inspects each change that a node exposes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MapValidity {
     /// The writes of the command that each process is handling.
@@ -33,7 +33,7 @@ impl MapValidity {
         let Some(node_state) = cx.node(node) else { return Ok(()) };
         let store = node_state.store();
 
-        // A shard set writes its record without a command.
+        // A shard set writes to the member map without a write command, so its values are recorded here.
         let records = store.current(node_state.id(), "bruit.shards/");
         self.written.extend(
             records
@@ -53,7 +53,7 @@ impl MapValidity {
         reader.cursor = store.cursor();
 
         for Change { owner, key, value } in changes {
-            // Two processes with the same id may write the same version until they meet.
+            // Skip duplicated ids: two processes may write the same version until they detect each other.
             if cx.world.processes(owner).len() > 1 {
                 continue;
             }

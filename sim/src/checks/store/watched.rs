@@ -14,7 +14,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// causes no change (rule D4).
 type Values = BTreeMap<(NodeId, String), Vec<u8>>;
 
-/// CK3: runs a watcher at every process, and compares it with the node at the end.
+/// Checks that map watchers miss no change (CK3). The check runs a watcher at every process, and compares it
+/// with the node at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watched {
     watchers: BTreeMap<Index, Watcher>,
@@ -69,7 +70,7 @@ impl Check<CheckContext<'_>> for Watched {
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        // A stopped node issues no more notices, although its values still expire.
+        // Skip stopped nodes, because their values expire without a notice.
         for (node, watcher) in self.watchers.iter().filter(|(node, _)| cx.nodes.is_member(**node)) {
             let Some(node_state) = cx.node(*node) else { continue };
             cx.count_evaluation();

@@ -27,7 +27,7 @@ impl Delays {
 pub(crate) struct DelayHistory {
     disks: BTreeMap<Index, Duration>,
     current: Delays,
-    /// Earlier delays, each with the time at which the last datagram or write that it affected was complete.
+    /// The earlier delays, each with the completion time of the last datagram or write that it affected.
     past: Vec<(Delays, Time)>,
 }
 
