@@ -58,7 +58,8 @@ use crate::protocol::top::TopView;
 use crate::protocol::unknown_senders::UnknownSenderView;
 use crate::protocol::warnings::WarningView;
 
-/// The revision of the stable subset. It increases when requests or request fields are added.
+/// The revision of the stable part of the control protocol. It increases when requests or request fields are
+/// added.
 pub(crate) const REVISION: u32 = 1;
 
 /// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each
@@ -172,7 +173,7 @@ pub(crate) enum Request {
     /// Replies with `Listening`, then a stream of `Changed` and `MissedChanges`, and finally `Ended`.
     Watch {
         prefix: String,
-        /// Whether `Initial` and the current values follow `Listening`.
+        /// Whether the agent sends `Initial` and the current values after `Listening`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         initial: bool,
     },
@@ -193,7 +194,7 @@ pub(crate) enum Request {
     /// Replies with `Listening`, then a stream of `KvChanged` and `MissedChanges`, and finally `Ended`.
     KvWatch {
         prefix: String,
-        /// Whether `Initial` and the current values follow `Listening`.
+        /// Whether the agent sends `Initial` and the current values after `Listening`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         initial: bool,
     },
@@ -225,7 +226,8 @@ pub(crate) enum Request {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         unused: bool,
     },
-    /// Registers the process group of the job under the grant `user`. `None` reports that the job has exited.
+    /// Registers the process group of a job that runs under a lock. `user` is the grant id from `Locked`. A
+    /// `group` of `None` reports that the job has exited.
     GuardLock {
         user: u64,
         group: Option<i32>,
@@ -344,7 +346,8 @@ pub(crate) enum Reply {
     QueryEnded(QuerySummaryView),
     Queried(IncomingQueryView),
     Pending(Vec<QueueUsageView>),
-    /// `shown` is another member's value, if reads return that value after a delete.
+    /// A member map was written. If a delete has exposed another member's value for the key, `shown` is that
+    /// value.
     Written {
         version: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -355,7 +358,8 @@ pub(crate) enum Reply {
     Keys(Vec<String>),
     Snapshot(SnapshotView),
     Changed(ValueView),
-    /// `replaced` counts the keys that had a local value, and `without` the members that have no KV support.
+    /// The KV store was written. `replaced` counts the keys that had a local value. `without` counts the
+    /// members that have no KV support.
     KvWritten {
         version: String,
         replaced: usize,
@@ -369,7 +373,7 @@ pub(crate) enum Reply {
     KvEntry(KvView),
     KvEntries(Vec<KvView>),
     KvChanged(KvView),
-    /// This many current values follow, and then the changes.
+    /// Announces the number of current values that the agent sends before it streams changes.
     Initial {
         values: usize,
     },
@@ -480,7 +484,8 @@ pub(crate) struct DownReasonView {
     pub(crate) suspected_ms_ago: Option<u64>,
     pub(crate) suspected_by: Vec<String>,
     pub(crate) heard_ms_ago: Option<u64>,
-    /// The time until the member is shown as up again, if it is alive and on probation.
+    /// The time until the member is shown as up again, if it is alive but flap damping still reports it as
+    /// down.
     pub(crate) probation_ms: Option<u64>,
 }
 

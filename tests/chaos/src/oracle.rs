@@ -30,20 +30,22 @@ pub(crate) const SHARED_LOCKS: [&str; 2] = ["shared-1", "shared-2"];
 
 /// The number of shards that the workers share.
 pub(crate) const SHARDS: u16 = 256;
-/// The work on a shard is a [`Job`] whose lock has this prefix.
+/// The prefix of the lock name in a [`Job`] that represents work on a shard.
 pub(crate) const SHARD_PREFIX: &str = "shard-";
 
-/// The time limits. Each is a multiple of the documented time, so that a busy machine causes no findings.
+/// The time limits that the oracle enforces. Each is a multiple of the documented time, so that a busy
+/// machine causes no false alarms.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) lease: Duration,
-    /// Every task must succeed this long after the last fault began or ended.
+    /// The time within which every operation must succeed, measured from the latest start or end of a fault.
     pub(crate) progress: Duration,
-    /// After this time with at most one broken link, no lock and no query response may be lost.
+    /// The time after which a cluster with at most one broken link counts as settled. A settled cluster must
+    /// lose no lock and no query response.
     pub(crate) settle: Duration,
-    /// A write must be on an agent's disk after the agent has run with it for this long.
+    /// The time within which a running agent must persist a write that it has received.
     pub(crate) persist: Duration,
-    /// A job that was paused must have ended this long after its host resumed.
+    /// The time within which a paused job must end after its host has resumed.
     pub(crate) resume: Duration,
 }
 
@@ -62,8 +64,8 @@ impl Limits {
         self.lease * 3
     }
 
-    /// Returns the slowest write with which progress is required. Two round trips and one write must take
-    /// under half a lease, and that write may have to wait for the write of another file.
+    /// Returns the longest disk write time at which the cluster must still make progress. Two round trips and
+    /// one write must fit into half a lease, and that write may be queued behind the write of another file.
     pub(crate) fn tolerated_write(&self) -> Duration {
         self.lease / 5
     }
@@ -99,7 +101,8 @@ impl Oracle {
         self.progress.without_jobs = without_jobs.to_vec();
     }
 
-    /// Checks one event. Only the events of jobs may be recorded later than they happened.
+    /// Checks one event. Job events may be recorded late, but all other events must be recorded as they
+    /// happen.
     pub(crate) fn record(&mut self, at: Time, event: Event) {
         let world = &self.world;
         let report = &mut self.report;
@@ -201,7 +204,8 @@ impl Oracle {
         self.shards.shares(&self.world)
     }
 
-    /// Runs the final checks. All faults and writes must have ended, and the agents had time to converge.
+    /// Runs the final checks. All faults and writes must have ended, and the agents must have had time to
+    /// converge.
     pub(crate) fn finish(&mut self, now: Time) {
         self.ledger.finish(&mut self.report, now);
     }

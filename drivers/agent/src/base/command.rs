@@ -58,8 +58,8 @@ fn kill(group: i32) {
     }
 }
 
-/// Installs a handler for SIGCHLD. If the signal is ignored, which a process inherits from its parent, the
-/// kernel discards the exit status of every child.
+/// Installs a handler for SIGCHLD. This process may have inherited SIGCHLD as ignored, and the kernel would
+/// then discard the exit status of every child.
 fn keep_exit_statuses() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| _ = signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default()));

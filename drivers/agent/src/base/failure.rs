@@ -53,7 +53,8 @@ impl fmt::Display for Failure {
         match self {
             Self::AlreadyReported => Ok(()),
             Self::Refused(text) | Self::NoAgent(text) | Self::Usage(text) | Self::Exit(_, text) => {
-                // Keys are redacted first: abridging could split one.
+                // Redact encryption keys first, because abridging could cut a key so that it is no longer
+                // recognised.
                 f.write_str(&abridged(&redact_keys(text)))
             }
         }

@@ -25,7 +25,8 @@ impl Stat {
         let parent = fields.next()?.parse().ok()?;
         let threads = fields.nth(15)?;
 
-        // The main thread is also a zombie if it has exited before the other threads.
+        // A process also appears as a zombie if only its main thread has exited, so check the thread count
+        // too.
         Some(Self { parent, is_running: !matches!(state, "Z" | "X") || threads != "1" })
     }
 }

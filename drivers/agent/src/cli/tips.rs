@@ -7,45 +7,46 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// Commands of other tools, each with a tip that names bruit's equivalent.
 const COMMAND_TIPS: [(&str, &str); 16] = [
-    ("event", BROADCAST),
-    ("publish", BROADCAST),
+    ("event", BROADCAST_TIP),
+    ("publish", BROADCAST_TIP),
     (
         "exec",
         "bruit does not run arbitrary remote commands; `bruit query NAME` calls the query handlers of \
          members",
     ),
-    ("reachability", REACHABILITY),
+    ("reachability", REACHABILITY_TIP),
     ("logs", "`bruit monitor` follows the agent's log"),
     ("debug", "`bruit info`, `bruit stats` and `bruit config` show the agent's internal state"),
     ("rtt", "`bruit ping MEMBER` measures the round-trip time"),
     ("validate", "`bruit config --check FILE` validates a configuration file"),
-    ("catalog", MEMBERS),
-    ("nodes", MEMBERS),
+    ("catalog", MEMBERS_TIP),
+    ("nodes", MEMBERS_TIP),
     ("services", "`bruit members --tag role=web` lists the members with a tag"),
     ("maint", "`bruit tags set` labels a member, and `bruit resign` prevents it from becoming the leader"),
-    ("operator", VOTERS),
-    ("raft", VOTERS),
-    ("backup", BACKUP),
-    ("restore", BACKUP),
+    ("operator", VOTERS_TIP),
+    ("raft", VOTERS_TIP),
+    ("backup", BACKUP_TIP),
+    ("restore", BACKUP_TIP),
 ];
 
-const BROADCAST: &str = "`bruit broadcast TEXT` sends a message to all members";
-const REACHABILITY: &str = "`bruit broadcast --report 10s TEXT` reports which members received a message";
-const MEMBERS: &str = "`bruit members` lists the members with their tags";
-const VOTERS: &str = "`bruit roster` shows and replaces the voters, and `bruit status` shows their status";
-const BACKUP: &str = "`bruit kv export` prints a backup, and `bruit kv import` restores it";
+const BROADCAST_TIP: &str = "`bruit broadcast TEXT` sends a message to all members";
+const REACHABILITY_TIP: &str = "`bruit broadcast --report 10s TEXT` reports which members received a message";
+const MEMBERS_TIP: &str = "`bruit members` lists the members with their tags";
+const VOTERS_TIP: &str = "`bruit roster` shows and replaces the voters, and `bruit status` shows their status";
+const BACKUP_TIP: &str = "`bruit kv export` prints a backup, and `bruit kv import` restores it";
 
-/// Options of other tools, as the command, the option, and a tip that names bruit's equivalent.
+/// Tips for the options of other tools. Each entry has a command, an option, and a tip that names bruit's
+/// equivalent.
 const OPTION_TIPS: [(&str, &str, &str); 6] = [
     ("tags", "-set", "`bruit tags set KEY=VALUE` sets a tag"),
     ("tags", "-delete", "`bruit tags unset KEY` removes a tag"),
     ("keys", "-list", "`bruit keyring` lists encryption keys; `bruit keys` lists the keys in member maps"),
-    ("keys", "-install", ROTATE),
-    ("keys", "-use", ROTATE),
-    ("keys", "-remove", ROTATE),
+    ("keys", "-install", ROTATE_TIP),
+    ("keys", "-use", ROTATE_TIP),
+    ("keys", "-remove", ROTATE_TIP),
 ];
 
-const ROTATE: &str = "`bruit keyring rotate` distributes a new encryption key and retires the old keys";
+const ROTATE_TIP: &str = "`bruit keyring rotate` distributes a new encryption key and retires the old keys";
 
 /// Adds a tip to an error about an unknown command or option, if a tip exists.
 pub(crate) fn with_tip(mut error: Error, args: &[String]) -> Error {
@@ -66,7 +67,7 @@ pub(crate) fn with_tip(mut error: Error, args: &[String]) -> Error {
     error
 }
 
-/// Returns the tip for a command that follows the lock name without `--`, as `flock` accepts it.
+/// Returns the tip for a user who has omitted `--` between the lock name and the command, as `flock` allows.
 fn lock_command_tip(error: &Error) -> Option<String> {
     let is_lock = error.get(ContextKind::Usage)?.to_string().contains(" lock ");
     is_lock.then(|| "put `--` before the command: bruit lock NAME -- COMMAND".to_owned())

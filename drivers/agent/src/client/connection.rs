@@ -45,8 +45,8 @@ pub(crate) fn connect(control: Option<PathBuf>) -> Result<UnixStream, Failure> {
     })
 }
 
-/// Connects to the only socket that has a listener, and fails if there are several. Killed agents leave stale
-/// sockets behind.
+/// Connects to the only socket that has a listener, and fails if there are several. Sockets without a
+/// listener are skipped, because killed agents leave their socket files behind.
 fn connect_unique(sockets: &[PathBuf], ambiguity_error: &str) -> Result<Option<UnixStream>, Failure> {
     let connected = |path: &PathBuf| Some((path.display().to_string(), UnixStream::connect(path).ok()?));
     let (paths, mut live): (Vec<String>, Vec<UnixStream>) = sockets.iter().filter_map(connected).unzip();
@@ -59,7 +59,8 @@ fn connect_unique(sockets: &[PathBuf], ambiguity_error: &str) -> Result<Option<U
     Ok(live.pop())
 }
 
-/// Sends a request. If the agent has already closed the connection, the caller reads its reason next.
+/// Sends a request. A closed connection is not an error here, because the caller can still read the agent's
+/// reason for closing it.
 pub(crate) fn send(mut stream: &UnixStream, request: &Request) -> Result<(), Failure> {
     let mut line = serde_json::to_string(request).map_err(Failure::refused)?;
     line.push('\n');

@@ -40,7 +40,7 @@ pub(crate) fn payload(arg: &OsStr) -> Result<Vec<u8>, Failure> {
 pub(crate) fn report(agent: &mut Agent<'_>, within: Duration, json: bool) -> Result<(), Failure> {
     loop {
         let reply = agent.reply(Some(within.saturating_add(RESPONSE_TIMEOUT)))?;
-        // Standard output may be closed. The exit code still reports the result.
+        // Ignore a closed standard output, because the exit code still reports the result.
         let _ = show(&reply, json)?;
         if let Reply::All { .. } = reply {
             return Ok(());

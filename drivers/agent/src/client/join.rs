@@ -29,7 +29,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug, Serialize)]
 struct SeedReport {
     seed: String,
-    /// The other members that are alive at this seed.
+    /// The live members at this seed's address, excluding the agent itself.
     reached: Vec<String>,
     /// Whether the seed is the agent's own address.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -51,8 +51,9 @@ impl SeedReport {
         let addrs: Vec<_> = peer.into_iter().flat_map(|peer| peer.addrs.clone()).chain(literal).collect();
         let responders = peer.and_then(|peer| peer.members.as_ref());
 
-        // The responder is unknown for a multicast group, and older agents never report it. Any new member is
-        // then attributed to the group, or to the only seed.
+        // The agent cannot tell which member responded to a multicast seed, and older agents report no
+        // responders at all. In those cases, assume that any new member was reached through the multicast
+        // group, or through the only seed.
         let is_responder_unknown =
             (responders.is_none() && seeds.len() == 1) || addrs.iter().any(|addr| addr.ip().is_multicast());
         let is_at_seed = |member: &&MemberView| {

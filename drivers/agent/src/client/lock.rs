@@ -56,7 +56,7 @@ use session::Session;
 use signals::{InitSignals, SignalPipe, not_ignored};
 use timer::Timer;
 
-/// The exit codes that are not the command's own. They follow `timeout` and `env`.
+/// The exit codes for failures of `bruit lock` itself. They match those of `timeout` and `env`.
 const BUSY: u8 = 124;
 const NOT_RUNNABLE: u8 = 126;
 const NOT_FOUND: u8 = 127;
@@ -79,7 +79,7 @@ enum Outcome {
     Exited(i32),
     /// Like `Exited`, but the supervisor had to stop background processes of the job.
     LeftProcesses(i32),
-    /// The job was stopped for this reason.
+    /// The job was stopped because the lock was lost or the supervisor was killed. Contains the reason.
     Lost(String),
     NotStarted(String),
 }
@@ -177,7 +177,8 @@ impl Outcome {
         if let Some(signal) = status.signal()
             && !signals::is_init()
         {
-            // After Ctrl-C, a shell aborts its script only if the command itself was killed by the signal.
+            // Die from the same signal as the job. After Ctrl-C, a shell aborts its script only if its child
+            // was killed by the signal.
             let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
             let _ = signal_hook::low_level::emulate_default_handler(signal);
         }

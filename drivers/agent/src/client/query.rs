@@ -48,7 +48,7 @@ pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> R
             // Standard output contains only successful responses, so that it can be piped.
             eprint!("{}", answered.text());
         } else if json || matches!(reply, Reply::Answered(_)) {
-            // Standard output may be closed. The exit code still reports the result.
+            // Ignore a closed standard output, because the exit code still reports the result.
             let _ = show(&reply, json)?;
         }
 
@@ -101,14 +101,14 @@ pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) ->
             (text, _) => text.clone().unwrap_or_default().into(),
         };
 
-        // The subscription occupies the first connection.
+        // Respond on a second connection, because the subscription occupies the first.
         let response_stream = connect(control.clone())?;
         let request = Request::Respond { query: query.id.clone(), reply: ReplyView::of(&answer) };
         match Agent::send(&response_stream, &request)?.reply(Some(RESPONSE_TIMEOUT)) {
             Ok(_) if show(&reply, json)?.is_err() => return Ok(()),
             Ok(_) if args.once && answer.payload().is_some() => return Ok(()),
             Ok(_) => {}
-            // The query may have timed out.
+            // A refusal is not fatal, because the query may just have timed out.
             Err(Failure::Refused(reason)) => eprintln!("bruit: {reason}"),
             Err(failure) => return Err(failure),
         }

@@ -227,7 +227,8 @@ fn roster(file: &Path) -> Result<RosterFile, Failure> {
         .and_then(|text| RosterFile::read(&text))
         .map_err(|error| Failure::Usage(format!("invalid roster in {name}: {}", error.trim_end())))?;
 
-    // The agent checks the exact size. This check keeps the request below the limit of the control socket.
+    // This rough check only keeps the request below the size limit of the control socket. The agent checks
+    // the roster's exact size.
     let bytes = roster.name_bytes();
     if bytes > ROSTER_BYTES_MAX {
         return Err(Failure::Refused(format!(

@@ -23,7 +23,7 @@ use crate::protocol::{DownReasonView, MetricView, PeerView, Reply, probation};
 
 /// Formats a reply, including the trailing newline. Returns an empty string for a reply without content.
 pub(crate) fn text(reply: &Reply) -> String {
-    // A reply can quote names that the agent has not escaped.
+    // Escape the whole text, because a reply can quote names that the agent has not escaped.
     escaped_lines(&unescaped_text(reply))
 }
 

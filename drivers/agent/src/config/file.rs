@@ -168,8 +168,8 @@ fn unknown_option_error(name: &str) -> String {
     format!("unknown option {name}{tip}; `bruit config --example` lists all options")
 }
 
-/// Improves a "no setting" error if the key is an unknown option, or an option that was placed inside a
-/// table.
+/// Returns a clearer message for a "no setting" error in two cases: the key is an unknown option, or it is a
+/// top-level option that was placed inside a TOML table.
 fn explain_unknown_key(error: &str) -> Option<String> {
     let (_, rest) = error.split_once("there is no setting ")?;
     let setting = rest.split(';').next()?;

@@ -13,7 +13,8 @@ use crate::cli::Cli;
 use super::file::ConfigFile;
 use super::options::{AgentOption, options_of};
 
-/// The variables for encryption keys. `key_source` reads them instead, and treats an empty value as an error.
+/// The environment variables for encryption keys. This module skips them, because `key_source` reads them and
+/// treats an empty value as an error.
 const KEY_VARIABLES: [&str; 2] = ["BRUIT_KEYRING", "BRUIT_KEYRING_TEXT"];
 
 /// The options that `bruit estimate` also reads from the environment and the configuration file.
@@ -27,7 +28,7 @@ pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 pub(crate) enum Source {
     Flag,
     Variable,
-    /// This line of the file.
+    /// The configuration file, at this line number.
     File(usize),
 }
 

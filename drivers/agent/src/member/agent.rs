@@ -44,7 +44,7 @@ use crate::member::{dev, hooks, http, log, service};
 use crate::protocol::locks::LockRequest;
 use crate::protocol::{Reply, Request, Response};
 
-/// How long a leave after a signal waits for acknowledgements from other members.
+/// How long the agent waits for other members to acknowledge a leave that a signal has triggered.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the agent waits at shutdown for the remaining log lines to be written.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -81,7 +81,8 @@ fn run_member(
     log::start(args.log_level, log_format(args, json));
     let StartupPlan { config, multicast, identity, seeds, .. } = plan.clone();
 
-    // With the random cluster name, every killed agent would leave another socket file behind.
+    // With `--dev`, use a fixed socket name. The cluster name is random, so every killed agent would
+    // otherwise leave another socket file behind.
     let cluster = if args.dev { dev::NAME } else { &config.cluster };
     let group = SocketGroup::resolve(args.control_group.as_deref(), control.as_deref())?;
     let path = control.map_or_else(|| paths::default_socket(cluster, &identity.name), Ok)?;
@@ -294,7 +295,8 @@ pub(crate) fn start_failure(error: &StartError, args: &AgentArgs) -> Failure {
         StartError::Bind { .. } => Failure::Refused(format!("--bind: {text}")),
         StartError::Journal(JournalError::StateDir(_)) => Failure::Usage(format!("--journal: {text}")),
         StartError::State(StateError::HoldsJournal(_)) => Failure::Usage(format!("--state: {text}")),
-        // A secret may be mounted later, and DNS may come up later. A service manager should retry both.
+        // These are not usage errors, so that a service manager retries: the key file may be mounted later,
+        // and DNS may come up later.
         StartError::KeyFile(KeyFileError::Io { source, .. }) if is_transient(source) => {
             Failure::Refused(format!("--keyring: {text}"))
         }
@@ -387,7 +389,7 @@ fn trace(bruit: &Bruit, selections: &[Kinds], logger: Logger) -> io::Result<()> 
     Ok(())
 }
 
-/// Logs notices on a separate thread, so that slow output does not delay the hub's other readers.
+/// Logs notices on a separate thread, so that slow output does not delay other readers of notices.
 fn log_notices(
     bruit: Bruit,
     (hub, recent): (&NoticeHub, Arc<RecentActivity>),
@@ -405,7 +407,8 @@ fn log_notices(
             | Notice::QueryEnded { .. }
             | Notice::LockList { .. },
         ) => false,
-        // Keys on disk are restored at the next start, so they are not at risk.
+        // With a state directory, KV entries that no other member has received are restored at the next
+        // start, so they need no warning.
         Some(Notice::KvNotHandedOver { .. }) => !has_disk,
         _ => true,
     };
@@ -551,7 +554,7 @@ fn shut_down(
         Some(ShutdownReason::Signal(signal)) => {
             let log_done = log_signal(signal, bruit, logger);
             locks.stop_jobs();
-            // The leave is rejected only if it is unnecessary: the node is already leaving or has stopped.
+            // Ignore a rejection, which only means that the node is already leaving or has stopped.
             let _ = bruit.leave(LEAVE_TIMEOUT);
             bruit.stop();
             let _ = log_done.recv_timeout(LOG_FLUSH_TIMEOUT);
@@ -585,7 +588,8 @@ mod tests {
         start_failure(error, &args).to_string()
     }
 
-    /// Runs the shutdown of an agent whose node panics at its next command, which `provoke` causes.
+    /// Runs the shutdown of an agent whose node panics at its next command. `provoke` must trigger that
+    /// command.
     fn exit_after_panic(provoke: impl FnOnce(&Bruit, &Sender<ShutdownReason>)) -> (u8, String) {
         let (bruit, notices) =
             Builder::new("one", Config::local("test")).start("127.0.0.1:0").expect("bound");

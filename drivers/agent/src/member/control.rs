@@ -25,18 +25,18 @@ use capacity::Capacity;
 pub(crate) use capacity::{CALLERS_MAX, SUBSCRIPTIONS_MAX};
 pub(crate) use group::SocketGroup;
 
-/// Returns a connection to the server, for its next request.
+/// A callback that hands a connection back to the server, which then reads the next request.
 pub(crate) type Resume = Box<dyn FnOnce(Connection) + Send>;
 
 /// Handles the requests of the control socket.
 pub(crate) trait Handler: Send + Sync + 'static {
-    /// Returns the last response to a request, and may send others before it.
+    /// Handles a request, and returns its final response. May send intermediate responses to `caller`.
     fn handle(&self, request: Request, caller: &Caller<'_>) -> Response;
 
     /// Called after the attempt to send the final response, even if that attempt failed.
     fn on_response_sent(&self, response: &Response);
 
-    /// Takes over a connection for as long as it waits for a lock or holds it.
+    /// Handles a lock request. Owns the connection while the client waits for the lock or holds it.
     fn lock(&self, request: LockRequest, connection: Connection, resume: Resume);
 }
 
@@ -130,7 +130,8 @@ impl<H: Handler> Server<H> {
     }
 
     fn start(self: &Arc<Self>, connection: Connection) {
-        // The connection is passed afterwards, so that it can be refused if the thread does not start.
+        // Send the connection to the thread through a channel, so that the client can still get a refusal if
+        // the thread fails to start.
         let (sender, receiver) = mpsc::channel();
         let server = Arc::clone(self);
         let serve = move || {

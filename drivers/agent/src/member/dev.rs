@@ -22,7 +22,8 @@ pub(super) const NAME: &str = "dev";
 /// The maximum time that requests are delayed for the first election, which normally takes milliseconds.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The cluster name. It is generated once, so that a reload sees no change. The OS seeds `RandomState`.
+/// The random cluster name. It is generated once, so that a reload sees no change. The randomness comes from
+/// `RandomState`, which the OS seeds.
 static CLUSTER: LazyLock<String> =
     LazyLock::new(|| format!("{NAME}-{:016x}", RandomState::new().hash_one(())));
 
@@ -98,9 +99,10 @@ impl LogFilter {
         }
 
         match line.event.as_str() {
-            // The member starts, creates the roster, elects itself, and finally leaves.
+            // These events occur in every run: the member starts, creates the roster, elects itself, and
+            // finally leaves.
             "up" | "updated" | "reincarnated" | "roster" | "status" | "standing" | "leader" | "left" => true,
-            // The `dev` line has already stated that nothing is persisted.
+            // The start-up message of `--dev` has already stated that nothing is persisted.
             "kv-left" => true,
             // A lost lock is a warning, and stays visible.
             "lock" => line.level == "info",

@@ -61,7 +61,7 @@ pub(crate) struct RequestHandler {
     pub(crate) counters: Arc<EventCounters>,
     pub(crate) unknown_senders: Arc<UnknownSenders>,
     pub(crate) locks: Arc<Locks>,
-    /// The voters of `--voters`.
+    /// The member names that were passed to `--voters`.
     pub(crate) voters: Vec<String>,
 }
 
@@ -256,8 +256,8 @@ impl RequestHandler {
         self.bruit.read(|node| node.config().election.mode == ElectionMode::Off)
     }
 
-    /// Changes the roster. With leases, retries until the previous change is committed. A new leader starts
-    /// to commit the previous change when it first receives such a request.
+    /// Changes the roster. With lease elections, retries until the previous roster change is committed. At a
+    /// new leader, the first attempt is what starts that commit.
     fn change_roster(&self, change: RosterChange) -> Result<Reply, Refusal> {
         let deadline = Instant::now() + ROSTER_COMMIT_TIMEOUT;
         let version = loop {
@@ -381,7 +381,7 @@ impl RequestHandler {
         members
     }
 
-    /// Returns the members, each with its remaining flap damping time.
+    /// Returns the members, each with the time for which flap damping will still report it as down.
     pub(crate) fn member_entries(&self) -> Vec<MemberEntryView> {
         let now = self.bruit.clock().now();
         let on_probation: BTreeMap<String, u64> = self.bruit.read(|node| {

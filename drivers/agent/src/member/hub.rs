@@ -17,14 +17,15 @@ impl NoticeHub {
         self.readers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a reader of the notices that `filter` accepts from now on. The limits on connections bound the
-    /// number of readers.
+    /// Adds a reader for all later notices that match `filter`. The number of readers is bounded, because the
+    /// number of connections is limited.
     pub(crate) fn subscribe(
         &self,
         filter: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static,
     ) -> Notices {
         let mut readers = self.lock();
-        // Counting removes the dropped readers, which would pile up while no notice arrives.
+        // `count` is called for its side effect: it removes dropped readers, which would otherwise pile up
+        // while no notice arrives.
         readers.count();
         readers.add(NOTICES_MAX, filter)
     }

@@ -28,8 +28,8 @@ enum Origin {
     Name,
     /// The name is derived from the host name and the port.
     Host,
-    /// The state directory records this name, and the host name would give a different one, as in a recreated
-    /// container.
+    /// The name is restored from the state directory, and differs from the name derived from the host name.
+    /// This happens in a recreated container.
     Directory,
 }
 

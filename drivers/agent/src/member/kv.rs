@@ -62,7 +62,7 @@ impl RequestHandler {
 
     pub(crate) fn kv_get(&self, key: &str) -> Result<Reply, Refusal> {
         let kv = self.bruit.kv();
-        // After a start, the key may still arrive with the initial KV sync.
+        // A recently started member may not have the key yet, so retry after the initial KV sync.
         let entry = kv.entry(key).or_else(|| {
             kv.complete(INITIAL_SYNC_TIMEOUT);
             kv.entry(key)
@@ -77,8 +77,8 @@ impl RequestHandler {
         Ok(Reply::KvEntry(KvView::of(&entry)))
     }
 
-    /// Lists the keys with this prefix. Fails instead of returning a partial list, which could become a
-    /// backup.
+    /// Lists the keys with this prefix. Fails instead of returning a partial list, because the client may
+    /// save the list as a backup.
     pub(crate) fn kv_list(&self, prefix: &str) -> Result<Reply, Refusal> {
         self.bruit.kv().complete(INITIAL_SYNC_TIMEOUT);
         self.require_initial_sync()?;
@@ -101,7 +101,8 @@ impl RequestHandler {
         caller: &Caller<'_>,
     ) -> Result<Reply, Refusal> {
         if start == WatchStart::Values {
-            // A client that mirrors the store would treat a key that is not yet synced as deleted.
+            // Wait for the initial KV sync. Otherwise a client that mirrors the store would treat the missing
+            // keys as deleted.
             self.bruit.kv().complete(INITIAL_SYNC_TIMEOUT);
             self.require_initial_sync()?;
         }

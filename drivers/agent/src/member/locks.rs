@@ -44,7 +44,7 @@ const SPARE_DESCRIPTORS: u64 = (CALLERS_MAX + SUBSCRIPTIONS_MAX) as u64 + 192;
 #[derive(Debug)]
 pub(crate) struct Locks {
     bruit: Bruit,
-    /// The voters of `--voters`.
+    /// The member names that were passed to `--voters`.
     voters: Vec<String>,
     /// When the agent started.
     started: Instant,
@@ -54,7 +54,7 @@ pub(crate) struct Locks {
     runtime: runtime::Handle,
     clients: Arc<Semaphore>,
     clients_max: usize,
-    /// Wakes the tasks of each lock name.
+    /// For each lock name, a channel that wakes the tasks that hold or await the lock.
     wakers: Mutex<HashMap<String, watch::Sender<()>>>,
     pub(crate) groups: Groups,
     /// The expiry of `--min-hold` for each lock whose job has already exited.
@@ -62,7 +62,7 @@ pub(crate) struct Locks {
     is_leaving: AtomicBool,
     /// Why the node has stopped, if it did not leave on request.
     failure: OnceLock<String>,
-    /// The number of grants whose job may be running.
+    /// The number of granted locks under which a client's command may still be running.
     grants: Mutex<usize>,
     grant_ended: Condvar,
 }
@@ -172,7 +172,7 @@ impl Locks {
         self.failure.get().map_or("the agent is leaving the cluster", String::as_str)
     }
 
-    /// Grants locks again, because the leave was rejected.
+    /// Resumes granting locks after the node has rejected a request to leave.
     pub(crate) fn resume(&self) {
         self.is_leaving.store(false, Ordering::SeqCst);
     }
@@ -181,7 +181,8 @@ impl Locks {
         self.is_leaving.load(Ordering::SeqCst)
     }
 
-    /// Counts a grant until the returned guard is dropped. Returns `None` if the agent is leaving.
+    /// Counts a granted lock as in use until the returned guard is dropped. Returns `None` if the agent is
+    /// leaving.
     fn count_grant(&self) -> Option<CountedGrant<'_>> {
         let mut grants = lock_mutex(&self.grants);
         if self.is_leaving() {
@@ -225,7 +226,7 @@ fn reserve_descriptors() -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current.is_some_and(|current| current < needed) {
         let current = Some(needed.min(maximum.unwrap_or(needed)));
-        // If the system refuses, fewer clients fit.
+        // A failure to raise the limit only reduces the maximum number of clients.
         let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
     }
 

@@ -24,10 +24,11 @@ use crate::protocol::line::LineView;
 /// The `tracing` target of the agent's log lines.
 const LOG_TARGET: &str = "bruit::agent";
 
-/// Changes the level while the agent runs.
+/// The handle for changing the log level at run time.
 static LEVEL: OnceLock<Handle<LevelFilter, Registry>> = OnceLock::new();
 
-/// The format of the log on standard output. Monitors receive every line regardless of the format.
+/// The format of the log on standard output. `bruit monitor` clients receive every line regardless of the
+/// format.
 #[derive(Debug)]
 pub(crate) enum Format {
     Json,

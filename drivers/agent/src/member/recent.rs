@@ -58,7 +58,7 @@ struct History {
     warnings: VecDeque<(Instant, WarningView)>,
     /// The latest failed write to the state directory.
     write_failure: Option<WarningView>,
-    /// The latest warning about an unconfirmed write, for each slot.
+    /// The latest warning about an overdue disk write, for each slot (a unit of persisted state).
     overdue_writes: BTreeMap<Slot, WarningView>,
     /// The number of pings by `bruit top` that are in flight to each member.
     pings: BTreeMap<NodeId, usize>,
@@ -138,12 +138,14 @@ impl RecentActivity {
         history.iter().map(|(_, warning)| warning.clone()).collect()
     }
 
-    /// Returns the latest failed write. It applies for as long as the driver has unwritten slots.
+    /// Returns the warning about the latest failed disk write. The warning applies while the driver has
+    /// unwritten state.
     pub(crate) fn write_failure(&self) -> Option<WarningView> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure.clone()
     }
 
-    /// Returns the warning about a slot's unconfirmed write. It applies only while the write is overdue.
+    /// Returns the warning about an overdue disk write to `slot`. The warning applies only while that write
+    /// is overdue.
     pub(crate) fn overdue_write(&self, slot: Slot) -> Option<WarningView> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).overdue_writes.get(&slot).cloned()
     }
@@ -152,7 +154,8 @@ impl RecentActivity {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).events.iter().cloned().collect()
     }
 
-    /// Returns the number of changes within [`RETENTION`] by member id. Members without changes are omitted.
+    /// Returns how often each member has changed within [`RETENTION`], keyed by member id. Members without
+    /// changes are omitted.
     pub(crate) fn changes(&self) -> BTreeMap<String, u32> {
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         while history.changes.front().is_some_and(|(at, _)| at.elapsed() > RETENTION) {

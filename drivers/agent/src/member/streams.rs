@@ -17,7 +17,8 @@ use crate::protocol::refusal::{Code, Refusal};
 pub(crate) const MEMBER_STOPPED: &str = "this member has stopped";
 
 impl RequestHandler {
-    /// Sends a broadcast. With a report, sends its replies to the caller and returns the last one.
+    /// Sends a broadcast. If delivery reports were requested, streams them to the client and returns the
+    /// final one.
     pub(crate) fn broadcast(&self, message: Broadcast, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let wants_report = message.report.is_some();
         let submit = || self.bruit.submit(message).map_err(|rejected| self.refusal_for(&rejected));
@@ -103,7 +104,7 @@ impl RequestHandler {
         }
     }
 
-    /// The reply to a listener for a notice, if there is one.
+    /// Converts a notice into a reply for a `bruit listen` client. Returns `None` for an irrelevant notice.
     fn reply_to_listener(&self, notice: &DriverNotice) -> Option<Reply> {
         let name = |id| self.name_of(id);
         match notice {

@@ -15,7 +15,8 @@ use crate::protocol::unknown_senders::UnknownSenderView;
 
 /// The maximum number of retained senders.
 const SENDERS_MAX: usize = 64;
-/// How long a sender stays listed. The node repeats the notice every ten minutes while the sender is active.
+/// How long a sender stays listed after its latest notice. An active sender never expires, because the node
+/// repeats the notice every ten minutes.
 const RETENTION: Duration = Duration::from_secs(1_200);
 
 #[derive(Clone, Copy, Debug)]

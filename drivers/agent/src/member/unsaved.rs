@@ -15,7 +15,7 @@ use crate::member::log_line::Line;
 /// The maximum wait for the last notices of a stopped node.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Watches for a leave whose keys no other member has confirmed.
+/// Detects that this member has left with KV writes that no other member has confirmed.
 #[derive(Debug)]
 pub(crate) struct UnsavedKeys {
     notices: Notices,

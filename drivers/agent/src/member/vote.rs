@@ -8,7 +8,7 @@ use crate::base::label::node_label;
 use crate::base::voters::is_voter;
 use crate::member::errors::{explain_rejection, missing_voters};
 
-/// Describes the vote that a member keeps after an ordinary leave. Returns `None` for a non-voter.
+/// Returns the message that this member is still a voter after an ordinary leave, or `None` for a non-voter.
 pub(crate) fn describe_kept(node: &Node) -> Option<String> {
     let tally_text = if let Reason::Votes(tally) = node.quorum().reason() {
         let up = tally.up.saturating_sub(1);
@@ -27,7 +27,7 @@ pub(crate) fn describe_kept(node: &Node) -> Option<String> {
     })
 }
 
-/// Describes the vote of a member that has left permanently.
+/// Returns the message that states whether a permanent leave has removed this member from the voters.
 pub(crate) fn describe_removal(node: &Node, left: LeftForGood) -> String {
     let name = node_label(node, node.id());
     match left {

@@ -71,7 +71,8 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Converts a transient start-up failure into a usage error, so that all findings have the same exit code.
+/// Converts a transient start-up failure into a usage error, so that `bruit config --check` has one exit code
+/// for all errors.
 fn into_usage_error(failure: Failure) -> Failure {
     if let Failure::Refused(text) = failure { Failure::Usage(text) } else { failure }
 }
@@ -96,7 +97,7 @@ fn dry_run(args: &AgentArgs, plan: &StartupPlan) -> Result<Node, StartError> {
     Ok(Node::new_extended(boot, plan.config.clone(), plan.extended.clone(), Time::ZERO)?)
 }
 
-/// Passes the voters to the node, which knows the limits of a roster.
+/// Validates the voters by passing them to the node, which enforces the limits of a roster.
 fn check_voters(mut node: Node, voters: &[String]) -> Result<(), Failure> {
     if voters.is_empty() {
         return Ok(());

@@ -9,13 +9,14 @@ use zeroize::Zeroizing;
 
 use crate::base::failure::Failure;
 
-/// The minimum number of characters. An attacker who has recorded a datagram can guess passphrases offline.
+/// The minimum length of a passphrase. Short ones are unsafe, because an attacker who has recorded a datagram
+/// can guess passphrases offline.
 const CHARS_MIN: usize = 16;
 /// The length at which a piped passphrase is truncated. Changing the limit would change existing keys.
 const PIPED_BYTES_MAX: u16 = 4_096;
 /// The Argon2 cost of each guess: 64 MiB and three passes.
-const MEMORY_KIB: u32 = 64 * 1_024;
-const PASSES: u32 = 3;
+const ARGON2_MEMORY_KIB: u32 = 64 * 1_024;
+const ARGON2_PASSES: u32 = 3;
 
 /// Reads a passphrase. On a terminal, prompts twice without echo; otherwise reads the first line of input.
 pub(crate) fn read() -> Result<Zeroizing<String>, Failure> {
@@ -65,8 +66,8 @@ pub(crate) fn key(phrase: &str, as_typed: bool, cluster: &str) -> Result<Key, Fa
     }
 
     let refused = |error: argon2::Error| Failure::Refused(format!("cannot generate the key: {error}"));
-    let params = Params::new(MEMORY_KIB, PASSES, 1, None).map_err(refused)?;
-    // Argon2 needs a salt of at least 8 bytes, and a cluster name may be shorter.
+    let params = Params::new(ARGON2_MEMORY_KIB, ARGON2_PASSES, 1, None).map_err(refused)?;
+    // The prefix ensures the 8 bytes of salt that Argon2 needs, even for a short cluster name.
     let salt = format!("bruit key of {cluster}");
     let mut bytes = Zeroizing::new([0; 32]);
     let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);

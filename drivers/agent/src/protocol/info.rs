@@ -26,7 +26,8 @@ pub(crate) struct InfoView {
     zone: String,
     tags: BTreeMap<String, String>,
     up_ms: u64,
-    /// The number of members in each state. Members on probation are counted separately.
+    /// The number of members in each state. Live members that flap damping still reports as down are counted
+    /// separately.
     members: BTreeMap<String, usize>,
     pub(crate) health: HealthView,
     leader: LeaderView,

@@ -13,10 +13,11 @@ use crate::base::table::table;
 pub(crate) struct LockRequest {
     pub(crate) name: String,
     pub(crate) wait_ms: Option<u64>,
-    /// Whether to give up unless the lock is free.
+    /// Whether to fail instead of waiting if the lock is not free.
     #[serde(rename = "try")]
     pub(crate) attempt: bool,
-    /// Whether the client accepts each grant with `AcceptLock`. A grant that it does not accept is withdrawn.
+    /// Whether the client must confirm each grant with `AcceptLock`. The agent then withdraws an unconfirmed
+    /// grant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) accept: bool,
     /// The agent keeps the lock for at least this long after the grant.

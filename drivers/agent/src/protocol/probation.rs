@@ -9,7 +9,8 @@ use crate::base::format::state_name;
 use crate::base::label::node_label;
 use crate::protocol::member::MemberView;
 
-/// The text in a table's state column for a member on probation.
+/// The text in a table's state column for a member on probation: a live member that flap damping still
+/// reports as down.
 pub(crate) const ON_PROBATION: &str = "down (on probation)";
 /// The short form of [`ON_PROBATION`], for use in parentheses and counts.
 pub(crate) const PROBATION: &str = "on probation";

@@ -25,7 +25,7 @@ pub(crate) struct StatusView {
     left_ms: Option<u64>,
     roster: String,
     nodes: Vec<NodeView>,
-    /// A sentence about each member on probation.
+    /// A note about each live member that flap damping still reports as down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     on_probation: Vec<String>,
     /// A hint about voters that have left.

@@ -93,8 +93,8 @@ impl From<io::Error> for Refusal {
 /// The form in which a connection receives refusals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RefusalFormat {
-    /// Released clients reject any other field.
+    /// Only the message, because clients of earlier releases reject any other field.
     TextOnly,
-    /// The client has sent `hello`.
+    /// The message and an error code, for clients that have sent `hello`.
     WithCode,
 }

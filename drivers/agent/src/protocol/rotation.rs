@@ -29,7 +29,8 @@ pub(crate) struct RotatedView {
 impl RotatedView {
     pub(crate) fn of(node: &Node, key: KeyId, replaces: &KeyIds, retire: Retire) -> Self {
         let is_missing_key = |id| !node.key_ids(id).is_some_and(|keys| keys.contains(key));
-        // A member on probation is reported as down, but receives the key like any live member.
+        // Include the members that are reported as down only because of flap damping, since they receive the
+        // key too.
         let is_live = |member: &Member<'_>| member.state.is_live() || node.probation(member.id).is_some();
         let lacking = |live: bool| {
             let members = node.members().filter(move |member| {

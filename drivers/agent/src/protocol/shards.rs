@@ -22,7 +22,7 @@ pub(crate) struct ShardSetView {
     participants: Vec<ParticipantView>,
 }
 
-/// A member that has a set open.
+/// A member that has opened a shard set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ParticipantView {
     id: String,
@@ -111,7 +111,8 @@ impl ParticipantView {
     }
 
     fn row(&self, count: u16) -> [String; 6] {
-        // A failed member cannot update its record, which still lists shards that others have taken over.
+        // Show no share for a failed member. Its record is stale, and still lists shards that other members
+        // have taken over.
         let is_live =
             [MemberState::Alive, MemberState::Suspect].map(state_name).contains(&self.state.as_str());
         let owned = if is_live { self.owned.len() } else { 0 };

@@ -18,8 +18,8 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 /// The maximum number of congested peers that a warning's message names.
 const NAMED_PEERS_MAX: usize = 3;
 
-/// The start of the warning that no majority of `--voters` is alive before the first roster. `bruit status
-/// --check` recognises it, also in the response of an older agent, so it must not change.
+/// The prefix of the warning that too few of the `--voters` are alive to create the first roster. The text
+/// must not change, because `bruit status --check` matches it, even in responses of older agents.
 pub(crate) const NO_VOTERS_YET: &str = "there are no voters yet";
 
 /// One health warning.
@@ -47,7 +47,7 @@ pub(crate) fn of(node: &Node) -> Vec<WarningView> {
     no_candidates.into_iter().chain(clock).collect()
 }
 
-/// The warning that this member's confirmed writes exist nowhere else.
+/// Returns a warning if this member has accepted writes that are not replicated to any other member.
 pub(crate) fn replication(node: &Node, now: Time) -> Option<WarningView> {
     let stall = format_ms(millis(node.replication_stall(now)?));
     let text = format!(

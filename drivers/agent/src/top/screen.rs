@@ -16,8 +16,8 @@ use crate::protocol::probation::MemberEntryView;
 use super::state::{AgentStatus, Order, RoundTrip, State};
 
 /// The maximum number of event rows, and the minimum number of member rows.
-const EVENTS_MAX: u16 = 8;
-const MEMBERS_MIN: u16 = 4;
+const EVENT_ROWS_MAX: u16 = 8;
+const MEMBER_ROWS_MIN: u16 = 4;
 
 const HEADERS: [&str; 6] = ["NAME", "STATE", "HEARD", "PING", "CHANGES", "ADDRESS"];
 /// The widths of the columns between the name and the address, and the width of an IPv4 address with a port.
@@ -30,9 +30,9 @@ const PROBATION: &str = "probation";
 /// Draws the whole screen.
 pub(super) fn draw(frame: &mut Frame<'_>, state: &mut State) {
     let area = frame.area();
-    let events = u16::try_from(state.view.events.len()).unwrap_or(u16::MAX).clamp(1, EVENTS_MAX);
+    let events = u16::try_from(state.view.events.len()).unwrap_or(u16::MAX).clamp(1, EVENT_ROWS_MAX);
     // Five lines are fixed: two for the header, the column titles, the events title and the key help.
-    let events = events.min(area.height.saturating_sub(5 + MEMBERS_MIN));
+    let events = events.min(area.height.saturating_sub(5 + MEMBER_ROWS_MIN));
     let parts = [
         Constraint::Length(2),
         Constraint::Fill(1),

@@ -57,7 +57,7 @@ fn waiter(agent: &Agent, dir: &Path, line: &str) -> KillOnDrop {
     waiter
 }
 
-/// Joins a member without a vote to the cluster of a `--dev` agent, with this settings file in `dir`.
+/// Starts a non-voter that joins the `--dev` agent `one`. `settings` names a settings file in `dir`.
 fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
     let line = one.wait("the cluster name", |line| line["event"] == "dev");
     let cluster = line["cluster"].as_str().expect("a name");

@@ -26,7 +26,8 @@ pub(crate) fn lock(agent: &Agent, args: &[&str]) -> Output {
 fn lock_runs_a_command_and_maps_each_outcome_to_an_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
     let one = start_sole_voter(dir.path());
-    // A new leader does not know yet whether an earlier one has granted the lock.
+    // `--try` fails at first, because a new leader does not know yet whether an earlier leader has granted
+    // the lock.
     let code = |args: &[&str]| lock(&one, args).status.code();
     assert_eq!(code(&["job", "--try", "--", "true"]), Some(125));
 
@@ -120,7 +121,8 @@ fn voters_option_creates_the_roster_and_a_leaving_agent_releases_its_lock() {
 fn dev_agent_grants_a_lock_and_a_conditional_write_immediately() {
     let dir = tempfile::tempdir().expect("a directory");
     let one = Agent::start_with_args(dir.path(), "one", &[], &["--dev"]);
-    // Neither command waits for a cluster that is starting.
+    // `lock --try` and `health` do not wait for start-up, so they succeed only if the agent is ready
+    // immediately.
     assert_eq!(lock(&one, &["job", "--try", "--", "true"]).status.code(), Some(0));
     one.cli_ok(&["health"]);
     one.cli_ok(&["kv", "put", "key", "value", "--if-absent"]);
@@ -132,7 +134,8 @@ fn dev_agent_grants_a_lock_and_a_conditional_write_immediately() {
 fn dev_rejects_cluster_options_from_variables_and_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("bruit.toml");
-    // The check starts nothing, so a missing refusal cannot send a datagram.
+    // Use `config --check`, which starts no agent, so that no datagram is sent even if an option is wrongly
+    // accepted.
     let refusal = |settings: &str, variable: Option<(&str, &str)>| {
         std::fs::write(&file, format!("dev = true\n{settings}")).expect("written");
         let output =

@@ -333,7 +333,7 @@ fn json_flag_overrides_other_output_formats() {
     let stats = a.cli_ok(&["--json", "stats", "--format", "prometheus"]);
     let stats: serde_json::Value = serde_json::from_str(&stats).expect("JSON");
     assert_eq!(stats["stats"]["name"], "a");
-    // `archived` is the hidden alias of `archived`.
+    // `aside` is the hidden alias of `archived`.
     let archived = bruit()
         .args(["--json", "aside", "--state"])
         .arg(dir.path().join("a"))

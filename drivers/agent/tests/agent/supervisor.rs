@@ -20,7 +20,8 @@ pub(crate) fn start_voter() -> (TempDir, Agent) {
     start_voter_with(&["--dev"])
 }
 
-/// A sole voter with a short lease. Without `--dev`, its first lock takes five leases.
+/// Starts a sole voter with a short lease. Without `--dev`, it grants its first lock after five lease
+/// durations.
 pub(crate) fn start_voter_with(options: &[&str]) -> (TempDir, Agent) {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = dir.path().join("short.toml");
@@ -119,7 +120,8 @@ fn job_shares_the_callers_process_group_and_propagates_signals_and_exit_status()
 #[test]
 fn no_descendant_outlives_the_wrapper_the_supervisor_or_the_agent() {
     let (dir, mut one) = start_voter();
-    // An orphan in another session, without the lock's variables, that ignores SIGTERM.
+    // The script starts a process that is hard to find and stop: it is orphaned, runs in another session,
+    // lacks the lock's environment variables, and ignores SIGTERM.
     let script = "trap '' TERM; echo $PPID > parent; (env -i setsid sh -c 'echo $$ > pid; exec sleep 60' &); exec sleep 60";
     let (mut wrapper, orphan) = start(&one, dir.path(), script);
     wrapper.0.kill().expect("the process runs");

@@ -45,9 +45,9 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Installs no-op handlers for the signals that this process ignores, for example under `nohup`. Children
-/// inherit ignored signals, but get the default action for handled signals. Other signals still terminate the
-/// test run.
+/// Installs no-op handlers for the signals that this process ignores, for example under `nohup`. Child
+/// processes then get the default action instead of inheriting the ignored state. Signals that were not
+/// ignored still terminate the test run.
 fn catch_ignored_signals() {
     for signal in [SIGHUP, SIGINT, SIGTERM] {
         let survives = Command::new("sh").args(["-c", &format!("kill -{signal} $$")]).status();

@@ -66,7 +66,8 @@ impl Agent {
         mem::replace(&mut self.state, State::Down { until: self.context.now() })
     }
 
-    /// Takes the process of a running agent. A fault skips an agent that another fault still affects.
+    /// Takes the agent's process if it is running. Otherwise returns `None`, so that a new fault skips an
+    /// agent that an earlier fault still affects.
     fn take_running(&mut self) -> Option<Child> {
         match self.take_state() {
             State::Running(child) => return Some(child),
@@ -83,7 +84,8 @@ impl Agent {
         self.state = match self.take_state() {
             State::Down { until } if now >= until => State::Running(self.start(network)?),
             State::Paused { child, pids, until } if now >= until => {
-                // Record the resume first, so that the pause cannot excuse a job that is launched afterwards.
+                // Record the resume first. Otherwise the oracle could treat a job that is launched afterwards
+                // as paused, and tolerate its violations.
                 self.record(Change::Resumed(self.id));
                 signal(pids, Signal::CONT);
                 lock(&self.context.clients[self.id.0]).binary = Some(self.binary.clone());
@@ -191,7 +193,8 @@ impl Agent {
     }
 
     pub(super) fn stop(&mut self, downtime: Duration) {
-        // An agent that has only just started has no signal handler yet.
+        // Check that the agent responds, because an agent that has only just started has no signal handler
+        // yet.
         let request = serde_json::json!({"do": "pending"});
         if !self.is_running()
             || super::control::call(&self.context, self.id, &request, Duration::from_secs(1)).is_err()

@@ -28,7 +28,8 @@ pub(super) fn open_log(path: &Path) -> io::Result<File> {
     File::options().create(true).append(true).open(path)
 }
 
-/// The client processes of one agent. A fault holds its mutex so that no client starts meanwhile.
+/// The client processes of one agent. The harness locks this value while it injects a fault, so that no
+/// client starts meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     /// The binary of the running agent. `None` while no client may start.
@@ -46,7 +47,7 @@ pub(super) struct Context {
     pub(super) dir: PathBuf,
     pub(super) bruit: PathBuf,
     pub(super) other: Option<PathBuf>,
-    /// The agents of `--other-voters`.
+    /// The agents that always run the `--other` binary because of `--other-voters`.
     pub(super) other_voters: &'static [AgentId],
     /// The path of this executable in `/proc`, which stays valid if the binary is rebuilt during the run.
     pub(super) program: PathBuf,
@@ -55,7 +56,7 @@ pub(super) struct Context {
     pub(super) children: Children,
     pub(super) clients: Vec<Mutex<Clients>>,
     pub(super) writes_enabled: AtomicBool,
-    /// The bytes that the flood must still broadcast.
+    /// The number of bytes of bulk broadcasts that the load generator has yet to send.
     pub(super) flood_bytes: Mutex<usize>,
     interrupted: Arc<AtomicBool>,
     oracle: Mutex<Oracle>,

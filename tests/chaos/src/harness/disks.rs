@@ -10,7 +10,7 @@ use crate::oracle::{AgentId, Change, Event};
 const LIBRARY: &str = "slow_fsync.so";
 const LOG: &str = "fsync.log";
 const DELAY: &str = "fsync-delay";
-/// A write flushes the file, and then its directory.
+/// The number of `fsync` calls per write: one for the file, and one for its directory.
 const FSYNCS_PER_WRITE: u32 = 2;
 
 pub(super) fn compile_library(context: &Context) -> io::Result<()> {

@@ -21,8 +21,9 @@ use crate::options::JobOptions;
 use crate::oracle::{AgentId, Event, Job, Launch, SHARD_PREFIX, Time};
 
 const LOG: &str = "jobs.log";
-/// How often a job logs a heartbeat. A job cannot log its exit, because it may receive SIGKILL.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+/// The interval at which a job logs that it is still running. Logging the exit would not be enough, because
+/// the job may receive SIGKILL.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn run(options: &JobOptions) -> io::Result<()> {
     if options.ignore_sigterm {
@@ -32,22 +33,23 @@ pub(super) fn run(options: &JobOptions) -> io::Result<()> {
     let token = env::var("BRUIT_TOKEN").map_err(io::Error::other)?;
     let end = monotonic() + Duration::from_millis(options.hold_ms);
 
-    // The parent is the supervisor, which checks the grant before it starts the job.
+    // Use the parent's start time as the launch time. The parent is the supervisor of `bruit lock`, which
+    // checks the grant before it starts the job.
     let at = monotonic().saturating_sub(parent_age().unwrap_or_default());
     let launch = Launch { at, ttl: Duration::from_millis(options.ttl_ms) };
     let StartedJob { job, file, mut has_flock } =
         start(&options.dir, &lock, AgentId(options.agent), &token, launch)?;
 
-    let mut heartbeat = monotonic() + HEARTBEAT;
+    let mut heartbeat = monotonic() + HEARTBEAT_INTERVAL;
     while monotonic() < end {
         if monotonic() >= heartbeat {
             append(&options.dir, "running", &job)?;
-            heartbeat = monotonic() + HEARTBEAT;
+            heartbeat = monotonic() + HEARTBEAT_INTERVAL;
         }
 
-        // Take over when the holder exits, so that an overlap with the next job is detected too.
+        // Keep trying to take the `flock`, so that an overlap with the next job is detected too.
         has_flock = has_flock || try_acquire(&file, &job)?;
-        let pause = if has_flock { HEARTBEAT } else { Duration::from_millis(20) };
+        let pause = if has_flock { HEARTBEAT_INTERVAL } else { Duration::from_millis(20) };
         thread::sleep(pause.min(end.saturating_sub(monotonic())));
     }
     Ok(())
@@ -112,7 +114,8 @@ impl ShardWitness {
         let file = Arc::new(Mutex::new(Some(file)));
 
         if !has_flock {
-            // Take over when the holder stops, so that an overlap with the next owner is detected too.
+            // Take the `flock` once its holder stops, so that an overlap with the shard's next owner is
+            // detected too.
             let file = Arc::clone(&file);
             let job = job.clone();
             let is_refused =

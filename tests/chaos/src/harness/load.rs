@@ -19,9 +19,10 @@ use crate::oracle::{AgentId, Check, Event, SHARED_LOCKS, Table, Time, WriteKind}
 
 const TIMEOUT: Duration = Duration::from_secs(25);
 const QUERY_WITHIN_MS: u64 = 10_000;
-/// Less than the longest KV value, so that evicting one such message does not make room for every value.
+/// The size of the messages that fill the broadcast caches. It is smaller than the longest KV value, so that
+/// caching such a value must evict several messages.
 const FLOOD_MESSAGE_BYTES: usize = 8 * 1024;
-/// With more replicated keys than this, the load overwrites and deletes the oldest ones.
+/// The number of replicated keys above which the load generator overwrites and deletes the oldest keys.
 const LIVE_KEYS: usize = 60;
 /// The exit code of `bruit lock` after it has lost the lock.
 const LOCK_LOST: i32 = 143;
@@ -91,7 +92,7 @@ impl Worker {
     }
 
     fn write(&mut self) -> io::Result<()> {
-        // Check that the agent responds, so that the ledger does not fill up with writes that cannot succeed.
+        // Check that the agent responds, so that the oracle does not accumulate writes that cannot succeed.
         self.call(&json!({"do": "pending"}))?;
         if !self.context.writes_enabled.load(Ordering::Relaxed) {
             return Ok(());
@@ -105,7 +106,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Chooses a write and records it under one lock, so that no other thread chooses the same key.
+    /// Chooses a write and records it while holding the oracle's mutex, so that no other thread chooses the
+    /// same key.
     fn begin_write(&mut self) -> (u64, u64, WriteKind) {
         let mut oracle = self.context.oracle();
         let write = NEXT_WRITE.fetch_add(1, Ordering::Relaxed);
@@ -225,14 +227,14 @@ impl Worker {
 
     fn contend(&mut self, name: &str) -> io::Result<()> {
         let hold = self.random.duration(Duration::from_millis(200)..Duration::from_millis(1500));
-        // A new leader rounds inherited reservations up to whole leases. These TTLs take one, two and three
-        // leases.
+        // A new leader rounds the reservation of an inherited lock up to whole lease durations. These TTLs
+        // cover reservations of one, two and three lease durations.
         let tenths = [7, 14, 21][self.random.pick(0..3)];
         let ttl = self.random.one_in(2).then_some(self.context.limits.lease * tenths / 10);
         self.run_job(name, hold, ttl)
     }
 
-    /// Holds a lock for so long that it depends on renewals.
+    /// Holds a lock for long enough that it must be renewed.
     fn hold_private_lock(&mut self) -> io::Result<()> {
         self.run_job(&format!("private-{}", self.agent), self.context.limits.lease * 10, None)
     }

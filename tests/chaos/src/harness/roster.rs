@@ -11,11 +11,13 @@ use super::control;
 use crate::oracle::{AgentId, Change, Event, Time};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longer than an agent waits for the previous change, so that no abandoned request takes effect later.
+/// The timeout of a roster change. It exceeds the time that an agent waits for the previous change, so that a
+/// request cannot take effect after the test has abandoned it.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
-const FIRST_RETRY: Duration = Duration::from_millis(250);
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Removes the vote for about `duration`. The returned thread ends when all agents list the vote again.
+/// Makes `voter` a non-voter for about `duration`. The returned thread ends when all agents list it as a
+/// voter again.
 pub(super) fn demote(context: Arc<Context>, voter: AgentId, duration: Duration) -> JoinHandle<()> {
     context.record(Event::Changed(Change::Demoted(Some(voter))));
     thread::spawn(move || {
@@ -28,9 +30,10 @@ pub(super) fn demote(context: Arc<Context>, voter: AgentId, duration: Duration) 
     })
 }
 
-/// Requests the change until all agents have it, or until `deadline`. A change is lost if its leader fails.
+/// Repeats a roster change until all agents have it, or until `deadline`. One request is not enough, because
+/// a change is lost if the leader fails.
 fn converge(context: &Context, voter: AgentId, vote: &Value, deadline: Time) {
-    let mut retry = FIRST_RETRY;
+    let mut retry = FIRST_RETRY_DELAY;
     while context.now() < deadline {
         let agreeing = context.agent_ids().filter(|&agent| ensure_vote(context, agent, voter, vote)).count();
         if agreeing == context.agents {

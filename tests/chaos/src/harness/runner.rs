@@ -16,12 +16,13 @@ use super::{control, disks, load, roster};
 use crate::oracle::{AgentId, Change, Check, Event, Links, Scope, Time, VOTERS};
 
 const TICK: Duration = Duration::from_millis(200);
-/// A tick that is later than this counts as a stall of the machine.
-const STALL: Duration = Duration::from_secs(1);
+/// A tick that is delayed by more than this counts as a stall of the machine.
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
-/// More than the default broadcast cache of 4 MiB.
+/// The number of bytes to broadcast in order to fill the broadcast caches, which hold 4 MiB by default.
 const FLOOD_BYTES: usize = 4608 * 1024;
-/// The broadcasts that saturate a thin link. The normal load is too light for that.
+/// The number of bytes to broadcast in order to saturate a rate-limited link. The normal load is too light
+/// for that.
 const BURST_BYTES: usize = 128 * 1024;
 
 #[derive(Debug)]
@@ -81,7 +82,8 @@ impl Runner {
 
     fn steady_phase(&mut self, schedule: &mut Schedule) -> io::Result<()> {
         self.context.log("steady phase");
-        // Restarts have emptied some caches. They must be full before the time limits start.
+        // Refill the broadcast caches that restarts have emptied. They must be full before the time limits
+        // for progress start.
         *lock(&self.context.flood_bytes) = FLOOD_BYTES;
         let flooded =
             |runner: &Self| *lock(&runner.context.flood_bytes) == 0 || runner.context.now() >= runner.end;
@@ -90,7 +92,8 @@ impl Runner {
 
         let Some(step) = schedule.steady() else { return self.wait(schedule.steady_duration()) };
         if matches!(step.fault, Fault::Network(fault) if fault.is_single_link()) {
-            // In a settled cluster, the oracle also checks that breaking the link loses nothing.
+            // Let the cluster settle first. The oracle then also checks that the broken link causes no lost
+            // lock or query response.
             self.wait(settled.saturating_sub(self.context.now()))?;
         }
         self.execute(&step)
@@ -117,7 +120,8 @@ impl Runner {
         self.context.record(Event::WritesEnded);
         self.wait_until(limit, |runner| runner.context.oracle().has_converged(since))?;
 
-        // A worker that was killed repeatedly backs off for up to 64 leases after its locks have expired.
+        // Allow for a worker that was killed repeatedly: it backs off for up to 64 lease durations after its
+        // locks have expired.
         let backoff = self.context.limits.lease * (4 + 64);
         self.wait_until(backoff + self.context.limits.progress, |runner| {
             runner.context.oracle().are_shards_balanced()
@@ -136,9 +140,10 @@ impl Runner {
         }
 
         if matches!(step.fault, Fault::Wipe | Fault::WipeMajority | Fault::RollingRestart) {
-            // Wiped voters that meet no member with the roster would start a new cluster generation, and the
-            // documented procedure for a rolling restart begins with a healthy cluster. A wipe during a
-            // roster change is outside the guarantees.
+            // These faults need a healthy cluster:
+            // - Wiped voters would start a new cluster generation if they reached no member with the roster.
+            // - The documented procedure for a rolling restart begins with a healthy cluster.
+            // - The guarantees do not cover a wipe during a roster change.
             self.wait_for_recovery()?;
             self.wait_until_healthy()?;
         }
@@ -302,7 +307,7 @@ impl Runner {
         }
 
         let now = self.context.now();
-        if now > due + STALL {
+        if now > due + STALL_THRESHOLD {
             self.context.log(&format!("the machine stalled for {:.1?}", now - due));
             self.context.record(Event::Changed(Change::Stalled));
         }

@@ -14,7 +14,7 @@ use crate::oracle::{AgentId, Limits, Links, Scope};
 pub(super) enum NetworkFault {
     /// This many agents are separated from the others.
     Partition(usize),
-    /// Two agents reach the others only through the third.
+    /// The first two agents can reach the rest of the cluster only through the third agent.
     Bridge,
     /// The first two agents cannot exchange packets.
     BrokenLink,
@@ -65,7 +65,7 @@ pub(super) enum Fault {
     WipeMajority,
     /// The first voter loses its vote, and later regains it.
     RosterChange,
-    /// Each write on this many hosts takes this long.
+    /// Slow disks, given as the number of affected hosts and the duration of each write.
     SlowDisks(usize, Duration),
     Network(NetworkFault),
 }
@@ -159,7 +159,8 @@ impl Schedule {
 
         let lease = self.limits.lease;
         let fault = self.storm_deck.pop().expect("the deck has been refilled");
-        // A lock expires after about four leases, so faults that end no process must often last longer.
+        // A lock expires after about four lease durations. A fault that kills no process must often last
+        // longer than that, so that locks expire.
         let is_long =
             matches!(fault, Fault::Pause(_) | Fault::Network(_) | Fault::SlowDisks(..) | Fault::RosterChange);
         let longest = if is_long { lease * 8 } else { lease * 3 };
@@ -179,7 +180,8 @@ impl Schedule {
         [Fault::SlowDisks(2, self.limits.lease * 2), Fault::SlowDisks(self.agents, self.limits.lease / 2)]
     }
 
-    /// Returns the fault of the next steady phase. On loopback, half of the phases have none.
+    /// Returns the fault for the next steady phase, in which one lasting fault tests progress. On loopback,
+    /// half of these phases have no fault.
     pub(super) fn steady(&mut self) -> Option<Step> {
         if self.steady_deck.is_empty() {
             let mut faults: Vec<_> = self.network_faults.iter().copied().map(Some).collect();

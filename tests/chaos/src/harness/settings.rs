@@ -18,7 +18,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Any six consecutive seeds cover all combinations.
+    /// Derives the settings from the seed. Any six consecutive seeds cover all combinations of settings.
     pub(super) fn new(seed: u64, lease: Duration) -> Self {
         Self {
             is_encrypted: !seed.is_multiple_of(2),
@@ -45,7 +45,7 @@ impl Settings {
         if self.is_encrypted {
             agent.arg("--keyring").arg(context.dir.join(KEY_FILE));
         }
-        // An earlier release rejects the setting.
+        // Only the binary under test gets the lease term, because an earlier release rejects that setting.
         if self.lease_term.is_some() && binary == context.bruit {
             agent.arg("--config").arg(context.dir.join(CONFIG_FILE));
         }

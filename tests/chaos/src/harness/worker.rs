@@ -77,7 +77,7 @@ pub(super) struct Worker {
     context: Arc<Context>,
     agent: AgentId,
     child: Option<Child>,
-    /// When the process must have exited, if it has received SIGTERM.
+    /// The deadline for the process to exit, if it has received SIGTERM.
     deadline: Option<Time>,
 }
 
@@ -117,7 +117,8 @@ impl Worker {
                 "did not exit after SIGTERM".to_owned()
             }
             (None, _) => return Ok(()),
-            // A process that has only just started has no signal handler yet.
+            // Death by SIGTERM is not a failure, because a process that has only just started has no signal
+            // handler yet.
             (Some(status), Some(_)) if status.success() || status.signal() == Some(SIGTERM) => {
                 return self.kill();
             }

@@ -8,7 +8,8 @@ use super::{AgentId, Check, Report, Time};
 /// The broadcasts from one sender to one receiver.
 #[derive(Debug, Default)]
 struct Stream {
-    /// The first delivery since either agent started. It proves that both had joined.
+    /// The time of the first delivery since the sender or the receiver last started. That delivery proves
+    /// that both had joined.
     established: Option<Time>,
     delivered: BTreeSet<Time>,
     /// The messages that must still be delivered.
@@ -26,7 +27,8 @@ impl Broadcasts {
         self.streams.retain(|&(_, receiver), _| receiver != agent);
     }
 
-    /// Stops demanding deliveries from and to the agent. A stopped sender may have had the only copy.
+    /// Stops requiring deliveries from and to a stopped agent, which may have held the only copy of its
+    /// messages.
     pub(super) fn on_stop(&mut self, agent: AgentId) {
         for (&(sender, receiver), stream) in &mut self.streams {
             if sender == agent || receiver == agent {

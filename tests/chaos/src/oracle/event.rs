@@ -50,7 +50,8 @@ pub(crate) struct Job {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Launch {
-    /// A time just before the last check of the grant. A pause can separate it from the start of the job.
+    /// A time just before the last check that the lock was held. If the host is paused, the job can start
+    /// much later.
     pub(crate) at: Time,
     pub(crate) ttl: Duration,
 }
@@ -93,13 +94,15 @@ pub(crate) enum Change {
     Network(Links),
     /// How long one write takes on the slowest disk. Zero ends the fault.
     SlowDisks(Duration),
-    /// The voter whose vote the test is removing and restoring. `None` once all agents list the vote again.
+    /// The voter that the test is temporarily making a non-voter. `None` once all agents list it as a voter
+    /// again.
     Demoted(Option<AgentId>),
     /// The test process was not scheduled for a while, so the agents probably stalled too.
     Stalled,
 }
 
-/// In all variants, `started` is the time just before the request was sent.
+/// An observation that the oracle checks. In all variants, `started` is the time just before the request was
+/// sent.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     Changed(Change),
@@ -146,7 +149,8 @@ pub(crate) enum Event {
     Healthy(AgentId),
     /// The test has subscribed to the agent's broadcasts, and may have missed earlier ones.
     Listening(AgentId),
-    /// A message is identified by its sender and the time just before it was sent.
+    /// A broadcast was sent. It is identified by its sender and by `message`, the time just before it was
+    /// sent.
     Sent {
         sender: AgentId,
         message: Time,

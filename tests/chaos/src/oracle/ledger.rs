@@ -16,14 +16,15 @@ struct Write {
     number: u64,
     kind: WriteKind,
     confirmed: Option<(AgentId, Time)>,
-    /// When each witness was first known to have the write.
+    /// The agents that are known to have the write, each with the time at which that was first observed.
     witnesses: BTreeMap<AgentId, Time>,
     /// Whether the write has already been reported in a finding.
     reported: bool,
 }
 
 impl Write {
-    /// If `agent` must have had this write at `at`, returns the check that requires it and the evidence.
+    /// Returns the check that fails if `agent` lacks this write at time `at`, together with the evidence.
+    /// Returns `None` if the agent is allowed to lack the write.
     fn obligation(&self, world: &World, agent: AgentId, at: Time) -> Option<(Check, String)> {
         if let Some(&seen) = self.witnesses.get(&agent) {
             return (seen < at).then(|| (Check::WriteLost, format!("it had the write at {seen:.2?}")));
@@ -40,7 +41,8 @@ impl Write {
     }
 }
 
-/// Returns how many of a key's writes a listed value reflects, or `None` if no write set that value.
+/// Returns how many of a key's writes an agent has applied, given the value that it lists. Returns `None` if
+/// no write set that value.
 fn applied(writes: &[Write], value: Option<u64>) -> Option<usize> {
     match value {
         Some(number) => writes.iter().position(|write| write.number == number).map(|index| index + 1),
@@ -50,10 +52,10 @@ fn applied(writes: &[Write], value: Option<u64>) -> Option<usize> {
     }
 }
 
-/// Makes `agent` a witness of the last of `writes`, which its table reflects.
+/// Records that `agent` has the last of `writes`, as its KV listing shows.
 fn add_witness(writes: &mut [Write], agent: AgentId, at: Time) {
     let Some((last, earlier)) = writes.split_last_mut() else { return };
-    // An absent key proves a delete only at an agent that had the key.
+    // A missing key shows that the agent has applied a delete only if the agent had the key before.
     if last.kind == WriteKind::Put || earlier.iter().any(|write| write.witnesses.contains_key(&agent)) {
         last.witnesses.entry(agent).or_insert(at);
     }
@@ -142,7 +144,7 @@ impl Ledger {
         self.tables.insert(agent, (period.start, table));
     }
 
-    /// Removes `agent` as a witness of the writes that it may have received after `time`.
+    /// Forgets that `agent` has the writes that it may have received after `time`.
     pub(super) fn forget_after(&mut self, agent: AgentId, time: Time) {
         for write in self.keys.values_mut().flatten() {
             write.witnesses.retain(|&witness, &mut seen| witness != agent || seen <= time);
@@ -163,7 +165,8 @@ impl Ledger {
         })
     }
 
-    /// Compares the final tables, and accounts for each confirmed write that none of them reflects.
+    /// Compares the agents' final KV tables. A confirmed write that is missing from all tables is reported,
+    /// unless a documented limit explains the loss.
     pub(super) fn finish(&self, report: &mut Report, now: Time) {
         if let Some(difference) = self.difference() {
             report.add_finding(now, Check::TablesDiffer, difference);

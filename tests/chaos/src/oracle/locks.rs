@@ -16,7 +16,8 @@ pub(super) struct Locks {
     latest: BTreeMap<String, Job>,
     /// The launch of each job, keyed by lock and token.
     launches: BTreeMap<(String, u64), Launch>,
-    /// The grants whose jobs were excused, and must therefore end soon after their pause.
+    /// The lock and token of each job whose violation was tolerated because the job was paused. These jobs
+    /// must end soon after they resume.
     excused: BTreeSet<(String, u64)>,
 }
 
@@ -64,7 +65,8 @@ impl Locks {
         );
     }
 
-    /// Reports, once, an excused job that runs for too long after its pause.
+    /// Reports a job that outlived its lock during a pause, if it keeps running for too long after it
+    /// resumes. Each job is reported once.
     pub(super) fn on_running(&mut self, world: &World, report: &mut Report, at: Time, job: &Job) {
         if !world.was_paused(job, at) && self.excused.remove(&job.grant()) {
             let evidence = format!("{}: {job} kept running after its pause, on an expired grant", job.lock);
@@ -82,7 +84,8 @@ impl Locks {
         let default = Launch { at: stale.started, ttl: world.limits.default_ttl() };
         let launch = self.launches.get(&stale.grant()).unwrap_or(&default);
 
-        // A paused host launches nothing, so a launch before the resume preceded the pause.
+        // A paused host cannot launch jobs, so a job that was launched before the pause ended was launched
+        // before it began.
         let explains = |pause: &Pause| {
             launch.at < pause.period.end && successor.started >= earliest_takeover(pause, launch.ttl)
         };
@@ -93,17 +96,19 @@ impl Locks {
 /// Returns the earliest time at which the lock of a paused job may be granted again.
 fn earliest_takeover(pause: &Pause, ttl: Duration) -> Time {
     if pause.was_stable {
-        // The leader reserves a lock for 4/3 of its TTL, and the last renewal was recent.
+        // At least one TTL remains, because the leader reserves a lock for 4/3 of its TTL and the last
+        // renewal was recent.
         return pause.period.start + ttl;
     }
 
-    // The lock may already have been lost. SIGKILL is due a sixth of the TTL, or at most a second, before the
-    // reservation ends. Half of that margin allows for a busy machine.
+    // The lock may have been lost before the pause, but the job had not been killed yet. SIGKILL is due a
+    // sixth of the TTL (at most a second) before the lock can be granted again. Require only half of that
+    // margin, to allow for a busy machine.
     pause.period.start + (ttl / 6).min(Duration::from_secs(1)) / 2
 }
 
-/// Reports a stale token. A pause is no excuse, because the higher token was granted before the node was
-/// queried.
+/// Reports that a node considered a stale fencing token valid. A pause cannot explain this, because the
+/// higher token was granted before the node was queried.
 pub(super) fn on_stale_token(report: &mut Report, at: Time, job: &Job, recorded: u64) {
     let Job { lock, agent, token, .. } = job;
     let evidence =

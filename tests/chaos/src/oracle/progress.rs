@@ -53,7 +53,7 @@ pub(super) fn required(world: &World, without_jobs: &[AgentId]) -> Vec<Task> {
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// When each task last succeeded or was reported as overdue.
+    /// For each task, the time at which it last succeeded or was last reported as overdue.
     last: BTreeMap<Task, Time>,
     writes_ended: bool,
     /// The agents that run no jobs.

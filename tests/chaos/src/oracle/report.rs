@@ -5,8 +5,8 @@ use std::fmt;
 
 use super::Time;
 
-/// The number of findings of each check that are described. Later ones are only counted.
-const DESCRIBED_MAX: u64 = 5;
+/// The maximum number of failures per check that the report describes. Later failures are only counted.
+const DESCRIBED_FINDINGS_MAX: u64 = 5;
 
 /// A check that can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +29,7 @@ pub(crate) enum Check {
     RosterProgress,
 }
 
-/// A documented limit that explains what would otherwise be a finding.
+/// A documented limit of bruit's guarantees, because of which a failed check is tolerated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Excuse {
     PausedJob,
@@ -43,7 +43,7 @@ const EXCUSES: [(Excuse, &str); 2] = [
 
 #[derive(Debug, Default)]
 pub(crate) struct Report {
-    /// The only check whose failures are findings, if there is one.
+    /// If set, only failures of this check are reported.
     pub(super) only: Option<Check>,
     pub(super) findings: BTreeMap<Check, u64>,
     pub(super) excuses: BTreeMap<Excuse, u64>,
@@ -59,7 +59,7 @@ impl Report {
 
         let count = self.findings.entry(check).or_default();
         *count += 1;
-        if *count <= DESCRIBED_MAX {
+        if *count <= DESCRIBED_FINDINGS_MAX {
             self.descriptions.push(format!("{check:?} at {at:.2?}: {evidence}"));
         }
     }

@@ -11,7 +11,8 @@ pub(super) struct Shards {
     /// The jobs that have started and not logged their end, keyed by shard and token. Includes jobs of killed
     /// workers.
     running: BTreeMap<(String, u64), Job>,
-    /// For each shard that has had an owner: when work on it last ended, or it was reported as overdue.
+    /// For each shard that has had an owner, the time at which work on it last ended. Reporting the shard as
+    /// overdue resets this time.
     idle_since: BTreeMap<String, Time>,
 }
 
@@ -26,7 +27,8 @@ impl Shards {
         self.idle_since.insert(job.lock, at);
     }
 
-    /// Reports the shards of a settled cluster that have had no owner for the time limit.
+    /// Reports the shards that have had no owner for longer than the time limit, although the cluster has
+    /// settled.
     pub(super) fn check(&mut self, world: &World, report: &mut Report, now: Time) {
         if !world.is_settled(now) {
             return;

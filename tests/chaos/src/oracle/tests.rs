@@ -11,7 +11,8 @@ const C: AgentId = AgentId(2);
 const AGENTS: usize = 5;
 const KEY: u64 = 7;
 
-/// A cluster whose agents all started at time zero. The limit for progress is 40 s, and it settles in 20 s.
+/// The history of a cluster whose agents all started at time zero. Operations must succeed within 40 s, and
+/// the cluster counts as settled after 20 s.
 struct History(Oracle);
 
 fn secs(seconds: u64) -> Time {

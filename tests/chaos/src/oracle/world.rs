@@ -8,7 +8,7 @@ use super::{AgentId, Change, Job, Limits, Links, Scope, Time, VOTERS};
 #[derive(Debug)]
 pub(super) struct Pause {
     scope: Scope,
-    /// An ongoing pause ends at `Time::MAX`.
+    /// The start and end of the pause. The end is `Time::MAX` while the pause lasts.
     pub(super) period: Range<Time>,
     /// Whether the host was [stable](World::is_stable) when the pause began.
     pub(super) was_stable: bool,
@@ -18,10 +18,10 @@ pub(super) struct Pause {
 struct Host {
     /// When the agent last started or resumed. `None` while it is not running.
     running_since: Option<Time>,
-    /// When the agent's process started, unless it has since been killed or asked to stop.
-    booted: Option<Time>,
+    /// The start time of the agent's process. `None` once the process has been killed or asked to stop.
+    booted_at: Option<Time>,
     /// The last time that the agent lost its memory or its disk.
-    lost_state: Time,
+    state_lost_at: Time,
     /// The agent's disk contains everything that the agent had at this time.
     durable_until: Time,
     /// The start of the current period without faults of the agent, the voters or the links between them.
@@ -39,10 +39,10 @@ pub(super) struct World {
     /// The start of the current period in which the disks keep up with the load, or `Time::MAX` if they do
     /// not.
     disks_keep_up_since: Time,
-    /// The voter that may have no vote at present.
+    /// The voter that the test is temporarily making a non-voter.
     demoted: Option<AgentId>,
     last_change: Time,
-    /// The start of the current period with all agents running, no loss, and at most one broken link.
+    /// The start of the current period with all agents running, no packet loss, and at most one broken link.
     intact_since: Option<Time>,
 }
 
@@ -82,15 +82,15 @@ impl World {
         match *change {
             Change::Started(agent) => {
                 self.hosts[agent.0].running_since = Some(at);
-                self.hosts[agent.0].booted = Some(at);
+                self.hosts[agent.0].booted_at = Some(at);
             }
             Change::Stopping(agent) => self.stop(agent),
             Change::Stopped(agent) => self.hosts[agent.0].durable_until = at,
             Change::Killed(agent) => {
                 self.stop(agent);
-                self.hosts[agent.0].lost_state = at;
+                self.hosts[agent.0].state_lost_at = at;
             }
-            Change::Wiped(agent) => self.hosts[agent.0].lost_state = at,
+            Change::Wiped(agent) => self.hosts[agent.0].state_lost_at = at,
             Change::Paused(agent, scope) => {
                 self.hosts[agent.0].running_since = None;
                 let pause = Pause { scope, period: at..Time::MAX, was_stable: self.is_stable(agent, at) };
@@ -121,7 +121,7 @@ impl World {
 
     fn stop(&mut self, agent: AgentId) {
         self.hosts[agent.0].running_since = None;
-        self.hosts[agent.0].booted = None;
+        self.hosts[agent.0].booted_at = None;
     }
 
     fn is_intact(&self) -> bool {
@@ -138,14 +138,15 @@ impl World {
         self.links.loss_percent > 0 || !self.do_disks_keep_up() || self.demoted.is_some()
     }
 
-    /// Faults of other non-voters do not disturb an agent, unless it may need them to bypass a broken link.
+    /// Returns whether no active fault affects the agent. A fault of another non-voter counts only if the
+    /// agent may need that member to bypass a broken link.
     fn is_undisturbed(&self, agent: AgentId) -> bool {
         let needed = || (0..VOTERS).map(AgentId).chain([agent]);
         let are_all_linked = needed().all(|a| needed().all(|b| self.are_linked(a, b)));
         self.is_intact() || (are_all_linked && !self.has_general_fault())
     }
 
-    /// Returns whether the agent has been undisturbed for so long that it must keep its locks.
+    /// Returns whether the agent has been free of faults for long enough that it must keep its locks.
     pub(super) fn is_stable(&self, agent: AgentId, at: Time) -> bool {
         self.hosts[agent.0].undisturbed_since.is_some_and(|since| at >= since + self.limits.settle)
     }
@@ -173,7 +174,8 @@ impl World {
     }
 
     pub(super) fn has_quorum(&self, agent: AgentId) -> bool {
-        // Four voters need the same majority as five.
+        // Demoting a voter does not change the quorum size: three is the majority of both four and five
+        // voters.
         let voters = (0..VOTERS).map(AgentId).filter(|&voter| Some(voter) != self.demoted);
         voters.filter(|&voter| self.are_connected(agent, voter)).count() > VOTERS / 2
     }
@@ -190,18 +192,19 @@ impl World {
 
     /// Returns whether the agent has been the same process since `since`. A pause does not end a process.
     pub(super) fn is_same_boot(&self, agent: AgentId, since: Time) -> bool {
-        self.hosts[agent.0].booted.is_some_and(|booted| booted <= since)
+        self.hosts[agent.0].booted_at.is_some_and(|booted_at| booted_at <= since)
     }
 
     pub(super) fn has_lost_state_since(&self, agent: AgentId, since: Time) -> bool {
-        self.hosts[agent.0].lost_state > since
+        self.hosts[agent.0].state_lost_at > since
     }
 
     pub(super) fn durable_until(&self, agent: AgentId) -> Time {
         self.hosts[agent.0].durable_until
     }
 
-    /// Returns the pauses that affect `job`. Shard jobs run in the worker, which every pause includes.
+    /// Returns the pauses that affect `job`. Every pause on its host affects a shard job, because every pause
+    /// suspends the worker process.
     pub(super) fn pauses_of(&self, job: &Job) -> impl Iterator<Item = &Pause> {
         self.hosts[job.agent.0].pauses.iter().filter(|pause| pause.scope == Scope::Host || job.is_shard())
     }

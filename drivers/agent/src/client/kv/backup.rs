@@ -50,7 +50,7 @@ impl Backup {
     /// Reads a whole backup. Stops at the first invalid line.
     pub(super) fn read(mut input: impl BufRead) -> Result<Self, String> {
         let start = input.fill_buf().map_err(|error| error.to_string())?;
-        // No UTF-8 text contains these bytes of a UTF-16 byte-order mark.
+        // These bytes never occur in UTF-8, so they indicate a UTF-16 byte-order mark.
         if let [0xfe | 0xff, ..] = start {
             return Self::read_lines(Cursor::new(input::read_text(input, UTF16_BYTES_MAX)?));
         }
@@ -61,7 +61,8 @@ impl Backup {
         let mut backup = Self::default();
         let mut number = 1;
         while let Some(text) = next_line(&mut input).map_err(|error| format!("line {number}: {error}"))? {
-            // Decoding turns a lone carriage return into a line break.
+            // The text can contain several lines, because decoding turns a lone carriage return into a line
+            // break.
             for line in text.lines() {
                 backup.add(line, number).map_err(|error| format!("line {number}: {error}"))?;
                 number += 1;
@@ -101,7 +102,7 @@ impl Backup {
             return Err("input too large: the entries exceed 1 GiB, the largest store.quota_bytes".to_owned());
         }
 
-        // An export contains versions, but an import assigns new ones.
+        // Ignore `version` without a warning: every export contains it, but an import assigns new versions.
         for field in others.into_keys().filter(|field| field != "version") {
             if self.unknown.len() < WARNINGS_MAX {
                 self.unknown.entry(field).or_insert(number);

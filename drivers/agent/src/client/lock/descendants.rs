@@ -14,7 +14,8 @@ use crate::base::process::Stat;
 /// The newest process is signalled first and without delay, to catch a process that forks and exits in a
 /// loop.
 pub(super) fn signal(signals: &[Signal], excluded: &BTreeSet<i32>) -> BTreeSet<i32> {
-    // Processes are listed before any signal is sent, to spare cleanup commands that signal handlers start.
+    // List the processes before sending any signal, so that cleanup commands started by the job's signal
+    // handlers are not signalled.
     let hidden = hidden::descendants();
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut candidates: Vec<i32> =
@@ -26,7 +27,8 @@ pub(super) fn signal(signals: &[Signal], excluded: &BTreeSet<i32>) -> BTreeSet<i
 
     let mut tree = BTreeSet::from([std::process::id().cast_signed()]);
     let mut running = BTreeSet::new();
-    // Signals a known descendant. Returns `true` for any other process, which must be visited again.
+    // Signals a process if its parent is already in `tree`. Otherwise returns `true`, so that the process is
+    // visited again.
     let mut visit = |pid: i32, stat: Stat| {
         if !tree.contains(&stat.parent) {
             return true;

@@ -20,7 +20,8 @@ pub(super) fn is_discovery_supported() -> bool {
         || !fs::read_to_string("/proc/self/mounts").unwrap_or_default().lines().any(has_hidepid)
 }
 
-/// Returns the hidden children of this process and of its visible descendants.
+/// Returns the processes that `/proc` hides, among the children of this process and of its visible
+/// descendants.
 pub(super) fn descendants() -> BTreeMap<i32, Stat> {
     let own_pid = std::process::id().cast_signed();
     let mut hidden = BTreeMap::new();

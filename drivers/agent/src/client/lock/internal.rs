@@ -11,7 +11,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command};
 
-/// The names do not contain "bruit", so that `pkill bruit` misses these processes.
+/// The names of the helper processes. They do not contain "bruit", so that `pkill bruit` does not match them.
 pub(super) const SUPERVISOR: &str = "lock-supervisor";
 #[cfg(target_os = "linux")]
 pub(super) const WITNESS: &str = "lock-witness";
@@ -26,8 +26,8 @@ pub(super) fn command(name: &str) -> Command {
         command = Command::new(OWN_EXECUTABLE);
         command.arg0(name).args(loader_arguments());
     } else {
-        // Without `/proc`, `current_exe` fails on Linux, which leaves `argv[0]`. The child's `argv[0]` is not
-        // replaced, because the child needs it to start the next process.
+        // Without `/proc`, `current_exe` fails on Linux, so fall back to `argv[0]`. The child keeps that path
+        // as its own `argv[0]`, because it needs the path to start the next process.
         let first_argument = |_| env::args_os().next().unwrap_or_default().into();
         command = Command::new(env::current_exe().unwrap_or_else(first_argument));
     }
@@ -48,8 +48,9 @@ fn loader_arguments() -> Vec<OsString> {
 
 /// Starts an internal process that inherits exactly the current signal dispositions.
 pub(super) fn spawn(command: impl Fn() -> io::Result<Command>) -> io::Result<Child> {
-    // glibc's `posix_spawn` leaves two signals ignored, and setting the group id makes std use `fork`
-    // instead. The fallback is for user namespaces that have no mapping for the group id.
+    // Setting the group id makes std use `fork` instead of glibc's `posix_spawn`, which would leave two
+    // signals ignored. That fails in a user namespace without a mapping for the group id, so retry without
+    // the id.
     command()?.gid(rustix::process::getegid().as_raw()).spawn().or_else(|_| command()?.spawn())
 }
 
@@ -59,14 +60,14 @@ pub(super) fn spawn(command: impl Fn() -> io::Result<Command>) -> io::Result<Chi
 pub(super) struct Inherited(Vec<RawFd>);
 
 impl Inherited {
-    /// Must be called before the process opens anything. Returns `None` unless `/proc` is mounted for this
-    /// PID namespace.
+    /// Lists the inherited descriptors. Must be called before the process opens anything. Returns `None`
+    /// unless `/proc` is mounted for this PID namespace.
     pub(super) fn list() -> Option<Self> {
         fs::read_link("/proc/self").ok().filter(|pid| pid.as_os_str() == &*std::process::id().to_string())?;
         let entries = fs::read_dir("/proc/self/fd").ok()?.flatten();
         let mut open: Vec<RawFd> =
             entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
-        // The listing includes its own descriptor, which is closed by now.
+        // Skip the descriptor that was used to read the directory, which is closed by now.
         open.retain(|fd| *fd > 2 && fs::symlink_metadata(format!("/proc/self/fd/{fd}")).is_ok());
         Some(Self(open))
     }

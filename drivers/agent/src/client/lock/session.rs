@@ -23,14 +23,15 @@ use crate::protocol::locks::{LockRequest, LockedView};
 use crate::protocol::refusal::Refusal;
 use crate::protocol::{Reply, Request, Response};
 
-/// How long to wait for the agent to confirm a release or a process group.
+/// How long to wait for the agent to confirm a lock release or the registration of a process group.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// The agent enforces `--wait`. The client's own timeout is longer by this margin.
+/// The margin by which the client's timeout exceeds `--wait`, which the agent enforces.
 const WAIT_MARGIN: Duration = Duration::from_secs(1);
-/// The client's timeout for `--try`. The agent waits up to three seconds for the leader.
+/// The client's timeout for `--try`. It exceeds the three seconds for which the agent may wait for the
+/// leader.
 const TRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The agent counts as unresponsive if it has not confirmed the lock for this long, or for `ends_ms` if
-/// shorter.
+/// The agent counts as unresponsive if it has not confirmed the lock for this long. If the grant's kill delay
+/// (`ends_ms`) is shorter, that delay applies instead.
 const SILENCE_THRESHOLD: Duration = Duration::from_millis(1_500);
 
 /// A held lock.
@@ -40,7 +41,7 @@ pub(super) struct Session {
     pub(super) state: State,
 }
 
-/// The protocol state of a session. The wrapper passes a copy to the supervisor.
+/// The protocol state of a session. The `bruit lock` process passes a copy to the job's supervisor process.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct State {
     control: Option<PathBuf>,
@@ -50,7 +51,7 @@ pub(super) struct State {
     start_by: Option<Duration>,
     unread: Vec<u8>,
     grant: Option<LockedView>,
-    /// When the grant was accepted. The agent counts its deadlines from then.
+    /// The time at which the client accepted the grant. The agent's deadlines are relative to this time.
     accepted: Duration,
     /// When the lock expires; `None` until the agent has confirmed the grant.
     deadline: Option<Duration>,
@@ -86,7 +87,8 @@ impl Session {
             return Err(Failure::Refused(text.to_owned()));
         }
 
-        // That protocol has no `inside` field, so the client must detect a nested request itself.
+        // Release 0.1.1 has no `inside` field for enclosing locks, so the client itself must detect that it
+        // already runs under this lock.
         let variable = std::env::var_os;
         let is_same_agent = variable("BRUIT_CONTROL").map(PathBuf::from) == state.control;
         if is_same_agent && variable("BRUIT_LOCK").is_some_and(|name| name == *request.name) {
@@ -110,7 +112,7 @@ impl Session {
         let mut session = Self { stream, state };
         while session.update() {
             if session.is_overdue() {
-                // The agent may be stopped, so its confirmation is not awaited.
+                // Do not wait for a confirmation, because the agent may be suspended.
                 session.send_release(&Request::ReleaseLock { unused: true });
                 return Err(timeout_failure(request));
             }
@@ -155,8 +157,8 @@ impl Session {
         self.state.is_legacy
     }
 
-    /// Processes all pending responses, so that the caller never acts on a grant whose loss is already
-    /// queued. Returns whether the lock is still held or awaited. The result `false` is final.
+    /// Processes all pending responses, so that the caller cannot overlook a queued report that the lock is
+    /// lost. Returns whether the lock is still held or awaited. The result `false` is final.
     pub(super) fn update(&mut self) -> bool {
         let mut buffer = [0; 4_096];
         while !self.state.is_closed {
@@ -226,7 +228,7 @@ impl Session {
         if is_late { "the time limit of --try or --wait has passed".to_owned() } else { reason }
     }
 
-    /// Returns whether the agent will confirm the release.
+    /// Sends the release request. Returns whether the agent will confirm it.
     fn send_release(&self, release: &Request) -> bool {
         !self.state.is_legacy && send(&self.stream, release).is_ok()
     }
@@ -266,8 +268,8 @@ impl Session {
     }
 }
 
-/// Connects to the agent, or returns `None` at `deadline`. Connecting blocks once the backlog of a stopped
-/// agent is full.
+/// Connects to the agent, or returns `None` at `deadline`. The deadline is needed because connecting blocks
+/// once the listen backlog of a suspended agent is full.
 fn connect_with_deadline(
     control: Option<PathBuf>,
     deadline: Option<Duration>,
@@ -280,7 +282,7 @@ fn connect_with_deadline(
     };
 
     let connected = receiver.recv_timeout(deadline.saturating_sub(now())).ok()?;
-    // A second thread would receive the signals that the wrapper blocks.
+    // Wait for the thread to exit. Otherwise it could receive the signals that the main thread blocks.
     let _ = connecting.join();
     Some(connected)
 }

@@ -10,10 +10,10 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 
 use crate::base::process::is_ignored;
 
-/// The signals that the wrapper forwards to the job.
+/// The signals that `bruit lock` forwards to the job.
 pub(super) const FORWARDED: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2];
 
-/// Omits the signals that the caller ignores, which must not get a handler.
+/// Filters out the signals that this process inherited as ignored, because they must not get a handler.
 pub(super) fn not_ignored(signals: impl IntoIterator<Item = i32>) -> impl Iterator<Item = i32> {
     signals.into_iter().filter(|signal| !is_ignored(*signal))
 }
@@ -23,7 +23,8 @@ pub(super) fn is_init() -> bool {
     std::process::id() == 1
 }
 
-/// A guard that emulates the default action of forwarded signals for PID 1, by exiting with 128 + the signal.
+/// A guard that makes PID 1 exit with 128 + the signal number when a signal in `FORWARDED` arrives. This
+/// emulates the default action, which the kernel skips for PID 1.
 pub(super) struct InitSignals(Arc<AtomicBool>);
 
 impl InitSignals {

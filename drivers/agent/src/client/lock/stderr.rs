@@ -8,7 +8,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use crate::base::failure::Failure;
 use crate::base::output::warn;
 
-/// How long the last message of a process waits for a slow reader.
+/// How long an exiting process waits for standard error to become writable for its last message.
 const LAST_MESSAGE_TIMEOUT_MS: u16 = 1_000;
 
 /// Prints a message unless that would block.

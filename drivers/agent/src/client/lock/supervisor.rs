@@ -32,14 +32,17 @@ use super::{Job, Outcome, job};
 
 /// The interval at which SIGKILL is repeated while descendants remain.
 const KILL_INTERVAL: Duration = Duration::from_millis(200);
-/// The interval for polling a process group after its leader has exited. No event reports an empty group.
+/// The interval for polling a process group after its leader has exited. Polling is needed because no event
+/// reports that a group is empty.
 const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The grace period for background processes, such as `> >(tee log)`, after the command has exited.
 const GRACE_AFTER_EXIT: Duration = Duration::from_secs(2);
-/// The grace period after a signal has killed the command. The sender expects the job to end promptly.
+/// The grace period after a signal has killed the command. It is short, because the signal's sender expects
+/// the job to end promptly.
 const GRACE_AFTER_SIGNAL: Duration = Duration::from_millis(200);
 
-/// The wrapper's first message. It follows the descriptors of the lock's connection and of standard input.
+/// The first message from the wrapper (the `bruit lock` process) to the supervisor. The wrapper sends it
+/// after two file descriptors: the connection to the agent, and standard input.
 #[derive(Debug, Serialize, Deserialize)]
 struct Setup {
     job: Job,
@@ -54,7 +57,7 @@ struct Setup {
 pub(super) enum Report {
     /// The job runs, and its first process has this id.
     Started(i32),
-    /// This signal has stopped the first process. Sent only for [`Scope::Group`].
+    /// This signal has suspended the job's first process. Sent only for [`Scope::Group`].
     Stopped(i32),
     Ended(Outcome),
 }
@@ -128,7 +131,7 @@ fn receive_setup(wrapper: &UnixStream) -> io::Result<(Setup, [OwnedFd; 2])> {
         descriptors.extend(received);
     }
 
-    // macOS has no `MSG_CMSG_CLOEXEC`.
+    // Set close-on-exec separately, because macOS has no `MSG_CMSG_CLOEXEC`.
     for descriptor in &descriptors {
         fcntl_setfd(descriptor, FdFlags::CLOEXEC)?;
     }
@@ -151,7 +154,7 @@ pub(super) fn run(wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
 
     let (Setup { job, scope, state, blocked }, [stream, stdin]) = receive_setup(&wrapper)?;
     let mut session = Session { stream: stream.into(), state };
-    // The wrapper may have been stopped since the grant.
+    // Check the lock again, because `bruit lock` may have been suspended since the grant.
     if session.is_overdue() || !session.update() {
         Report::Ended(Outcome::NotStarted(session.release_unused())).send(&wrapper);
         return Ok(());
@@ -162,7 +165,8 @@ pub(super) fn run(wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
     let job = start_job(&job, scope, &blocked, stdin)?;
     inherited.close_with_stderr();
 
-    // The handler is installed after the start, so that the job inherits the caller's disposition.
+    // Install the signal handler only after the job has started, so that the job inherits the original signal
+    // disposition.
     let exec_failed = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(job::EXEC_FAILED as i32, Arc::clone(&exec_failed))?;
     (signal::Signal::SIGCHLD | job::EXEC_FAILED).thread_unblock()?;
@@ -198,7 +202,8 @@ fn start_job(job: &Job, scope: Scope, blocked: &[i32], stdin: OwnedFd) -> io::Re
     })?;
 
     if scope != Scope::Group {
-        // Not `setpgid`: a parent in the same session would keep the caller's group from being orphaned.
+        // Start a new session, not just a new process group. If the job's parent stayed in the same session,
+        // the caller's process group could not become orphaned.
         process::setsid()?;
     }
     Ok(Pid::from_child(&child))
@@ -208,7 +213,7 @@ fn start_job(job: &Job, scope: Scope, blocked: &[i32], stdin: OwnedFd) -> io::Re
 #[derive(Clone, Copy)]
 enum Termination {
     Complete,
-    /// Processes had to be stopped after the first one had exited.
+    /// The job's first process exited, and left other processes that had to be stopped.
     LeftProcesses,
     /// The lock was lost while the first process ran.
     Lost,
@@ -218,7 +223,7 @@ enum Termination {
 #[derive(Clone, Copy)]
 struct Exit {
     status: i32,
-    /// When the remaining processes are stopped.
+    /// The time at which the supervisor stops the job's remaining processes.
     grace_deadline: Duration,
 }
 
@@ -236,12 +241,12 @@ struct Supervisor {
     /// The process group in which the supervisor was started: the caller's, except for [`Scope::Group`].
     group: unistd::Pid,
     exit: Option<Exit>,
-    /// `None` once the wrapper is gone.
+    /// The socket to the wrapper (the `bruit lock` process), or `None` once that process has exited.
     wrapper: Option<UnixStream>,
 }
 
 impl Supervisor {
-    /// Returns when no process of the job is left.
+    /// Supervises the job until all of its processes have exited.
     fn supervise(&mut self, session: &mut Session, exits: &SignalPipe, timer: &Timer) -> Termination {
         let mut termination = Termination::Complete;
         let mut kill_at = None;
@@ -266,7 +271,7 @@ impl Supervisor {
 
             let mut wake_at = kill_at.unwrap_or_else(|| session.deadline().min(grace_deadline));
             if kill_at.is_some_and(|at| at <= now()) {
-                // Each exit wakes this loop for another round.
+                // Each child's exit wakes this loop, which then kills any remaining processes.
                 self.scope.signal(self.job, &[Signal::KILL]);
                 wake_at = now() + KILL_INTERVAL;
             }
@@ -308,7 +313,8 @@ impl Supervisor {
         }
     }
 
-    /// Passes on the wrapper's signals, except those that have reached the job through its process group.
+    /// Forwards the signals that `bruit lock` has received to the job, except those that the job has already
+    /// received through its process group.
     fn forward_signals(&mut self) {
         let mut message = [0; 2];
         while let Some(wrapper) = &mut self.wrapper {
@@ -325,7 +331,8 @@ impl Supervisor {
                     }
 
                     let _ = match signal {
-                        // These signals usually come from the terminal, which sends them to a whole group.
+                        // Signal the job's whole process group, as the terminal would. These signals usually
+                        // come from the terminal.
                         Some(signal @ (Signal::INT | Signal::QUIT)) if self.scope == Scope::Group => {
                             process::kill_process_group(self.job, signal)
                         }

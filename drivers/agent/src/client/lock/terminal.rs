@@ -10,19 +10,19 @@ use nix::sys::signal::{self, SigSet, SigmaskHow, Signal};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
 use rustix::fs::{FileType, fstat};
 
-/// The interval at which the job retries the terminal if the caller's group is orphaned and cannot be
-/// suspended.
+/// The interval at which the job retries its access to the terminal. It applies if the caller's process group
+/// is orphaned, and therefore cannot be suspended.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The controlling terminal. Dropping this returns it to the caller's process group.
+/// The controlling terminal. Dropping this value moves the caller's process group back to the foreground.
 pub(super) struct Terminal {
     device: OwnedFd,
     job: Pid,
 }
 
 impl Terminal {
-    /// Returns `None` without a terminal. In a pipeline, the job moves to the foreground only when it
-    /// accesses the terminal, because another command, such as a pager, may need the terminal.
+    /// Opens the controlling terminal, if there is one. In a pipeline, another command such as a pager may
+    /// need the terminal, so the job stays in the background until it accesses the terminal.
     pub(super) fn open(job: i32) -> Option<Self> {
         let device =
             File::open("/dev/tty").map(OwnedFd::from).or_else(|_| stdin().as_fd().try_clone_to_owned());
@@ -36,8 +36,8 @@ impl Terminal {
         Some(terminal)
     }
 
-    /// Handles a stop of the job. Unless the job only needs the terminal, the caller's process group stops
-    /// too, and this returns after `fg` or `bg`.
+    /// Handles the suspension of the job. If the job just needs the terminal, it moves to the foreground.
+    /// Otherwise the caller's process group is suspended too, and this method returns after `fg` or `bg`.
     pub(super) fn on_stop(&self, signal: i32) {
         match Signal::try_from(signal) {
             Ok(Signal::SIGTSTP) if self.is_foreground(self.job) => self.stop_caller(Signal::SIGTSTP),

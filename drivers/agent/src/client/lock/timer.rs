@@ -13,7 +13,7 @@ pub(super) fn now() -> Duration {
     Duration::try_from(time::clock_gettime(ClockId::Boottime)).expect("the time since boot is positive")
 }
 
-/// `CLOCK_MONOTONIC` of Apple systems would step with the wall clock.
+/// Returns the current time. Avoids `CLOCK_MONOTONIC`, which steps with the wall clock on Apple systems.
 #[cfg(target_vendor = "apple")]
 pub(super) fn now() -> Duration {
     let clock = nix::time::ClockId::from_raw(nix::libc::CLOCK_MONOTONIC_RAW);
@@ -59,7 +59,8 @@ impl Timer {
         Ok(Self())
     }
 
-    /// Returns when a source is readable or closed, and soon enough to check `deadline` after a suspend.
+    /// Waits until a source is readable or closed. May return earlier, so that the caller can check
+    /// `deadline` soon after a system suspend.
     pub(super) fn wait<const N: usize>(
         &self,
         sources: [Option<BorrowedFd<'_>>; N],

@@ -16,19 +16,22 @@ use rustix::process::{self, Pid, kill_process};
 use super::internal::{self, Inherited, WITNESS};
 use super::timer;
 
-/// How long the witness waits for a signal, because a service manager signals processes one at a time.
+/// How long the witness process waits for its own copy of a signal. The copy can be late, because a service
+/// manager signals processes one at a time.
 const SIGNAL_TIMEOUT_MS: u8 = 50;
-/// The wrapper forwards a signal if the witness has not responded within this time.
+/// The timeout for the witness process's response. After a timeout, `bruit lock` forwards the signal to the
+/// job.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The wrapper's handle to the witness process. Dropping the handle kills the process.
+/// A handle to the witness, a process that detects whether a signal was sent to the whole process group.
+/// Dropping the handle kills the process.
 pub(super) struct Witness {
     child: Child,
     socket: UnixStream,
 }
 
 impl Witness {
-    /// Starts the witness. It inherits the forwarded signals as blocked.
+    /// Starts the witness process. It inherits a signal mask that blocks the signals in `FORWARDED`.
     pub(super) fn start() -> io::Result<Self> {
         let (socket, child_socket) = UnixStream::pair()?;
         socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
@@ -38,7 +41,8 @@ impl Witness {
 
     /// Returns whether the witness has received this signal too.
     pub(super) fn has_received(&mut self, signal: u8) -> bool {
-        // The witness may still be suspended, if the group was stopped and only the wrapper was resumed.
+        // Resume the witness. It is still suspended if the process group was suspended and only `bruit lock`
+        // was resumed.
         let _ = kill_process(Pid::from_child(&self.child), process::Signal::CONT);
         let mut response = [0];
         self.socket.write_all(&[signal]).and_then(|()| self.socket.read_exact(&mut response)).is_ok()

@@ -38,7 +38,7 @@ pub(super) fn run(session: Session, job: Job, inherited: Inherited) -> Outcome {
     }
 
     supervised.unwrap_or_else(|outcome| {
-        // This process has inherited the supervisor's children, and still holds the lock.
+        // Kill the supervisor's children, which this process has adopted, while the lock is still held.
         while !descendants::signal(&[Signal::KILL], &excluded).is_empty() {
             thread::sleep(KILL_INTERVAL);
         }
@@ -66,7 +66,8 @@ fn start(session: &Session, job: Job) -> io::Result<(UnixStream, SignalFd, Child
 
     let (socket, child) = supervisor::spawn(&job, Scope::Descendants)?;
     if session.is_legacy() {
-        // An agent of release 0.1.1 waits only for a registered group before it leaves.
+        // Register a process group. Otherwise an agent of release 0.1.1 would leave the cluster without
+        // waiting for the job.
         session.register_group(Some(child.id().cast_signed()));
     }
     supervisor::set_up(&socket, session, job, Scope::Descendants, &blocked)?;

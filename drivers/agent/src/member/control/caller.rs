@@ -116,7 +116,7 @@ impl<'a> Caller<'a> {
         let _ = self.send(&Response::Refused(Refusal::new(Code::Overloaded, text)));
     }
 
-    /// Adds a code to every further refusal on this connection.
+    /// Adds an error code to all later refusals on this connection.
     pub(crate) fn enable_codes(&self) {
         self.format.set(RefusalFormat::WithCode);
     }
@@ -130,7 +130,7 @@ impl<'a> Caller<'a> {
         (&self.stream).write_all(&response.to_line(self.format.get()))
     }
 
-    /// Sends a reply that is not the last one of its request.
+    /// Sends an intermediate reply to the current request.
     pub(crate) fn reply(&self, reply: Reply) -> io::Result<()> {
         self.send(&Response::Ok(reply))
     }
@@ -161,14 +161,14 @@ impl<'a> Caller<'a> {
         None
     }
 
-    /// Returns whether the caller is still connected. A request that it has sent stays unread.
+    /// Returns whether the client is still connected, without consuming any pending request.
     pub(crate) fn is_connected(&self) -> bool {
         let peeked = recv(&self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT);
         matches!(peeked, Ok((1.., _)) | Err(Errno::AGAIN | Errno::INTR))
     }
 }
 
-/// Counts a connection as a subscription until it is dropped.
+/// A guard that counts its connection towards the limit on subscriptions.
 #[derive(Debug)]
 pub(crate) struct Subscription<'a> {
     caller: &'a Caller<'a>,
@@ -190,7 +190,7 @@ impl Subscription<'_> {
 
     /// Refuses the requests that have arrived during the subscription.
     pub(crate) fn refuse_requests(&self) -> io::Result<()> {
-        // The bound keeps a client that never stops sending from stalling its subscription.
+        // Limit the number of reads, so that a client that sends endlessly cannot stall its subscription.
         for _ in 0..REQUEST_BYTES_MAX / READ_BYTES {
             let has_more = matches!(self.caller.read(RecvFlags::DONTWAIT), Ok(READ_BYTES));
             for _ in self.caller.unread.take().into_iter().filter(|byte| *byte == b'\n') {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The maximum number of connections for commands.
 pub(crate) const CALLERS_MAX: usize = 256;
-/// The maximum number of watchers and listeners.
+/// The maximum number of streaming connections, such as those of `bruit watch` and `bruit listen`.
 pub(crate) const SUBSCRIPTIONS_MAX: usize = 256;
 /// How long a connection above the limit waits for a thread before it is refused.
 const ADMISSION_TIMEOUT: Duration = Duration::from_millis(500);
@@ -19,7 +19,7 @@ pub(super) struct Capacity {
 
 #[derive(Debug, Default)]
 struct Usage {
-    /// Includes the subscriptions.
+    /// The number of open connections, including subscriptions.
     connections: usize,
     subscriptions: usize,
 }
@@ -29,7 +29,7 @@ impl Capacity {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits briefly until another connection fits, and returns whether it does.
+    /// Waits briefly for a free connection slot. Returns whether one is free.
     pub(super) fn await_free_slot(&self) -> bool {
         let is_full = |used: &mut Usage| used.connections - used.subscriptions >= CALLERS_MAX;
         let waited = self.slot_freed.wait_timeout_while(self.lock(), ADMISSION_TIMEOUT, is_full);

@@ -22,7 +22,8 @@ impl SocketGroup {
             return Err(Failure::Usage(text.to_owned()));
         }
 
-        // For `chown`, the largest id means "unchanged", which would admit the agent's primary group.
+        // Exclude the largest id, which `chown` treats as "unchanged". The agent's primary group would
+        // otherwise get access.
         if let Ok(id) = group.parse()
             && id != u32::MAX
         {

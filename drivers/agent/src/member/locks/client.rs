@@ -13,7 +13,8 @@ use crate::member::control::{Connection, IDLE_TIMEOUT, Resume};
 use crate::protocol::refusal::{Refusal, RefusalFormat};
 use crate::protocol::{Reply, Request, Response};
 
-/// The maximum size of a request on a connection that has a lock. Valid ones have a few bytes.
+/// The maximum size of a request on a connection that is dedicated to a lock. Valid requests are only a few
+/// bytes long.
 const REQUEST_BYTES_MAX: usize = 4_096;
 /// No request is read while this many bytes of responses are queued, which bounds the queue.
 const UNSENT_BYTES_MAX: usize = 16 * 1_024;
@@ -68,7 +69,7 @@ impl Client {
     pub(super) fn send(&mut self, response: &Response) {
         let Some((stream, _)) = &self.open else { return };
         self.unsent.extend(response.to_line(self.format));
-        // The runtime may not know yet that a new socket is writable.
+        // Write to the socket directly, because Tokio may not know yet that a new socket is writable.
         let written = rustix::io::write(stream, &self.unsent).unwrap_or(0);
         self.unsent.drain(..written);
     }
@@ -126,8 +127,8 @@ impl Client {
             }
 
             if self.unread.len() >= REQUEST_BYTES_MAX {
-                // A short invalid prefix replaces the oversized line, which is refused once its newline
-                // arrives.
+                // Replace the oversized line with one invalid byte. This frees the buffer, and the request is
+                // refused once its newline arrives.
                 self.unread = b"!".to_vec();
                 return Poll::Ready(Event::Check);
             }

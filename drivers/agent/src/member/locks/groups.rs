@@ -27,7 +27,8 @@ impl Job {
         }
     }
 
-    /// Signals a registered group after its lock is lost. Errors are ignored: the agent may lack permission.
+    /// Signals the job's registered process group after the lock is lost. Errors are ignored, because the
+    /// agent may lack permission.
     pub(super) fn signal(self, signal: Signal) {
         if let Self::Group(group) = self {
             let _ = kill_process_group(group, signal);
@@ -83,7 +84,7 @@ fn is_child_of(pid: i32, parent: Option<i32>) -> bool {
     crate::base::process::Stat::of(pid).is_some_and(|stat| Some(stat.parent) == parent)
 }
 
-/// Other systems have no PID namespaces.
+/// Skips the check, because only Linux has PID namespaces.
 #[cfg(not(target_os = "linux"))]
 const fn is_child_of(_: i32, _: Option<i32>) -> bool {
     true

@@ -19,12 +19,12 @@ use crate::member::log_line::Line;
 use crate::protocol::locks::LockedView;
 use crate::protocol::{Reply, Response};
 
-/// The maximum interval between two confirmations to the client.
+/// The maximum interval between the replies that tell a client that it still holds its lock.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval for polling the registered process group of a disconnected client.
 const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A job gets SIGKILL this long before its grace period ends, and a leaving agent waits this long after the
-/// end. A short TTL reduces both margins.
+/// The safety margin around the end of a job's grace period. The job gets SIGKILL this long before the end,
+/// and a leaving agent waits until this long after the end. A short TTL reduces the margin.
 const KILL_MARGIN: Duration = Duration::from_secs(1);
 /// The maximum time that the response to `ReleaseLock` waits for the node to send the release.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -36,11 +36,11 @@ pub(super) struct Grant<'a> {
     token: u64,
     /// The grant id, with which the client may register a process group.
     id: u64,
-    /// When the lock was offered, and later when it was accepted.
+    /// The time at which the client accepted the lock. Until then, the time at which the lock was offered.
     pub(super) started: Time,
-    /// The deadline that the leader confirmed last.
+    /// The lock's expiry time, as most recently confirmed by the leader.
     deadline: Time,
-    /// Dropped after `lock`, so that a leave follows the release.
+    /// Delays the agent's leave. This field is dropped after `lock`, so that the lock is released first.
     _counted: CountedGrant<'a>,
 }
 
@@ -88,7 +88,8 @@ impl<'a> Grant<'a> {
         let now = bruit.clock().now();
         let (left, phase) = bruit.read(|node| (node.locks().left(name, now), node.phase()));
 
-        // After a loss, the member can hold the same name for another client.
+        // Compare the tokens, because the member may have lost the lock and acquired it again for another
+        // client.
         let is_held = left.is_some() && self.lock.token() == Some(self.token);
         let left = if is_held { left } else { None };
         match left {
@@ -183,7 +184,7 @@ impl Task<'_> {
                 );
                 let line =
                     Line::new("trouble", text.clone(), json!({ "text": text })).with_level(Level::WARN);
-                // Printing can block, and this thread serves all locks.
+                // Log on another thread, because printing can block and this thread serves all locks.
                 let logger = self.locks.logger.clone();
                 let now = self.locks.bruit.clock().now();
                 tokio::task::spawn_blocking(move || logger.print(&line, now));
@@ -235,8 +236,8 @@ impl Task<'_> {
     }
 }
 
-/// Waits until the node has sent the release, which follows a confirmation of the lock by the leader. No
-/// notice reports this step, so the node is polled.
+/// Waits until the node has sent the lock release, which it does only after the leader has confirmed the
+/// lock. No notice reports the release, so this function polls the node.
 async fn await_release(locks: &Locks, name: &str) {
     let is_releasing = |node: &Node| node.locks().releasing().any(|lock| lock == name);
     let started = Instant::now();

@@ -15,7 +15,7 @@ use crate::protocol::warnings;
 pub(super) const NO_LEASES: &str =
     "the voters grant no leases; start them with --voters, or with --elect lease";
 
-/// The kinds of obstacle, which decide how `--try` and `--wait` fail.
+/// The kinds of reason why a lock is not granted yet. The kind decides how `--try` and `--wait` fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// The leader has not responded yet.
@@ -32,7 +32,8 @@ pub(super) enum Kind {
 #[derive(Debug)]
 pub(super) struct Obstacle {
     pub(super) kind: Kind,
-    /// Contains no countdown, so that each reason is reported once.
+    /// The message for the client. It omits the remaining time, because every change of this text is reported
+    /// again.
     pub(super) reason: String,
     /// A suffix for `reason` that states the remaining time. Empty if that time is unknown.
     remaining: String,
@@ -57,11 +58,13 @@ impl Obstacle {
             .with_time(" for another", remaining)
     }
 
-    /// Why this member's request is not granted. `state` is `None` if another local client is ahead.
+    /// Determines why this member's lock request is not granted. `state` is `None` if the request is queued
+    /// behind another client of this agent.
     pub(super) fn of(node: &Node, name: &str, state: Option<LockState>, now: Time, uptime: Duration) -> Self {
         let locks = node.locks();
         let member_state = locks.state(name);
-        // If the node has no request for the lock, the client ahead has lost it and is stopping its job.
+        // This request is queued behind another local client. If the node has no request for the lock, that
+        // client has lost the lock and is stopping its job.
         if state.is_none() && !matches!(member_state, Some(LockState::Waiting { .. })) {
             return Self::new(Kind::Held, "another client of this agent holds it");
         }
@@ -93,7 +96,8 @@ impl Obstacle {
         if node.member(holder).is_none_or(|member| member.state != MemberState::Down) {
             return Self::new(Kind::Held, format!("{name} holds it"));
         }
-        // The holder's TTL is unknown, so this is the longest reservation: four leases and the clock drift.
+        // The holder's TTL is unknown, so report the longest time for which the leader reserves a lock: four
+        // lease durations plus the clock drift.
         Self::new(Kind::Held, format!("{name} holds it, but is down"))
             .with_time("; unless it returns, its lock expires within", node.config().election.lease * 17 / 4)
     }

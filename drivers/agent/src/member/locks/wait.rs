@@ -17,7 +17,8 @@ use crate::member::errors;
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::{Reply, Response};
 
-/// The delay before a client is notified that it is waiting. A free lock is granted sooner.
+/// The delay before a client is notified that it is waiting. A free lock is granted within this time, and so
+/// causes no notification.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_millis(400);
 /// A leader that has not responded for this long is reported as unreachable.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -26,7 +27,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum time that a client has to accept a grant.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timers of one wait, and the last reason that the client was given.
+/// The state of a waiting lock request: its timers, and the latest reason for the wait that was sent to the
+/// client.
 struct Wait {
     started: Instant,
     deadline: Option<Instant>,
@@ -122,7 +124,7 @@ impl<'a> Task<'a> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "few rejections need their own text")]
     fn classify_rejection(&self, rejected: &Rejected) -> Result<Obstacle, Response> {
         let (is_temporary, text) = self.locks.bruit.read(|node| match rejected {
-            // Other agents may have been started with --voters.
+            // A missing roster may be temporary, because other agents may have been started with --voters.
             Rejected::NoRoster => {
                 (self.request.wait_ms.is_some() && node.member_count() > 1, no_voters_message(node))
             }
@@ -175,8 +177,8 @@ impl<'a> Task<'a> {
             .min())
     }
 
-    /// Sends the grant. If the client does not accept it in time, for example because it is stopped, the
-    /// grant is withdrawn, and `None` is returned once the client runs again.
+    /// Offers the lock to the client. Withdraws the offer if the client does not accept it in time, for
+    /// example because the client is suspended. In that case, returns `None` once the client runs again.
     async fn offer(&mut self, mut grant: Grant<'a>) -> Result<Option<Grant<'a>>, Response> {
         self.client.send(&Response::Ok(Reply::Locked(grant.view())));
         if !self.request.accept {
@@ -191,8 +193,8 @@ impl<'a> Task<'a> {
             event = self.client.next(Some(deadline)).await;
         }
 
-        // The client's deadline counts from before it sent `AcceptLock`, so a late acceptance would shorten
-        // the lock.
+        // Only a prompt acceptance counts. The client measures its deadline from just before it sent
+        // `AcceptLock`, so a delay would shorten its time with the lock.
         if event == Event::Accept && clock.now().since(grant.started) <= within {
             grant.started = clock.now();
             return Ok(Some(grant));

@@ -15,12 +15,12 @@ pub(super) const SET: &str = "chaos";
 /// The audit interval. It is shorter than any pause, so an audit runs immediately after each resume.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns the token with which the node allows writes to a shard now.
+/// Returns the node's fencing token for a shard, if the node currently allows writes to that shard.
 pub(super) fn valid_token(bruit: &Bruit, shard: u16) -> Option<u64> {
     bruit.read(|node| node.shards(SET)?.final_token(shard, bruit.clock().now()))
 }
 
-/// Runs until the node stops.
+/// Logs lost shards and stale fencing tokens until the node stops.
 pub(super) fn run(bruit: &Bruit, dir: &Path, agent: AgentId) -> io::Result<()> {
     let identity =
         |shard: u16, token: u64| job::identity(&format!("{SHARD_PREFIX}{shard}"), agent, &token.to_string());
@@ -29,7 +29,8 @@ pub(super) fn run(bruit: &Bruit, dir: &Path, agent: AgentId) -> io::Result<()> {
     let mut highest = BTreeMap::new();
 
     while !bruit.is_stopped() {
-        // The log is read first. A pause between the two steps can then only make a token expire.
+        // Read the log before querying the node. A pause between the two steps can then make the node's token
+        // expire, but cannot make it wrongly appear stale.
         read_tokens(&mut log, &mut highest)?;
         for (&shard, &recorded) in &highest {
             if let Some(token) = valid_token(bruit, shard).filter(|&token| token < recorded) {
@@ -47,7 +48,8 @@ pub(super) fn run(bruit: &Bruit, dir: &Path, agent: AgentId) -> io::Result<()> {
     Ok(())
 }
 
-/// Updates the highest token with which any worker has started each shard.
+/// Reads new log lines, and updates `highest` with the highest fencing token that any worker has used for
+/// each shard.
 fn read_tokens(log: &mut JobLog, highest: &mut BTreeMap<u16, u64>) -> io::Result<()> {
     while let Some((_, event)) = log.read(Duration::ZERO)? {
         if let Event::JobStarted(job) = event
