@@ -33,7 +33,8 @@ use network::LinkFaults;
 use silence::Silence;
 use verdicts::Views;
 
-/// The approximate maximum number of lines in a story. A longer story is shortened.
+/// The approximate maximum number of lines in a story (the explanation of a failure). A longer story is
+/// shortened.
 const LINES_MAX: usize = 60;
 /// The number of lines that a shortened story keeps before and after each key event.
 const CONTEXT_LINES: usize = 4;
@@ -52,7 +53,7 @@ const TEXT_COLUMN: usize = 18;
 #[derive(Clone, Debug, Default)]
 pub struct Story(Rc<RefCell<Record>>);
 
-/// The events that a story has observed.
+/// The recorded events from which a failure is explained.
 #[derive(Debug, Default)]
 struct Record {
     lines: Vec<Entry>,
@@ -78,7 +79,7 @@ struct Entry {
     relevance: Relevance,
 }
 
-/// The condition under which a story includes a line.
+/// The condition under which the explanation of a failure includes a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Relevance {
     /// The line is relevant to every failure.
@@ -117,7 +118,7 @@ impl Record {
         self.now = cluster.now();
         self.silence.observe(event, cluster);
 
-        // A check may fail at the first output of an input, so the input's effects are recorded before that
+        // Record the effects of an input before its first output, because a check may already fail at that
         // output.
         if let Happening::Notice { node, .. }
         | Happening::Sent { from: node, .. }
@@ -167,7 +168,7 @@ impl Record {
                 let text = format!("loses its datagram to {to}: {}", network::contents(bytes));
                 self.add(Some(*from), "loss", text, vec![*from], Relevance::IfRare);
             }
-            // All processes of a plan start at the beginning.
+            // Count the initial processes instead of giving each start a line.
             Happening::Started { .. } if self.now == Time::ZERO => self.members += 1,
             Happening::Command { .. } if self.now == Time::ZERO => {}
             Happening::Command { command: Command::Join { .. }, .. } => {}
@@ -213,7 +214,7 @@ impl Record {
     }
 }
 
-/// Returns the relevance of a trace event that uses the timeline's text.
+/// Returns the relevance of a trace event that is described with the same text as in the timeline.
 fn relevance(event: &Happening<'_>) -> Relevance {
     let Happening::Notice { notice, .. } = event else { return Relevance::Always };
     let concerns_voters = matches!(notice, Notice::Standing { .. } | Notice::Roster { overruled: false, .. })

@@ -176,12 +176,13 @@ pub struct Act {
 }
 
 impl Act {
-    /// Returns the end of a load or of a broken link, which may outlast the safety phase.
+    /// Returns the time at which a sustained load or a link failure ends. That may be after the other faults
+    /// have healed.
     const fn lasts_until(&self) -> Option<Duration> {
         if let Op::Every { until, .. } | Op::BreakLink { until, .. } = self.op { Some(until) } else { None }
     }
 
-    /// Returns the payload bytes that the act broadcasts or writes to a member map.
+    /// Returns the number of payload bytes that this operation broadcasts or writes to a member map.
     fn bytes(&self) -> u64 {
         let bytes = |(bytes, count): (u32, u32)| {
             u64::from(bytes).max(crate::kernel::payload::HEADER_BYTES as u64) * u64::from(count)
@@ -198,8 +199,8 @@ impl Act {
 }
 
 impl<P: Process> Sim<P> {
-    /// Schedules the acts of a plan or scenario. Acts that affect startup apply immediately if their time is
-    /// zero.
+    /// Schedules the acts (timed operations) of a plan or scenario. An act at time zero that affects startup
+    /// is applied immediately.
     pub(crate) fn schedule_all(&mut self, acts: &[Act]) -> Result<(), Violation> {
         let (before, later): (Vec<&Act>, Vec<&Act>) =
             acts.iter().partition(|act| act.at.is_zero() && act.op.affects_startup());
@@ -229,7 +230,8 @@ impl Plan {
             .for_member(id)
     }
 
-    /// Returns the configuration without [`Op::Set`]. The playground uses it, to stay free of the serde code.
+    /// Returns the configuration without the [`Op::Set`] overrides. The playground uses this method to avoid
+    /// linking the serde code that applies them.
     pub(crate) fn base_config(&self) -> Config {
         let mut config = Config { broadcast: self.broadcast.clone(), ..self.preset.config("sim") };
         for setting in &self.settings {
@@ -290,7 +292,7 @@ impl Plan {
         })?;
 
         // Unlike a scenario, a plan may have a link to a missing process, or a TTL that its settings do not
-        // allow. Shrinking leaves both behind, and a shrunk plan must replay.
+        // allow. Shrinking can produce such plans, and they must remain replayable.
         self.checked_config().1
     }
 
@@ -347,9 +349,10 @@ impl Plan {
         ops
     }
 
-    /// Gives the addresses of all initial members to each process that may know no running peer. Such a
-    /// process either started alone and was forgotten in its peer's restart, or is a replacement or duplicate
-    /// whose seeds have left or moved.
+    /// Gives the addresses of all initial members to each process that might not know any running peer:
+    ///
+    /// - a process that started alone, and that its only peer forgot in a restart;
+    /// - a replacement or duplicate whose seeds have left or moved.
     fn introductions(&self) -> impl Iterator<Item = Op> {
         let mut spawned = self.nodes;
         let isolated = self.acts.iter().filter_map(move |act| {
@@ -372,7 +375,7 @@ impl Plan {
         });
         let mut operators: Vec<Index> = operators.collect();
 
-        // A copy inherits the vetoes of its original.
+        // A process that is copied from a snapshot refuses the same members as its original.
         if !operators.is_empty() {
             operators.extend((self.nodes..self.processes()).map(Index));
         }

@@ -328,8 +328,8 @@ impl Network {
         Verdict::Carry { delay, duplicate_delay, damage }
     }
 
-    /// Returns whether a datagram is lost at random. The random number is always consumed, so that scripted
-    /// losses do not shift the stream.
+    /// Returns whether a datagram is lost at random. A random number is drawn even if losses are scripted, so
+    /// that scripting does not change later random numbers.
     fn is_lost(&mut self, now: Time, profile: &Profile, from: Index, to: Index) -> bool {
         let lost_by_chance = self.bursts.loses(profile, from, to, self.streams.loss.of(from.get()));
         self.loss_log
@@ -419,7 +419,8 @@ impl Network {
         self.partitions.untouched(from, to) && self.topology().is_none_or(|topology| topology.link(from, to))
     }
 
-    /// Returns whether a datagram sent now would pass all partitions. Gray partitions count as open.
+    /// Returns whether a datagram sent now would pass all partitions. Gray partitions, which drop only some
+    /// datagrams, are ignored.
     pub(crate) fn connected(&self, now: Time, from: Index, to: Index) -> bool {
         self.partitions.connected(now, from, to)
     }

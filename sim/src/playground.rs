@@ -33,7 +33,8 @@ use member::Member;
 pub use run::Run;
 use run::{Action, UNTIL_MAX};
 
-/// The delay before a click takes effect. All events up to the current time have already run.
+/// The delay before a click takes effect. It is needed because all events up to the current time have already
+/// run.
 const CLICK_DELAY: Duration = Duration::from_millis(1);
 
 /// An interactive run, which advances at the page's request.
@@ -43,7 +44,7 @@ pub struct Playground {
     sim: Sim<Member>,
 }
 
-/// Eight members at time zero.
+/// Creates a cluster of eight members at time zero.
 impl Default for Playground {
     fn default() -> Self {
         Self::open(Address::default())
@@ -135,8 +136,9 @@ impl Playground {
         run.validate()?;
         self.run = run;
 
-        // The simulator numbers its own shard releases after the actions of the URL, and these numbers order
-        // simultaneous events. With shards, only a run from the start has the trace that the URL reproduces.
+        // With shards, rerun from the start, so that the trace matches the one that the URL reproduces.
+        // Simultaneous operations are ordered by number, and a run from a URL numbers all user actions before
+        // the simulator's own shard releases.
         if was_last && self.run.shards == 0 {
             self.sim.schedule(Time::ZERO + at, self.run.op(action));
         } else {

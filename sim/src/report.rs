@@ -83,13 +83,14 @@ struct Recording {
     leases: Leases,
     holders: Holders,
     reach: Reach,
-    /// The causal history that explains a failure. Recorded only up to [`EXPLAINED_MAX`] processes.
+    /// The causal history that explains a failure.
+    /// It is recorded only for runs with at most [`EXPLAINED_PROCESSES_MAX`] processes.
     story: Story,
 }
 
 /// The maximum number of processes for which a report explains a failure. With more, the explanation would be
 /// long and slow to record.
-const EXPLAINED_MAX: usize = 60;
+const EXPLAINED_PROCESSES_MAX: usize = 60;
 
 /// The summary of a run, which is shown at the top of a report.
 #[derive(Clone, Debug)]
@@ -174,7 +175,7 @@ impl<P: Process> Check<Cluster<P>> for Report {
         recording.leases.observe(happening, cluster);
         recording.holders.observe(happening, cluster);
         recording.reach.observe(happening, cluster);
-        if cluster.len() <= EXPLAINED_MAX {
+        if cluster.len() <= EXPLAINED_PROCESSES_MAX {
             recording.story.observe(happening, cluster)?;
         }
         Ok(())

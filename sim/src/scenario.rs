@@ -342,7 +342,8 @@ mod tests {
 
     #[test]
     fn former_step_simulates_members_without_generations() {
-        /// Asserts that every member has the roster, and knows its generation exactly if the flag is set.
+        /// Asserts that every member has the roster. The flag states whether the members must know their
+        /// generation or must not know it.
         struct KnowsGeneration(bool);
         impl Check<Cluster<Node>> for KnowsGeneration {
             fn conclude(&mut self, cluster: &Cluster<Node>) -> Result<(), Violation> {

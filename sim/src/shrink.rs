@@ -63,7 +63,8 @@ pub fn scenario(
     let original = Scenario { seed, ..scenario.clone() };
     let was_valid = original.validate_settings().is_ok();
     Search::run(original, limit, progress, &mut |scenario, until| {
-        // The result must still load, so a setting stays while a step needs it.
+        // Reject a candidate that lacks a setting that one of its steps needs, because the shrunk scenario
+        // must still load.
         if was_valid && scenario.validate_settings().is_err() {
             return None;
         }
@@ -81,7 +82,7 @@ fn violation_of(verdict: Verdict) -> Option<Violation> {
     }
 }
 
-/// The id of [`Deadline`].
+/// The check name that [`Deadline`] reports in its violation.
 pub(crate) const DEADLINE: &str = "deadline";
 
 /// Aborts a candidate run that has not failed by this time.

@@ -33,7 +33,7 @@ fn assert_usage_error(arguments: &[&str], part: &str) {
 
 #[test]
 fn run_and_sweep_report_rejected_step() {
-    // Locks need leases, which this scenario does not enable.
+    // The lock step is rejected, because this scenario does not enable leases.
     let path = temp_path("rejected.toml");
     let step = "[[step]]\nat = '1s'\nop = 'toggle-lock'\nnode = 'n2'\nname = 'job'\n";
     std::fs::write(&path, format!("name = 'x'\nabout = 'y'\nnodes = 2\nfor = '2s'\n{step}{step}"))
@@ -427,7 +427,7 @@ fn data_crosses_a_healed_partition_within_three_seconds() {
     let text = include_str!("../scenarios/heal.toml");
     let file = temp_path("heal.toml");
     for nodes in [32, 128] {
-        // Each member marks the other half down.
+        // Raise the limit on false positives, because each member marks the other half of the cluster down.
         let text = text.replace("false_downs_max = 1000", &format!("false_downs_max = {}", nodes * nodes));
         let text = text.replace("nodes = 32", &format!("nodes = {nodes}"));
         std::fs::write(&file, text.replace("n1..n16", &format!("n1..n{}", nodes / 2)))

@@ -8,11 +8,11 @@ use std::sync::Once;
 
 thread_local! {
     /// Whether panic messages are suppressed on this thread.
-    static QUIET: Cell<bool> = const { Cell::new(false) };
+    static IS_OUTPUT_SUPPRESSED: Cell<bool> = const { Cell::new(false) };
     /// The source location of this thread's latest panic.
     static LOCATION: RefCell<Option<String>> = const { RefCell::new(None) };
     /// The location and message of the first panic since `first_in` started.
-    static FIRST: RefCell<Option<String>> = const { RefCell::new(None) };
+    static FIRST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 static HOOK: Once = Once::new();
@@ -25,10 +25,10 @@ fn install_hook() {
             let location = info.location().map(|location| format!("{}:{}", location.file(), location.line()));
             let describe =
                 || format!("{}: {}", location.as_deref().unwrap_or_default(), panic_message(info.payload()));
-            FIRST.with_borrow_mut(|first| _ = first.get_or_insert_with(describe));
+            FIRST_PANIC.with_borrow_mut(|first| _ = first.get_or_insert_with(describe));
             LOCATION.with_borrow_mut(|latest| *latest = location);
 
-            if !QUIET.get() {
+            if !IS_OUTPUT_SUPPRESSED.get() {
                 previous_hook(info);
             }
         }));
@@ -45,12 +45,13 @@ pub(crate) fn catch<R>(f: impl FnOnce() -> R) -> Result<R, String> {
     })
 }
 
-/// Calls `f`, and returns its first panic, even one that `f` catches, as Tokio does for a task.
+/// Calls `f`, and returns its first panic. This includes panics that are caught inside `f`, such as those of
+/// Tokio tasks.
 #[cfg(feature = "tokio")]
 pub(crate) fn first_in(f: impl FnOnce()) -> Option<String> {
-    FIRST.set(None);
+    FIRST_PANIC.set(None);
     let result = catch(f);
-    FIRST.take().or(result.err())
+    FIRST_PANIC.take().or(result.err())
 }
 
 /// Calls `f` without printing panic messages, for example to repeat a run that is known to panic.
@@ -58,11 +59,11 @@ pub(crate) fn quietly<R>(f: impl FnOnce() -> R) -> R {
     struct Restore(bool);
     impl Drop for Restore {
         fn drop(&mut self) {
-            QUIET.set(self.0);
+            IS_OUTPUT_SUPPRESSED.set(self.0);
         }
     }
 
-    let _restore = Restore(QUIET.replace(true));
+    let _restore = Restore(IS_OUTPUT_SUPPRESSED.replace(true));
     f()
 }
 

@@ -12,7 +12,8 @@ use super::hash::mix;
 /// The denominator of all probabilities, which the simulator expresses in parts per million.
 pub const MILLION: u32 = 1_000_000;
 
-/// The purpose of a stream. The numbers must never change, because every trace depends on them.
+/// What a stream of random numbers is used for. The discriminants must never change, because every trace
+/// depends on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Boot = 1,

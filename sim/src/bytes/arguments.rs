@@ -32,7 +32,8 @@ impl Arguments<'_> {
         self.flag().then(|| value(self))
     }
 
-    /// Returns a list of any length. `item` receives a position, so that long lists need no more input.
+    /// Returns a list of any length. `item` builds each element from its position, so that a long list
+    /// consumes no additional fuzz input.
     fn numbered<T>(&mut self, item: impl FnMut(u64) -> T) -> Vec<T> {
         (1..=self.one_of(&[0, 0, 0, 1, 3, 63, 64, 256])).map(item).collect()
     }
@@ -56,7 +57,7 @@ impl Arguments<'_> {
         match self.0.byte() % 8 {
             0..=3 => CONTENDED_LOCK.to_owned(),
             4 => String::from_utf8_lossy(self.0.bytes(12)).into_owned(),
-            // Truncating this text can split a character.
+            // Use a multi-byte character, so that truncation can split it.
             5 => "€".repeat(self.one_of(&LENGTHS).div_ceil(3)),
             _ => "x".repeat(self.one_of(&LENGTHS)),
         }

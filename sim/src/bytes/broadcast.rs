@@ -71,7 +71,7 @@ fn settings(choices: &mut Choices<'_>) -> BroadcastConfig {
 
 struct Harness {
     node: Node,
-    /// The headers of the other members when they joined.
+    /// The datagram headers that the other members used when they joined.
     peers: Vec<Header>,
     initial: InitialEpochs,
     out: Outbox,
@@ -327,7 +327,7 @@ impl Harness {
         assert!(usage.cached_bytes <= settings.cache_bytes_max as usize, "{usage:?}");
         assert!(pending.bytes <= settings.pending_bytes_max as usize, "{pending:?}");
         assert!(usage.reassemblies <= REASSEMBLIES_MAX && usage.queued <= QUEUE_MAX, "{usage:?}");
-        // Each member may have two open epochs; other origins have none.
+        // The node may track two open epochs for each member, and none for an origin that is not a member.
         assert!(
             usage.gaps <= RANGES_MAX * 2 * usize::try_from(MEMBERS).expect("the cluster has three members"),
             "{usage:?}"
@@ -422,8 +422,8 @@ impl InitialEpochs {
             64 => self.put_publish(choices, &mut body),
             65 => {
                 for _ in 0..=choices.byte() % 3 {
-                    // Forward task ids are random, so these acks rarely match a task. The `cluster` target
-                    // covers matching acks.
+                    // These acks rarely match a pending forwarding task, because task ids are random. The
+                    // `cluster` fuzz target covers acks that match.
                     body.extend(u32::from(choices.byte()).to_le_bytes());
                     body.push(choices.byte() % 8);
                 }

@@ -30,7 +30,8 @@ pub fn cluster(bytes: &[u8]) {
     world.heal();
 }
 
-/// Like [`cluster`], but with lease-based leader election and the checks CE1, CE2 and CE3.
+/// Like [`cluster`], but with lease-based leader election. Checks that leases never overlap (CE1), that
+/// fencing tokens increase (CE2), and that members agree on a leader (CE3).
 pub(super) fn elections(choices: &mut Choices<'_>) {
     let mut config = Config::local("fuzz");
     config.election.mode = ElectionMode::Lease;
@@ -296,7 +297,7 @@ impl World {
     }
 
     /// Restarts the members that crashed or left, and runs without loss. All members must converge within the
-    /// bound.
+    /// time limit that follows from the configuration.
     fn heal(&mut self) {
         for member in 0..self.members.len() {
             let state = &self.members[member];
@@ -317,7 +318,7 @@ impl World {
         checks.conclude(&View { now: *now, members }).unwrap_or_else(|violation| panic!("{violation}"));
     }
 
-    /// Runs until every broadcast must have reached all members.
+    /// Runs until the delivery deadline of every broadcast has passed.
     fn finish_broadcasts(&mut self) {
         let members = u32::try_from(self.members.len()).expect("the cluster has at most five members");
         let bounds = Bounds::new(&self.config, members, ROUND_TRIP, 0).broadcast;

@@ -89,7 +89,8 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
     })
 }
 
-/// All voters start in the same epoch, so a small sequence number can name a real query.
+/// Chooses a query id. All voters start in the same epoch, so an id with a small sequence number can match a
+/// real query.
 fn query_id(arguments: &mut Arguments<'_>, node: &Node) -> MessageId {
     let seq = if arguments.flag() { u64::MAX } else { u64::from(arguments.0.byte() % 16) };
     MessageId { origin: arguments.id(), epoch: node.incarnation().epoch, seq }
@@ -100,7 +101,8 @@ fn name_voters(arguments: &mut Arguments<'_>) -> Command {
     Command::NameVoters(quorum::Voters::with_ids(arguments.ids().into_iter().map(|id| (id, name.clone()))))
 }
 
-/// Uses the real token of an owned shard, which a fuzzer would not guess.
+/// Builds a command that releases a shard. For an owned shard it uses the real token, which a fuzzer would
+/// not guess.
 fn release_shard(arguments: &mut Arguments<'_>, node: &Node) -> Command {
     let set = arguments.text();
     let shard = arguments.number(u16::MAX);
@@ -123,14 +125,15 @@ mod tests {
         let generated: Vec<String> =
             (0..CODES).filter_map(|code| decode(&[code], &voters.nodes[0])).map(name).collect();
 
-        // This crate cannot match `Command` exhaustively, but serde's error lists all variants.
+        // Read the variant names from serde's error message, because this crate cannot match `Command`
+        // exhaustively.
         let error =
             serde_json::from_str::<Command>("\"?\"").expect_err("no command has this name").to_string();
         let variants: Vec<&str> = error.split('`').skip(3).step_by(2).collect();
         assert_eq!(generated, variants);
     }
 
-    /// These are the commands in `fuzz/regressions/commands`.
+    /// The inputs in `fuzz/regressions/commands` must keep decoding to the same commands.
     #[test]
     fn stored_inputs_keep_their_meaning() {
         let node = &Voters::small().nodes[0];

@@ -125,11 +125,11 @@ impl Voter {
             }
         };
 
-        // The request occasionally comes from a duplicate with the same id.
+        // The request occasionally comes from a second process that has the peer's id.
         let boot = self.peers[peer].boot + u64::from(choices.byte() / 200);
         let voters = self.last_request.map_or(0, |last_request| last_request.voters);
         let heir = NodeId(u64::from(choices.byte() % 4));
-        // A member may report a round as ended only if that round had a lease.
+        // A member may report an election round as ended only if a lease was granted in that round.
         let ended = match self.granted {
             Some((_, round, _)) if choices.byte() < 40 => round,
             _ => 0,

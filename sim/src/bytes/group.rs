@@ -15,7 +15,7 @@ pub(super) const MEMBERS: u64 = 3;
 /// A node that knows two other members.
 pub(super) struct Group {
     pub(super) node: Node,
-    /// The headers of the other members when they joined.
+    /// The datagram headers that the other members used when they joined.
     pub(super) peers: Vec<Header>,
     /// The initial epoch of each member.
     pub(super) epochs: BTreeMap<NodeId, u64>,

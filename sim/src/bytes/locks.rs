@@ -17,8 +17,9 @@ const NAMES: [&str; 2] = ["x", "y"];
 /// The maximum number of earlier requests that are kept for replay.
 const REPLAYS_MAX: usize = 64;
 
-/// The election takes longer than most inputs, so it runs once.
-static ELECTED: LazyLock<LockCluster> = LazyLock::new(LockCluster::elected);
+/// A cluster that has elected its leader. It is built only once, because the election takes longer than most
+/// fuzz inputs.
+static CLUSTER_WITH_LEADER: LazyLock<LockCluster> = LazyLock::new(LockCluster::elected);
 
 /// Runs the fuzz target `locks`. The leader and two correct members request, hold and release locks.
 ///
@@ -26,7 +27,7 @@ static ELECTED: LazyLock<LockCluster> = LazyLock::new(LockCluster::elected);
 /// Two members hold one lock at the same time, or a fencing token does not increase.
 pub fn locks(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
-    let mut group = ELECTED.clone();
+    let mut group = CLUSTER_WITH_LEADER.clone();
     while !choices.is_empty() {
         group.step(&mut choices);
     }
@@ -201,7 +202,7 @@ impl LockCluster {
         }
     }
 
-    /// A member receives the leader's response for a lock. It applies to the current lock request.
+    /// Applies the leader's response to a member's current request for a lock.
     fn on_response(
         &mut self,
         peer: usize,

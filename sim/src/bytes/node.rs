@@ -16,7 +16,7 @@ use crate::process::ZERO_OFFSET_SEED;
 
 const CLUSTER: &str = "fuzz";
 const PEERS: u64 = 6;
-/// The limit of the member table of the fuzzed node, small enough to be reached.
+/// The capacity of the fuzzed node's member table. It is small, so that fuzz inputs can fill the table.
 const MEMBERS_MAX: u32 = 16;
 
 /// Runs the fuzz target `node`. One node receives commands, ticks and arbitrary datagrams. Most datagrams
@@ -59,7 +59,7 @@ struct Harness {
     node: Node,
     out: Outbox,
     now: Time,
-    /// The cookies that the node has sent, so that joins can succeed.
+    /// The join cookies that the node has sent. The fuzzer echoes them, so that its joins can succeed.
     cookies: Vec<u64>,
     /// The node's keyring, if it has one. The keyring also accepts unencrypted datagrams.
     keys: Option<Keyring>,

@@ -45,7 +45,8 @@ fn step(voters: &mut Voters, choices: &mut Choices<'_>) {
     }
 }
 
-/// Returns a message that a voter has sent, with one or two patches, and its route.
+/// Picks a message that a voter has sent, and corrupts it in one or two places. Returns its route and the
+/// corrupted bytes.
 fn corrupted_sample(voters: &Voters, choices: &mut Choices<'_>) -> (Route, Vec<u8>) {
     let sample = voters.samples.iter().nth(choices.position(voters.samples.len()));
     let (&(kind, route), body) = sample.expect("the voters have exchanged messages");

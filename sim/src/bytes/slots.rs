@@ -25,7 +25,8 @@ pub fn slots(bytes: &[u8]) {
         if choices.is_empty() {
             break;
         }
-        // The low four bits are an index, so that a new slot does not change the meaning of most inputs.
+        // Select the storage slot by the low four bits, so that adding a slot does not change the meaning of
+        // most stored inputs.
         let slot = Slot::ALL[choices.position(16) % Slot::ALL.len()];
         choices.patch(voters.disks[0].entry(slot).or_default());
     }

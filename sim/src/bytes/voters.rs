@@ -23,10 +23,10 @@ const LATENCY: Duration = Duration::from_millis(2);
 /// The length of a message's tag and length fields.
 const MESSAGE_HEADER_BYTES: usize = 3;
 
-/// The latest content of each slot.
+/// The latest content of each storage slot (a named piece of durable state).
 pub(super) type Disk = BTreeMap<Slot, Vec<u8>>;
 
-/// A direction between two voters, by their indices.
+/// The indices of a sending voter and a receiving voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Route {
     pub(super) from: usize,
@@ -48,13 +48,13 @@ pub(super) struct Voters {
 }
 
 impl Voters {
-    /// Returns a cluster whose KV store fits one slot.
+    /// Returns a cluster whose KV store fits in one storage slot on disk.
     pub(super) fn small() -> Self {
         static SMALL: LazyLock<Voters> = LazyLock::new(|| Voters::elected().populated());
         SMALL.clone()
     }
 
-    /// Returns a cluster whose KV store exceeds 64 KiB, so that its voters also write the incremental slots.
+    /// Returns a cluster whose KV store exceeds 64 KiB, so that its voters also persist it incrementally.
     pub(super) fn large() -> Self {
         static LARGE: LazyLock<Voters> = LazyLock::new(|| {
             let mut voters = Voters::elected();
@@ -93,7 +93,7 @@ impl Voters {
         voters
     }
 
-    /// Uses every feature on every voter, which fills the disks and the samples.
+    /// Uses every feature on every voter, to produce disk contents and sample messages.
     fn populated(mut self) -> Self {
         self.run(Duration::from_secs(3));
         for index in indices() {
@@ -245,7 +245,7 @@ fn config() -> Config {
     config
 }
 
-/// Returns the `Boot` for a voter's start with this number, counted from 1.
+/// Returns the `Boot` for one start of a voter. `number` counts the voter's starts from 1.
 fn boot(index: usize, number: u8, disk: &Disk) -> Boot {
     let seed = [id(index).0.to_le_bytes()[0] + number * VOTERS; 32];
     let mut boot = Boot::new(id(index), name(index), addr(index), u64::from(number) << 30, seed);

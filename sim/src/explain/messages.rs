@@ -8,7 +8,7 @@ use super::silence::Silence;
 use crate::base::Index;
 use crate::checks::timeline::describe_payload;
 
-/// The maximum number of missed messages that a story lists.
+/// The maximum number of missed messages that the explanation of a failure lists.
 const MESSAGES_MAX: usize = 8;
 
 /// A message that at least one process has delivered.
@@ -16,7 +16,7 @@ const MESSAGES_MAX: usize = 8;
 struct Message {
     at: Time,
     text: String,
-    /// When each process delivered the message.
+    /// The time at which each process delivered the message.
     delivered_at: BTreeMap<Index, Time>,
 }
 

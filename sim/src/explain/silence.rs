@@ -10,7 +10,7 @@ use crate::kernel::{Cluster, Happening};
 use crate::network::{DropReason, Fate};
 use crate::process::Process;
 
-/// Why a process is not running, and since when.
+/// The reason why a process is not running, and the time at which it stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stopped {
     Crashed(Time),

@@ -10,7 +10,7 @@ use crate::base::Index;
 use crate::kernel::Cluster;
 use crate::process::Process;
 
-/// The latest verdict of each observer about each member.
+/// The latest state and incarnation of each member in each observer's view.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Views(BTreeMap<(Index, Index), (MemberState, Incarnation)>);
 

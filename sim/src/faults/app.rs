@@ -68,22 +68,23 @@ pub(crate) fn generate(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], 
 /// Adapts a plan to a service that holds locks or shards.
 #[cfg(feature = "tokio")]
 pub(crate) fn adapt_to_locks(plan: &mut Plan) {
-    // Locks are exclusive only while no clock drifts by more than 1%.
+    // Limit the drift, because locks are exclusive only while no clock drifts by more than 1%.
     for act in &mut plan.acts {
         if let Op::ClockRate { ppm, .. } = &mut act.op {
             *ppm /= 2;
         }
     }
 
-    // Most plans have so many partitions that no majority lasts long enough to move a lock. Half of them
-    // therefore keep only the first one.
+    // Most plans have so many partitions that no majority lasts long enough to move a lock. Half of the plans
+    // therefore keep only their first partition.
     if plan.seed % 2 == 1 {
         let mut is_first = true;
         plan.acts.retain(|act| !matches!(act.op, Op::Cut { .. }) || core::mem::take(&mut is_first));
     }
 
-    // The ordinary pauses are too short for a lock of the preset `lan` to expire. The leader is a likely
-    // holder, because its own request arrives first.
+    // Add a long pause, because the ordinary pauses are too short for a lock to expire with the `lan` preset.
+    // Half of these pauses target the leader, which probably holds the lock because its own request arrives
+    // first.
     if plan.kinds.contains(&Kind::Pauses) {
         let mut random = Random::of(plan.seed, Purpose::Requests, 1);
         let at = WARM_UP + Duration::from_millis(random.below(10_000));
@@ -103,7 +104,8 @@ pub(crate) fn adapt_to_locks(plan: &mut Plan) {
 /// The topic of the broadcasts that fill the caches. Applications do not receive them.
 pub(crate) const FILLER_TOPIC: &str = "simulator-filler";
 
-/// Adds full caches and a long pause of the leader, each to half of the plans.
+/// Fills the broadcast caches in half of the plans. Also adds a long pause of the leader to half of the
+/// plans.
 pub(crate) fn stress(plan: &mut Plan, config: &Config, may_pause: bool) {
     let mut random = Random::of(plan.seed, Purpose::Mixed, 1);
     let (setting, act) = mixed::full_cache(Index(0), FILLER_TOPIC, WARM_UP / 2, Duration::from_millis(30));
@@ -115,7 +117,7 @@ pub(crate) fn stress(plan: &mut Plan, config: &Config, may_pause: bool) {
     }
 
     if random.chance(500_000) && may_pause {
-        // The first leader grants locks five leases after the start.
+        // The first leader begins to grant locks five lease durations after the start.
         let lease = config.election.lease;
         let at = lease * 6 + Duration::from_millis(random.below(10_000));
         let lasts = lease / 100 * u32::try_from(random.between(100, 600)).expect("the value is small");

@@ -15,7 +15,7 @@ use crate::process::{Epochs, WallClock};
 /// The time before the first fault, in which the cluster can form.
 pub(super) const WARM_UP: Duration = Duration::from_secs(3);
 
-/// The number of attempts to find a process and a time without another fault.
+/// The number of attempts to place a fault so that it overlaps no other fault of the same process.
 const ATTEMPTS: u32 = 32;
 /// The number of partitions that a plan has for each of its partition kinds.
 const PARTITIONS_PER_KIND: u32 = 4;
@@ -27,8 +27,8 @@ pub(super) struct PlanBuilder {
     pub(super) safety: Duration,
     pub(super) stay_down: Vec<Index>,
     pub(super) acts: Vec<Act>,
-    /// The intervals in which a process is down or paused, so that another fault would have no effect on it
-    /// (check CS9).
+    /// The intervals in which a process is down or paused. Other faults avoid these intervals, because every
+    /// kind of fault must have an effect (check CS9).
     pub(super) reserved: Vec<(Index, Duration, Duration)>,
 }
 
@@ -137,7 +137,7 @@ impl PlanBuilder {
         nodes
     }
 
-    /// Picks a start time such that a fault of duration `lasts` fits into the safety phase.
+    /// Picks a start time such that a fault of duration `lasts` ends before all faults are healed.
     pub(super) fn random_start(&mut self, lasts: Duration) -> Duration {
         let window = self.safety.saturating_sub(WARM_UP + lasts).max(Duration::from_millis(1));
         let millis = u64::try_from(window.as_millis()).expect("a plan lasts minutes");
@@ -148,7 +148,7 @@ impl PlanBuilder {
         Duration::from_millis(self.random.between(500, 15_000))
     }
 
-    /// Picks a process and a start time without another fault, and reserves the interval.
+    /// Picks a process and an interval in which it has no other fault, and reserves that interval.
     pub(super) fn reserve_any(&mut self, lasts: Duration) -> Option<(Index, Duration)> {
         for _ in 0..ATTEMPTS {
             let node = self.node();
@@ -226,8 +226,8 @@ impl PlanBuilder {
     }
 
     fn add_partition(&mut self, kind: Kind) {
-        // Leave at least two processes on the other side, because a bridge needs them. The partition lasts
-        // long enough to block at least one datagram.
+        // Leave at least two processes outside the group: `Kind::Bridge` needs one for the opposite side, and
+        // one that reaches both sides. The partition lasts long enough to block at least one datagram.
         let mut group = self.random_group();
         let lasts = Duration::from_millis(self.random.between(4_000, 15_000));
         group.truncate(self.nodes as usize - 2);
@@ -283,7 +283,8 @@ impl PlanBuilder {
             let restart_choice = self.random.below(4).min(if node == Index(0) { 2 } else { 3 });
 
             let found = (0..ATTEMPTS).find_map(|_| self.try_reserve(node, lasts));
-            // Fall back to a short interval for the first victim, so that the plan has a crash if one fits.
+            // If the first crash does not fit between the other faults, try a short one, so that the plan
+            // still has a crash.
             let short = || self.reserve_any(Duration::from_millis(200));
             let Some((node, at)) =
                 found.map(|at| (node, at)).or_else(|| (node == first).then(short).flatten())

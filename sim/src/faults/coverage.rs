@@ -11,7 +11,8 @@ use super::{Field, Kind, Plan};
 use crate::kernel::Op;
 use crate::network::DropReason;
 
-/// Operations that only `check`, the shrinker and scenarios use. Their rows would look like coverage gaps.
+/// Operations that the coverage table omits. Only `check`, the shrinker and scenarios use them, so their rows
+/// would look like coverage gaps.
 const OPS_WITHOUT_ROW: [&str; 3] = ["request", "lose", "expect"];
 
 /// Coverage counts, summed over all seeds.
@@ -176,7 +177,8 @@ mod tests {
         for plan in (0..10).map(|seed| Generator::Mixed.plan(seed)) {
             coverage.add(&plan, &outcome);
 
-            // The serialized plan is independent of the table of names and of `flatten`.
+            // Take the expected counts from the plan's JSON, which depends on neither the name table nor
+            // `flatten`.
             let json = serde_json::to_string(&plan).expect("a plan can be serialized");
             for (name, _) in json.split(r#""op":""#).skip(1).filter_map(|rest| rest.split_once('"')) {
                 *written.entry(name.to_owned()).or_default() += 1;

@@ -58,7 +58,8 @@ impl Plan {
             Kind::LateNames => applied.peers_added,
             Kind::Renewals => applied.leaves,
             Kind::Locks => applied.locks,
-            // These always apply, because every datagram has a delay and every member has a version.
+            // These kinds always have an effect, because every datagram has a delay and every member runs
+            // some version.
             Kind::Delays | Kind::FormerMembers => 1,
             Kind::Split
             | Kind::Isolation
@@ -71,7 +72,8 @@ impl Plan {
         count > 0
     }
 
-    /// Counts the datagrams that partitions of one kind affected. `applied.cuts` is in the order of the acts.
+    /// Counts the datagrams that were affected by partitions of one kind. `applied.cuts` lists the partitions
+    /// in the same order as the plan.
     fn partition_hits(&self, kind: Kind, applied: &Applied) -> u64 {
         let cuts = self.acts.iter().filter_map(|act| partition_kind(&act.op));
         cuts.zip(&applied.cuts).filter(|(other, _)| *other == kind).map(|(_, (_, hits))| hits).sum()

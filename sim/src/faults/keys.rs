@@ -12,7 +12,8 @@ const KEY: u8 = 0;
 /// Generates the key files, rotations and replays of a plan.
 pub(super) fn generate(seed: u64, nodes: u32, safety: Duration, kinds: &[Kind]) -> Vec<Act> {
     let mut random = Random::of(seed, Purpose::Keys, 100);
-    // A spoofer has no key, so encryption would leave spoofing untested.
+    // Plans with a spoofer stay unencrypted. The spoofer has no key, so encryption would leave spoofing
+    // untested.
     if !random.chance(250_000) || kinds.contains(&Kind::Thieves) {
         return Vec::new();
     }

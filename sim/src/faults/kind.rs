@@ -103,8 +103,8 @@ kinds! {
         /// A member keeps running after a snapshot, crashes, and resumes from the snapshot at its old
         /// address.
         Snapshots = "snapshots",
-        /// The wall clock of a member is set, and the member restarts. That of a running member jumps
-        /// and is corrected.
+        /// A member's wall clock is changed, and the member restarts. The wall clock of a running member also
+        /// jumps, and is later corrected.
         ClockSteps = "clock-steps",
         /// All disk writes fail for a while. In an application test, disks may be slow instead.
         DiskFailures = "disk-failures",

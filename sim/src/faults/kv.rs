@@ -7,7 +7,7 @@ use super::Act;
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
-/// The key space is small, so that members write the same keys.
+/// The number of distinct keys. It is small, so that members write the same keys.
 const KEYS: u64 = 10;
 
 /// Generates the writes. A third of the plans has none.

@@ -9,7 +9,7 @@ use bruit_core::{Answer, Field, Node, Notice, Rejected, Slot};
 
 use crate::kernel::{Applied, Check, Cluster, Happening, Violation};
 
-/// Observes a run, and never fails it. Clones share their counts.
+/// Counts how often a run reaches the members' limits. It never fails the run. Clones share their counts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LimitProbe(Rc<RefCell<Applied>>);
 
@@ -17,7 +17,7 @@ pub(super) struct LimitProbe(Rc<RefCell<Applied>>);
 const TINY_TOKENS: u64 = 100;
 
 impl LimitProbe {
-    /// Adds the counts to those of the kernel.
+    /// Adds this probe's counts to the simulator's counts in `applied`.
     pub(super) fn add_to(&self, applied: Applied) -> Applied {
         let counts = self.0.borrow();
         Applied {
@@ -63,7 +63,7 @@ impl Check<Cluster<Node>> for LimitProbe {
         let counts = &mut *self.0.borrow_mut();
         for (_, node) in cluster.nodes() {
             let config = node.config();
-            // A full cache has evicted whole messages, so it is slightly below its limit.
+            // A cache evicts whole messages, so it counts as full when it is slightly below its limit.
             let is_full = node.usage().cached_bytes >= config.broadcast.cache_bytes_max as usize / 10 * 9;
             counts.limit_cache_bytes += u64::from(is_full);
             counts.limit_quota_after_merge +=

@@ -21,16 +21,18 @@ use crate::network::{Link, NetworkConfig};
 
 /// The faults that give two processes the same id. Few lock plans have them, because a duplicated voter voids
 /// the lock guarantees.
-const DUPLICATES: [Kind; 5] =
+const DUPLICATE_ID_KINDS: [Kind; 5] =
     [Kind::Twins, Kind::SeveralTwins, Kind::Newcomers, Kind::Copies, Kind::Snapshots];
 
 /// The smallest cache that a member accepts with the default payload limit.
 const CACHE_BYTES: u64 = 256 << 10;
 
-/// Bounds a run's CPU time: the maximum product of one load's operations and the number of members.
+/// The maximum number of operations in one load, multiplied by the number of members. It bounds a run's CPU
+/// time.
 const LOAD_BUDGET: u32 = 6_000;
 
-/// The first KV key numbers of the load and of the quota writes. The wide plan uses lower numbers.
+/// The first KV key number for the sustained load, and the first for the writes that exceed the quota. The
+/// writes of the underlying plan use lower numbers.
 const LOAD_KEYS: u32 = 20;
 const OVER_QUOTA_KEYS: u32 = 40;
 
@@ -46,7 +48,7 @@ pub(super) fn plan(seed: u64) -> Plan {
 
     let never = match has_faults {
         false => Kind::all().collect(),
-        true if always.contains(&Kind::Locks) && random.chance(800_000) => DUPLICATES.to_vec(),
+        true if always.contains(&Kind::Locks) && random.chance(800_000) => DUPLICATE_ID_KINDS.to_vec(),
         true => Vec::new(),
     };
 
@@ -139,7 +141,8 @@ impl Builder {
             self.final_phases();
         }
 
-        // A new leader grants locks after four leases, and the progress checks wait for eight.
+        // The load must outlast two waits: four lease durations until a new leader grants locks, and eight
+        // for the progress checks.
         let end =
             self.plan.safety + if self.has_leases() { self.lease() * 13 } else { Duration::from_secs(25) };
         if has_faults && self.random.chance(300_000) {
@@ -148,7 +151,8 @@ impl Builder {
         self.loads(end, if has_faults { 500_000 } else { 800_000 });
     }
 
-    /// Appends the phases that run after the other faults have ended, where check CE10 applies.
+    /// Appends the phases that run after the other faults have ended. In these phases, a connected majority
+    /// must have a leader (check CE10).
     fn final_phases(&mut self) {
         if self.plan.kinds.contains(&Kind::Locks) && self.random.chance(350_000) {
             self.rejoins();
@@ -161,7 +165,8 @@ impl Builder {
         }
     }
 
-    /// In half of the plans with leases, named voters create the first roster instead of an operator.
+    /// In half of the plans with leases, names the voters at startup. They then create the first roster
+    /// without an operator.
     fn name_voters(&mut self) {
         if !self.has_leases() || !self.random.chance(500_000) {
             return;
@@ -230,7 +235,7 @@ impl Builder {
 
         let lease = self.lease();
         let at = start + self.duration(lease * 6, lease * 7);
-        // The pause is longer than the lease, and in half of the plans also longer than the leader's locks.
+        // The pause outlasts the lease. In half of the plans, it also outlasts the leader's locks.
         let longest = if self.random.chance(500_000) { lease * 3 } else { lease * 6 };
         let lasts = self.duration(longest / 2, longest);
         // An isolation lasts until the next leader has granted the locks again.

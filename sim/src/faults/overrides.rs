@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::Act;
 use crate::kernel::Op;
 
-/// Applies the settings of a plan or scenario that belong to `config`, and validates all settings.
+/// Validates all setting overrides of a plan or scenario, and applies those that belong to `config`.
 pub(crate) fn apply(acts: &[Act], config: &mut Config) -> Result<(), String> {
     for act in acts {
         if let Op::Set { setting, value } = &act.op
@@ -69,7 +69,8 @@ impl ExtendedConfigs {
     }
 }
 
-/// Whether a path names a setting of [`ExtendedConfig`]. A whole section belongs to [`Config`].
+/// Returns whether a path names a setting of [`ExtendedConfig`]. A path without a dot names a whole section,
+/// and always refers to [`Config`].
 fn is_extended(setting: &str) -> bool {
     setting.contains('.') && json!(ExtendedConfig::default()).pointer(&pointer(setting)).is_some()
 }
@@ -105,7 +106,8 @@ fn with_setting<T: Serialize + DeserializeOwned>(
         .map_err(|error| format!("setting `{setting}`: {error}"))
 }
 
-/// Returns the value at a path. A path through a variant, such as `broadcast.first.push.fanout`, selects it.
+/// Returns the value at a path. If the path contains an enum variant, such as `push` in
+/// `broadcast.first.push.fanout`, the setting switches to that variant.
 fn find<'a>(tree: &'a mut Value, setting: &str) -> Result<&'a mut Value, String> {
     let unknown = || format!("unknown setting `{setting}`; use a path such as `election.mode`");
     let Some((path, key)) = setting.rsplit_once('.') else {
@@ -137,15 +139,17 @@ fn merge(tree: &mut Value, setting: &str, value: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns a variant that has settings of its own, with the values of the broadcast preset that uses it.
+/// Returns the default value of an enum variant that has fields. The fields come from the broadcast preset
+/// that uses the variant.
 fn default_variant(setting: &str, name: &str) -> Option<Value> {
     let key = setting.strip_prefix("broadcast.")?;
     if key == "persist_seen" && name == "every" {
-        // The interval has no default.
+        // Leave the interval of `every` unset, because it has no default.
         return Some(json!({ name: null }));
     }
 
-    // `bimodal` is first, because several presets use `tell` and the agent takes its values from this one.
+    // Several presets use the `tell` variant. Search `bimodal` first, because the agent takes the variant's
+    // defaults from that preset.
     let presets = [
         BroadcastConfig::bimodal(),
         BroadcastConfig::pull(),

@@ -21,7 +21,7 @@ pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
         !matches!(node.readiness(sim.cluster().local_now(index)), Readiness::NotUp(_))
     };
     if members.len() < 2 || !self::members(sim.cluster()).all(is_up) {
-        // An operator would not replace members without a quorum.
+        // Skip the replacement, as an operator would while the cluster has no quorum.
         return Ok(());
     }
 
@@ -29,7 +29,8 @@ pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
     for (position, node) in members.into_iter().enumerate() {
         wait_until_ready(sim)?;
 
-        // A member that leaves hands over its keys. A crash shows whether the others were ready.
+        // Alternate between leaves and crashes. A leaving member hands over its keys, whereas a crash tests
+        // whether the remaining members already have them.
         if position % 2 == 0 {
             sim.apply(Op::Leave { node, within: LEAVE_TIMEOUT })?;
             sim.run_until(LEAVE_TIMEOUT * 2, |cluster| {

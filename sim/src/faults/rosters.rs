@@ -9,7 +9,7 @@ use crate::kernel::Op;
 /// The maximum number of domains.
 const DOMAINS_MAX: u64 = 3;
 
-/// Returns the act that creates a roster with `voters` voters at time zero.
+/// Returns an operation at time zero that creates a roster with `voters` voters.
 pub(super) const fn first(voters: u32) -> Act {
     Act { at: Duration::ZERO, op: Op::Roster { node: Index(0), voters, others: 0, domains: 0 } }
 }

@@ -113,7 +113,7 @@ fields! {
         |config, value| config.membership.join_interval = Duration::from_millis(value);
     ForgetAfter = "membership.forget_after", 60_000..=120_000 "ms",
         |config, value| config.membership.forget_after = Duration::from_millis(value);
-    // The generator adds the number of members that the plan needs.
+    // This range is the spare capacity. The generator adds the number of members that the plan needs.
     MembersMax = "membership.members_max", 0..=2 "",
         |config, value| config.membership.members_max = clamp_u32(value);
     TombstonesMax = "membership.tombstones_max", 1..=6 "",
@@ -155,7 +155,7 @@ fields! {
         |config, value| config.election.needs_quorum = value > 0;
     Lease = "election.lease", 2_000..=6_000 "ms",
         |config, value| config.election.lease = Duration::from_millis(value);
-    // The clocks of plans run up to 20 000 ppm too fast or too slow.
+    // The lower bound covers the simulated clocks, which run up to 20 000 ppm too fast or too slow.
     DriftPpm = "election.drift_ppm", 20_000..=40_000 "",
         |config, value| config.election.drift_ppm = clamp_u32(value);
     DurableVotes = "election.durable", 0..=1 "", |config, value| config.election.durable = value > 0;
@@ -223,7 +223,7 @@ mod tests {
                     let setting = Setting { field, value };
                     let mut config = preset.config("x");
                     BroadcastPreset::Relay.apply(&mut config);
-                    // The plan adds the number of members that it needs.
+                    // `MembersMax` is only the spare capacity, so add the member count as a plan does.
                     Setting { value: value + u64::from(field == Field::MembersMax), ..setting }
                         .apply(&mut config);
                     assert_eq!(config.validate(), Ok(()), "{setting} in {preset:?}");

@@ -151,8 +151,9 @@ pub const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// How long a trial continues after all broadcast traffic should have stopped.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 
-/// One in this many trials waits for the full bounds of all checks, which exposes late traffic and the expiry
-/// of old entries. The others continue as soon as the cluster is quiescent, and take a third of the time.
+/// One in this many trials waits until the time limits of all checks have passed, which exposes late traffic
+/// and the expiry of old entries. The other trials stop waiting once the cluster is quiescent, and take a
+/// third of the time.
 const FULL_WAIT_ONE_IN: u64 = 4;
 
 /// The number of members that broadcast at the end, and the payload sizes. The large payload is fragmented.
@@ -225,12 +226,13 @@ pub(crate) fn begin<P: Process>(sim: &mut Sim<P>, plan: &Plan) -> Result<(), Vio
     sim.set_epochs(plan.epochs);
     sim.schedule_all(&plan.acts)?;
 
-    // With a single seed that has crashed, a node that restarts at a new address could not be found.
+    // Use several seeds. If the only seed had crashed, a node that restarts at a new address could not be
+    // found.
     for node in (0..plan.nodes).map(Index) {
         sim.spawn(Spawn::new().zone(plan.zone(node)).join(Join::First(SEEDS)))?;
     }
 
-    // The first nodes did not know the addresses of those that started after them.
+    // Make the seeds join again, because each one started without the addresses of the later seeds.
     let first: Vec<Index> = sim.cluster().indices().take(SEEDS).collect();
     for node in &first {
         let seeds = first.iter().map(|seed| sim.cluster().addr_for(*node, *seed)).collect();
@@ -244,7 +246,7 @@ fn run_phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Durat
     sim.run_for(plan.safety)?;
 
     plan.healing().into_iter().try_for_each(|op| sim.apply(op))?;
-    // Members cannot agree while writes continue.
+    // Wait for the load to end, because members cannot converge while writes continue.
     sim.run_for(plan.load_after_healing())?;
 
     let members = u32::try_from(sim.cluster().len()).expect("the value is small");
@@ -271,7 +273,8 @@ fn run_phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Durat
         sim.run_for(bounds.broadcast.everywhere + transfer * 2 + IDLE_TIME)?;
     }
 
-    // A replaced key is dropped after ten minutes, which changes all records and may have just happened.
+    // Ten minutes after a key rotation, the members drop the old key, which changes all their records. That
+    // may have just happened, so let them converge again.
     if plan.acts.iter().any(|act| matches!(act.op, Op::Rotate { .. })) {
         sim.run_until(within, Cluster::agree)?;
     }
@@ -279,7 +282,8 @@ fn run_phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Durat
     Ok(healed_in)
 }
 
-/// Sends broadcasts in the healed cluster, where their latency depends only on the first phase.
+/// Sends broadcasts in the healed cluster, where their latency depends only on the initial dissemination and
+/// not on repair.
 fn send_final_broadcasts(sim: &mut Sim<Node>) -> Result<(), Violation> {
     let senders: Vec<Index> = sim.cluster().running().take(FINAL_SENDERS).collect();
     for (position, node) in senders.into_iter().enumerate() {
@@ -308,7 +312,8 @@ fn find_disconnected_pair(cluster: &Cluster<Node>) -> Option<(Index, Index)> {
 fn disagreement(sim: &Sim<Node>, within: Duration) -> Violation {
     let cluster = sim.cluster();
     if let Some((one, other)) = find_disconnected_pair(cluster) {
-        // No generated plan ends like this, but shrinking can remove the member that connected the two.
+        // No generated plan leaves two members disconnected, but shrinking can remove the member that
+        // connected them.
         let text = format!("no route from {one} to {other}, not even through other members");
         return Violation::new("CM7", sim.now(), text);
     }

@@ -23,9 +23,9 @@ pub(crate) struct Schedule<'a> {
     pub(crate) nodes: u32,
     pub(crate) network: &'a NetworkConfig,
     pub(crate) acts: &'a [Act],
-    /// The file format's name for an act, used in error messages.
+    /// The file format's word for a scheduled operation, used in error messages.
     pub(crate) act_noun: &'static str,
-    /// The latest time of an act.
+    /// The latest time at which an operation may be scheduled.
     pub(crate) end: Duration,
 }
 
@@ -54,7 +54,7 @@ impl Schedule<'_> {
         network::validate(self.network)
     }
 
-    /// Applies a rule to every act, and names the first act that breaks it.
+    /// Validates every scheduled operation with a rule. The error names the first operation that breaks it.
     pub(crate) fn validate_each(
         &self,
         mut rule: impl FnMut(&Act) -> Result<(), String>,
@@ -65,7 +65,7 @@ impl Schedule<'_> {
         Ok(())
     }
 
-    /// Checks that the run starts every process that `key` names.
+    /// Checks that the run starts every process in `named`. `key` identifies the field in the error message.
     pub(crate) fn validate_members(&self, key: &str, named: &[Index]) -> Result<(), String> {
         let processes = self.processes();
         match first_unknown(named, processes) {

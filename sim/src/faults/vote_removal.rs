@@ -9,7 +9,8 @@ use super::Act;
 use crate::base::{Purpose, Random};
 use crate::kernel::Op;
 
-/// The maximum time between the two steps. The leader needs about one lease to remove each vote.
+/// The maximum time between giving up a vote and leaving. The leader needs about one lease duration to remove
+/// each vote.
 const WAIT_MS_MAX: u64 = 20_000;
 
 /// Makes half of the leaving members give up their vote first. Skips late joiners, which may not be running
@@ -21,7 +22,7 @@ pub(super) fn generate(seed: u64, nodes: u32, acts: &[Act]) -> Vec<Act> {
         let wait = Duration::from_millis(random.below(WAIT_MS_MAX));
         let gives_up = random.chance(500_000) && node.0 < nodes;
 
-        // The ordinary leave that follows cuts the permanent leave short.
+        // For short waits, start a permanent leave instead. The plan's ordinary leave then interrupts it.
         let (wait, command) = if wait < Duration::from_millis(WAIT_MS_MAX / 4) {
             (wait / 5, Command::LeavePermanently { within: wait })
         } else {

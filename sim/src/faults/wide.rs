@@ -25,11 +25,11 @@ use crate::kernel::Op;
 use crate::network::{Delay, Loss};
 use crate::process::{Epochs, WallClock};
 
-/// Operators admit every member during this last part of the safety phase.
+/// The period before the final heal during which the simulated operators admit every member.
 const ADMIT_BEFORE_END: Duration = Duration::from_secs(6);
 
-/// The first processes, which all others join through. A plan removes none of them permanently, if there are
-/// others.
+/// The number of seeds, which are the first processes of a run. A plan removes a seed permanently only if all
+/// its processes are seeds.
 const SEEDS: u32 = 3;
 
 /// The kinds of fault that start further processes.
@@ -97,7 +97,7 @@ pub(super) fn topology(seed: u64) -> Plan {
     plan(seed, &topology::kinds(&mut Random::of(seed, Purpose::Wide, topology::KINDS_STREAM)))
 }
 
-/// Generates part of the wide plan, with faults that put KV data at risk.
+/// Generates a reduced wide plan, and adds faults that put KV data at risk.
 pub(super) fn store(seed: u64) -> Plan {
     plan(seed, &store::kinds(seed))
 }
@@ -213,8 +213,8 @@ impl WideBuilder {
         Index(self.number(seeds, nodes - 1))
     }
 
-    /// Picks a removable process and a time at least `lasts` before the end of the safety phase, and reserves
-    /// the process from then on.
+    /// Picks a removable process, and a time at least `lasts` before the final heal. Reserves the process
+    /// from that time on, so that no other fault targets it.
     fn reserve_victim(&mut self, lasts: Duration) -> Option<(Index, Duration)> {
         for _ in 0..8 {
             let node = self.removable_node();
@@ -226,7 +226,8 @@ impl WideBuilder {
         None
     }
 
-    /// Runs `f` and returns whether it changed the plan. Callers drop a fault kind that did not fit.
+    /// Runs `f` and returns whether it changed the plan. Callers use the result to drop a fault kind for
+    /// which the plan had no room.
     fn changes_plan(&mut self, f: impl FnOnce(&mut Self)) -> bool {
         let snapshot = |wide: &Self| (wide.spawns.len(), wide.builder.acts.len(), wide.plan.network.clone());
         let before = snapshot(self);
@@ -331,7 +332,7 @@ impl WideBuilder {
     }
 
     fn rare_loss(&mut self) {
-        // Few members send few datagrams.
+        // A small cluster sends few datagrams, so it needs a higher loss rate to lose any.
         let ppm = if self.plan.nodes < 8 { self.number(4_000, 8_000) } else { self.number(1_000, 3_000) };
         self.plan.network.link.loss = Loss::Independent { ppm };
     }
@@ -344,7 +345,7 @@ impl WideBuilder {
         match random.below(4) {
             0 => link.delay = Delay::Constant(Duration::from_millis(random.between(1, 10))),
             1 => link.fifo = true,
-            // The checks assume that no datagram takes longer than `max`.
+            // Keep the mean small, because the checks assume that no datagram takes longer than `max`.
             2 => {
                 link.delay =
                     Delay::Exponential { floor: Duration::from_millis(1), mean: Duration::from_micros(400) }
@@ -359,15 +360,16 @@ impl WideBuilder {
     fn finish(self) -> Plan {
         let Self { builder, mut plan, has_locks, .. } = self;
         // With leases, the election generator has already added the rosters.
-        let is_leased = plan.config().election.mode == ElectionMode::Lease;
+        let uses_leases = plan.config().election.mode == ElectionMode::Lease;
         let broadcasts = plan.acts.into_iter().filter(|act| matches!(act.op, Op::Broadcast { .. }));
         let writes = writes::generate(plan.seed, plan.nodes, plan.safety);
 
-        let has_rosters = is_leased || plan.kinds.contains(&Kind::FirstRosters);
+        let has_rosters = uses_leases || plan.kinds.contains(&Kind::FirstRosters);
         let mut rosters =
             if has_rosters { Vec::new() } else { rosters::generate(plan.seed, plan.nodes, plan.safety) };
         if !has_rosters && rosters.is_empty() && plan.kinds.iter().any(|kind| Kind::LIVES.contains(kind)) {
-            // Without a roster, only the cluster name would protect against a foreign disk.
+            // Add a roster. Without one, only the cluster name would protect against a disk from another
+            // cluster.
             rosters.push(rosters::first(plan.nodes));
         }
 

@@ -11,7 +11,7 @@ use super::Act;
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
-/// The multicast group of the plans that use one.
+/// The group address for plans that use multicast.
 const GROUP: core::net::SocketAddr =
     core::net::SocketAddr::new(core::net::IpAddr::V4(core::net::Ipv4Addr::new(239, 7, 5, 69)), 7_569);
 
@@ -63,7 +63,7 @@ fn settings(random: &mut Random) -> BroadcastConfig {
         FirstPhase::None | FirstPhase::Push { .. } | FirstPhase::Collect { .. } => {}
     }
 
-    // Without repair, only the comparison of high-water marks detects missing messages.
+    // Occasionally disable repair. Members then detect missing messages only by comparing high-water marks.
     if random.chance(80_000) {
         settings.repair = Repair::None;
     }

@@ -96,7 +96,7 @@ impl<P: Process> Sim<P> {
                 let writes = self.generate_writes(node, keys, bytes, ttl, expect);
                 self.command(node, Command::Kv(writes))
             }
-            // A member of an earlier version has no such command.
+            // Skip the query if the member simulates an earlier version, which has no query command.
             Op::Query { node, .. } | Op::QueryTo { node, .. }
                 if self.cluster.node(node).is_some_and(|node| !node.kv().is_kept()) =>
             {
@@ -115,7 +115,7 @@ impl<P: Process> Sim<P> {
                 let roster = self.roster(Index(0), voters, others, domains);
                 self.command(node, Command::ChangeRoster(RosterChange::Replace(roster)))
             }
-            // These were read when the nodes were created.
+            // These operations already took effect when the nodes were created.
             Op::Former { .. } | Op::Set { .. } | Op::SetFor { .. } | Op::TinyLimits | Op::Downgrades => {
                 Ok(())
             }
@@ -156,8 +156,8 @@ impl<P: Process> Sim<P> {
         }
     }
 
-    /// Applies an operation that the playground uses. This separate method keeps the other operations out of
-    /// the page's code.
+    /// Applies an operation that the playground uses. This method is separate, so that the playground's
+    /// binary does not include the code of the other operations.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`apply` lists all operations")]
     pub(crate) fn apply_basic(&mut self, op: Op) -> Result<(), Violation> {
         match op {

@@ -321,8 +321,8 @@ fn has_alive_count(node: &Node, count: usize) -> bool {
     node.members().all(|member| member.state != MemberState::Suspect) && alive_count(node) == count
 }
 
-/// Counts the members that a node considers alive, including itself and those that flap damping shows as
-/// down.
+/// Counts the members that a node considers alive. The count includes the node itself, and live members that
+/// are shown as down because they flap.
 pub(crate) fn alive_count(node: &Node) -> usize {
     let is_damped = |id| node.probation(id).is_some();
     node.members()

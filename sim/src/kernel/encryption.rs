@@ -141,8 +141,8 @@ impl<P: Process> Sim<P> {
     pub(super) fn record_for_replay(&mut self, datagram: &Datagram, to: Index) {
         let Some(recorder) = &mut self.recorder else { return };
 
-        // Record only datagrams that the receiver can decrypt. Replaying any other would be a late first
-        // delivery.
+        // Record only datagrams that the receiver can decrypt. Resending a datagram that it could not decrypt
+        // would be a late first delivery, not a replay.
         let key = describe(&datagram.bytes).map_or(KeyId::UNSEALED, |datagram| datagram.key);
         let keyring = self.cluster.node(to).and_then(|node| node.keyring());
         let is_readable =

@@ -263,7 +263,8 @@ impl<P: Process> Sim<P> {
             Memory::Snapshot => return self.resume_snapshot(index),
             Memory::ForeignDisk => foreign::disk(host.id, host.entropy.seed()),
         };
-        // An operator who restores a backup must omit the lock slot.
+        // Drop the persisted lock state unless the disk is current, as an operator must when restoring a
+        // backup.
         restored.retain(|(slot, _)| *slot != Slot::Locks || memory == Memory::Disk);
 
         match memory {
@@ -502,8 +503,8 @@ impl<P: Process> Sim<P> {
         self.cluster.network.partition_ids().into_iter().try_for_each(|id| self.heal(id))
     }
 
-    /// Adds an operation to the trace hash. The numbers must never change, because every trace depends on
-    /// them.
+    /// Adds an operation to the trace hash. The `operation` codes must never change, because every trace
+    /// depends on them.
     pub(super) fn hash_operation(&mut self, operation: u64, subject: Index) {
         self.cluster.changes += 1;
         self.engine.hash.add(self.cluster.now.as_nanos());

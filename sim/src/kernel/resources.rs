@@ -11,7 +11,8 @@ use crate::process::queue::Due;
 use crate::process::{Process, Status};
 
 impl Op {
-    /// The highest cost of [`Op::EventCost`] in a plan or scenario. A longer stall is a pause.
+    /// The maximum processing time per input that [`Op::EventCost`] may set in a plan or scenario. Use a
+    /// pause for a longer stall.
     pub(crate) const EVENT_COST_MAX: Duration = Duration::from_secs(1);
 }
 
@@ -48,7 +49,8 @@ impl<P: Process> Sim<P> {
         self.report_limits(index)
     }
 
-    /// Reports to the checks whether a process is limited. A lifted limit counts until its queues are empty.
+    /// Reports to the checks whether a process has a CPU or bandwidth limit. After the limit is lifted, the
+    /// process counts as limited until its queues are empty.
     pub(super) fn report_limits(&mut self, node: Index) -> Result<(), Violation> {
         let machine = self.engine.resources.get_or_insert(node);
         let is_limited = machine.has_limit();

@@ -25,8 +25,8 @@ impl<P: Process> Sim<P> {
         sets.try_for_each(|set| self.command(index, Command::OpenShards(set.weight(weight))))
     }
 
-    /// Schedules the release of the shards that the node reported as to be released or lost in the current
-    /// input.
+    /// Schedules the release of each shard for which the current input produced a release request or a loss
+    /// notice.
     pub(super) fn finish_shards(&mut self, node: Index) {
         for (set, shard, change) in core::mem::take(&mut self.engine.shard_changes) {
             let options = self.shard_sets.iter().find(|options| options.name == set);

@@ -9,11 +9,12 @@ trait State: Any + fmt::Debug + Send + Sync {}
 
 impl<S: Any + fmt::Debug + Send + Sync> State for S {}
 
-/// The state of one run. Its type is erased, so that the kernel needs no parameter for it.
+/// The test's state that all processes of one run share. Its type is erased, so that the simulator needs no
+/// type parameter for it.
 #[derive(Clone)]
 pub(crate) struct SharedState(Arc<dyn State>);
 
-// After a panic, the state is only printed.
+// The state is only printed after a panic, so a broken invariant in it does no harm.
 impl UnwindSafe for SharedState {}
 impl RefUnwindSafe for SharedState {}
 

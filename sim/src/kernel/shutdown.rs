@@ -9,15 +9,15 @@ use crate::process::host::Shutdown;
 use crate::process::queue::Due;
 use crate::process::{Process, Status};
 
-/// How often a postponed signal is tried again.
-const POLL: Duration = Duration::from_millis(500);
+/// The retry interval for a shutdown signal that had to be postponed.
+const SIGNAL_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The range of the time from an exit to the restart, in milliseconds.
-const DOWN_MIN: u64 = 100;
-const DOWN_MAX: u64 = 3_000;
+const DOWNTIME_MS_MIN: u64 = 100;
+const DOWNTIME_MS_MAX: u64 = 3_000;
 
 /// The maximum wait for the last restarts. It exceeds the grace period and the duration of leader faults.
-const RESTARTS_WITHIN: Duration = Duration::from_secs(40);
+const RESTARTS_TIMEOUT: Duration = Duration::from_secs(40);
 
 impl<P: Process> Sim<P> {
     /// Applies an operation of an application test. An application decides itself how it leaves, so
@@ -25,9 +25,10 @@ impl<P: Process> Sim<P> {
     pub(crate) fn apply_managed(&mut self, op: Op) -> Result<(), Violation> {
         let Op::Leave { node, within } = op else { return self.apply(op) };
 
-        // A rolling restart waits for the previous process.
+        // Postpone the signal until this process is running and the previous process has restarted, as a
+        // rolling restart does.
         if self.cluster.status(node) != Status::Running || self.cluster.has_shutdown() {
-            self.schedule(self.cluster.now + POLL, op);
+            self.schedule(self.cluster.now + SIGNAL_RETRY_INTERVAL, op);
             return Ok(());
         }
 
@@ -49,12 +50,12 @@ impl<P: Process> Sim<P> {
         let was_killed = match host.shutdown {
             Some(Shutdown::Exited) => false,
             Some(Shutdown::Requested { deadline }) if deadline <= self.cluster.now => true,
-            // The entry belongs to a boot that has already ended.
+            // Ignore an exit event that was queued for an earlier boot.
             Some(Shutdown::Requested { .. }) | None => return Ok(()),
         };
 
         let hash = mix(self.seed, mix(node.0.into(), host.boots.into()));
-        let down = Duration::from_millis(DOWN_MIN + hash % (DOWN_MAX - DOWN_MIN));
+        let down = Duration::from_millis(DOWNTIME_MS_MIN + hash % (DOWNTIME_MS_MAX - DOWNTIME_MS_MIN));
         self.schedule(self.cluster.now + down, Op::Restart { node, memory: Memory::Disk });
 
         self.observe(&Happening::Exited { node, was_killed })?;
@@ -67,7 +68,7 @@ impl<P: Process> Sim<P> {
 
         let all_run =
             |cluster: &Cluster<P>| cluster.running().count() == cluster.len() && !cluster.has_shutdown();
-        self.run_until(RESTARTS_WITHIN, all_run).map(drop)
+        self.run_until(RESTARTS_TIMEOUT, all_run).map(drop)
     }
 }
 

@@ -51,8 +51,8 @@ pub struct Sim<P> {
     pub(super) epochs: Epochs,
     /// The number of named voters, which are the first processes of the run.
     pub(crate) voters: u32,
-    /// Whether the processes that start at time zero receive `Command::NewCluster`. With named voters, only
-    /// the voters do.
+    /// Whether the processes that start at time zero receive `Command::NewCluster`. If the run names its
+    /// voters, only the voters receive it.
     pub(crate) is_new_cluster: bool,
     /// The shard sets that each process opens when it starts.
     pub(super) shard_sets: Vec<bruit_core::shards::ShardSet>,
@@ -61,13 +61,14 @@ pub struct Sim<P> {
     pub(super) serial: u64,
     pub(super) keys: Keys,
     pub(super) recorder: Option<Box<Recorder>>,
-    /// False if only the application may send commands to its node.
+    /// Whether the simulator may send commands to the nodes. If false, only the applications send commands.
     pub(crate) sends_commands: bool,
-    /// If set, crashed processes stay here, so that their destructors cannot affect the run.
+    /// If set, holds the crashed processes instead of dropping them, so that their destructors cannot affect
+    /// the run.
     pub(crate) crashed: Option<Vec<P>>,
 }
 
-/// Creates the process of each start. It must depend on nothing but its argument.
+/// Creates a process at each boot. The result must depend only on the argument.
 pub(super) type Factory<P> = Arc<dyn Fn(Boot) -> P + Send + Sync>;
 
 /// [`Sim::apply`], or a function that supports fewer operations.

@@ -57,7 +57,8 @@ impl<P: Process> Sim<P> {
             return Ok(());
         }
 
-        // The tick then competes with the next read. The seed breaks that tie, so neither starves.
+        // Postpone the tick of a busy process until it is idle. The next inbox read is due at the same time,
+        // and their order is random, so neither ticks nor reads starve.
         if let Some(idle_at) = busy_until {
             host.scheduled = idle_at;
             self.engine.push(idle_at, index, host, Due::Wake(index));

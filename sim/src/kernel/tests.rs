@@ -243,7 +243,8 @@ fn burst_loss_matches_configured_rate_and_length() {
     let length = total / bursts;
     let rate = total / n as f64;
 
-    // The variance of a two-state chain is that of single draws times (1 + c)/(1 − c), c = 1 − p − r.
+    // Burst loss is a two-state Markov chain. Its variance is that of independent losses times (1 + c)/(1 −
+    // c). Here c = 1 − p − r, where p and r are the probabilities that a burst begins and ends.
     let correlation = 1.0 - 0.2 - 0.2 * 0.1 / 0.9;
     let sigma = (0.09 / n as f64 * (1.0 + correlation) / (1.0 - correlation)).sqrt();
     assert!((rate - 0.1).abs() < 4.0 * sigma, "rate {rate}");

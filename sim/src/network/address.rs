@@ -12,7 +12,7 @@ pub struct Port(pub u16);
 /// The port of the node. An application may use any other port for its own datagrams.
 pub const BRUIT_PORT: Port = Port(0);
 
-/// The number of an address: its lower 24 bits.
+/// The lower 24 bits of a simulated IP address, which identify it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AddressNumber(u32);
 

@@ -13,7 +13,7 @@ impl Bursts {
     pub(super) fn loses(&mut self, profile: &Profile, from: Index, to: Index, random: &mut Random) -> bool {
         let Some(burst) = profile.burst else { return profile.loss.hits(random.next_u64()) };
 
-        // A link starts in a burst with the long-run loss probability.
+        // The probability that a link starts in a burst equals its long-run loss rate.
         let initial = match self.in_burst.get(&(from.0, to.0)) {
             Some(_) => false,
             None => profile.loss.hits(random.next_u64()),

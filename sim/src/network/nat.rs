@@ -15,7 +15,7 @@ const MAPPING_TTL: Duration = Duration::from_secs(30);
 /// The lowest dynamically mapped port.
 const FIRST_MAPPED_PORT: u16 = 20_000;
 /// The external port that `Translation::Published` always forwards.
-pub(super) const PUBLISHED: u16 = 17_569;
+pub(super) const PUBLISHED_PORT: u16 = 17_569;
 
 /// The type of a NAT.
 #[doc(alias = "NAT")]
@@ -54,7 +54,7 @@ impl Nat {
             self.published_peers.get_mut(&to).filter(|last_used| now.since(**last_used) <= MAPPING_TTL)
         {
             *last_used = now;
-            return PUBLISHED;
+            return PUBLISHED_PORT;
         }
 
         let peer_offset = match self.kind {
@@ -70,7 +70,7 @@ impl Nat {
 
     /// Returns the internal port for an incoming datagram from `source`, or `None` if the NAT drops it.
     pub(super) fn map_incoming(&mut self, now: Time, port: u16, source: SocketAddr) -> Option<u16> {
-        if self.kind == Translation::Published && port == PUBLISHED {
+        if self.kind == Translation::Published && port == PUBLISHED_PORT {
             self.published_peers.insert(source, now);
             return Some(SOCKET_PORT);
         }
@@ -119,9 +119,9 @@ mod tests {
     #[test]
     fn published_port_is_always_open_and_is_used_for_responses() {
         let mut published = Nat::new(Translation::Published);
-        assert_ne!(published.map_outgoing(Time::ZERO, SOCKET_PORT, peer(9)), PUBLISHED);
-        assert_eq!(published.map_incoming(Time::from_secs(100), PUBLISHED, peer(9)), Some(SOCKET_PORT));
-        assert_eq!(published.map_outgoing(Time::from_secs(130), SOCKET_PORT, peer(9)), PUBLISHED);
-        assert_ne!(published.map_outgoing(Time::from_secs(161), SOCKET_PORT, peer(9)), PUBLISHED);
+        assert_ne!(published.map_outgoing(Time::ZERO, SOCKET_PORT, peer(9)), PUBLISHED_PORT);
+        assert_eq!(published.map_incoming(Time::from_secs(100), PUBLISHED_PORT, peer(9)), Some(SOCKET_PORT));
+        assert_eq!(published.map_outgoing(Time::from_secs(130), SOCKET_PORT, peer(9)), PUBLISHED_PORT);
+        assert_ne!(published.map_outgoing(Time::from_secs(161), SOCKET_PORT, peer(9)), PUBLISHED_PORT);
     }
 }

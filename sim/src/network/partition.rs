@@ -170,13 +170,13 @@ pub(super) enum Passage {
 #[derive(Clone, Debug)]
 enum Shape {
     /// Blocks links between different groups. Group 0 contains the processes that the partition does not
-    /// name. The members of group `ISOLATED` also cannot reach each other.
+    /// name. The members of group `ISOLATED_GROUP` also cannot reach each other.
     Groups(Vec<u32>),
     /// Blocks links from the first set to the second set. With `both`, also blocks the opposite direction.
     Directed { from: Vec<bool>, to: Vec<bool>, both: bool },
 }
 
-const ISOLATED: u32 = u32::MAX;
+const ISOLATED_GROUP: u32 = u32::MAX;
 
 /// A partition that has not been healed.
 #[derive(Clone, Debug)]
@@ -219,7 +219,7 @@ impl Shape {
             Partition::Isolate { nodes } => {
                 let mut group_of = vec![0; len];
                 for node in nodes.iter().filter(|node| node.get() < len) {
-                    group_of[node.get()] = ISOLATED;
+                    group_of[node.get()] = ISOLATED_GROUP;
                 }
                 Self::Groups(group_of)
             }
@@ -252,7 +252,7 @@ impl Shape {
         match self {
             Self::Groups(group_of) => {
                 let group = |node: Index| group_of.get(node.get()).copied().unwrap_or(0);
-                group(from) != group(to) || (group(from) == ISOLATED && from != to)
+                group(from) != group(to) || (group(from) == ISOLATED_GROUP && from != to)
             }
             Self::Directed { from: senders, to: receivers, both } => {
                 let blocked = is_in(senders, from) && is_in(receivers, to);
@@ -369,8 +369,8 @@ impl Partitions {
         Arrival::Passes
     }
 
-    /// Returns whether no partition affects this pair. Gray partitions count, and so do flapping partitions
-    /// that are currently open.
+    /// Returns whether this pair is free of all partitions, including those that drop only some datagrams and
+    /// flapping partitions that are currently open.
     pub(super) fn untouched(&self, from: Index, to: Index) -> bool {
         !self.active.iter().any(|partition| partition.shape.affects(from, to))
     }

@@ -13,7 +13,7 @@ use bruit_core::Time;
 
 use super::address::{AddressBook, AddressNumber, SOCKET_PORT};
 use super::endpoint::{Endpoint, Lan, Side};
-use super::nat::{Nat, PUBLISHED, Translation};
+use super::nat::{Nat, PUBLISHED_PORT, Translation};
 use crate::base::{Index, mix};
 
 /// The networks and the NAT of one process.
@@ -70,7 +70,7 @@ pub(crate) enum Recipient {
     Spoofer(Index),
 }
 
-/// All deviations from the default of one address per process.
+/// The extra networks, NATs, load balancers and spoofers of a run. By default, each process has one address.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Topology {
     hosts: BTreeMap<Index, HostNetworks>,
@@ -78,7 +78,8 @@ pub(crate) struct Topology {
     learners: BTreeSet<Index>,
     /// The processes whose address has changed without their knowledge.
     silently_moved: BTreeSet<Index>,
-    /// The backends of each service address. The address has the number of the first backend.
+    /// The backends of each load-balanced address. That address reuses the `AddressNumber` of its first
+    /// backend.
     services: BTreeMap<AddressNumber, Vec<Index>>,
     /// The processes whose spoofer responds to datagrams.
     responding_spoofers: BTreeSet<Index>,
@@ -176,7 +177,7 @@ impl Topology {
     pub(crate) fn addr(&self, node: Index, number: AddressNumber) -> SocketAddr {
         let Some(host) = self.hosts.get(&node) else { return number.addr() };
         if host.is_published() {
-            return Endpoint { number, side: Side::Outside, port: PUBLISHED }.addr();
+            return Endpoint { number, side: Side::Outside, port: PUBLISHED_PORT }.addr();
         }
         Endpoint::inside(number, host.lans.first().copied().unwrap_or_default()).addr()
     }

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::address::Click;
 use super::member::Member;
-use super::run::{Run, SET};
+use super::run::{Run, SHARD_SET_NAME};
 use crate::base::Index;
 use crate::faults::trial::hash_text;
 use crate::kernel::{Cluster, Sim};
@@ -102,13 +102,14 @@ fn view(cluster: &Cluster<Member>, index: Index) -> String {
 }
 
 fn share(cluster: &Cluster<Member>, index: Index) -> Option<Share> {
-    let set = cluster.node(index)?.shards(SET)?;
+    let set = cluster.node(index)?.shards(SHARD_SET_NAME)?;
     let now = cluster.local_now(index);
     let owns = (0..set.options().count).filter(|shard| set.final_token(*shard, now).is_some());
     Some(Share { weight: set.options().weight, owns: owns.collect() })
 }
 
-/// Returns one letter per member, equal for connected members. The string is empty without a partition.
+/// Returns one letter per member. Members on the same side of a partition get the same letter. The string is
+/// empty if there is no partition.
 fn sides(cluster: &Cluster<Member>) -> String {
     let mut representatives: Vec<Index> = Vec::new();
     let mut letters = String::new();

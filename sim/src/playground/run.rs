@@ -24,10 +24,10 @@ pub(super) const UNTIL_MAX: Duration = Duration::from_secs(3_600);
 const TAIL_DURATION: Duration = Duration::from_secs(30);
 /// How many of the first members are voters. They are also the seeds of a member that joins.
 const VOTERS: u32 = 5;
-/// When a run without shards creates its roster.
+/// The time at which a run without shards creates its roster.
 const ROSTER_AT: Duration = Duration::from_secs(1);
 /// The name of the shard set.
-pub(super) const SET: &str = "work";
+pub(super) const SHARD_SET_NAME: &str = "work";
 
 /// A run of the playground. It is parsed from a URL, and displayed as the URL's part after `#`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub struct Run {
     pub(super) actions: Vec<(Duration, Action)>,
 }
 
-/// An action of the user. It extends [`Click`], whose variants are frozen.
+/// An action of the user. It wraps [`Click`], because that public enum must not gain variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Click(Click),
@@ -169,7 +169,7 @@ impl Run {
         let mut joins = joins.peekable();
         let mut members = self.nodes;
         for (at, action) in &self.actions {
-            // Actions with the same time run in any order.
+            // Count only strictly earlier joins, because actions with the same time run in any order.
             while joins.next_if(|(joined, _)| joined < at).is_some() {
                 members += 1;
             }
@@ -230,7 +230,7 @@ impl Run {
             return vec![Act { at: ROSTER_AT, op: Op::Voters { node, first, voters, force: false } }];
         }
         let open =
-            Op::OpenShards { name: SET.to_owned(), count: self.shards, min_members: self.nodes, ttl: None };
+            Op::OpenShards { name: SHARD_SET_NAME.to_owned(), count: self.shards, min_members: self.nodes, ttl: None };
         // A cluster that is declared new assigns its shards without the start-up wait.
         [Op::NameVoters { voters }, Op::NewCluster, open].map(|op| Act { at: Duration::ZERO, op }).into()
     }

@@ -14,7 +14,8 @@ use super::resources::Resources;
 use crate::base::{Index, TraceHash, mix};
 use crate::network::{Fate, Filter, Port};
 
-/// The state that handling an input may change, apart from the process's host and the network.
+/// The simulator state that can change while a process handles an input. The host and the network are stored
+/// separately.
 #[derive(Clone, Debug)]
 pub(crate) struct Engine {
     pub(crate) queue: Queue,
@@ -29,9 +30,11 @@ pub(crate) struct Engine {
     pub(crate) disk_delay: Duration,
     pub(crate) resources: Resources,
     pub(crate) outputs: Outputs,
-    /// Every nth event is handled by both the node and a clone; 0 disables this.
+    /// The sampling interval of the determinism check: every nth event is handled by both the node and a
+    /// clone. 0 disables the check.
     pub(crate) purity_every: u64,
-    /// Whether a clone has behaved differently from its node (check CS6).
+    /// Whether a node and its clone have handled the same event differently, which fails the determinism
+    /// check (CS6).
     pub(crate) impure: bool,
     pub(crate) filter: Option<Filter>,
     /// Whether the node accepted the command of the current input.

@@ -8,12 +8,13 @@ use bruit_core::{
     Action, Boot, Command, Config, Event, Lives, Node, NodeId, Slot, Time, Write, virtual_addr,
 };
 
-/// The number of roster changes in the foreign cluster, which exceeds that of any run.
+/// The number of roster changes in the other cluster. It is high, so that this cluster's roster version never
+/// catches up.
 const ROSTER_CHANGES: u64 = 40;
 
-/// The disk of member `id` in that cluster: a roster with a high number whose other voters are unknown here,
-/// a member map, and a KV key. `seed` also determines whether the roster is closed, and whether the member's
-/// domain is inactive.
+/// Builds the disk that member `id` would have in another cluster. It contains a member map, a KV key, and a
+/// roster with a high version and unknown voters. `seed` also determines whether the roster is closed, and
+/// whether the member's domain is inactive.
 pub(crate) fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
     let mut config = Config::lan("another");
     config.store.persist_after = Duration::from_millis(1);
@@ -40,7 +41,7 @@ pub(crate) fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
         drive(&mut node, Event::Command(replace), Time::from_secs(1), &mut disk);
     }
 
-    // The disk must not name the cluster that produced it here, or the node would refuse to start.
+    // Remove the other cluster's name from the disk, or the node would refuse to start.
     if let Some(slot) = disk.get_mut(&Slot::Life) {
         let generations = Lives::read(slot).expect("the node has written the slot");
         *slot = Lives { cluster: String::new(), ..generations }.bytes();

@@ -40,7 +40,7 @@ pub enum Status {
     Crashed,
 }
 
-/// The progress of a process's shutdown. It lasts until the next start.
+/// The progress of a process's shutdown. The next start clears it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shutdown {
     /// The process has received the signal, and is killed at this time.
@@ -56,11 +56,12 @@ pub(crate) enum Shutdown {
 #[derive(Clone, Debug)]
 #[repr(C, align(64))]
 pub(crate) struct Host {
-    /// The true time of the queue entry that will wake the process.
+    /// The simulator time at which the queued wake-up fires.
     pub(crate) scheduled: Time,
-    /// The true time that the queued wake-up was requested for. It precedes `scheduled` if ticks are late.
+    /// The simulator time for which the queued wake-up was requested. It precedes `scheduled` if ticks are
+    /// late.
     pub(crate) requested_wake: Time,
-    /// The true time of the tick that the process requested after its latest input, or `Time::MAX`.
+    /// The simulator time of the tick that the process requested after its latest input, or `Time::MAX`.
     pub(crate) next_wake: Time,
     /// The number of entries that this process has added to the queue.
     pub(crate) pushed: u64,
@@ -71,7 +72,7 @@ pub(crate) struct Host {
     pub(crate) late_max: Duration,
     /// How often the process was started; 1 in its first boot.
     pub(crate) boots: u32,
-    /// The true time of the latest start.
+    /// The simulator time of the latest start.
     pub(crate) started: Time,
     pub(crate) shutdown: Option<Shutdown>,
     pub(crate) id: NodeId,
@@ -87,7 +88,7 @@ pub(crate) struct Host {
     /// The writes that became durable during a pause. The process is notified when it resumes.
     pub(crate) confirmed: Vec<(Slot, u64)>,
     pub(crate) inbox: Inbox,
-    /// The randomness of the operating system, for new seeds while the process runs.
+    /// The simulated entropy source of the operating system, which reseeds the node's random generator.
     pub(crate) entropy: Random,
     pub(crate) wall: WallClock,
     /// The operator's admission policy and response delay, or `None` if the operator never responds.
@@ -129,7 +130,7 @@ pub(crate) struct Disk {
     refused: Vec<(Slot, u64, Vec<u8>)>,
 }
 
-/// The durable content of a slot, and the content before the latest write.
+/// The current and the previous content of a slot (a named piece of durable state).
 #[derive(Clone, Debug)]
 struct Content {
     slot: Slot,

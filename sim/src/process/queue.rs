@@ -18,17 +18,17 @@ use wheel::TimerWheel;
 /// A queued event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// A process may need a tick.
+    /// Ticks a process, if it still needs the tick.
     Wake(Index),
     /// A datagram arrives at its receiver.
     Deliver(DatagramId),
     /// A datagram has passed the queue of its receiver's link.
     Dequeued(DatagramId),
-    /// A busy process may be able to read from its inbox.
+    /// Lets a process read from its inbox, if it is no longer busy.
     Read(Index),
-    /// The queues of a process whose limits were lifted may be empty.
+    /// Checks whether a process's queues have drained after its CPU and bandwidth limits were lifted.
     Drained(Index),
-    /// A process exits, or its grace period may have ended.
+    /// Stops a process if it has asked to exit or its grace period has ended.
     Exit(Index),
     /// A write becomes durable. The number identifies it in [`Writes`](super::engine::Writes).
     Durable(u32),
@@ -78,7 +78,7 @@ impl Ord for Entry {
 }
 
 const SEQUENCE_BITS: u32 = 40;
-/// A slot has 2²⁰ nanoseconds.
+/// Each slot of the timer wheel spans 2²⁰ nanoseconds.
 const SLOT_BITS: u32 = 20;
 
 const fn slot(time: Time) -> u64 {
@@ -166,7 +166,7 @@ mod tests {
         let mut waiting = Vec::new();
 
         for op in 0..20_000 {
-            // From the same nanosecond to 18 minutes ahead.
+            // Choose a delay between zero and 18 minutes.
             let ahead = random.next_u64() >> (24 + random.below(40));
             let time = Time::from_nanos(now.as_nanos() + ahead);
             queue.push(time, 0, Due::Op(op));

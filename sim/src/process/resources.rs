@@ -11,10 +11,11 @@ use crate::base::Index;
 /// The default size of a link's queue.
 pub(crate) const QUEUE_BYTES: u32 = 64 << 10;
 
-/// The IPv4 and UDP headers, which occupy a link too.
+/// The size of the IPv4 and UDP headers, which count towards a link's bandwidth.
 const HEADER_BYTES: u64 = 28;
 
-/// The resources of all hosts. They are not part of `Host`, so that a run without limits never loads them.
+/// The CPU and bandwidth limits of all hosts. They are stored outside `Host`, so that a run without limits
+/// never touches their memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Resources(Vec<Machine>);
 
@@ -80,7 +81,8 @@ impl LinkQueue {
             return Some(now);
         }
 
-        // The datagram's own size does not count, or probes and votes would always fit into a full queue.
+        // Ignore the size of the new datagram. Otherwise, small datagrams such as probes and votes would
+        // always fit into a full queue.
         if self.idle_at > now + self.transmission_time(self.queue_bytes.into()) {
             self.drops += 1;
             return None;

@@ -5,10 +5,10 @@ use core::time::Duration;
 
 use bruit_core::Slot;
 
-/// The slots that other members may wait for, most urgent first.
-const URGENT: [Slot; 4] = [Slot::Ballot, Slot::Life, Slot::Roster, Slot::Epoch];
+/// The storage slots whose writes can keep other members waiting, most urgent first.
+const URGENT_SLOTS: [Slot; 4] = [Slot::Ballot, Slot::Life, Slot::Roster, Slot::Epoch];
 
-/// The number of urgent writes that may overtake any other write.
+/// The maximum number of urgent writes that may overtake a waiting non-urgent write.
 const OVERTAKES_MAX: u64 = 8;
 
 /// The queue of one disk. It refers to writes by their numbers in the engine.
@@ -30,7 +30,8 @@ struct Waiting {
 }
 
 impl Writer {
-    /// Returns whether a new write must queue. A disk that has recovered first completes its backlog.
+    /// Returns whether a new write must queue. This remains true after a slow disk recovers, until its
+    /// backlog is written.
     pub(crate) const fn is_in_use(&self) -> bool {
         !self.delay.is_zero() || self.running.is_some()
     }
@@ -41,7 +42,7 @@ impl Writer {
             return Some(core::mem::replace(&mut older.number, number));
         }
 
-        let overtakes = if URGENT.contains(&slot) { 0 } else { OVERTAKES_MAX };
+        let overtakes = if URGENT_SLOTS.contains(&slot) { 0 } else { OVERTAKES_MAX };
         self.waiting.push(Waiting { slot, number, position: self.started + overtakes });
         None
     }
@@ -52,7 +53,7 @@ impl Writer {
             return None;
         }
 
-        let urgency = |slot| URGENT.iter().position(|urgent| *urgent == slot).unwrap_or(URGENT.len());
+        let urgency = |slot| URGENT_SLOTS.iter().position(|urgent| *urgent == slot).unwrap_or(URGENT_SLOTS.len());
         let waiting = self.waiting.iter().enumerate();
         let (next, _) = waiting.min_by_key(|(_, write)| (write.position, urgency(write.slot), write.slot))?;
 
@@ -61,7 +62,7 @@ impl Writer {
         self.running
     }
 
-    /// Makes the disk idle if this is the running write, and returns whether it is.
+    /// Marks the disk idle and returns true if write `number` is in progress. Otherwise returns false.
     pub(crate) fn finish(&mut self, number: u32) -> bool {
         self.running.take_if(|running| *running == number).is_some()
     }

@@ -25,7 +25,8 @@ const EVENTS_MAX: usize = 50_000;
 pub(super) struct Events(pub(super) VecDeque<Event>);
 
 impl Events {
-    /// Records an event. Skips successful command results, and membership notices, which `Opinions` records.
+    /// Records an event. Skips successful command results. Also skips membership notices, because `Opinions`
+    /// records them.
     pub(super) fn observe(&mut self, happening: &Happening<'_>, at: Time) {
         if let Happening::Notice { notice: Notice::Member { .. }, .. }
         | Happening::Answered { answer: Ok(_), .. } = happening

@@ -50,7 +50,7 @@ impl Faults {
             Happening::Exited { node, was_killed: false } => {
                 self.begin(Kind::Crash, *node, now, "has exited")
             }
-            // The crash that follows an exit is the same outage.
+            // Ignore the crash event that follows an exit, because both describe the same outage.
             Happening::Crashed { node } if self.has_just_exited(*node) => {}
             Happening::Crashed { node } => {
                 self.end(Kind::Pause, *node, now);

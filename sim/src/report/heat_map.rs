@@ -47,11 +47,11 @@ const CHAR_WIDTH: usize = 7;
 const CAPTION_SIZE: (usize, usize) = (116, 40);
 
 const BACKGROUND: &str = "#10161f";
-const TEXT: &str = "#f0f3f6";
-const FAINT: &str = "#a9b4c0";
+const TEXT_COLOUR: &str = "#f0f3f6";
+const FAINT_TEXT_COLOUR: &str = "#a9b4c0";
 /// The number of accuracy levels that a cell can show.
 pub(super) const LEVELS: usize = 9;
-/// The extra level of a member that sees exactly its side of a partition.
+/// A special accuracy level for a member whose view contains exactly its own side of a partition.
 pub(super) const SEPARATED: usize = LEVELS;
 /// The colour of each level, from an entirely wrong view to a correct view. Orange and blue remain
 /// distinguishable with colour blindness.
@@ -68,9 +68,9 @@ impl HeatMap<'_> {
         let _ = writeln!(
             svg,
             "<title>{title}</title>\n<rect width=\"100%\" height=\"100%\" rx=\"8\" fill=\"{BACKGROUND}\"/>\n\
-             <g fill=\"{TEXT}\">\n\
+             <g fill=\"{TEXT_COLOUR}\">\n\
              <text x=\"{LEFT}\" y=\"30\" font-size=\"{size}\" font-weight=\"bold\">{title}</text>\n\
-             <text x=\"{LEFT}\" y=\"51\" fill=\"{FAINT}\">{} members, one per row. Blue: correct view of \
+             <text x=\"{LEFT}\" y=\"51\" fill=\"{FAINT_TEXT_COLOUR}\">{} members, one per row. Blue: correct view of \
              all members. Orange: of half.</text>",
             self.rows.len(),
             title = escaped(self.title),
@@ -102,7 +102,7 @@ impl HeatMap<'_> {
             let x = LEFT as f64 + COLUMNS as f64 * axis.place(value);
             let _ = writeln!(
                 svg,
-                "<text x=\"{x:.0}\" y=\"{}\" text-anchor=\"middle\" fill=\"{FAINT}\">{label} s</text>",
+                "<text x=\"{x:.0}\" y=\"{}\" text-anchor=\"middle\" fill=\"{FAINT_TEXT_COLOUR}\">{label} s</text>",
                 bottom + 17
             );
         }
@@ -114,7 +114,7 @@ impl HeatMap<'_> {
             let y = TOP + number * row_height - row_height / 2 + 5;
             let _ = writeln!(
                 svg,
-                "<text x=\"{}\" y=\"{y}\" text-anchor=\"end\" fill=\"{FAINT}\">n{number}</text>",
+                "<text x=\"{}\" y=\"{y}\" text-anchor=\"end\" fill=\"{FAINT_TEXT_COLOUR}\">n{number}</text>",
                 LEFT - 7
             );
         }
@@ -125,7 +125,7 @@ impl HeatMap<'_> {
         let mut next_free_x = 0;
         for (at, text) in self.events {
             let x = LEFT + self.column(*at);
-            let _ = writeln!(svg, "<path d=\"M{x} {}v8\" stroke=\"{TEXT}\"/>", TOP - 9);
+            let _ = writeln!(svg, "<path d=\"M{x} {}v8\" stroke=\"{TEXT_COLOUR}\"/>", TOP - 9);
             if x >= next_free_x {
                 let _ = writeln!(svg, "<text x=\"{x}\" y=\"{}\">{}</text>", TOP - 13, escaped(text));
                 next_free_x = x + (text.chars().count() + 1) * CHAR_WIDTH;
@@ -163,7 +163,7 @@ impl HeatMap<'_> {
     }
 
     fn draw_legend(&self, y: usize, svg: &mut String) {
-        let _ = write!(svg, "<g fill=\"{FAINT}\"><text x=\"{LEFT}\" y=\"{y}\">none</text>");
+        let _ = write!(svg, "<g fill=\"{FAINT_TEXT_COLOUR}\"><text x=\"{LEFT}\" y=\"{y}\">none</text>");
         let mut x = LEFT + 38;
         for colour in COLOURS {
             let _ = write!(
@@ -242,7 +242,8 @@ pub(super) fn levels(
     levels
 }
 
-/// Returns the share of the other members whose state a member knows, in eighths, or [`SEPARATED`].
+/// Returns the accuracy of a member's view: the fraction of the other members whose state it knows, in
+/// eighths. Returns [`SEPARATED`] if it sees exactly its own side of a partition.
 fn level(seen: usize, reachable: usize, running: usize) -> usize {
     if seen == reachable && reachable < running {
         return SEPARATED;
@@ -254,7 +255,7 @@ fn level(seen: usize, reachable: usize, running: usize) -> usize {
     (others - outdated) * (LEVELS - 1) / others
 }
 
-/// Appends a row's cells to the path of their level, and merges equal adjacent cells into one rectangle.
+/// Appends each cell of a row to the SVG path for its colour. Equal adjacent cells become one rectangle.
 pub(super) fn draw_row(
     row: &[Option<usize>],
     (left, top): (usize, usize),

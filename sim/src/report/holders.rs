@@ -13,12 +13,13 @@ use crate::base::Index;
 use crate::kernel::{Cluster, Happening};
 use crate::process::Process;
 
-/// The space for holds in the page, and the number of ended holds that is enough to fill it.
+/// The page's byte budget for lock and shard grants. `ENDED_HOLDS_MAX` past grants are enough to fill it.
 const PAGE_BYTES_MAX: usize = 600_000;
-const ENDED_MAX: usize = 20_000;
+const ENDED_HOLDS_MAX: usize = 20_000;
 /// While at most this many locks and shards are held, all are polled after every input.
-const EXACT_MAX: usize = 64;
-/// Each resource beyond [`EXACT_MAX`] adds this to the polling interval, to bound the work per second.
+const EAGER_POLL_RESOURCES_MAX: usize = 64;
+/// The increase of the polling interval for each held lock or shard beyond [`EAGER_POLL_RESOURCES_MAX`]. It
+/// bounds the work per second.
 const INTERVAL_PER_RESOURCE: Duration = Duration::from_micros(50);
 
 /// A lock, or one shard of a set.
@@ -36,10 +37,11 @@ pub(super) struct Hold {
     pub(super) from: Time,
 }
 
-/// The current holds, and the latest ones that have ended.
+/// The current lock and shard grants, and the most recent grants that have ended.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
-    /// A resource has several holders if mutual exclusion is violated, which the report must show.
+    /// The current holders of each resource. There are several if mutual exclusion is violated, which the
+    /// report must show.
     current: BTreeMap<Resource, Vec<Hold>>,
     pub(super) ended: VecDeque<(Resource, Hold, Time)>,
     grants: usize,
@@ -47,11 +49,11 @@ pub(super) struct Holders {
     next_poll: Time,
 }
 
-/// The holds as the page receives them.
+/// The lock and shard grants, in the format of the page's script.
 #[derive(Serialize)]
 pub(super) struct HoldersData {
     groups: Vec<GroupData>,
-    /// The number of holds that did not fit.
+    /// The number of grants that did not fit in the page.
     omitted: usize,
 }
 
@@ -61,7 +63,8 @@ struct GroupData {
     name: String,
     /// The number of shards, or `None` for a lock.
     shards: Option<u16>,
-    /// Shard, member, token, start and end. The token is a string, because JavaScript would round it.
+    /// The shard, member, token, start time and end time of each grant. The token is a string, because
+    /// JavaScript would round a number.
     holds: Vec<(u16, u32, String, u64, Option<u64>)>,
 }
 
@@ -97,7 +100,8 @@ impl Holders {
                 let shard = Resource { name: set.to_string(), shard: Some(*shard) };
                 self.begin(shard, Hold { node, token: *token, from }, cluster);
             }
-            // No notice reports a release, or an expiry during a pause, so the ends are found by polling.
+            // Poll to find the grants that have ended, because no notice reports a release, or an expiry
+            // during a pause.
             Happening::Handled { .. } if from >= self.next_poll => self.poll(cluster),
             Happening::Crashed { .. } => self.poll(cluster),
             _ => {}
@@ -105,7 +109,8 @@ impl Holders {
     }
 
     fn begin<P: Process>(&mut self, resource: Resource, hold: Hold, cluster: &Cluster<P>) {
-        // Poll the previous holder first, so that the polling interval never appears as an overlap.
+        // Poll the previous holder first. Otherwise, the polling delay could make the two grants appear to
+        // overlap.
         let mut holds = self.current.remove(&resource).unwrap_or_default();
         self.end_invalid(&resource, &mut holds, cluster);
 
@@ -122,21 +127,22 @@ impl Holders {
         });
         self.current = current;
 
-        let excess = u32::try_from(self.current.len().saturating_sub(EXACT_MAX)).unwrap_or(u32::MAX);
+        let excess = u32::try_from(self.current.len().saturating_sub(EAGER_POLL_RESOURCES_MAX)).unwrap_or(u32::MAX);
         self.next_poll = cluster.now() + INTERVAL_PER_RESOURCE * excess;
     }
 
-    /// Ends the holds whose token is no longer valid.
+    /// Records the end of each grant whose token is no longer valid.
     fn end_invalid<P: Process>(&mut self, resource: &Resource, holds: &mut Vec<Hold>, cluster: &Cluster<P>) {
         for hold in holds.extract_if(.., |hold| resource.token(hold.node, cluster) != Some(hold.token)) {
-            if self.ended.len() == ENDED_MAX {
+            if self.ended.len() == ENDED_HOLDS_MAX {
                 self.ended.pop_front();
             }
             self.ended.push_back((resource.clone(), hold, cluster.now()));
         }
     }
 
-    /// Returns the latest holds that fit into the page, because a failure is at the end of a run.
+    /// Returns as many grants as fit in the page. The latest are kept, because a failure occurs at the end of
+    /// a run.
     pub(super) fn data(&self) -> HoldersData {
         let current = self
             .current
@@ -169,7 +175,7 @@ impl Holders {
     }
 
     fn empty_group(&self, resource: &Resource) -> GroupData {
-        // Control characters would be invisible, or reverse the text around the name.
+        // Escape control characters, which would be invisible or reverse the text around the name.
         let name = resource.name.escape_debug().to_string();
         let shards = resource.shard.and(self.shard_counts.get(&resource.name).copied());
         GroupData { name, shards, holds: Vec::new() }

@@ -15,7 +15,7 @@ pub(crate) enum Opinion {
     Left = 3,
     /// The observer has no record of the member.
     Unknown = 4,
-    /// The member has restarted and knows no other member. The subject is unused.
+    /// The observer has restarted and knows no other member. `Change::subject` is ignored for this value.
     Blank = 5,
 }
 

@@ -10,7 +10,7 @@ use super::heat_map::{LEVELS, SEPARATED, draw_row, levels};
 use super::holders::HoldersData;
 use super::opinions::Change;
 use super::svg::escaped;
-use super::{About, EXPLAINED_MAX, MEMBERS_MAX, Recording};
+use super::{About, EXPLAINED_PROCESSES_MAX, MEMBERS_MAX, Recording};
 use crate::base::Index;
 use crate::checks::promises;
 use crate::checks::timeline::Line;
@@ -26,20 +26,20 @@ const SCRIPT: &str = concat!(
     include_str!("page.js")
 );
 
-/// The initial number of heat map columns. It is halved until the cells fit in [`CELLS_MAX`] bytes.
+/// The initial number of heat map columns. It is halved until the cells fit in [`CELLS_BYTES_MAX`].
 const COLUMNS: usize = 2_400;
 /// The maximum size of each part of the page, in bytes.
-const CELLS_MAX: usize = 1_500_000;
-const OPINIONS_MAX: usize = 2_000_000;
-const EVENTS_MAX: usize = 1_000_000;
-const SIDES_MAX: usize = 200_000;
-const CAUSES_MAX: usize = 50_000;
-/// The maximum number of faults on the page, and also of leases.
+const CELLS_BYTES_MAX: usize = 1_500_000;
+const OPINIONS_BYTES_MAX: usize = 2_000_000;
+const EVENTS_BYTES_MAX: usize = 1_000_000;
+const SIDES_BYTES_MAX: usize = 200_000;
+const CAUSES_BYTES_MAX: usize = 50_000;
+/// The maximum number of faults on the page. The same limit applies to leases.
 const FAULTS_MAX: usize = 2_000;
-/// The maximum number of members that get a tall row.
+/// The maximum number of members that the heat map highlights with a taller row.
 const TALL_ROWS_MAX: usize = 16;
-/// A fault is drawn in its members' rows only if it affects at most this many. A partition into halves
-/// singles out no member.
+/// A fault is drawn in the rows of the affected members only if there are at most this many. A wider fault,
+/// such as a partition into halves, is not specific to any member.
 const FAULT_TARGETS_MAX: usize = 8;
 
 /// The input of the page's script. Times are in microseconds.
@@ -62,12 +62,12 @@ struct Data<'a> {
     /// The number of members with an outdated view, sampled at regular intervals.
     wrong: Vec<usize>,
     faults: Vec<FaultData<'a>>,
-    /// Member, token, start and end.
+    /// The member, token, start time and end time of each lease.
     leases: Vec<(u32, u64, u64, u64)>,
     holders: HoldersData,
     /// The time of each connectivity change, and each member's side of the partition afterwards.
     sides: Vec<(u64, &'a [usize])>,
-    /// Time, member or -1, and text.
+    /// The time, member and text of each event. The member is -1 for a cluster-wide event.
     events: Vec<(u64, i64, &'a str)>,
     /// Each member's view changes (see [`encode_changes`]), or `None` if they did not fit.
     opinions: Vec<Option<Vec<u64>>>,
@@ -144,7 +144,7 @@ fn cells(recording: &Recording, end: Time) -> (String, Vec<usize>) {
         }
         svg.push_str("</g>");
 
-        if svg.len() <= CELLS_MAX || columns < COLUMNS / 32 {
+        if svg.len() <= CELLS_BYTES_MAX || columns < COLUMNS / 32 {
             let is_outdated = |level: Option<usize>| level.is_some_and(|level| level < LEVELS - 1);
             let wrong = |column: usize| levels.iter().filter(|row| is_outdated(row[column])).count();
             return (svg, (9..columns).step_by(10).map(wrong).collect());
@@ -241,7 +241,7 @@ fn sides(recording: &Recording) -> Vec<(u64, &[usize])> {
     let mut used = 0;
     let last = recording.reach.0.iter().rev().take_while(|sides| {
         used += 16 + 4 * sides.by_process.len();
-        used <= SIDES_MAX
+        used <= SIDES_BYTES_MAX
     });
 
     let mut sides: Vec<_> = last.map(|sides| (micros(sides.since), sides.by_process.as_slice())).collect();
@@ -263,18 +263,18 @@ fn present(row: &[(Time, usize)]) -> Vec<u64> {
 /// Returns the events that led to the violation, as time, member (or -1) and text.
 fn causes(recording: &Recording, about: &About) -> Vec<(u64, i64, String)> {
     let Some(violation) = &about.violation else { return Vec::new() };
-    if recording.names.len() > EXPLAINED_MAX {
+    if recording.names.len() > EXPLAINED_PROCESSES_MAX {
         return Vec::new();
     }
 
     let mut lines = recording.story.tell(violation);
-    // The last line is the violation.
+    // Drop the last line, which is the violation itself.
     lines.pop();
 
     let mut used = 0;
     let fits = |line: &Line| {
         used += json_len(&line.text);
-        used <= CAUSES_MAX
+        used <= CAUSES_BYTES_MAX
     };
     let lines = lines.into_iter().take_while(fits);
     lines.map(|line| (micros(line.at), member_or_all(line.node), line.text)).collect()
@@ -289,7 +289,7 @@ fn events(recording: &Recording) -> Vec<(u64, i64, &str)> {
     let mut used = 0;
     let fits = |text: &str| {
         used += json_len(text) + 16;
-        used <= EVENTS_MAX
+        used <= EVENTS_BYTES_MAX
     };
     let last = recording.events.0.iter().rev().scan(fits, |fits, event| fits(&event.text).then_some(event));
     let mut events: Vec<_> =
@@ -311,7 +311,7 @@ fn opinions(recording: &Recording, concerned: &[Index], members: usize) -> Vec<O
             .iter()
             .map(|number| number.checked_ilog10().map_or(2, |log| log as usize + 2))
             .sum::<usize>();
-        if used > OPINIONS_MAX {
+        if used > OPINIONS_BYTES_MAX {
             break;
         }
         shown[index.get()] = Some(numbers);

@@ -6,12 +6,13 @@ use crate::base::Index;
 use crate::kernel::{Cluster, Happening};
 use crate::process::Process;
 
-/// The side of each process, from a point in time. A side is a set of processes that intact links connect,
-/// possibly through other processes.
+/// Records which side of a partition each process is on, starting at `since`. A side is a set of processes
+/// that are connected by intact links, directly or through other processes.
 #[derive(Clone, Debug)]
 pub(super) struct Sides {
     pub(super) since: Time,
-    /// Trailing zeros are omitted, so this is empty in a connected network.
+    /// The side number of each process. Trailing zeros are omitted, so the list is empty in a connected
+    /// network.
     pub(super) by_process: Vec<usize>,
 }
 
@@ -21,7 +22,8 @@ pub(super) struct Reach(pub(super) Vec<Sides>);
 
 impl Reach {
     pub(super) fn observe<P: Process>(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) {
-        // Starts and crashes count, because one process can be the only bridge between two sides.
+        // Starts and crashes can change connectivity, because one process can be the only connection between
+        // two sides.
         let may_change = matches!(
             happening,
             Happening::CutMade { .. }
@@ -51,8 +53,8 @@ impl Reach {
     }
 }
 
-/// Numbers the connected components. A one-way, gray or flapping link is not intact: it is a valid reason to
-/// mark a member down.
+/// Numbers the connected components of the network. A link with a one-way, gray (lossy) or flapping partition
+/// counts as broken, because it is a valid reason to mark a member down.
 fn find_sides<P: Process>(cluster: &Cluster<P>) -> Vec<usize> {
     let mut sides = vec![0; cluster.len()];
     let mut unvisited: Vec<Index> = cluster.alive().collect();

@@ -29,7 +29,8 @@ struct Recording {
     groups: Vec<Group>,
 }
 
-/// The first rejection of one kind of command for one kind of reason. Sustained load can cause thousands.
+/// Rejections with the same kind of command and reason. Only the first is stored, because sustained load can
+/// cause thousands.
 #[derive(Debug)]
 struct Group {
     at: Time,
@@ -71,7 +72,8 @@ impl<P: Process> Check<Cluster<P>> for Rejections {
 
 impl Recording {
     fn add(&mut self, at: Time, node: Index, command: Command, reason: &Rejected) {
-        // No step causes this: the simulated application deliberately responds to some queries too late.
+        // Ignore this rejection, because no scenario step causes it. The simulated application deliberately
+        // responds to some queries too late.
         if *reason == Rejected::NoQuery {
             return;
         }
@@ -100,7 +102,8 @@ impl Group {
             text += &format!(" ({} times in this run)", self.count);
         }
 
-        // Topics and keys come from the scenario, and must not control the terminal.
+        // Replace control characters, so that the scenario's topics and keys cannot send escape sequences to
+        // the terminal.
         let text = text.replace(char::is_control, "\u{fffd}");
         Line { at: self.at, node: Some(self.node), kind: "rejected", text }
     }

@@ -245,7 +245,8 @@ fn holds(condition: &Condition, cluster: &Cluster<Node>) -> bool {
     }
 }
 
-/// Fails if members that are neither harmed nor crashed are marked down more than `limit` times.
+/// Fails the run after more than `limit` false positives. A false positive marks down a member that has not
+/// crashed and is not listed in `harmed`.
 struct FalseDowns {
     harmed: Vec<Index>,
     limit: u64,

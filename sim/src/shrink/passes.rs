@@ -17,7 +17,7 @@ const EXTRA_SEEDS: u64 = 6;
 /// Removing an operation is retried with other seeds only if at most this many operations remain.
 const RESEED_ACTS_MAX: usize = 12;
 
-/// Runs of at most this duration are not compressed further.
+/// The run duration at which the shrinker stops halving the times of operations.
 const DURATION_MIN: Duration = Duration::from_secs(2);
 
 impl<S: Subject> Search<'_, S> {
@@ -68,7 +68,7 @@ impl<S: Subject> Search<'_, S> {
         }
     }
 
-    /// Tries `shorter` without the operations after `end`.
+    /// Removes the operations after `end` from `shorter`, and tries the result as a candidate.
     fn try_until(&mut self, shorter: S, end: Duration) -> bool {
         let is_before: Vec<bool> = shorter.acts().iter().map(|act| act.at <= end).collect();
         self.try_candidate(with_acts(&shorter, |position| is_before[position]))

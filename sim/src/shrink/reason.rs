@@ -2,7 +2,8 @@
 
 use crate::kernel::Violation;
 
-/// The number of leading words that are compared. Member lists, which vary, come later in a violation's text.
+/// The number of leading words by which two violations are compared. The rest of the text is ignored, because
+/// it contains member lists that vary.
 const COMPARED_WORDS: usize = 16;
 
 /// The signature of a violation, which identifies the same failure in different runs.

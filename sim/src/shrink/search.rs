@@ -125,7 +125,7 @@ impl<'a, S: Subject> Search<'a, S> {
         }
 
         self.runs += 1;
-        // A candidate that takes much longer to fail is not simpler.
+        // Limit the candidate's run time, because a candidate that takes much longer to fail is not simpler.
         let at = self.failed.violation.at;
         let deadline = at + at.since(Time::ZERO) / 8 + Duration::from_secs(1);
         let failed = (self.test)(&candidate, deadline);
@@ -146,7 +146,8 @@ impl<'a, S: Subject> Search<'a, S> {
     pub(super) fn try_with_seeds(&mut self, candidate: &S, tries: u64) -> bool {
         (0..=tries).any(|attempt| {
             let mut candidate = candidate.clone();
-            // Seeds that differ by a multiple of four have the same waiting time at the end of a trial.
+            // Advance the seed in steps of four, because the seed modulo four determines how long a trial
+            // waits at its end.
             candidate.set_seed(candidate.seed().wrapping_add(4 * attempt));
             self.try_candidate(candidate)
         })

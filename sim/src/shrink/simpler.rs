@@ -62,7 +62,7 @@ pub(super) fn plan(plan: &Plan) -> Vec<Plan> {
         Plan { zones: 1, ..plan.clone() },
     ];
 
-    // Also try resetting only the first phase of the broadcast.
+    // Also try resetting only the broadcast's initial dissemination method.
     if candidates[1] != *plan {
         candidates.push(Plan { broadcast: simple, ..plan.clone() });
     }
@@ -161,7 +161,7 @@ pub(super) fn op(op: &Op) -> Vec<Op> {
     candidates
 }
 
-/// Returns the partitions that lack one process in one group. No group becomes empty.
+/// Returns every partition that results from removing one process from one group. No group becomes empty.
 fn smaller_partitions(cut: &Partition) -> Vec<Partition> {
     let reduced = |nodes: &Vec<crate::Index>| {
         let positions = 0..if nodes.len() > 1 { nodes.len() } else { 0 };

@@ -51,7 +51,7 @@ pub trait App: fmt::Debug + 'static {
     /// Finish your work and send [`Command::Leave`], now or later. The process exits when its node has left,
     /// or is killed after 30 s. The default leaves immediately, with a limit of 5 s.
     fn on_shutdown(&mut self, cx: &mut Context<'_>) {
-        // Only a node that is not running, or is already leaving, rejects the command.
+        // Ignore a rejection, which means that the node is not running or is already leaving.
         drop(cx.command(Command::Leave { within: Duration::from_secs(5) }));
     }
 }
@@ -187,7 +187,7 @@ impl Context<'_> {
     /// Declares that the work on a shard has stopped, and hands the shard over. `token` is the token with
     /// which the shard was gained.
     pub fn release_shard(&mut self, set: &str, shard: u16, token: u64) {
-        // The node accepts this command at any time.
+        // Ignore the result, because the node never rejects this command.
         drop(self.command(Command::ReleaseShard { set: set.to_owned(), shard, token }));
     }
 

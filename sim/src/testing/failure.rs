@@ -107,7 +107,7 @@ impl<P: Process + 'static> Runner<'_, P> {
         })
     }
 
-    /// Repeats the smallest run to record its story and its report.
+    /// Repeats the smallest failing run, to record its explanation and its HTML report.
     fn explain(&self, seed: u64, shrunk: Shrunk<Plan>) -> Failure {
         let story = Story::default();
         let report = Report::new();
@@ -140,7 +140,7 @@ impl<P: Process + 'static> Runner<'_, P> {
 }
 
 impl Failure {
-    /// Creates the failure of a run that cannot be repeated, and so has no story.
+    /// Creates a failure without an explanation, for a run that cannot be reproduced.
     pub(crate) fn unexplained(plan: Plan, violation: Violation) -> Self {
         let seed = plan.seed;
         let size = crate::shrink::size(&plan, &violation);
@@ -156,7 +156,7 @@ impl Failure {
     }
 }
 
-/// Prints a warning. The test harness would hide `eprintln!` in a test that passes.
+/// Prints a warning without `eprintln!`, whose output the test harness hides if the test passes.
 pub(super) fn warn(text: &str) {
     let line = match test_name().as_str() {
         "" => format!("warning: {text}\n"),
@@ -165,7 +165,8 @@ pub(super) fn warn(text: &str) {
     let _ = std::io::stderr().write_all(line.as_bytes());
 }
 
-/// Replaces the long ids that the drivers derive from member names with the names of their processes.
+/// Replaces each member id in `text` with the name of its process. The drivers derive ids by hashing, so the
+/// ids are long.
 fn with_names<P: Process>(text: String, cluster: &Cluster<P>) -> String {
     let hashed = cluster.indices().filter(|index| cluster.id(*index).0 > u32::MAX.into());
     hashed.fold(text, |text, index| text.replace(&cluster.id(index).to_string(), &index.to_string()))

@@ -21,7 +21,7 @@ struct AppState {
     app: String,
     /// The last time at which the application's state changed together with its KV replica.
     reacted_at: Option<Time>,
-    /// A description of the first KV change since then.
+    /// A description of the first KV change after `reacted_at`.
     ignored_change: Option<String>,
 }
 

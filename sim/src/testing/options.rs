@@ -12,14 +12,14 @@ use crate::process::Process;
 /// Creates a check for each run.
 type NewCheck<P> = Arc<dyn Fn(&Healing) -> Box<dyn Check<Cluster<P>>> + Send + Sync>;
 
-/// Creates a liveness condition from the cluster at the time of healing.
+/// Creates a liveness condition, given the state of the cluster when all faults heal.
 type NewCondition<P> = Arc<dyn Fn(&Cluster<P>) -> Condition<P> + Send + Sync>;
 
 pub(crate) struct Options<P> {
     pub(crate) nodes: RangeInclusive<u32>,
     pub(crate) seeds: Range<u64>,
     pub(crate) faults: Vec<Kind>,
-    /// `None` derives the warm-up from the configuration of the nodes.
+    /// The time before the first fault. If `None`, it is derived from the configuration of the nodes.
     pub(crate) warm_up: Option<Duration>,
     pub(crate) within: Duration,
     pub(crate) shrink_limit: Duration,

@@ -12,7 +12,7 @@ use crate::process::Process;
 
 pub(super) type Condition<P> = Arc<dyn Fn(&Cluster<P>) -> bool + Send + Sync>;
 
-/// The state that the runner shares with the response properties.
+/// The state that the test runner shares with the `Whenever` checks.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Healing {
     /// The time at which all faults healed.
@@ -40,7 +40,7 @@ impl<P: Process> Check<Cluster<P>> for Always<P> {
 type Event<P, W> = Arc<dyn Fn(&Happening<'_>, &Cluster<P>) -> Option<W> + Send + Sync>;
 type Holds<P, W> = Arc<dyn Fn(&W, &Cluster<P>) -> bool + Send + Sync>;
 
-/// A response property, which must become true within a time limit after each trigger.
+/// A condition that must become true within a time limit after each triggering event.
 pub(super) struct Whenever<P, W> {
     pub(super) name: &'static str,
     pub(super) within: Duration,

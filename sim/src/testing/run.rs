@@ -17,16 +17,17 @@ use crate::kernel::{Check, Cluster, Op, Sim, Violation};
 use crate::network::{Link, NetworkConfig};
 use crate::process::{Epochs, Process};
 
-/// The default warm-up, in leases. A new cluster grants its first locks after a little more than five.
+/// The default warm-up, in lease durations. A new cluster needs a little more than five lease durations to
+/// grant its first locks.
 const WARM_UP_LEASES: u32 = 6;
 
 /// How long the default warm-up waits for the first node to start.
-const STARTS_WITHIN: Duration = Duration::from_secs(60);
+const NODE_START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a liveness property must stay true.
 const STABLE_FOR: Duration = Duration::from_secs(2);
 
-/// The number of seeds of a passing test that run twice more, to verify that the application is
+/// After a test passes, this many of its seeds run twice more, to verify that the application is
 /// deterministic.
 const REPEATED_SEEDS: usize = 2;
 
@@ -60,7 +61,7 @@ pub(crate) trait Target<P>: Sync {
     /// Creates the empty simulation for a plan.
     fn simulation(&self, plan: &Plan) -> Sim<P>;
 
-    /// Returns the message for two runs of a seed that differ.
+    /// Returns the error message that is shown if two runs of the same seed differ.
     fn nondeterminism(&self) -> String;
 
     /// Returns the smallest cluster to which a failure may be shrunk.
@@ -86,7 +87,8 @@ pub(crate) struct Runner<'a, P> {
 }
 
 impl<P: Process + 'static> Runner<'_, P> {
-    /// Returns the lowest seed that fails. All cores search, and the result does not depend on their number.
+    /// Returns the lowest seed that fails. The search uses all cores, but its result does not depend on the
+    /// core count.
     pub(super) fn first_failure(&self, seeds: Range<u64>) -> Option<(u64, Violation)> {
         let next = AtomicU64::new(seeds.start);
         let end = AtomicU64::new(seeds.end);
@@ -123,7 +125,7 @@ impl<P: Process + 'static> Runner<'_, P> {
         panics::quietly(|| seeds.take(REPEATED_SEEDS).find(|seed| trace(*seed) != trace(*seed)))
     }
 
-    /// Runs a plan, and returns the hash of its trace and notes with its result.
+    /// Runs a plan. Returns a hash of the trace and the applications' notes, and the result of the run.
     pub(super) fn run_traced(&self, plan: &Plan) -> (u64, Result<(), Violation>) {
         let (sim, result) = self.run(plan, Vec::new());
         let notes = sim.cluster().notes().iter().map(|note| hash_bytes(note.text.as_bytes()));
@@ -157,7 +159,7 @@ impl<P: Process + 'static> Runner<'_, P> {
         healing.at.set(Some(sim.now()));
 
         self.await_liveness(sim)?;
-        // Each response property fails by itself when its time limit has passed.
+        // This loop ends, because each pending `Whenever` check fails the run when its time limit passes.
         while healing.awaited.get() > 0 {
             sim.run_for(STABLE_FOR)?;
         }
@@ -192,7 +194,7 @@ impl<P: Process + 'static> Runner<'_, P> {
             return sim.run_for(duration);
         }
 
-        sim.run_until(STARTS_WITHIN, |cluster| cluster.config().is_some())?;
+        sim.run_until(NODE_START_TIMEOUT, |cluster| cluster.config().is_some())?;
         let lease = sim.cluster().config().map_or(Duration::ZERO, |config| config.election.lease);
         sim.run_for(lease * WARM_UP_LEASES)
     }

@@ -52,7 +52,8 @@ impl Executor {
         let wake_ups = Arc::new(WakeUps { is_main_woken: true.into(), ..WakeUps::default() });
         let parked = Arc::clone(&wake_ups);
 
-        // The wake-up before parking also keeps Tokio from advancing its clock to the next timer.
+        // The park hook signals that all tasks are idle. That wake-up also keeps Tokio from advancing its
+        // clock to the next timer.
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true).on_thread_park(move || parked.raise(&parked.are_tasks_idle));
         #[cfg(tokio_unstable)]
@@ -63,8 +64,8 @@ impl Executor {
         Self { runtime, started, main, wake_ups }
     }
 
-    /// Advances the clock, and runs all tasks until they are idle. Returns the result of `main` if it
-    /// returns.
+    /// Advances the clock, and runs all tasks until they are idle. Returns the result of `main` if `main` has
+    /// finished.
     pub(super) fn run(&mut self, now: Time) -> Option<Result<(), String>> {
         let Self { runtime, started, main, wake_ups } = self;
         let until_idle = poll_fn(|cx| {
@@ -94,7 +95,7 @@ impl Executor {
         drop(context);
         self.runtime.shutdown_background();
 
-        // The waker and the runtime refer to each other.
+        // Break the reference cycle between the waker and the runtime.
         *lock(&self.wake_ups.block_on) = None;
     }
 }

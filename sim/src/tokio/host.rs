@@ -60,7 +60,8 @@ impl Host {
 
         let machine = Arc::clone(&self.machine);
         async move {
-            // The signal arrives only between steps, so it cannot be missed here.
+            // The signal cannot arrive between this check and the wait, because the simulator sends it only
+            // while no task runs.
             if machine.state().signal != Signal::Received {
                 machine.signalled.notified().await;
             }

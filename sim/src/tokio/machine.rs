@@ -23,11 +23,12 @@ use crate::base::{Index, Random, names};
 use crate::network::AddressNumber;
 
 thread_local! {
-    /// The local time of the process that runs on this thread. The driver's clock is a plain function.
+    /// The local time of the process that runs on this thread. It is thread-local, because the driver's clock
+    /// is a function pointer that cannot capture state.
     static NOW: Cell<Time> = const { Cell::new(Time::ZERO) };
 }
 
-/// Ignores poisoning, because a panic already fails the run.
+/// Locks a mutex. Ignores poisoning, because a panic already fails the run.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -40,7 +41,7 @@ pub(super) enum Output {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Signal {
-    /// The service does not listen, so the signal kills it.
+    /// The service has no handler for the shutdown signal, so the signal kills it.
     Unhandled,
     Awaited,
     Received,
@@ -49,8 +50,8 @@ pub(super) enum Signal {
 #[derive(Debug)]
 pub(super) enum NodeState {
     NotStarted,
-    /// The process takes the driver after this step. The driver refers to the machine, so it cannot stay
-    /// here.
+    /// The node has just started. The process takes the driver after the current input, because keeping it
+    /// here would form a reference cycle with the machine.
     Started(Arc<dyn SimulatedNode>),
     Taken,
 }
@@ -92,7 +93,7 @@ impl State {
     }
 }
 
-/// Clones refer to the same machine.
+/// The simulated clock, socket and disk of a service. Clones refer to the same machine.
 #[derive(Clone, Debug)]
 pub(super) struct Machine {
     state: Arc<Mutex<State>>,
@@ -228,7 +229,7 @@ impl Simulator for Machine {
         match action {
             Action::Store { .. } if state.has_state_dir => state.is_writing = true,
             Action::Answer(_) | Action::Notify(_) => {}
-            // The driver performs these itself, and discards writes if it has no state directory.
+            // The driver performs these actions itself. It discards writes if it has no state directory.
             Action::Send { .. } | Action::Reseed | Action::WakeAt(_) | Action::Store { .. } => return,
         }
         state.outputs.push(Output::Action(action.clone().into_owned()));

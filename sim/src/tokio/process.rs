@@ -25,7 +25,7 @@ use crate::process::{Input, Io, Process};
 /// Tokio does not expose its next deadline, so the runtime is polled at this interval, in nanoseconds.
 const POLL_NANOS: u64 = 10_000_000;
 
-/// Tokio rounds deadlines up to whole milliseconds.
+/// The resolution of Tokio's timers, which round deadlines up to whole milliseconds.
 const TIMER_NANOS: u64 = 1_000_000;
 
 pub(super) type NewMain = Arc<dyn Fn(Host, &SharedState) -> Main + Send + Sync>;
@@ -45,10 +45,10 @@ pub(super) struct World {
 pub struct Service {
     world: Arc<World>,
     machine: Arc<Machine>,
-    /// `None` before the start, and after the service has returned.
+    /// The service's executor. It is `None` before the start, and after the service has returned.
     executor: Option<Executor>,
     driver: Option<Arc<dyn SimulatedNode>>,
-    /// The driver's node, between steps.
+    /// The driver's node, which is kept here while the service's code is not running.
     node: Option<Box<Node>>,
     node_wake: Option<Time>,
     /// The local time of the latest step.
@@ -96,7 +96,8 @@ impl Service {
         }
     }
 
-    /// Creates the runtime. The tasks wait for the first tick, so that the checks see the start before them.
+    /// Creates the runtime. Its tasks do not run until the first tick, so that the checks see the start event
+    /// before any output.
     fn start(&mut self, index: Index) {
         let world = Arc::clone(&self.world);
         let host = Host { index, members: world.members, machine: Arc::clone(&self.machine) };
@@ -144,7 +145,7 @@ impl Service {
         io.host.id = node.id();
         lock(&self.world.ports).insert(state.addr.ip(), state.addr.port());
 
-        // A real start also makes the epoch durable before the first datagram.
+        // Persist the epoch before the first datagram is sent, as a real driver does.
         if state.has_state_dir && !io.host.disk.fails() {
             let epoch = node.incarnation().epoch.to_le_bytes();
             io.host.disk.write(Slot::Epoch, (io.host.boots, 0), epoch.to_vec());
@@ -155,7 +156,8 @@ impl Service {
         state.node = NodeState::Taken;
     }
 
-    /// Reports the first of several failed writes, as the driver's writer thread does.
+    /// Reports a failed disk write. Like the driver's writer thread, it reports only the first of consecutive
+    /// failures.
     fn report_disk_failure(&mut self, io: &Io<'_>) {
         let has_failed = io.host.disk.has_refused();
         let was_reported = mem::replace(&mut self.is_disk_failure_reported, has_failed);
@@ -167,8 +169,8 @@ impl Service {
         }
     }
 
-    /// Tokio drops tasks in an arbitrary order. Stopping the node first is the worst case, and is
-    /// reproducible.
+    /// Stops the node, and then drops all tasks. Tokio's own drop order is arbitrary, whereas this order is
+    /// reproducible and is the worst case.
     fn drop_tasks(&mut self) {
         if let Some(driver) = &self.driver {
             driver.stop();
@@ -190,7 +192,8 @@ impl Service {
     }
 
     fn send(&mut self, to: SocketAddr, bytes: &[u8], io: &mut Io<'_>) {
-        // With wrong seed addresses no cluster would form, and every safety property would hold.
+        // Fail if the destination port is wrong. With wrong seed addresses, no cluster would form and every
+        // safety property would hold trivially.
         let bound = lock(&self.world.ports).get(&to.ip()).copied();
         if let Some(port) = bound.filter(|port| *port != to.port()) {
             let text = format!(
@@ -254,12 +257,13 @@ impl Process for Service {
     }
 }
 
-/// Runs after the end of the run, even for a process that has crashed.
+/// A service is dropped only after the run has ended, even if its process crashed earlier.
 impl Drop for Service {
     fn drop(&mut self) {
         self.enter(Self::drop_tasks);
 
-        // After a panic in the node's first step, the machine and the driver still refer to each other.
+        // Break the reference cycle between the machine and the driver, which remains if the service panicked
+        // just after starting its node.
         let unadopted = mem::replace(&mut self.machine.state().node, NodeState::Taken);
         drop(unadopted);
     }
@@ -271,7 +275,8 @@ impl fmt::Debug for Service {
     }
 }
 
-/// Fails the run if a service has panicked or returned an error. The outputs of its last step come first.
+/// Fails the run if a service has panicked or returned an error. The service's last outputs are reported
+/// before the failure.
 pub(super) struct NoServiceFails;
 
 impl Check<Cluster<Service>> for NoServiceFails {

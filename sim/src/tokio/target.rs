@@ -102,7 +102,8 @@ impl Target<Service> for ServiceTest {
         true
     }
 
-    /// The service names its own voters, so a smaller cluster could fail only because it has no quorum.
+    /// Returns the smallest cluster size for shrinking. The service names its own voters, so a smaller
+    /// cluster might fail merely for lack of a quorum.
     fn members_min(&self) -> u32 {
         *self.options.nodes.start()
     }

@@ -13,10 +13,11 @@ use bruit_core::Time;
 use super::machine::lock;
 use crate::base::Index;
 
-/// The watchdog counts intervals instead of reading a clock, so that a stopped test process raises no alarm.
+/// The watchdog's polling interval. It counts intervals instead of reading a clock, so that suspending the
+/// test process does not cause a timeout.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// A step of a process that is in progress.
+/// A call into a service's code that has not returned yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
     pub(super) seed: u64,
@@ -36,7 +37,8 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Registers a run. After an alarm, ends the calling thread instead, because its result is not needed.
+    /// Registers a run. If the watchdog has already fired, ends the calling thread instead, because the run's
+    /// result is not needed.
     pub(super) fn add_run(&self) -> Arc<CurrentStep> {
         if self.has_fired.load(Ordering::Relaxed) {
             resume_unwind(Box::new("the test has already failed"));
@@ -54,7 +56,7 @@ impl Watchdog {
         limit: Duration,
         test: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, Step> {
-        // A failure takes the name of its test from the thread.
+        // Give the new thread the same name, because failure reports use the thread name as the test name.
         let name = thread::current().name().unwrap_or_default().to_owned();
         let (running, ended) = channel::<()>();
         let worker = thread::Builder::new().name(name).spawn(move || {

@@ -99,7 +99,7 @@ fn run() -> Exit {
         Ok(arguments) => arguments,
         Err(message) => {
             let exit = if message.use_stderr() { Exit::Usage } else { Exit::Passed };
-            // Nothing can be done if this cannot be printed.
+            // Ignore a print error, because there is nowhere left to report it.
             drop(message.print());
             return exit;
         }

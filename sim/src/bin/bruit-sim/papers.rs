@@ -84,7 +84,7 @@ pub(crate) struct Options {
 }
 
 impl Default for Options {
-    /// A tenth of the runs, on one thread.
+    /// Returns options that perform a tenth of the runs, on one thread.
     fn default() -> Self {
         Self { seed: 1, one_in: 10, members: None, broadcasts: None, threads: 1, progress: true }
     }

@@ -203,7 +203,8 @@ fn rerun_command(arguments: &Arguments, seed: u64) -> String {
     command
 }
 
-/// Text output collapses a longer sequence of identical lines to its first and last line.
+/// The maximum number of consecutive identical lines in text output. A longer sequence is collapsed to its
+/// first and last line.
 const REPEATED_LINES_MAX: usize = 100;
 
 /// The lines of a timeline, which are printed when the run is over.
@@ -230,7 +231,8 @@ impl Lines {
             }
         }
 
-        // These come last, beside the verdict, because they would be overlooked in a long timeline.
+        // Print the rejected commands last, beside the verdict, because they would be overlooked in a long
+        // timeline.
         let rejections = self.rejections.lines();
         if !rejections.is_empty() {
             writeln!(out, "\nrejected commands:")?;

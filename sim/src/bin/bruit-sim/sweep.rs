@@ -96,7 +96,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
             });
         }
 
-        // The receiver ends only when all senders are dropped.
+        // Drop this sender, because the receiving loop ends only when no sender remains.
         drop(sender);
         for result in InOrder::new(seeds.start, receiver) {
             bar.inc(1);

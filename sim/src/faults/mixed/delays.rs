@@ -9,12 +9,13 @@ use crate::kernel::{LeaderFault, Op};
 use crate::network::{Delay, Link, NetworkConfig};
 
 impl Builder {
-    /// Extends the safety phase by a period in which the delays rise, and the leader then fails.
+    /// Appends a phase in which the delays rise and the leader then fails.
     pub(super) fn slow_phase(&mut self) {
         let lease = self.lease();
         let (round_trip, write) = self.delays();
 
-        // Check CE10 requires progress only without loss.
+        // Most plans disable loss here, because the availability check (CE10) requires progress only on
+        // lossless links.
         let is_lossless = self.random.chance(850_000);
         let link = if is_lossless { Link::with_delay(DELAY) } else { self.plan.network.link.clone() };
         self.act(self.plan.safety, Op::Network { network: NetworkConfig::uniform(link.clone()) });
@@ -38,7 +39,7 @@ impl Builder {
     fn delays(&mut self) -> (Duration, Duration) {
         let lease = self.lease();
         let total = if self.random.chance(800_000) {
-            // The margin covers the ordinary delays.
+            // Leave 50 ms for the ordinary delays.
             self.duration(lease / 6, lease / 2 - Duration::from_millis(50))
         } else {
             self.duration(lease / 2, lease * 2)
@@ -54,7 +55,7 @@ impl Builder {
 
     /// Slows down all disks or about half of them, at `start` or for the whole run.
     fn slow_disks(&mut self, start: Duration, delay: Duration) {
-        // Only durable votes wait for the disk.
+        // Enable durable votes, because otherwise elections would not wait for the disk.
         if self.has_leases() {
             self.plan.settings.retain(|setting| setting.field != Field::DurableVotes);
             self.plan.settings.push(Setting { field: Field::DurableVotes, value: 1 });
@@ -80,8 +81,8 @@ impl Builder {
         }
     }
 
-    /// Stops one or two leaders while members hold locks. The second election follows the restart of a voter,
-    /// so it must write new ballots.
+    /// Stops one or two leaders while members hold locks. A voter restarts before the second election, so
+    /// that election must write new ballots to disk.
     fn slow_failovers(&mut self) {
         let lease = self.lease();
         if self.plan.kinds.contains(&Kind::Locks) {
@@ -94,7 +95,8 @@ impl Builder {
             self.plan.safety += lease * 3;
         }
 
-        // The phase must exceed the bound of check CE10, or an election that never completes would pass.
+        // The phase must outlast the time limit of the availability check (CE10). Otherwise, an election that
+        // never completes would pass.
         let lasts = self.duration(lease, lease * 6);
         self.stop_leader(lasts);
         self.plan.safety += lease * 8;

@@ -62,7 +62,7 @@ impl Builder {
     }
 
     fn lease_term(&mut self) -> serde_json::Value {
-        // The renewals of still shorter terms would dominate the CPU time of a run.
+        // Use at least 500 ms, because renewing a shorter lease would dominate the CPU time of a run.
         let shortest = self.config.election.patience.max(Duration::from_millis(500));
         let longest = if self.random.chance(700_000) { self.lease() / 2 } else { self.lease() };
         json!(format!("{}ms", self.duration(shortest, longest).as_millis()))
@@ -75,7 +75,8 @@ impl Builder {
         let end = self.plan.safety - Duration::from_millis(10);
 
         for act in &mut self.plan.acts {
-            // A restart between a leave and its join would turn the rejoin into an ordinary start.
+            // Only isolate the leader in plans with rejoins. Restarting a member between its leave and its
+            // join would turn the rejoin into an ordinary start.
             if has_rejoins && let Op::Leader { fault: fault @ LeaderFault::RestartOthers, .. } = &mut act.op {
                 *fault = LeaderFault::Isolate;
             }
@@ -86,8 +87,8 @@ impl Builder {
         }
     }
 
-    /// All members share a shard set, and some change their weights. Without faults, the changes are far
-    /// enough apart for check CH5.
+    /// Opens a shard set on all members, and changes some members' weights. Without faults, the changes are
+    /// far enough apart to verify that each moves no more shards than necessary (check CH5).
     fn shards(&mut self, has_faults: bool) {
         let count = 1 << self.number(1, 6);
         let ttl = self.ttl();
@@ -107,7 +108,8 @@ impl Builder {
         }
     }
 
-    /// Makes the leader of a stable cluster resign, and then requests a previously unused lock (check CE9).
+    /// Makes the leader of a stable cluster resign, and then requests a previously unused lock. The successor
+    /// must grant it without waiting for earlier locks to expire (check CE9).
     fn quiet_hand_over(&mut self) {
         let at = self.plan.safety.max(self.lease() * 10);
         let lasts = self.lease() + Duration::from_secs(2);
@@ -120,11 +122,12 @@ impl Builder {
         self.plan.safety = at + lasts + Duration::from_secs(1);
     }
 
-    /// Appends several failovers within one reservation period. Meanwhile a lock holder is isolated, so it
-    /// cannot claim its lock from any successor, while other members request that lock.
+    /// Appends several failovers within the period for which a new leader reserves locks for their holders.
+    /// Meanwhile, one holder is isolated and cannot reclaim its lock from any new leader, and other members
+    /// request that lock.
     fn failovers(&mut self) {
         let lease = self.lease();
-        // The leader must have had the time to publish a summary.
+        // Give the leader time to publish its summary of the locks in use.
         let start = self.plan.safety + lease * 6;
         self.lock_ring("held", start - lease);
 
@@ -146,7 +149,8 @@ impl Builder {
         self.plan.safety = (at + lease * 3).max(start + isolated) + Duration::from_secs(1);
     }
 
-    /// Changes the leader or the roster, or makes a voter lose its summary or receive old renewals.
+    /// Injects one disruption: the leader or the roster changes, a voter loses its summary of the locks in
+    /// use, or a voter receives old renewals.
     fn disturb_voters(&mut self, at: Duration) {
         let lease = self.lease();
         let node = Index(self.number(0, self.plan.nodes.min(5) - 1));
@@ -167,7 +171,7 @@ impl Builder {
                 let lasts = Some(lasts);
                 self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray });
             }
-            // Only the leader accepts the change, and only if it adds or removes at most one voter.
+            // Only the leader accepts a roster change. The change must add or remove at most one voter.
             _ => {
                 let nodes = self.plan.nodes;
                 let voters = self.number(1, self.plan.nodes.min(5));

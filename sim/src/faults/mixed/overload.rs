@@ -7,7 +7,8 @@ use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
 impl Builder {
-    /// Limits one member in about a fifth of the plans. The length of the run is unchanged.
+    /// Limits the CPU or bandwidth of one member in about a fifth of the plans. The length of the run is
+    /// unchanged.
     ///
     /// This step must come last. It switches to a separate random stream, to keep the rest of the plan
     /// unchanged.
@@ -38,7 +39,8 @@ impl Builder {
         self.act(end, Op::EventCost { node, cost: Duration::ZERO });
     }
 
-    /// The rates are low, so that little traffic, and thus little CPU time, overloads the link.
+    /// Limits a member's bandwidth. The rate is low, so that overloading the link takes little traffic and
+    /// little CPU time.
     fn limit_bandwidth(&mut self, node: Index, start: Duration, end: Duration) {
         let kbit = 64 << self.number(0, 3);
         let queue_bytes = 2_048 << self.number(0, 3);

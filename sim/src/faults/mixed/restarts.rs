@@ -8,7 +8,7 @@ use crate::kernel::{LeaderFault, Op};
 use crate::network::{InFlight, Partition};
 
 impl Builder {
-    /// Extends the safety phase by repeated crashes: of the leader, of each new leader, or of any member.
+    /// Appends a phase of repeated crashes. They target the current leader, each new leader, or any member.
     pub(super) fn crash_loop(&mut self) {
         let lease = self.lease();
         let start = self.plan.safety + lease * 2;
@@ -35,8 +35,7 @@ impl Builder {
         self.plan.safety = start + lease + (down + up) * count;
     }
 
-    /// Extends the safety phase by members that leave, join again in the same process, and then contend for a
-    /// lock.
+    /// Appends a phase in which members leave, rejoin without a restart, and then contend for a lock.
     pub(super) fn rejoins(&mut self) {
         let lease = self.lease();
         for number in 0..self.number(1, 3) {
@@ -60,8 +59,9 @@ impl Builder {
         }
     }
 
-    /// Makes the leader miss a leave and a join, and then isolates the member. Gossip about the leave can
-    /// then reach the leader after a newer grant, which the member cannot renew.
+    /// Hides a member's leave and rejoin from the leader, and then isolates the member. The leader may then
+    /// learn of the old leave after it has granted the member a new lock, which the isolated member cannot
+    /// renew.
     fn hide_rejoin(&mut self, node: Index, leave: Duration, join: Duration) {
         let at = leave - Duration::from_millis(1);
         self.act(at, Op::Leader { fault: LeaderFault::Isolate, lasts: join - at });

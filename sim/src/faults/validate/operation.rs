@@ -15,16 +15,16 @@ use super::range::{NODES_MAX, at_most, duration_at_most, duration_in, length_in,
 use crate::kernel::Op;
 use crate::network::{CutId, NETWORKS_MAX};
 
-/// The limits of the messages that one operation generates in a single instant.
+/// The maximum count and total size of the messages that one operation generates at once.
 const BURST_COUNT_MAX: usize = 1_000_000;
 const BURST_BYTES_MAX: usize = 1 << 30;
-/// Each key counts at least 32 bytes towards the size of a batch.
+/// The maximum number of keys in a batch. Each key counts at least 32 bytes towards the batch's size limit.
 const BATCH_KEYS_MAX: usize = WRITE_BYTES_MAX / 32;
-/// A voter such as `n4000` takes 16 bytes of the roster.
+/// The maximum number of voters that fit in a roster. A voter such as `n4000` takes 16 bytes.
 const NAMED_VOTERS_MAX: usize = ROSTER_BYTES_MAX / 16;
-/// A run starts with four encryption keys.
+/// The highest encryption key number. A run starts with four keys, numbered from 0.
 const KEY_NUMBER_MAX: usize = 3;
-/// The drift of a stopped clock.
+/// The lowest valid drift, at which a clock stands still.
 const DRIFT_PPM_MIN: i32 = -1_000_000;
 
 /// Checks the limits that hold with any settings. The caller checks nested operations.
@@ -111,7 +111,7 @@ fn validate_command(op: &Op) -> Result<(), String> {
             at_most("bytes", *bytes, QUERY_BYTES_MAX)?;
             duration_in("within", *within, Duration::from_millis(1)..=QUERY_TIME_MAX)
         }
-        // These rosters omit processes that do not exist, so the numbers may exceed the size of the cluster.
+        // The counts may exceed the cluster size, because these operations skip processes that do not exist.
         Op::Roster { voters, others, .. } => {
             at_most("voters", *voters, NODES_MAX as usize)?;
             at_most("others", *others, NODES_MAX as usize)

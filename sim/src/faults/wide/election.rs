@@ -16,9 +16,9 @@ impl WideBuilder {
     /// The members elect a leader, in most plans with leases. Each fault targets the current leader, and
     /// lasts up to three leases.
     pub(super) fn elections(&mut self) {
-        let is_leased = self.random().chance(700_000) || self.has_locks;
+        let uses_leases = self.random().chance(700_000) || self.has_locks;
         let lease = Field::Lease.draw(self.random());
-        let mode = Setting { field: Field::Election, value: 1 + u64::from(is_leased) };
+        let mode = Setting { field: Field::Election, value: 1 + u64::from(uses_leases) };
         let others = [Field::Patience, Field::NeedsQuorum, Field::DriftPpm, Field::DurableVotes];
         let others = others.map(|field| field.draw(self.random()));
         self.plan.settings.extend([mode, lease].into_iter().chain(others));
@@ -44,14 +44,14 @@ impl WideBuilder {
         }
 
         // `FirstRosters` creates its own rosters.
-        if is_leased && !self.generations.contains(&Kind::FirstRosters) {
+        if uses_leases && !self.generations.contains(&Kind::FirstRosters) {
             self.voters(Duration::from_millis(lease.value));
         }
     }
 
-    /// Makes the first processes voters, and changes their number by one at a time. Only the leader applies a
-    /// change, so every member gets the command. It is sent three times, because the leader rejects it until
-    /// the previous change is committed.
+    /// Makes the first processes voters, and then adds or removes one voter at a time. Every member gets each
+    /// command, because only the current leader applies it. Each command is sent three times, because the
+    /// leader rejects it until the previous change is committed.
     fn voters(&mut self, lease: Duration) {
         let nodes = self.plan.nodes;
         let mut voters = self.number(1, nodes.min(VOTERS_MAX));

@@ -11,8 +11,8 @@ use crate::faults::Kind;
 use crate::kernel::{Memory, Op};
 use crate::network::{InFlight, Partition};
 
-/// The member on which an operator forces rosters. Forcing concurrently on both sides of a partition would
-/// start one generation with two rosters.
+/// The only member on which an operator forces rosters. If both sides of a partition forced a roster
+/// concurrently, one generation would start with two rosters.
 const OPERATOR: Index = Index(0);
 
 /// Picks one or two kinds of generation fault, and adds elections in half of the plans.
@@ -29,8 +29,11 @@ pub(super) fn kinds(random: &mut Random) -> Vec<Kind> {
     kinds
 }
 
-/// Returns whether two kinds may share a plan. Members without generation support adopt the higher roster
-/// version, even from a stale disk. Without a roster, only the cluster name protects against a foreign disk.
+/// Returns whether two fault kinds may share a plan. Some pairs are excluded because bruit cannot protect
+/// against them:
+///
+/// - Members without generation support adopt the higher roster version, even from a stale disk.
+/// - Without a roster, only the cluster name protects against a disk from another cluster.
 fn are_compatible(one: Kind, other: Kind) -> bool {
     let has = |kind| one == kind || other == kind;
     let suits_old_versions = has(Kind::FullStops) || has(Kind::ForcedRosters);
@@ -62,7 +65,8 @@ impl WideBuilder {
             let Some((node, at)) = self.builder.reserve_any(lasts + Duration::from_millis(200)) else {
                 continue;
             };
-            // An operator who forces a roster on a member intends to use that member's disk.
+            // Skip the member on which rosters are forced, because forcing a roster declares that member's
+            // disk valid.
             if node == OPERATOR && self.generations.contains(&Kind::ForcedRosters) {
                 continue;
             }
@@ -132,7 +136,8 @@ impl WideBuilder {
         }
     }
 
-    /// Restarts all members, most with empty disks, and gives one of those a new first roster.
+    /// Restarts all members, most with empty disks. One member with an empty disk then creates a new first
+    /// roster.
     fn rebuilds(&mut self) {
         let down = self.millis(1_000, 3_000);
         let jitter = self.millis(1, 6_000);

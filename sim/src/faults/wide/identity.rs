@@ -130,7 +130,7 @@ impl WideBuilder {
             self.act(at + Duration::from_millis(1), Op::Crash { node });
             self.act(at + Duration::from_millis(1) + lasts, Op::Restart { node, memory });
 
-            // A neighbour follows the same time source for a while, but keeps running.
+            // Give a second member the same clock error for a while, without restarting it.
             let neighbour = Index((node.0 + 1) % self.plan.nodes);
             self.act(at, Op::WallClock { node: neighbour, clock });
             self.act(at + lasts, Op::WallClock { node: neighbour, clock: WallClock::Right });

@@ -9,7 +9,7 @@ use crate::faults::Kind;
 use crate::kernel::Op;
 use crate::network::{InFlight, Partition};
 
-/// The number of the random stream for the kinds of fault.
+/// The id of the random stream that selects the fault kinds.
 const KINDS_STREAM: u64 = 30;
 
 /// Spawns a process that expects other members but has no seed address.

@@ -11,7 +11,8 @@ use crate::faults::Kind;
 use crate::kernel::Op;
 use crate::network::{Family, Translation};
 
-/// The numbers of the random streams for the fault kinds, their acts, and the first compatible kind.
+/// The ids of the random streams. One selects the fault kinds, one generates their operations, and the
+/// remaining streams select the accompanying kinds.
 pub(super) const KINDS_STREAM: u64 = 3;
 pub(super) const ACTS_STREAM: u64 = 4;
 const FIRST_COMPATIBLE_STREAM: u64 = 5;
@@ -41,8 +42,9 @@ const COMPATIBLE_KINDS: [Kind; 14] = [
     Kind::Delays,
 ];
 
-/// Pairs of kinds that never share a plan, because no route would remain, or no third member to discover one.
-/// A NAT accepts datagrams only from addresses that the member has contacted.
+/// Pairs of fault kinds that never share a plan. Together, they would leave two members without a route, or
+/// without a third member that can discover a route. For example, a NAT accepts datagrams only from addresses
+/// that its member has contacted.
 const INCOMPATIBLE_PAIRS: [(Kind, Kind); 6] = [
     (Kind::Translators, Kind::Faces),
     (Kind::Translators, Kind::Slips),
@@ -68,7 +70,8 @@ pub(super) fn kinds(random: &mut Random) -> Vec<Kind> {
     kinds
 }
 
-/// Returns whether `kind` may accompany this seed's topology faults. A third of the plans allows no kind.
+/// Returns whether `kind` may accompany this seed's topology faults. For a third of the seeds, the result is
+/// always false.
 pub(super) fn is_compatible(seed: u64, kind: Kind) -> bool {
     let chance = |stream, ppm| Random::of(seed, Purpose::Wide, FIRST_COMPATIBLE_STREAM + stream).chance(ppm);
     let position = COMPATIBLE_KINDS.iter().position(|compatible| *compatible == kind);
@@ -115,7 +118,8 @@ impl WideBuilder {
 
         let mut gateways = vec![GATEWAY];
         if self.random().chance(500_000) {
-            // Connect all but one of the rest, so that only single pairs cannot reach each other.
+            // Connect all but one of the remaining members to both networks, so that only individual pairs
+            // cannot reach each other.
             let rest = (1..self.plan.nodes).map(Index).filter(|node| !others.contains(node));
             gateways.extend(rest.skip(1));
         }
@@ -133,8 +137,8 @@ impl WideBuilder {
         let is_first = !self.builder.acts.iter().any(|act| matches!(act.op, Op::Slip { .. }));
         self.act(at, Op::Slip { node });
 
-        // A member that moves during a partition, or together with all others, may know no current address.
-        // The final join models an operator or a new DNS result.
+        // A member that moves during a partition, or together with all others, may know no peer's current
+        // address. It therefore joins again at the end, as if prompted by an operator or a new DNS result.
         if !is_first || self.plan.kinds.iter().any(|kind| PARTITION_KINDS.contains(kind)) {
             self.act(self.plan.safety, Op::Join { node });
         }
@@ -159,8 +163,8 @@ impl WideBuilder {
         }
     }
 
-    /// A spoofer impersonates a member. In half of the plans the member changed its address earlier: the
-    /// first sender after such a change is indistinguishable from the member.
+    /// Makes a spoofer impersonate a member. In half of the plans, the member changes its address first,
+    /// because the first sender after such a change is indistinguishable from the member.
     fn spoofers(&mut self) {
         let lasts = self.millis(5_000, 15_000);
         let discovery_time = Duration::from_secs(12);

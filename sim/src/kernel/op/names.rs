@@ -2,7 +2,8 @@
 
 use super::Op;
 
-/// Generates the lookup and the list from one table, so that the compiler reports a missing operation.
+/// Generates the name lookup and the list of all names from one table, so that the compiler reports a missing
+/// operation.
 macro_rules! names {
     ($($variant:ident => $name:literal,)*) => {
         impl Op {
@@ -25,7 +26,7 @@ impl Op {
     pub const NAMES: [&'static str; 32] = *Self::ALL_NAMES.first_chunk().expect("the table is longer");
 }
 
-// Add new operations at the end, because the first 32 are released as `NAMES`.
+// Add new operations at the end, because the public constant `NAMES` consists of the first 32 entries.
 names! {
     Spawn => "spawn",
     Cut => "cut",

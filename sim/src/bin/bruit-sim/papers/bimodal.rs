@@ -142,7 +142,8 @@ fn broadcast_once(sim: &mut Sim<Recorder>, origin: Index, failed: &[Index], roun
         recorders.filter(|recorder| recorder.deliveries.iter().any(|delivery| delivery.id == id)).count()
     };
 
-    // Allow for all rounds of the last receiver, each with up to 10 % jitter, plus a margin.
+    // Allow time for the last receiver to finish all its gossip rounds, each with up to 10 % jitter, plus a
+    // margin.
     let span = (PERIOD + PERIOD / 10) * (u32::from(rounds) + 2);
     let end = sim.now() + TIMEOUT;
     let mut count = 0;
@@ -226,7 +227,8 @@ fn write_row(case: &Case, counts: &Histogram, expected: &[f64], fit: &Fit, text:
     );
 }
 
-/// The panel of one case: the measured shares with their intervals, and the curve of the recurrence.
+/// Builds the plot of one case: the measured distribution with confidence intervals, and the distribution
+/// that the model predicts.
 fn panel(case: &Case, members: u32, counts: &Histogram, expected: &[f64]) -> Panel {
     let percent = |count: usize| 100.0 * count as f64 / f64::from(members);
     let curve = expected.iter().enumerate().map(|(count, p)| (percent(count), *p)).collect();
@@ -240,7 +242,8 @@ fn panel(case: &Case, members: u32, counts: &Histogram, expected: &[f64]) -> Pan
     ];
 
     let x = Axis { label: "members that deliver, %", from: 0.0, to: 100.0, scale: Scale::Linear };
-    // Omit probabilities below one broadcast in ten runs, which a run cannot distinguish from zero.
+    // Omit probabilities so small that ten runs would see less than one such broadcast. One run cannot
+    // distinguish them from zero.
     let y = Axis {
         label: "share of the broadcasts",
         from: 0.1 / total.max(1.0),

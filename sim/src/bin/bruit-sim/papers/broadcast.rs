@@ -248,8 +248,8 @@ fn large_push(options: &Options, members: u32) -> Vec<Row> {
     let outcome = spread::measure(&mut sim, &workload(0, 20, false), options.seed, false);
     bar.finish_and_clear();
 
-    // The mean depth in a simulation of the synchronous model, in which each member pushes once, with a
-    // fan-out of 3. That leaves 6 % of the members to the repair.
+    // The reference values are mean hop counts from a simulation of the synchronous model. In that model,
+    // each member pushes once to 3 peers, so 6 % of the members get the message only through repair.
     let model = [(1_000, 10.5), (10_000, 14.0)].iter().find(|(size, _)| *size == members);
     let goal = model.map_or("-".to_owned(), |(_, rounds)| format!("hops <= {rounds} + 1 rounds"));
     let met = model.map(|(_, rounds)| outcome.hops().0 <= rounds + 1.0 && outcome.missed() == 0);

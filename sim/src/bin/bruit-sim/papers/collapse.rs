@@ -11,7 +11,8 @@ use bruit_sim::{Index, Random, Sim};
 
 /// The time from one message to the next.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The number of messages before the crash, and also after it. The crash closely follows a message.
+/// The number of messages sent before the crash. The same number is sent after it. The crash occurs just
+/// after a message is sent.
 const MESSAGES: u32 = 20;
 /// The time to wait for late deliveries.
 const DRAIN_TIME: Duration = Duration::from_secs(20);

@@ -11,14 +11,14 @@ pub(super) struct Histogram {
     counts: Vec<u64>,
 }
 
-/// The result of the two tests.
+/// The result of the two goodness-of-fit tests: χ², and a confidence interval for each bin.
 #[derive(Clone, Debug)]
 pub(super) struct Fit {
     pub(super) chi_square: f64,
     /// The critical value of χ².
     pub(super) limit: f64,
     pub(super) degrees: usize,
-    /// The bins whose probability lies outside their interval.
+    /// The bins whose expected probability lies outside the confidence interval of their count.
     pub(super) outside: Vec<usize>,
 }
 
@@ -33,7 +33,7 @@ const ALPHA: f64 = 1e-3;
 /// The standard normal quantile for [`ALPHA`].
 const QUANTILE: f64 = 3.090_232;
 /// The minimum expected count of a pooled bin.
-const EXPECTED_MIN: f64 = 5.0;
+const EXPECTED_COUNT_MIN: f64 = 5.0;
 
 impl Histogram {
     pub(super) fn new(bins: usize) -> Self {
@@ -89,14 +89,14 @@ impl Histogram {
         Fit { chi_square, limit: chi_square_limit(degrees), degrees, outside }
     }
 
-    /// Returns the observed and expected counts, with adjacent bins pooled until they reach [`EXPECTED_MIN`].
+    /// Returns the observed and expected counts, with adjacent bins pooled until they reach [`EXPECTED_COUNT_MIN`].
     fn pooled(&self, probabilities: &[f64]) -> Vec<(f64, f64)> {
         let total = self.total() as f64;
         let mut groups: Vec<(f64, f64)> = Vec::new();
         let mut pending = (0.0, 0.0);
         for (count, probability) in self.counts.iter().zip(probabilities).rev() {
             pending = (pending.0 + *count as f64, pending.1 + probability * total);
-            if pending.1 >= EXPECTED_MIN {
+            if pending.1 >= EXPECTED_COUNT_MIN {
                 groups.push(core::mem::take(&mut pending));
             }
         }
@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn clopper_pearson_matches_known_values() {
-        // The rule of three, and a textbook value: 4 of 20 at 95 %.
+        // The references are the rule of three for zero successes, and the textbook 95 % interval for 4
+        // successes in 20 trials.
         let (low, high) = clopper_pearson(0, 1_000, 0.05);
         assert!(low == 0.0 && (high - 0.003_682).abs() < 1e-5, "{high}");
         let (low, high) = clopper_pearson(4, 20, 0.05);

@@ -20,12 +20,12 @@ const STRAGGLER_THRESHOLD: Duration = Duration::from_secs(20);
 /// The duration of a run that counts false positives.
 const OBSERVATION_TIME: Duration = Duration::from_secs(600);
 const OBSERVATION_RUNS: u64 = 60;
-/// The cluster size and number of runs for each simultaneous start.
-const STARTS: [(u32, u64); 2] = [(1_000, 12), (4_000, 1)];
+/// The cluster size and number of runs of each experiment in which all members start simultaneously.
+const SIMULTANEOUS_STARTS: [(u32, u64); 2] = [(1_000, 12), (4_000, 1)];
 /// The cluster size and the duration of the partition into halves.
-const HALVES: (u32, Duration) = (1_000, Duration::from_secs(600));
+const PARTITION_RUN: (u32, Duration) = (1_000, Duration::from_secs(600));
 /// The cluster size, duration and loss rate of the large lossy run.
-const LOSSY: (u32, Duration, u32) = (1_000, Duration::from_secs(60), 250_000);
+const LOSSY_RUN: (u32, Duration, u32) = (1_000, Duration::from_secs(60), 250_000);
 
 struct Case {
     name: &'static str,
@@ -146,7 +146,7 @@ pub(super) fn run(options: &Options) -> String {
 }
 
 fn large_clusters(options: &Options, text: &mut String) {
-    for (members, runs) in STARTS {
+    for (members, runs) in SIMULTANEOUS_STARTS {
         let seeds: Vec<u64> = (0..runs).map(|run| options.seed.wrapping_add(run)).collect();
         let times = in_parallel(&seeds, options, "detection, starts", |seed| start(*seed, members));
         let min = times.iter().min().copied();
@@ -159,7 +159,7 @@ fn large_clusters(options: &Options, text: &mut String) {
         );
     }
 
-    let (members, duration, loss_ppm) = LOSSY;
+    let (members, duration, loss_ppm) = LOSSY_RUN;
     let sim = subject::cluster(options.seed, members, &Config::lan("detection"), network(loss_ppm));
     let (downs, bytes) = count_false_positives(sim, duration);
     let _ = writeln!(
@@ -170,7 +170,7 @@ fn large_clusters(options: &Options, text: &mut String) {
         bytes / (u64::from(members) * duration.as_secs())
     );
 
-    let (members, duration) = HALVES;
+    let (members, duration) = PARTITION_RUN;
     let (merged, false_downs) = halves(options.seed, members, duration);
     let _ = writeln!(
         text,

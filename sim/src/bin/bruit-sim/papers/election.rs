@@ -40,7 +40,7 @@ impl Check<Cluster<Node>> for Counter {
     }
 }
 
-/// The times and messages of the three elections of one run.
+/// The duration and message count of each of a run's three elections.
 type Elections = [(Duration, u64); 3];
 
 struct Run {
@@ -69,7 +69,8 @@ impl Run {
     /// Runs until there is a leader other than `former`.
     fn elect(&mut self, former: Option<Index>) -> (Duration, u64) {
         let before = self.count.load(Ordering::Relaxed);
-        // Only voters can lead. Polling all members after each event would dominate the run time.
+        // Poll only the voters, because no other member can lead. Polling all members after each event would
+        // dominate the run time.
         let leads = |cluster: &Cluster<Node>| {
             let voters = (0..self.voters).map(Index).filter(|index| Some(*index) != former);
             voters.into_iter().any(|index| cluster.leads(index))

@@ -30,13 +30,14 @@ use super::{Options, in_parallel, percentile, seconds, subject};
 use bruit_sim::{Delay, Index, Link, NetworkConfig, Random};
 
 const MEMBERS: u32 = 128;
-const CONCURRENT: [u32; 9] = [1, 4, 8, 12, 16, 20, 24, 28, 32];
+const CONCURRENT_ANOMALIES: [u32; 9] = [1, 4, 8, 12, 16, 20, 24, 28, 32];
 const DURATIONS_MS: [u64; 6] = [128, 512, 2_048, 8_192, 16_384, 32_768];
 const INTERVALS_MS: [u64; 8] = [1, 4, 16, 64, 256, 1_024, 4_096, 16_384];
 const REPEATS: u64 = 10;
 const RUN_DURATION: Duration = Duration::from_secs(120);
 
-/// A detector, and its numbers in tables IV and VI of the paper: FP, FP⁻, millions of messages, GiB.
+/// A failure detector, and its results in tables IV and VI of the paper: false positives (FP), false
+/// positives at healthy members (FP⁻), millions of messages, and GiB sent.
 struct Detector {
     name: &'static str,
     config: Config,
@@ -52,7 +53,7 @@ fn memberlist(probe: bool, suspicion: bool, buddy: bool) -> Config {
     settings.suspicion_max_mult = if suspicion { 6 } else { 1 };
     settings.health_max = if probe { 8 } else { 1 };
     settings.buddy = buddy;
-    // memberlist does not detect its own pauses.
+    // Disable pause detection, because memberlist does not detect its own pauses.
     settings.late_slack = Duration::from_secs(24 * 3_600);
     config
 }
@@ -73,7 +74,7 @@ fn detectors() -> Vec<Detector> {
     ]
 }
 
-/// One cell of the grid, for one detector.
+/// One run of one detector, with one combination of the experiment's parameters.
 struct Job {
     detector: usize,
     concurrent: u32,
@@ -122,11 +123,12 @@ fn jobs(detectors: &[Detector], options: &Options, members: u32) -> Vec<Job> {
     let mut jobs = Vec::new();
     let mut cell = 0_u64;
     for repeat in 0..REPEATS {
-        for concurrent in CONCURRENT.into_iter().filter(|concurrent| *concurrent < members / 2) {
+        for concurrent in CONCURRENT_ANOMALIES.into_iter().filter(|concurrent| *concurrent < members / 2) {
             for (d, duration) in (0_u64..).zip(DURATIONS_MS) {
                 for (i, interval) in (0_u64..).zip(INTERVALS_MS) {
                     cell += 1;
-                    // Sample diagonally, so that a tenth of the cells still covers C, D and I evenly.
+                    // Sample the grid diagonally, so that a tenth of the cells still covers the number (C),
+                    // duration (D) and interval (I) of the anomalies evenly.
                     if !(cell + 3 * d + 7 * i + repeat).is_multiple_of(u64::from(options.one_in.max(1))) {
                         continue;
                     }
@@ -280,7 +282,7 @@ mod tests {
         let duration = Duration::from_millis(16_384);
         let interval = Duration::from_millis(1);
         let job = |seed| Job { detector: 0, concurrent: 8, duration, interval, seed };
-        // The false positives of a single run vary by a factor of two.
+        // Add up several runs, because the false positive count of a single run varies by a factor of two.
         let tally = |config: Config| {
             let mut total = Tally::default();
             for seed in 1..=4 {

@@ -40,7 +40,8 @@ impl Schedule {
         Self((0..perturbed).map(pauses).collect())
     }
 
-    /// Returns the time by which every member has run since `at`, or `None` if the schedule ends first.
+    /// Returns the earliest time by which every member has been awake at least once since `at`. Returns
+    /// `None` if the schedule ends first.
     fn all_awake_since(&self, at: Time) -> Option<Time> {
         let wakes = |seconds: &Vec<bool>| {
             let awake = |second: &u64| usize::try_from(*second).is_ok_and(|position| !seconds[position]);
@@ -140,7 +141,7 @@ pub(super) fn run(options: &Options) -> Report {
         let schedule = Schedule::new(options.seed, members / 4, MODEL_SECONDS);
         let blocking = |rate| blocking_sender(&schedule, rate, rate as usize);
         cells.extend(RATES.map(|rate| Cell {
-            protocol: BLOCKING,
+            protocol: BLOCKING_SENDER_NAME,
             members,
             rate,
             throughput: blocking(rate),
@@ -150,8 +151,8 @@ pub(super) fn run(options: &Options) -> Report {
     let seconds = seconds - WARM_UP_SECONDS;
     let numbers: Vec<_> = cells.iter().map(numbers).collect();
     let panels = [
-        panel("received by healthy members", &cells, OFFERED, |throughput| throughput.share),
-        panel("variation over members and seconds", &cells, VARIATION, |throughput| throughput.variation),
+        panel("received by healthy members", &cells, THROUGHPUT_AXIS, |throughput| throughput.share),
+        panel("variation over members and seconds", &cells, VARIATION_AXIS, |throughput| throughput.variation),
     ];
     Report {
         text: table(&sizes, seconds, &cells),
@@ -168,8 +169,8 @@ fn numbers(cell: &Cell) -> serde_json::Value {
 }
 
 /// The columns of the table: two presets and the model.
-const NAMES: [&str; 3] = ["bimodal()", "relay()", BLOCKING];
-const BLOCKING: &str = "waits for all";
+const NAMES: [&str; 3] = ["bimodal()", "relay()", BLOCKING_SENDER_NAME];
+const BLOCKING_SENDER_NAME: &str = "waits for all";
 
 /// Measures what the healthy members receive in one run.
 fn measure(seed: u64, members: u32, rate: u32, seconds: usize, broadcast: &BroadcastConfig) -> Throughput {
@@ -248,8 +249,8 @@ fn table(sizes: &[u32], seconds: usize, cells: &[Cell]) -> String {
     text
 }
 
-const OFFERED: Axis = Axis { label: "% of what is offered", from: 0.0, to: 110.0, scale: Scale::Linear };
-const VARIATION: Axis =
+const THROUGHPUT_AXIS: Axis = Axis { label: "% of what is offered", from: 0.0, to: 110.0, scale: Scale::Linear };
+const VARIATION_AXIS: Axis =
     Axis { label: "coefficient of variation, %", from: 0.1, to: 1_000.0, scale: Scale::Logarithmic };
 
 /// Plots each protocol at the lowest and the highest rate against the cluster size.

@@ -84,7 +84,7 @@ fn faults() -> [Fault; 4] {
 
 /// The result of one run.
 struct Outcome {
-    /// The number of state changes of faulty members that healthy members observe.
+    /// How often a healthy member observed a state change of a faulty member.
     changes: u64,
     /// The false positives at healthy observers and at faulty observers.
     false_downs: [u64; 2],

@@ -20,7 +20,7 @@ pub(super) struct Model {
     pub(super) members: usize,
     pub(super) loss: f64,
     pub(super) failure: f64,
-    /// Whether there is a first phase.
+    /// Whether an unreliable multicast precedes the gossip rounds.
     pub(super) multicast: bool,
     pub(super) rounds: usize,
 }
@@ -107,7 +107,8 @@ mod tests {
         let two = Model { members: 2, loss: 0.25, failure: 0.0, multicast: false, rounds: 1 };
         assert_eq!(two.distribution(), [0.0, 0.25, 0.75]);
 
-        // With three members, the origin's digest must arrive, and the second must reach the third member.
+        // With three members, the origin's digest must arrive, and the second digest must reach the third
+        // member.
         let three = Model { members: 3, ..two }.distribution();
         assert!((three[3] - 0.75 * 0.75 / 2.0).abs() < 1e-12);
     }

@@ -22,7 +22,7 @@ const KEYS: usize = 64;
 /// The maximum number of changes per exchange and direction.
 const EXCHANGE_CHANGES_MAX: usize = 100;
 /// The seconds in which the write rate is doubled.
-const OVERLOAD: core::ops::Range<usize> = 25..75;
+const OVERLOAD_SECONDS: core::ops::Range<usize> = 25..75;
 const WRITES_END: usize = 120;
 const RUN_SECONDS: usize = 140;
 /// The size of a value. In the model, a change needs 24 more bytes for its owner, key and version, and a
@@ -72,16 +72,16 @@ impl Measurement {
 
     /// Returns the maximum staleness in the five seconds before the overload.
     fn baseline(&self) -> f64 {
-        self.staleness[OVERLOAD.start - 5..OVERLOAD.start].iter().map(|(age, _)| *age).fold(0.0, f64::max)
+        self.staleness[OVERLOAD_SECONDS.start - 5..OVERLOAD_SECONDS.start].iter().map(|(age, _)| *age).fold(0.0, f64::max)
     }
 
     /// Returns the seconds from the end of the overload until staleness stays within 1 s of the baseline.
     fn recovery_secs(&self) -> usize {
         let baseline = self.baseline() + 1.0;
-        let last = (OVERLOAD.end..WRITES_END.min(self.staleness.len()))
+        let last = (OVERLOAD_SECONDS.end..WRITES_END.min(self.staleness.len()))
             .rev()
             .find(|second| self.staleness[*second].0 > baseline);
-        last.map_or(0, |second| second + 1 - OVERLOAD.end)
+        last.map_or(0, |second| second + 1 - OVERLOAD_SECONDS.end)
     }
 }
 
@@ -89,7 +89,7 @@ impl Measurement {
 fn changes(members: usize, second: usize, random: &mut Random) -> Vec<(usize, usize)> {
     let writes_per_member = if second >= WRITES_END {
         0
-    } else if OVERLOAD.contains(&second) {
+    } else if OVERLOAD_SECONDS.contains(&second) {
         2
     } else {
         1
@@ -194,7 +194,7 @@ fn model(seed: u64, members: usize, order: Order) -> Measurement {
             let other = if pick >= local { pick + 1 } else { pick };
             let to_other = participants[local].deltas(&participants[other], order, &mut random);
             let to_local = participants[other].deltas(&participants[local], order, &mut random);
-            if OVERLOAD.contains(&second) {
+            if OVERLOAD_SECONDS.contains(&second) {
                 let changes =
                     to_other.iter().chain(&to_local).map(|(_, changes)| changes.len()).sum::<usize>();
                 bytes += changes * CHANGE_BYTES + 2 * members * DIGEST_BYTES;
@@ -214,11 +214,11 @@ fn model(seed: u64, members: usize, order: Order) -> Measurement {
         measurement.add(staleness);
     }
 
-    measurement.bytes = bytes as f64 / OVERLOAD.len() as f64 / members as f64;
+    measurement.bytes = bytes as f64 / OVERLOAD_SECONDS.len() as f64 / members as f64;
     measurement
 }
 
-/// Runs bruit.
+/// Runs the paper's workload on a simulated bruit cluster.
 fn measure(seed: u64, members: usize) -> Measurement {
     let config = Config::lan("scuttlebutt");
     let mut sim =
@@ -239,10 +239,10 @@ fn measure(seed: u64, members: usize) -> Measurement {
     let mut bytes = 0;
 
     for second in 0..RUN_SECONDS {
-        if second == OVERLOAD.start {
+        if second == OVERLOAD_SECONDS.start {
             bytes = sent(&sim);
-        } else if second == OVERLOAD.end {
-            measurement.bytes = (sent(&sim) - bytes) as f64 / OVERLOAD.len() as f64 / members as f64;
+        } else if second == OVERLOAD_SECONDS.end {
+            measurement.bytes = (sent(&sim) - bytes) as f64 / OVERLOAD_SECONDS.len() as f64 / members as f64;
         }
 
         let changes = changes(members, second, &mut random);
@@ -295,8 +295,8 @@ pub(super) fn run(options: &Options) -> Report {
     Report {
         text: table(members, &rows),
         figure: Some(svg::figure(&[
-            panel("maximum staleness", AGE, &rows, |(age, _)| age),
-            panel("stale values at all members", COUNT, &rows, |(_, count)| count),
+            panel("maximum staleness", STALENESS_AXIS, &rows, |(age, _)| age),
+            panel("stale values at all members", STALE_COUNT_AXIS, &rows, |(_, count)| count),
         ])),
         numbers: Some(serde_json::json!({ "paper": "scuttlebutt", "members": members, "rows": numbers })),
     }
@@ -316,7 +316,7 @@ fn table(members: usize, rows: &[(&str, &Measurement)]) -> String {
          of 15 s, and recovery 10 s after the double load.\nThe paper: a baseline of 5 s, a peak of \
          23 s with scuttle-depth and of 60 s with scuttle-breadth.\n{:<16} | {:>8} | {:>8} | {:>6} | \
          {:>20} | sent per member\n",
-        OVERLOAD.start, OVERLOAD.end, "", "baseline", "peak", "at", "recovered after"
+        OVERLOAD_SECONDS.start, OVERLOAD_SECONDS.end, "", "baseline", "peak", "at", "recovered after"
     );
 
     for (name, measurement) in rows {
@@ -332,8 +332,8 @@ fn table(members: usize, rows: &[(&str, &Measurement)]) -> String {
     text
 }
 
-const AGE: Axis = Axis { label: "seconds", from: 0.0, to: 70.0, scale: Scale::Linear };
-const COUNT: Axis = Axis { label: "values", from: 10.0, to: 1_000_000.0, scale: Scale::Logarithmic };
+const STALENESS_AXIS: Axis = Axis { label: "seconds", from: 0.0, to: 70.0, scale: Scale::Linear };
+const STALE_COUNT_AXIS: Axis = Axis { label: "values", from: 10.0, to: 1_000_000.0, scale: Scale::Logarithmic };
 
 fn panel(title: &str, y: Axis, rows: &[(&str, &Measurement)], value: impl Fn((f64, f64)) -> f64) -> Panel {
     let series = rows.iter().map(|(name, measurement)| {
@@ -343,7 +343,7 @@ fn panel(title: &str, y: Axis, rows: &[(&str, &Measurement)], value: impl Fn((f6
     });
     let x = Axis { label: "time, s", from: 0.0, to: RUN_SECONDS as f64, scale: Scale::Linear };
     Panel {
-        title: format!("double load from {} to {} s: {title}", OVERLOAD.start, OVERLOAD.end),
+        title: format!("double load from {} to {} s: {title}", OVERLOAD_SECONDS.start, OVERLOAD_SECONDS.end),
         x,
         y,
         series: series.collect(),

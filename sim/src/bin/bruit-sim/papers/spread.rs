@@ -41,9 +41,9 @@ pub(super) struct DeliveryStats {
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
     pub(super) message_stats: Vec<DeliveryStats>,
-    /// The traffic of the branch with broadcasts.
+    /// The traffic of the run with broadcasts.
     pub(super) busy: Traffic,
-    /// The traffic of the baseline branch.
+    /// The traffic of the baseline: a copy of the simulation without broadcasts.
     pub(super) idle: Traffic,
     /// The number of payloads that were received.
     pub(super) received: u64,
@@ -131,7 +131,8 @@ pub(super) fn converged(
     sim
 }
 
-/// Runs a workload. The baseline branch doubles memory use, so it runs only if `with_traffic` is set.
+/// Runs a workload. With `with_traffic`, also runs an idle copy of the simulation as the traffic baseline,
+/// which doubles memory use.
 pub(super) fn measure(
     sim: &mut Sim<Recorder>,
     workload: &Workload,

@@ -27,17 +27,18 @@ use bruit_sim::{BRUIT_PORT, Cluster, Index, Input, Io, Process, Sim};
 /// The capacity of the inbox, which equals the default socket buffer size on Linux.
 const INBOX_BYTES: usize = 212_992;
 
-/// The state of the gate.
+/// Whether a simulated stall blocks the node. A closed gate holds back the node's incoming and outgoing
+/// datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Gate {
     Open,
     /// The gate is closed, and the next probe has not begun.
     Closed,
-    /// The gate is closed, and a probe waits for its first send.
+    /// The gate is closed, and holds back the first ping of a probe.
     Blocked,
 }
 
-/// A node with its gate and its recorded membership changes.
+/// A node under test, with its recorded membership changes and a gate that can block its I/O.
 #[derive(Debug)]
 pub(super) struct Subject {
     node: Node,
@@ -154,7 +155,7 @@ pub(super) fn empty_sim(seed: u64, config: &Config) -> Sim<Subject> {
     })
 }
 
-/// When the experiment's network settings take effect.
+/// The point at which the experiment's network settings take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NetworkStart {
     /// After the cluster has converged over lossless links.

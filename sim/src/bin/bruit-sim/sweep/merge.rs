@@ -60,7 +60,7 @@ pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         }
     }
 
-    // The shards must cover one contiguous range of seeds, without overlap.
+    // The partial sweeps must cover one contiguous range of seeds, without overlap.
     results.sort_by_key(|result| result.seed);
     if let Some(pair) = results.windows(2).find(|pair| pair[1].seed != pair[0].seed + 1) {
         let last = pair[0].seed;

@@ -5,20 +5,20 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-/// For each feature, the counter that shows its use, and its main checks.
+/// The main checks of each feature, keyed by the counter that shows whether a run used the feature.
 const MAIN_CHECKS: [(&str, &[&str]); 2] =
     [("locks", &["CE4", "CE7", "CE8", "CE10"]), ("kv_writes", &["CK4", "CK5", "CK7", "CK8"])];
 
-/// The name prefix of the counters that track limits.
+/// The name prefix of the counters that record how often a limit was reached.
 const LIMIT_PREFIX: &str = "limit_";
 
-/// The number of runs in which each check and each counter was above zero.
+/// Counts the runs in which each check was evaluated, and the runs in which each counter was above zero.
 #[derive(Default)]
 pub(super) struct Reach {
     runs: u64,
     checks: BTreeMap<String, u64>,
     counters: BTreeMap<String, u64>,
-    /// For each main check, the runs that used its feature and in which it applied.
+    /// For each main check, the number of runs that both used the check's feature and evaluated the check.
     main: BTreeMap<String, u64>,
 }
 
@@ -54,7 +54,8 @@ impl Reach {
         self.counters.iter().filter_map(|(name, runs)| Some((name.strip_prefix(LIMIT_PREFIX)?, *runs)))
     }
 
-    /// Returns each main check with the runs in which it applied, and the runs that used its feature.
+    /// Returns each main check with two counts: the runs that evaluated it, and the runs that used its
+    /// feature.
     fn main_checks(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
         MAIN_CHECKS.iter().flat_map(move |(feature, ids)| {
             ids.iter().map(move |id| (*id, count(&self.main, id), count(&self.counters, feature)))

@@ -4,14 +4,15 @@ use std::sync::Mutex;
 
 use bruit_sim::checks::timeline::Line;
 
-/// Collects the rejections from all threads of a sweep.
+/// Collects the rejected commands from all threads of a sweep.
 #[derive(Default)]
 pub(super) struct RejectedSeeds(Mutex<Summary>);
 
 #[derive(Default)]
 struct Summary {
     seeds: u64,
-    /// The lowest seed with its rejections, so that the example does not depend on the number of threads.
+    /// One seed with its rejected commands. The lowest seed is kept, so that the example does not depend on
+    /// the number of threads.
     example: Option<(u64, Vec<Line>)>,
 }
 
@@ -28,7 +29,8 @@ impl RejectedSeeds {
         }
     }
 
-    /// Prints to standard error, because standard output must equal that of `merge`.
+    /// Prints a warning about rejected commands. It goes to standard error, because `sweep` and `merge` must
+    /// produce the same standard output.
     pub(super) fn warn(&self) {
         let summary = self.0.lock().expect("no thread panics with the lock");
         let Some((seed, lines)) = &summary.example else { return };

@@ -113,7 +113,7 @@ impl SweepSummary {
         }
     }
 
-    /// Adds the coverage table of a shard that ran `seeds` seeds.
+    /// Adds the coverage table of a partial sweep that ran `seeds` seeds.
     pub(super) fn add_coverage(&mut self, seeds: u64, rows: &[Row]) {
         self.coverage.add_rows(seeds, rows);
     }

@@ -3,7 +3,7 @@
 use core::ops::Range;
 use core::str::FromStr;
 
-/// Shard `number` of `count`, numbered from 1.
+/// One part of a sweep's seed range: part `number` of `count`, numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Shard {
     number: u64,

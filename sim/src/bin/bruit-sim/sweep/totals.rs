@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use bruit_sim::faults::trial::Outcome;
 use serde_json::{Value, json};
 
-/// With fewer runs, convergence times are printed but not checked.
+/// The minimum number of runs for checking convergence times. A smaller sweep only prints them.
 const RUNS_MIN: usize = 20;
 
 fn nanos(duration: Duration) -> u64 {
@@ -101,7 +101,7 @@ impl Totals {
         }
     }
 
-    /// Returns the violated bounds, out of those for the median and the 95th percentile.
+    /// Checks the median and the 95th percentile of the convergence times, and returns the violated bounds.
     pub(super) fn too_slow(&self) -> Vec<TooSlow> {
         let runs = self.convergence.len();
         if runs < RUNS_MIN {

@@ -9,7 +9,7 @@ use bruit_sim::Cluster;
 use clap::builder::styling::{AnsiColor, Style};
 
 pub(super) const WIDTH: usize = 80;
-/// The width of the text between the time and the numbers.
+/// The width of the text column, which lies between the timestamp and the member counts.
 const TEXT_WIDTH: usize = 43;
 const BAR_WIDTH: usize = 12;
 
@@ -17,7 +17,7 @@ const DIM: Style = Style::new().dimmed();
 const BOLD: Style = Style::new().bold();
 pub(super) const GOOD: Style = AnsiColor::Green.on_default();
 pub(super) const BAD: Style = AnsiColor::Red.on_default().bold();
-const PARTIAL: Style = AnsiColor::Yellow.on_default();
+const PARTIAL_VIEW_STYLE: Style = AnsiColor::Yellow.on_default();
 
 /// The kind of a line, which determines its style.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ fn views(cluster: &Cluster<Node>) -> String {
     let range = if min == max { max.to_string() } else { format!("{min}-{max}") };
     let eighths = (view_sizes.iter().sum::<usize>() * BAR_WIDTH * 8 / view_sizes.len().pow(2).max(1))
         .min(BAR_WIDTH * 8);
-    let style = if eighths == BAR_WIDTH * 8 { GOOD } else { PARTIAL };
+    let style = if eighths == BAR_WIDTH * 8 { GOOD } else { PARTIAL_VIEW_STYLE };
     format!("{:>7}  {range:>5} {style}{}{style:#}", view_sizes.len(), bar(eighths))
 }
 
