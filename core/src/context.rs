@@ -22,7 +22,7 @@ pub(crate) struct Ctx<'a> {
     pub(crate) extended: &'a ExtendedConfig,
     /// The root hashes of the reconciled tables at the start of the call.
     pub(crate) roots: [u64; TABLES],
-    /// The KV summary that this node advertises at the start of the call.
+    /// The root hash and sync state of the KV store, as advertised at the start of the call.
     pub(crate) kv: KvSummary,
     pub(crate) out: &'a mut Outbox,
     pub(crate) stats: &'a mut Stats,
@@ -80,7 +80,7 @@ impl Ctx<'_> {
 pub(crate) enum Signal {
     /// The node has started.
     Started,
-    /// The record of a member was received for the first time, or for the first time in an epoch.
+    /// This node has received a member's first record, or the member's first record of a new epoch.
     MemberKnown(NodeId),
     /// A member's epoch has changed.
     MemberEpoch(NodeId),
@@ -97,8 +97,8 @@ pub(crate) enum Signal {
     MemberSilent(NodeId),
     /// Another process uses this node's id, so this process may have been resumed from a snapshot (rule A2c).
     Duplicate,
-    /// Other members have messages with this node's id that this process did not send, from its current epoch
-    /// or a later epoch (rule A1).
+    /// Other members have messages that carry this node's id but were not sent by this process. The messages
+    /// belong to this node's current epoch or a later epoch (rule A1).
     EpochUsed(u64),
     /// This node has moved to a new epoch (rule A1).
     NewEpoch(u64),

@@ -61,7 +61,8 @@ pub(crate) struct Lan {
     pub(crate) moved: BTreeMap<u64, SocketAddr>,
     /// The datagrams to addresses without a process, as (sender, destination, bytes).
     pub(crate) undeliverable: Vec<(u64, SocketAddr, Vec<u8>)>,
-    /// The processes that stopped because of an id conflict without a running duplicate, as (key, time, id).
+    /// The processes that stopped because of an id conflict, although no other running process had their id.
+    /// Each entry is (key, time, id).
     pub(crate) false_stops: Vec<(u64, Time, u64)>,
     /// The times at which processes have completed a leave.
     pub(crate) departures: Vec<Time>,
@@ -150,7 +151,7 @@ impl Lan {
         self.command(id, Command::Join { seeds: seeds.iter().copied().map(addr).collect() });
     }
 
-    /// Starts a process whose id is its key.
+    /// Starts a process that uses `key`, its index in this network, as its member id.
     pub(crate) fn spawn(
         &mut self,
         key: u64,

@@ -151,7 +151,8 @@ impl Node {
             return Readiness::Abstaining;
         }
 
-        // Every start writes the epoch. A disk that cannot store the epoch could not store a ballot either.
+        // Use the epoch, which every start writes, to test the disk: if that write fails, so would a ballot
+        // write.
         let needs_disk = config.election.durable && election.is_voter(config);
         if needs_disk && self.subsystems.unconfirmed.contains(Slot::Epoch) {
             return Readiness::Unstored(Slot::Epoch);

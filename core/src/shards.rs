@@ -113,7 +113,8 @@ impl Shards {
         Ok(Answer::Done)
     }
 
-    /// Sets all weights to 0 for a leave. The review is immediate, so that no waiting request is granted.
+    /// Sets this member's weight to 0 in all sets, for a leave. Waiting lock requests are withdrawn
+    /// immediately, so that the member gains no further shard.
     pub(crate) fn drain(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
         for set in self.sets.values_mut() {
             set.options.weight = 0;
@@ -155,7 +156,8 @@ impl Shards {
         self.reject_if_open(record::set_of_lock(lock), lock)
     }
 
-    /// Rejects an application's writes if a key is the record of an open set.
+    /// Rejects an application's writes if one of them uses the key under which an open set publishes its
+    /// state.
     pub(crate) fn reject_reserved_keys(&self, writes: &[Write]) -> Result<(), Rejected> {
         writes.iter().try_for_each(|write| self.reject_if_open(record::set_of_key(&write.key), &write.key))
     }
@@ -168,7 +170,8 @@ impl Shards {
         }
     }
 
-    /// Reports the changes of the shards' locks, and schedules the reviews. Called at the end of each event.
+    /// Reports the changes of the shards' locks, and schedules each set's next review of its assignment.
+    /// Called at the end of each event.
     pub(crate) fn follow(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
         for (lock, state) in services.locks.take_internal_changes() {
             let Some((name, shard)) = record::parse_lock(&lock) else { continue };

@@ -121,8 +121,8 @@ impl Subsystems {
         self.membership.members.prefetch_records(&datagram.messages);
         let mut arrival = self.membership.on_header(&datagram.header, from, len, cx);
 
-        // Repeated records are skipped in bulk, except from a member that is not at its validated address.
-        // Its record must be handled, so that the advertised address gets validated.
+        // Skip already known records in bulk, unless the sender is not at its validated address. Such a
+        // sender's record must be handled, so that its advertised address gets validated.
         let trust = arrival.trust();
         let may_skip_repeats = trust >= Kind::Alive.standing() && trust != Trust::Member;
 

@@ -18,8 +18,8 @@ pub(crate) const EPOCH_RANDOM_BITS: u32 = 20;
 
 /// The exclusive upper bound for `Boot::epoch`. It leaves room for the random offset and for later epochs.
 const BOOT_EPOCH_END: u64 = Incarnation::EPOCH_END - (1 << 32);
-/// Members accept every epoch below this bound, regardless of their wall clocks. The bound is the year 2043,
-/// in nanoseconds since 1970.
+/// Members accept every epoch below this bound, whatever their wall clocks show. Read as nanoseconds since
+/// 1970, the bound lies in the year 2043.
 pub(crate) const PLAUSIBLE_EPOCH_END: u64 = 1 << 61;
 
 /// The inputs for one process start (a *boot*): member identity, epoch, random seed and restored state.
@@ -91,8 +91,8 @@ impl Boot {
         self.restored = Slot::ALL.iter().filter_map(content).collect();
     }
 
-    /// Returns the content to restore for a slot that was never written. The incremental KV slots get empty
-    /// content, which tells the node that the driver supports them.
+    /// Returns the content to restore for a slot that was never written. The slots for recent KV changes get
+    /// empty content, which tells the node that the driver supports those slots.
     pub(crate) fn default_content(slot: Slot) -> Option<Vec<u8>> {
         matches!(slot, Slot::KvRecent | Slot::KvLatest).then(Vec::new)
     }
@@ -138,7 +138,7 @@ impl Boot {
         let random = random & ((1 << EPOCH_RANDOM_BITS) - 1);
         let stored = self.restored.iter().find(|(slot, _)| *slot == Slot::Epoch);
 
-        // Members would reject the epoch from a wall clock that is far ahead (rule A3).
+        // Cap the wall clock reading, because members would reject an epoch far in the future (rule A3).
         let clock = self.epoch.clamp(1, PLAUSIBLE_EPOCH_END - 1);
         let Some((slot, bytes)) = stored else { return Ok(clock + random) };
 

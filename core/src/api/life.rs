@@ -18,7 +18,8 @@ use crate::wire::{Put as _, Reader};
 /// The number of low bits that hold the force count: how often an operator has forced a roster.
 const FORCE_COUNT_BITS: u32 = 16;
 
-/// The bit that is set if the origin is random, and clear if the origin was derived from a roster.
+/// This bit is set if the origin (the part that identifies the cluster) was chosen randomly. It is clear if
+/// the origin was derived from a roster.
 const RANDOM_ORIGIN_BIT: u64 = 1 << 63;
 
 /// A cluster generation, which distinguishes current persisted state from state that is stale or belongs to

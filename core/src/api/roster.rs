@@ -212,8 +212,8 @@ impl Roster {
         self.nodes.get(&id).is_some_and(|seat| seat.voter)
     }
 
-    /// Returns this roster without a node's vote. The rest of the entry stays if it matters: a closed roster
-    /// shows only listed nodes, and a domain may be inactive (rule E18).
+    /// Returns this roster without a node's vote. The node stays listed if its entry still has an effect: a
+    /// closed roster hides unlisted nodes, and the node's domain may be inactive (rule E18).
     pub(crate) fn without_vote(&self, id: NodeId) -> Self {
         let mut roster = self.clone();
         if roster.closed || roster.rule == Rule::ActiveDomains {

@@ -14,8 +14,8 @@ const CHANGES_AHEAD_MAX: u32 = 1 << 16;
 /// Identifies a member's roster by generation and version, and records whether it is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RosterRef {
-    /// `None` if the member's release has no generations. Its roster then takes the generation of the member
-    /// that adopts it.
+    /// The roster's generation, or `None` if the member's release predates generations. A member that adopts
+    /// such a roster keeps its own generation.
     pub(crate) generation: Option<Life>,
     pub(crate) version: RosterVersion,
     /// Whether the roster is in effect on the member. A roster loaded from disk is unverified at first.
@@ -27,7 +27,7 @@ impl RosterRef {
     pub(crate) const NONE: Self =
         Self { generation: Some(Life::UNKNOWN), version: RosterVersion::NONE, is_verified: false };
 
-    /// The value for a member without a roster whose release predates generations.
+    /// The value for a member that has no roster and runs a release that predates generations.
     pub(crate) const NONE_WITHOUT_GENERATION: Self = Self { generation: None, ..Self::NONE };
 
     /// Returns the roster that a member's record advertises.
@@ -54,8 +54,8 @@ impl RosterRef {
         }
     }
 
-    /// Returns this roster as adopted by a member that currently has `local`. A member without generations
-    /// never gains one.
+    /// Returns the reference that a member has after it replaces its roster `local` with this roster. If that
+    /// member's release predates generations, the result has no generation.
     pub(crate) fn adopted_by(self, local: Self) -> Self {
         if local.generation.is_some() { self } else { Self { generation: None, ..self } }
     }
@@ -161,7 +161,8 @@ impl RosterRef {
 
     /// Returns whether this node should replace this roster with another member's roster.
     pub(crate) fn should_adopt(self, theirs: Self) -> bool {
-        // A member that predates generations does not wait for an unverified roster, so its version wins.
+        // A member that predates generations does not wait for the local roster to be verified, so that
+        // member's version wins.
         let legacy_wins =
             self.is_unverified() && theirs.generation.is_none() && theirs.version != self.version;
         self.is_plausible(theirs.version) && (legacy_wins || theirs.supersedes(self))

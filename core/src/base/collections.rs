@@ -190,7 +190,7 @@ impl<T> Slab<T> {
         }
         let page = &mut self.pages[(self.len - 1) / PAGE_LEN];
         if page.len() >= PAGE_LEN / 2 && page.len() == page.capacity() {
-            // Doubling would waste a tenth of the heap of `Config::small`.
+            // Grow by a quarter of a page. Doubling would waste a tenth of the heap with `Config::small`.
             page.reserve_exact(PAGE_LEN / 4);
         }
 

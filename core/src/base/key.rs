@@ -12,7 +12,7 @@ use core::num::NonZeroU8;
 use hashbrown::Equivalent;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The bytes that each entry or tombstone counts towards size limits, in addition to its key and value.
+/// The overhead, in bytes, that size limits add to the key and value of each entry or tombstone.
 pub(crate) const ENTRY_BYTES: usize = 32;
 /// The maximum length of an inline key. With this limit, a `Key` takes 24 bytes.
 const INLINE_BYTES_MAX: usize = 23;

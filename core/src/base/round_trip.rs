@@ -9,7 +9,7 @@ use crate::base::id::NodeId;
 use crate::base::time::nanos;
 
 /// The mean round-trip time above which `measure_path` may reset the estimate.
-const LONG_DELAY: Duration = Duration::from_millis(100);
+const LONG_ROUND_TRIP: Duration = Duration::from_millis(100);
 
 /// The smoothed round-trip time and its mean deviation, in nanoseconds. Both are zero before the first
 /// sample.
@@ -32,10 +32,10 @@ impl RoundTrip {
         self.mean = self.mean - self.mean / 8 + sample / 8;
     }
 
-    /// Adds a sample for a single path. A sample far below a long mean resets the estimate, which would
-    /// otherwise take dozens of samples to decay.
+    /// Adds a sample to the estimate for a single network path. If the mean is high and the sample is far
+    /// below it, the estimate is reset. The mean would otherwise take dozens of samples to fall.
     pub(crate) fn measure_path(&mut self, sample: Duration) {
-        if self.mean > nanos(sample).saturating_mul(8).max(nanos(LONG_DELAY)) {
+        if self.mean > nanos(sample).saturating_mul(8).max(nanos(LONG_ROUND_TRIP)) {
             *self = Self::default();
         }
         self.measure(sample);

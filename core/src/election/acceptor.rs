@@ -26,16 +26,16 @@ pub(crate) struct VoteRequest {
     pub(crate) round: u64,
     /// The round of a lease that was handed over to the sender, or 0.
     pub(crate) ended: u64,
-    /// The term of a renewal, or `None` for the whole lease (rule E26).
+    /// The duration that a renewal requests, or `None` for the full lease duration (rule E26).
     pub(crate) term: Option<Duration>,
 }
 
 /// How long a voter honours a request on its own clock, including the allowance for drift.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GrantTimes {
-    /// The duration for the term of this request.
+    /// How long the voter honours this request, which may ask for less than a full lease.
     pub(crate) term: Duration,
-    /// The duration for a whole lease.
+    /// How long the voter honours a full lease.
     pub(crate) whole: Duration,
 }
 
@@ -60,8 +60,8 @@ pub(crate) struct Grant {
 /// The state of a voter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Acceptor {
-    /// The lowest round that a Prepare may start, because an earlier boot may have promised up to this round.
-    /// Renewals of lower rounds are still granted. Otherwise a leader would lose every voter that restarts.
+    /// Prepares for rounds below this number are refused, because an earlier boot may have promised those
+    /// rounds. Renewals of such rounds are still granted, or a leader would lose every voter that restarts.
     pub(crate) floor: u64,
     /// The highest promised round. Lower rounds are refused.
     pub(crate) promised: u64,
@@ -118,7 +118,7 @@ impl Acceptor {
         let grant = self.grant.filter(|grant| now < grant.until);
         let is_same_lease = grant.is_some_and(|grant| (grant.owner, grant.round) == (owner, round));
         let wait = match grant {
-            // A valid lease admits only its own renewals. Even its owner cannot start a new round.
+            // While a lease is valid, only its renewals are granted. Even its owner cannot start a new round.
             Some(grant) if !(is_same_lease && step == Step::Propose) => grant.until.since(now),
             _ => self.abstains_until.since(now),
         };
@@ -140,7 +140,7 @@ impl Acceptor {
             self.lapses_at = now + times.whole;
         }
         if granted && step == Step::Propose {
-            // The owner may still rely on an earlier request with a longer term (rule E26).
+            // Never shorten the grant, because the owner may still rely on an earlier, longer one (rule E26).
             let until = grant.map_or(now, |grant| grant.until).max(now + times.term);
             self.grant = Some(Grant { owner, round, until });
             self.ended_below = self.ended_below.max(round);

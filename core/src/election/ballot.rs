@@ -17,9 +17,9 @@ use crate::error::ConfigError;
 const BALLOT_END: u64 = 3 << 62;
 
 /// The maximum number of unconfirmed writes that are remembered.
-const WRITES_MAX: usize = 16;
+const UNCONFIRMED_WRITES_MAX: usize = 16;
 
-/// The stored bound, and the writes that raise it.
+/// The persisted upper bound on the rounds that this voter may promise, and the disk writes that raise it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Ballot {
     /// The confirmed bound. Rounds below it may be promised.
@@ -59,21 +59,23 @@ impl Ballot {
         self.writes.last().map_or(self.durable, |(_, bound)| *bound)
     }
 
-    /// Starts a write that covers `round`, unless an earlier write does.
+    /// Starts a disk write that raises the stored bound above `round`, unless an earlier write already does
+    /// so.
     pub(super) fn cover(&mut self, round: u64, margin: u64, cx: &mut Ctx<'_>) {
         if round < self.written() {
             return;
         }
 
         // The oldest writes complete first, so a full list drops its newest entry.
-        self.writes.truncate(WRITES_MAX - 1);
+        self.writes.truncate(UNCONFIRMED_WRITES_MAX - 1);
         let bound = round + margin.max(1);
         self.serial += 1;
         self.writes.push((self.serial, bound));
         cx.out.store(Slot::Ballot, self.serial, &bound.to_le_bytes());
     }
 
-    /// Handles a confirmation. Bounds only rise, so a write counts even if a later one is in flight.
+    /// Handles a completed disk write. The stored bound only rises, so the write takes effect even if a later
+    /// write is still in flight.
     pub(super) fn on_stored(&mut self, serial: u64) {
         if let Some(index) = self.writes.iter().position(|(written, _)| *written == serial) {
             self.durable = self.writes[index].1;

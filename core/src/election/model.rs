@@ -38,7 +38,8 @@ struct World {
     restarts: u8,
     /// Whether the first node leads from the start, and may renew for a term of one tick (rule E26).
     has_terms: bool,
-    /// Whether promises lapse and slow Prepares are repeated (rules E5 and E29). Both multiply the states.
+    /// Whether promises expire and slow Prepares are repeated (rules E5 and E29). Each of these features
+    /// multiplies the number of states.
     has_lapses: bool,
 }
 
@@ -137,7 +138,7 @@ impl State {
 
         for (_, node, vote) in votes.iter_mut() {
             vote.ticket = renumbered(*node, vote.ticket);
-            // `Action::Stand` chooses which rounds a node has seen.
+            // Clear the promised round, because `Action::Stand` already chooses which rounds a node has seen.
             vote.promised = 0;
         }
         votes.sort_unstable();
@@ -342,7 +343,8 @@ impl Model for World {
             }
 
             if node.stage == Stage::Idle {
-                // The worlds without terms cover releases, and a second attempt of the first node.
+                // With short terms, the first node does not stand again. The models without short terms
+                // already cover that case, and releases.
                 if self.has_terms && index == 0 {
                     continue;
                 }
@@ -354,7 +356,8 @@ impl Model for World {
                     highest_round.into_iter().map(|highest_round| Action::Stand(index, highest_round)),
                 );
             } else {
-                // Every request can arrive again anyway, so only a leader's retries add anything.
+                // The model can redeliver any request, so a retry reaches new states only if it comes from a
+                // leader.
                 actions.extend(node.leads(NOW).map(|_| Action::Retry(index, None)));
                 if self.has_terms {
                     actions.extend(node.leads(NOW).map(|_| Action::Retry(index, Some(TICK))));
@@ -448,7 +451,8 @@ impl Model for World {
     }
 }
 
-/// Explores the whole model. Returns the number of states and the names of the discoveries.
+/// Explores the whole model. Returns the number of states, and the names of the properties for which the
+/// checker found an example or a counterexample.
 fn explore(world: World) -> (usize, Vec<&'static str>) {
     let checker = world.checker().symmetry_fn(State::representative).threads(2);
     let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_dfs().join();

@@ -18,15 +18,16 @@ use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
 use crate::wire::{Election as ElectionMessage, LeaseAsk, LeaseTrailer, LockSummary, Step};
 
-/// The immutable content of a request. A vote does not identify the transmission that it responds to, so all
-/// transmissions of a ticket must be identical (rule E4).
+/// The immutable content of a request. All transmissions of a request must be identical, because a vote does
+/// not identify the transmission that it responds to (rule E4).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct OutgoingRequest {
     vote_request: VoteRequest,
     owner: Owner,
-    /// The successor that a release names.
+    /// In a Release request, the member that should become the next leader.
     successor: NodeId,
-    /// The voters, each with its cookie.
+    /// The id of each voter, with the cookie that the request must echo for that voter to store the lock
+    /// summary.
     voters: Vec<(NodeId, u64)>,
     majority: usize,
     digest: u64,
@@ -37,8 +38,8 @@ impl OutgoingRequest {
     fn message(&self) -> ElectionMessage {
         let VoteRequest { step, ticket, round, ended, term } = self.vote_request;
 
-        // The term reuses `heir`. Older versions read that field only in a Release, and so grant the whole
-        // lease (rule E26).
+        // A renewal sends its requested duration in the `heir` field. Older versions read that field only in
+        // a Release, so they grant a full lease (rule E26).
         let heir = term.map_or(self.successor, |term| NodeId(nanos(term)));
         ElectionMessage::LeaseAsk(LeaseAsk {
             step,
@@ -64,23 +65,24 @@ impl OutgoingRequest {
 fn response_timeout(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
     let probe_timeout = cx.config.membership.probe_timeout;
 
-    // Late acks do not enter the measured round trip, but they raise the backoff (rule B27).
+    // The measured round-trip time excludes late acks. Late acks raise the backoff instead, so the timeout
+    // considers both values (rule B27).
     (peers.timeout().unwrap_or(probe_timeout) * 2).max(probe_timeout * (cx.backoff - 1) / 2)
 }
 
 impl Election {
-    /// Takes the summary that this node's lease has inherited from its predecessors.
+    /// Takes the summary of held locks that this leader has inherited from earlier leaders.
     pub(crate) const fn take_inherited(&mut self) -> Option<Inherited> {
         self.inherited.take()
     }
 
-    /// Sets the summary for the following renewals of this node's lease.
+    /// Sets the summary of held locks that this leader sends with its next lease renewals.
     pub(crate) fn set_summary(&mut self, version: u64, summary: &LockSummary) {
         self.publisher.set(version, summary.encode());
     }
 
-    /// Renews the lease early if the voters are missing the latest summary. Returns the latest version that a
-    /// majority has granted.
+    /// Renews the lease early if the voters lack the latest summary of held locks. Returns the latest summary
+    /// version that a majority has acknowledged.
     pub(crate) fn publish_summary(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> u64 {
         while self.publisher.is_due() && self.proposer.leads(cx.now).is_some() {
             self.renew(self.next_term(peers, cx), peers, cx);
@@ -95,11 +97,11 @@ impl Election {
         }
     }
 
-    /// Returns the term for a new renewal, or `None` for the whole lease (rule E26).
+    /// Returns the duration that a new renewal requests, or `None` for a full lease (rule E26).
     pub(super) fn next_term(&self, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<Duration> {
         let term = self.term.next(cx.extended.election.lease_term?, response_timeout(peers, cx), cx.now);
 
-        // A short term is useless unless the other voters can elect a successor.
+        // A short renewal speeds up a failover only if the other voters can elect a successor.
         let is_replaceable = self.electorate.voters.len() > self.electorate.majority;
         (is_replaceable && term < cx.config.election.lease).then_some(term)
     }
@@ -121,8 +123,8 @@ impl Election {
             return;
         }
 
-        // A sole voter is only waiting for its disk, so nothing was lost. A new round would need another
-        // write.
+        // A sole voter that is waiting for its disk need not retry, because no message was lost. A new round
+        // would only need another disk write.
         if self.is_sole_voter() && !self.awaiting_disk.is_empty() {
             return self.deadlines.arm(Timer::Send, cx.now + cx.config.election.patience, cx.now);
         }
@@ -154,7 +156,7 @@ impl Election {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        // Only a process that is leading may send a summary (rule E24).
+        // Only the current leader may send a summary of the held locks (rule E24).
         if self.proposer.leads(cx.now).is_none() {
             self.publisher = SummaryPublisher::default();
         }
@@ -174,7 +176,7 @@ impl Election {
         if matches!(self.proposer.stage, Stage::Lead(until) if until <= cx.now) {
             self.term.measure(cx.now, cx.config.election.lease, cx.now);
 
-            // This node may be in a minority, so it names no successor, which would skip the pre-vote.
+            // Name no successor: a successor would skip the pre-vote, and this node may be in a minority.
             self.release(NodeId::NOBODY, Attempt::Retry, peers, cx);
         }
     }
@@ -235,7 +237,8 @@ impl Election {
         let has_granted = |id| open.is_some_and(|open| open.granted.contains(&id));
 
         for &(id, cookie) in &request.voters {
-            // A leader that cannot receive may have marked the voters down.
+            // Send a Release even to voters that are marked down, because the cause may be that this leader
+            // cannot receive.
             let is_release =
                 request.vote_request.step == Step::Release && id != self.me && !peers.has_left(id);
             let addr = peers.receiver(id).or_else(|| if is_release { peers.addr(id) } else { None });
@@ -269,7 +272,7 @@ impl Election {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        // The round and the cookie are useful even if the request already has a majority.
+        // Record the voter's promised round and cookie, even if the request already has a majority.
         if self.electorate.has(from) {
             self.proposer.observe_round(vote.promised);
             self.publisher.on_cookie(from, trailer.cookie);
@@ -286,7 +289,8 @@ impl Election {
             self.promises.add(vote.ticket, sent, trailer);
         }
 
-        // All disks may have been lost. Then only the wall clock is above the earlier tokens (rule E5).
+        // If all voters have lost their disks, only a round taken from the wall clock exceeds the earlier
+        // fencing tokens (rule E5).
         if stage == Stage::PreVote && vote.granted && cx.config.election.durable && !self.has_ballot() {
             self.proposer.observe_round(self.wall_clock.at(cx.now).min(PLAUSIBLE_EPOCH_END - 1));
         }
@@ -301,8 +305,8 @@ impl Election {
         }
     }
 
-    /// Updates the summary after a majority has granted an election or a renewal. `before` is the previous
-    /// stage.
+    /// Updates the lock summary after a majority has granted an election or a renewal. `before` is the
+    /// proposer's previous stage.
     fn on_granted(&mut self, before: Stage, ticket: u64, sent: Time, cx: &Ctx<'_>) {
         let lease = cx.config.election.lease;
         if matches!(before, Stage::Propose(_)) {
@@ -330,7 +334,8 @@ impl Election {
         self.publish(self.proposer.round, cx);
     }
 
-    /// Moves the retry to the time at which a majority can agree, if the refusals show that time (rule E6).
+    /// Schedules the retry for the time at which a majority can grant the request, if the wait times in the
+    /// voters' refusals determine that time (rule E6).
     fn wait_for_voters(&mut self, ticket: u64, majority: usize, cx: &Ctx<'_>) {
         let wait = self.proposer.request(ticket).and_then(|request| request.time_until_majority(majority));
         let Some(wait) = wait.filter(|wait| !wait.is_zero()) else { return };
@@ -343,7 +348,8 @@ impl Election {
             self.retries = 0;
             self.deadlines.arm(Timer::Send, retry_at, cx.now);
         } else {
-            // A missing vote may only have been lost, and the later stages have a deadline.
+            // Never postpone this retry: a missing vote may have been lost, and the stages after the pre-vote
+            // have a deadline.
             self.deadlines.arm_by(Timer::Send, retry_at, cx.now);
         }
     }

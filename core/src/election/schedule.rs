@@ -17,7 +17,7 @@ use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
 use crate::wire::Step;
 
-/// The number of leases for which a failed leader ranks below the other candidates.
+/// How long a failed leader ranks below the other candidates, in lease durations.
 const DEMOTION_LEASES: u32 = 6;
 
 /// The state from which a voter chooses the time of its next election attempt.
@@ -29,16 +29,17 @@ pub(super) struct Schedule {
     defers_until: Time,
     /// The latest round whose Prepare has postponed this node's attempt.
     deferred_round: u64,
-    /// A pre-vote does not postpone this node's attempt before this time.
+    /// Until this time, other candidates' pre-votes do not postpone this node's election attempt.
     yields_from: Time,
-    /// The number of attempts that have failed since there was a leader.
+    /// The number of election attempts that have failed since the cluster last had a leader.
     failures: u32,
     /// The recent leaders that have not handed over their lease, each with the time of its last request.
     leaders: Vec<(Owner, Time)>,
 }
 
 impl Schedule {
-    /// Whether a member ranks last. A recent leader does, because a new election implies that it has failed.
+    /// Whether a member ranks below all other candidates because it led recently. A new election implies that
+    /// the recent leader has failed.
     pub(super) fn is_demoted(&self, id: NodeId) -> bool {
         self.leaders.iter().any(|(leader, _)| leader.id == id)
     }
@@ -62,8 +63,8 @@ impl Schedule {
         self.leaders.retain(|(leader, _)| leader.id != id);
     }
 
-    /// Returns how long this voter refuses the pre-vote of a candidate that has crashed as the leader. The
-    /// candidate's new process does not know that it ranks last.
+    /// Returns how long this voter refuses pre-votes from a former leader that has crashed and restarted. The
+    /// voters must enforce this delay, because the restarted process does not know that it ranks last.
     pub(super) fn penalty(&self, candidate: Owner, lease: Duration, now: Time) -> Duration {
         let has_crashed =
             self.leaders.iter().any(|(leader, _)| leader.id == candidate.id && *leader != candidate);
@@ -91,13 +92,13 @@ impl Election {
             return;
         }
 
-        // A sole voter that already has a summary has no other candidate to wait for.
+        // A sole voter need not wait for other candidates if it already has a summary of the held locks.
         let settings = &cx.config.election;
         let is_alone = self.is_sole_voter() && !self.summary_store.summary().is_empty();
         let patience = settings.patience / if is_alone { 16 } else { 1 };
 
-        // A failed leader stays in the view until its suspicion times out, which can take long. Its record
-        // therefore postpones an attempt by only one lease; renewals postpone it further.
+        // A leader in the view postpones this node's attempt by only one lease, because a failed leader stays
+        // in the view until its suspicion times out. A live leader's renewals postpone the attempt further.
         let wait = match other_candidates.leader {
             Some(_) => settings.grant(),
             None => patience + self.rng.jitter(patience / 4),
@@ -109,7 +110,7 @@ impl Election {
     pub(super) fn on_stand_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         match self.proposer.stage {
             Stage::Idle => self.stand(None, peers, cx),
-            // The view has changed, so a voter may have returned.
+            // Repeat the pre-vote, because the view has changed and a voter may have returned.
             Stage::PreVote => self.on_send_due(peers, cx),
             Stage::Prepare(_) | Stage::Propose(_) | Stage::Lead(_) => {}
         }
@@ -120,7 +121,8 @@ impl Election {
         self.begin_step(vote_request, peers, cx);
     }
 
-    /// Ends an attempt that was outbid or has expired, and schedules the next one with a backoff.
+    /// Ends an election attempt that has expired or lost to a higher round. Schedules the next attempt with a
+    /// backoff.
     pub(super) fn on_attempt_failed(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.release(NodeId::NOBODY, Attempt::Retry, peers, cx);
 
@@ -146,13 +148,14 @@ impl Election {
     ) {
         let settings = &cx.config.election;
 
-        // Prepares can cross while both wait for the disks. Exactly one of the two candidates must give way.
+        // Two candidates can receive each other's Prepare while both wait for disk writes. Exactly one
+        // candidate must give way.
         let is_ahead = matches!(self.proposer.stage, Stage::Prepare(_))
             && (self.proposer.round, self.me) > (vote_request.round, owner.id);
 
         match vote_request.step {
-            // A candidate that cannot receive repeats its pre-vote forever, so this node yields once per
-            // lease.
+            // Yield to a pre-vote at most once per lease, because a candidate that cannot receive repeats its
+            // pre-vote forever.
             Step::PreVote if is_granted && self.may_yield_to(owner.id, peers, cx.now) => {
                 self.schedule.yields_from = cx.now + settings.lease;
                 self.defer_until(self.schedule.defers_until.max(cx.now), peers, cx);

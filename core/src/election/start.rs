@@ -15,15 +15,17 @@ use crate::context::Ctx;
 use crate::quorum::RosterVersion;
 use crate::wire::{LockSummary, Put as _, Reader};
 
-/// The first field of `locks.slot`. Version 0.1.2 expects its epoch there, so it ignores this format.
-const SAVED_FORMAT: u64 = u64::MAX;
+/// The format marker in the first field of `locks.slot`. Version 0.1.2 expects its epoch in that field, so it
+/// ignores a slot with this marker.
+const SAVED_SUMMARY_FORMAT: u64 = u64::MAX;
 
-/// The validity of a saved summary, in leases. Another process could run without this disk and leave no
-/// trace, but it needs this long to grant a lock: one lease of abstention, and four to wait for unknown
-/// locks.
+/// How long a saved lock summary stays valid, in lease durations. Meanwhile another process could run without
+/// this disk and leave no trace, but it could not grant a lock yet. It would abstain for one lease, and then
+/// wait four leases for unknown locks to expire.
 const SAVED_SUMMARY_LEASES: u32 = 5;
 
-/// A voter's knowledge of the leases and locks from before its start. Consumed by the first roster.
+/// What a voter knows about the leases and locks that existed before it started. The voter uses this state
+/// once, for its first roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum PriorState {
     Unknown,
@@ -50,12 +52,13 @@ pub(super) enum IdOwnership {
 }
 
 impl PriorState {
-    /// Reads the saved summary. It is valid only if no process has started or voted since it was written. All
-    /// versions store a greater epoch when they start, and a greater ballot before they vote.
+    /// Reads the saved lock summary, which is valid only if no process has started or voted since it was
+    /// written. Both cases are detectable, because all versions store a greater epoch when they start and a
+    /// greater ballot before they vote.
     pub(super) fn restore(boot: &Boot, stored_ballot: u64) -> Option<Self> {
         let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
         let mut reader = Reader::new(slot(Slot::Locks)?);
-        if reader.u64().ok()? != SAVED_FORMAT {
+        if reader.u64().ok()? != SAVED_SUMMARY_FORMAT {
             return None;
         }
 
@@ -64,7 +67,7 @@ impl PriorState {
         let digest = reader.u64().ok()?;
         let stopped_at = reader.u64().ok()?;
 
-        // A wall clock that was set back does not show how long the stop was.
+        // Reject the summary if the wall clock was set back, because the downtime is then unknown.
         let is_current = slot(Slot::Epoch)? == epoch.to_le_bytes() && ballot == stored_ballot;
         let is_valid = is_current && stopped_at <= boot.epoch;
         is_valid.then(|| Self::Saved { digest, stopped_at, summary: reader.rest().to_vec() })
@@ -83,8 +86,8 @@ impl Election {
         self.id_ownership = IdOwnership::Continuous;
     }
 
-    /// Starts the abstention when this process takes its id. Until then, another process may have had the id
-    /// and voted with it (rule E3).
+    /// Starts the period in which this voter abstains. The period begins when this process takes its id,
+    /// because another process may have voted with the id until then (rule E3).
     pub(crate) fn on_started(&mut self, epoch: u64, cx: &Ctx<'_>) {
         let settings = &cx.config.election;
         let left_at = match core::mem::replace(&mut self.id_ownership, IdOwnership::Continuous) {
@@ -96,7 +99,8 @@ impl Election {
             }
         };
 
-        // If the absence was shorter than a lease, any other process with this id was still abstaining.
+        // If this process was away for less than a lease, no other process can have voted with its id,
+        // because that process would still have been abstaining.
         let absence = cx.now.since(left_at);
         if settings.mode != ElectionMode::Lease || absence < settings.lease {
             return;
@@ -122,12 +126,12 @@ impl Election {
         self.prior_state = PriorState::Unknown;
     }
 
-    /// Drops the summary after a change of the electorate. If the state from before the start is known and
-    /// belongs to the new electorate, the summary is restored from that state.
+    /// Drops the lock summary because the voters have changed. If the state from before this process started
+    /// is known and belongs to the new voters, the summary is restored from that state.
     pub(super) fn reset_summary(&mut self, roster: RosterVersion, cx: &Ctx<'_>) {
         self.summary_store.reset();
 
-        // An attempt that continues with other voters must not inherit from the previous ones.
+        // An election that continues with the new voters must not use the previous voters' lock summaries.
         self.promises = Promises::default();
         self.inherited = None;
         self.publisher.on_new_voters();
@@ -168,7 +172,7 @@ impl Election {
         self.electorate.voters == [self.me] && self.electorate.majority == 1
     }
 
-    /// Saves the summary of a sole voter that is leaving and has released its lease.
+    /// Saves the summary of held locks to disk, when a sole voter is leaving and has released its lease.
     pub(crate) fn save_summary(&mut self, epoch: u64, cx: &mut Ctx<'_>) {
         if !cx.config.election.durable || !self.is_sole_voter() || self.summary_store.summary().is_empty() {
             return;
@@ -180,7 +184,7 @@ impl Election {
         self.acceptor.promised = self.acceptor.promised.max(ballot);
 
         let mut bytes = Vec::new();
-        bytes.put_u64s([SAVED_FORMAT, epoch, ballot, self.electorate.digest, self.wall_clock.at(cx.now)]);
+        bytes.put_u64s([SAVED_SUMMARY_FORMAT, epoch, ballot, self.electorate.digest, self.wall_clock.at(cx.now)]);
         bytes.put(self.summary_store.summary());
         self.summary_writes += 1;
         cx.out.store(Slot::Locks, self.summary_writes, &bytes);

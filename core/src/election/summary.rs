@@ -20,7 +20,8 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{LeaseTrailer, LockSummary, Step};
 
-/// Set in every cookie. If this bit is clear, the cookie field holds a summary's age in milliseconds.
+/// The bit that marks the value of the cookie field as a cookie. If the bit is clear, the field holds the age
+/// of a lock summary in milliseconds.
 const COOKIE_BIT: u64 = 1 << 63;
 
 /// Whether an exchange with the voters, which began at `sent`, has taken less than half a lease.
@@ -32,19 +33,20 @@ fn is_within_half_lease(sent: Time, lease: Duration, now: Time) -> bool {
     now.since(sent) < lease / 2
 }
 
-/// The summary that a voter stores.
+/// A voter's copy of the leader's summary of held locks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct SummaryStore {
     /// The owner and the round of the lease that the summary belongs to.
     lease: Option<(Owner, u64)>,
-    /// The ticket of that lease's latest request.
+    /// The ticket (sequence number) of the latest request for `lease`.
     ticket: u64,
-    /// A number that changes at each reset. A request that echoes it was sent by a leader after the reset.
+    /// A number that changes whenever this store is reset. By echoing the number, a leader proves that it
+    /// sent its request after the reset.
     cookie: u64,
     /// The encoded summary; empty if there is none.
     summary: Vec<u8>,
-    /// The time from which the summary's age counts. No received request extends a lease beyond it (rule
-    /// E30).
+    /// The time from which the lock summary's age is measured. No request that this voter has received
+    /// extends a lease beyond this time (rule E30).
     ages_from: Time,
 }
 
@@ -67,7 +69,7 @@ impl SummaryStore {
         self.summary.clear();
     }
 
-    /// Stores a summary that is known without a leader. The first accepted request replaces it.
+    /// Stores a lock summary that did not come from a leader. The first accepted request replaces it.
     pub(super) fn assume(&mut self, summary: Vec<u8>) {
         self.reset();
         self.summary = summary;
@@ -95,8 +97,9 @@ impl SummaryStore {
         let is_same_lease = self.lease == Some((owner, vote_request.round));
         let is_fresh = trailer.cookie == self.cookie && trailer.summary.len() <= LockSummary::BYTES_MAX;
 
-        // A voter that has promised a later round to a losing candidate refuses the winner for a while. It
-        // needs the summary nevertheless, because it may elect the successor.
+        // Store the summary even from a refused request, because this voter may elect the next leader. A
+        // voter refuses the current leader for a while if it has promised a later round to a losing
+        // candidate.
         let is_accepted = is_accepted || is_fresh;
         match vote_request.step {
             Step::Propose if is_accepted && !is_same_lease => {
@@ -108,7 +111,8 @@ impl SummaryStore {
             Step::Propose if is_accepted => {
                 self.store(vote_request.ticket, if is_fresh { trailer.summary } else { &[] })
             }
-            // No lock grant depends on a release, so a release without a summary keeps the stored summary.
+            // A Release without a summary leaves the stored summary unchanged. This is safe because no lock
+            // grant depends on a Release.
             Step::Release if is_fresh => self.store(vote_request.ticket, trailer.summary),
             Step::PreVote | Step::Prepare | Step::Propose | Step::Release => {}
         }
@@ -139,7 +143,7 @@ pub(super) struct Promises {
     /// The ticket of the Prepare, and when it was sent.
     ticket: u64,
     sent: Time,
-    /// The maximum of the summaries, or `None` if a voter has none.
+    /// The maximum of each counter over the voters' lock summaries, or `None` if any voter has no summary.
     merged: Option<LockSummary>,
     /// The minimum age of the summaries. Voters of earlier releases report zero.
     age: Duration,
@@ -171,14 +175,14 @@ impl Promises {
     pub(super) fn take(&mut self, lease: Duration, now: Time) -> Option<Inherited> {
         let summary = self.merged.take()?;
 
-        // The voters have responded at different times. Only the age that all of them had when the Prepare
-        // was sent proves that the previous lease had ended (rule E30).
+        // The voters responded at different times, so use the age that all summaries had when the Prepare was
+        // sent. Only that age proves that the previous lease had ended (rule E30).
         let age = self.age.saturating_sub(now.since(self.sent));
         is_within_half_lease(self.sent, lease, now).then_some(Inherited { summary, age })
     }
 }
 
-/// The summary that a leader sends with its renewals. Each lease starts with a new publisher.
+/// The summary of held locks that a leader sends with its renewals. Each lease starts with a new publisher.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct SummaryPublisher {
     /// The encoded summary. Empty while the leader does not know all locks.
@@ -187,9 +191,9 @@ pub(super) struct SummaryPublisher {
     cookies: SmallVec<[(NodeId, u64); 4]>,
     /// Whether the summary or a cookie has changed since the last renewal was sent.
     has_changed: bool,
-    /// The ticket and the version of each renewal that waits for its majority, oldest first.
+    /// The renewals that are waiting for a majority, oldest first, as (ticket, summary version).
     in_flight: SmallVec<[(u64, u64); 2]>,
-    /// The greatest version that a majority has granted.
+    /// The greatest summary version that a majority of the voters has acknowledged.
     acknowledged: u64,
 }
 
@@ -225,7 +229,7 @@ impl SummaryPublisher {
         self.has_changed = false;
     }
 
-    /// Handles the majority for the request with this ticket, which was sent at `sent`.
+    /// Records that a majority has granted the request `ticket`, which was sent at `sent`.
     pub(super) fn on_granted(&mut self, ticket: u64, sent: Time, lease: Duration, now: Time) {
         let Some(&(_, version)) = self.in_flight.iter().find(|(pending, _)| *pending == ticket) else {
             return;

@@ -287,7 +287,8 @@ impl World {
 
     fn leader_actions(&self, state: &State, actions: &mut Vec<Action>) {
         let Leader { node, counts_lock, .. } = state.leader;
-        // Granting a lock without a summary needs no step: the lock may be held from the beginning.
+        // The model needs no step for granting a lock without a summary, because the lock can already be held
+        // in the initial state.
         let is_legacy = self.is_legacy(node);
         let changed = Some(counts_lock.map_or(is_legacy, |counts_lock| !counts_lock));
         for to in self.receivers(state, node) {
@@ -326,7 +327,8 @@ impl Model for World {
     type State = State;
     type Action = Action;
 
-    /// Node 0 leads, and the voters that have elected it have its summary. The lock is free or held.
+    /// Returns the initial states, with the lock free or held. In each, node 0 leads and the voters that
+    /// elected it have its lock summary.
     fn init_states(&self) -> Vec<State> {
         let start = |is_held| {
             let mut state = State {
@@ -453,7 +455,7 @@ impl Model for World {
 }
 
 impl State {
-    /// Whether the last election is over, under the last roster.
+    /// Whether the model has run its final election and reached its final roster.
     const fn is_finished(&self, world: &World) -> bool {
         self.budget.elections == 0 && self.voters[self.leader.node].roster + 1 == world.rosters.len()
     }
@@ -482,7 +484,7 @@ impl State {
     }
 }
 
-/// Searches a world with this budget of renewals, late requests, restarts and elections.
+/// Checks a model that is limited to the given numbers of renewals, late requests, restarts and elections.
 fn check(rosters: &'static [NodeSet], legacy: NodeSet, budget: [u8; 4]) {
     let [renewals, late_deliveries, restarts, elections] = budget;
     search(World {

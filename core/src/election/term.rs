@@ -10,14 +10,15 @@ use serde::{Deserialize, Serialize};
 use crate::base::time::Time;
 use crate::config::{LEASE_RENEWALS, TERM_RENEWALS};
 
-/// A term lasts for at least this many response timeouts.
+/// The minimum term (the duration that a renewal requests), as a multiple of the response timeout.
 const TIMEOUTS_PER_TERM: u32 = 8;
 
-/// A term is this many times as long as the longest recent delay of a renewal.
-const HEADROOM: u32 = 4;
+/// A renewal requests the lease for this multiple of the longest recent renewal delay.
+const DELAY_HEADROOM_FACTOR: u32 = 4;
 
-/// The term shrinks by `1 / DECAY` of the time for which the node has led.
-const DECAY: u32 = 200;
+/// After a delay has lengthened the term, the term shrinks again by the time spent leading divided by this
+/// value.
+const TERM_DECAY_DIVISOR: u32 = 200;
 
 /// The timing of a leader's renewals.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -26,7 +27,7 @@ pub(super) struct Term {
     renewed: Time,
     /// When the next renewal is due.
     due: Time,
-    /// The term that recent delays require.
+    /// The duration that a renewal must request to tolerate the recently measured delays.
     needed: Duration,
 }
 
@@ -34,21 +35,21 @@ impl Term {
     /// Returns the term for a renewal that is sent now. `minimum` is the configured term.
     pub(super) fn next(&self, minimum: Duration, timeout: Duration, now: Time) -> Duration {
         let overdue = now.since(self.due);
-        minimum.max(self.needed).max(overdue.saturating_mul(HEADROOM)).max(timeout * TIMEOUTS_PER_TERM)
+        minimum.max(self.needed).max(overdue.saturating_mul(DELAY_HEADROOM_FACTOR)).max(timeout * TIMEOUTS_PER_TERM)
     }
 
-    /// Notes that the request from `sent` was granted. Returns when the next renewal is due.
+    /// Records that a majority has granted the request sent at `sent`. Returns when the next renewal is due.
     pub(super) fn on_granted(&mut self, sent: Time, term: Option<Duration>, lease: Duration) -> Time {
         self.renewed = sent;
         self.due = sent + term.map_or(lease / LEASE_RENEWALS, |term| term / TERM_RENEWALS);
         self.due
     }
 
-    /// Measures the delay of the renewal from `sent`, which is granted now. That includes any time for which
-    /// it was overdue, so a pause of this process counts too.
+    /// Measures the delay of a renewal that was sent at `sent` and has just been granted. If the renewal was
+    /// sent late, the delay starts at its due time, so that a pause of this process counts too.
     pub(super) fn measure(&mut self, sent: Time, lease: Duration, now: Time) {
-        let decayed = self.needed.saturating_sub(sent.since(self.renewed) / DECAY);
+        let decayed = self.needed.saturating_sub(sent.since(self.renewed) / TERM_DECAY_DIVISOR);
         let delay = now.since(self.due.min(sent));
-        self.needed = decayed.max(delay.saturating_mul(HEADROOM)).min(lease);
+        self.needed = decayed.max(delay.saturating_mul(DELAY_HEADROOM_FACTOR)).min(lease);
     }
 }

@@ -37,7 +37,8 @@ struct Budget {
 #[derive(Clone, Copy, Debug)]
 struct World {
     budget: Budget,
-    /// When a promise lapses and when a summary begins to age. Both are one lease in a correct world.
+    /// The delays after which a promise expires and a lock summary begins to age. In the correct protocol,
+    /// both delays are one lease.
     lapses_after: Duration,
     ages_after: Duration,
 }

@@ -90,7 +90,7 @@ impl Election {
         }
     }
 
-    /// Votes on a request. Returns whether it is granted, or only waits for the disk.
+    /// Votes on a request. Returns true if the request is granted, or is only waiting for a disk write.
     pub(super) fn vote(
         &mut self,
         request: IncomingRequest,
@@ -131,15 +131,16 @@ impl Election {
             return false;
         }
 
-        // A refusal needs no write. A refused Propose still starts one, so that a later renewal need not
-        // wait.
+        // A refusal needs no disk write. A refused Propose starts a write anyway, so that a later renewal
+        // need not wait for the disk.
         let would_grant = self
             .acceptor
             .clone()
             .on_request(owner, vote_request, times, cx.now)
             .is_some_and(|vote| vote.granted);
         if would_grant || vote_request.step == Step::Propose {
-            // A sole voter has no rivals, and can restart without abstaining (rule E25).
+            // A sole voter stores no margin, because it has no rivals and can restart without abstaining
+            // (rule E25).
             let margin = if self.is_sole_voter() { 0 } else { ballot::margin(settings.lease) };
             self.ballot.cover(vote_request.round, margin, cx);
         }
@@ -159,7 +160,7 @@ impl Election {
             return self.on_vote(self.me, vote, LeaseTrailer { cookie, summary }, peers, cx);
         };
 
-        // A wait of zero would mean that the round is outbid, so the wait is rounded up.
+        // Round the wait up, because zero would tell the candidate that it has lost to a higher round.
         let Vote { ticket, granted, promised, wait } = vote;
         let wait = u32::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
         let message =
@@ -167,7 +168,8 @@ impl Election {
         peers.send(from, &message, Attempt::retry_if(request.is_forwarded), &mut self.rng, cx);
     }
 
-    /// Handles a completed ballot write. The deferred requests are processed without their summaries.
+    /// Handles a completed ballot write, and votes on the requests that were waiting for it. Their lock
+    /// summaries are not used.
     pub(crate) fn on_stored(&mut self, serial: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.ballot.on_stored(serial);
 

@@ -27,12 +27,12 @@ pub(super) struct LockRequest {
     pub(super) last_sent: Option<Time>,
     /// The send time of the latest transmission that the leader has answered.
     pub(super) last_answered: Option<Time>,
-    /// The lock that the application has released. Only its claim is sent until the leader confirms that
-    /// claim.
+    /// A lock that the application has released, but that the leader must first confirm as held. Until then,
+    /// this request only sends a claim to hold that lock.
     pub(super) released: Option<Released>,
 }
 
-/// A released lock that the process claims once more before it unlocks.
+/// A released lock that the process claims (reports to the leader as held) once more before it unlocks.
 ///
 /// After a failover, only a claim lets the new leader decrement the inherited counter and free the name. An
 /// unlock cannot, because the previous leader may have counted it already (rule E24).
@@ -41,7 +41,7 @@ pub(super) struct Released {
     requested_at: Time,
     ttl: Duration,
     token: u64,
-    /// When the lock expires. It must not be claimed afterwards.
+    /// The expiry time of the lock. After this time, the process must not claim to hold it.
     pub(super) until: Time,
 }
 
@@ -63,7 +63,8 @@ pub(super) enum ResponseOutcome {
     Lost(LockState),
     /// The leader has confirmed the unlock.
     Unlocked,
-    /// The leader has confirmed the final claim, so the unlock or the next request must be sent.
+    /// The leader has confirmed that this process held the released lock. The unlock or the next request must
+    /// now be sent.
     Confirmed,
 }
 
@@ -171,8 +172,8 @@ impl LockRequest {
         LockEntry { says: op, wish: self.requested_at.as_nanos(), number, age: 0, name }
     }
 
-    /// Handles the leader's response to a request sent at `sent`. It applies only to the current lock request
-    /// (rule E20), and the lock's validity counts from `sent` (rule E19).
+    /// Handles the leader's response to a request sent at `sent`. Responses to earlier lock requests are
+    /// ignored (rule E20). The lock's TTL starts at `sent` (rule E19).
     pub(super) fn on_response(
         &mut self,
         entry: LockEntry<'_>,
@@ -194,8 +195,8 @@ impl LockRequest {
         let is_first = self.last_answered.is_none();
         self.last_answered = self.last_answered.max(Some(sent));
 
-        // A leader of an earlier release ignores the TTL, but its successor reserves the lock only for the
-        // TTL.
+        // Never exceed the requested TTL. A leader of an earlier release ignores that TTL, but the next
+        // leader reserves the lock only for that long.
         let until = sent + granted_ttl.min(self.ttl);
         let token = entry.number;
         let state = match (self.state, entry.says) {

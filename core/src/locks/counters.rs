@@ -16,8 +16,8 @@ use crate::base::time::Time;
 use crate::config::ElectionConfig;
 use crate::wire::{Counter, LockSummary};
 
-/// The longest reservation, in leases.
-const LEASES_MAX: u8 = 4;
+/// The maximum time for which the leader reserves a lock, in lease durations.
+const RESERVATION_LEASES_MAX: u8 = 4;
 
 /// How long the leader reserves a lock after each request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub(super) struct Reservation {
     /// The duration on the leader's clock. It covers the TTL and the grace period under worst-case clock
     /// drift.
     pub(super) duration: Duration,
-    /// The duration rounded up to whole leases, for the summary.
+    /// `duration` rounded up to whole lease durations, which is the unit of the lock summary.
     pub(super) leases: u8,
 }
 
@@ -34,8 +34,8 @@ impl Reservation {
     pub(super) fn for_ttl(ttl: Duration, settings: &ElectionConfig) -> Self {
         let ttl = ttl.min(settings.lock_ttl());
         let nominal = ttl + stop_grace(ttl);
-        let leases = (1..LEASES_MAX).find(|leases| nominal <= settings.lease * u32::from(*leases));
-        Self { duration: with_drift(nominal, settings), leases: leases.unwrap_or(LEASES_MAX) }
+        let leases = (1..RESERVATION_LEASES_MAX).find(|leases| nominal <= settings.lease * u32::from(*leases));
+        Self { duration: with_drift(nominal, settings), leases: leases.unwrap_or(RESERVATION_LEASES_MAX) }
     }
 
     /// The reservation of a lock with the default TTL. No lock is reserved for longer.
@@ -52,26 +52,28 @@ fn duration_of_leases(leases: u8, settings: &ElectionConfig) -> Duration {
     with_drift(settings.lease * leases.into(), settings)
 }
 
-/// Locks of earlier leaders that no holder has claimed yet, and the time by which all of them have expired.
+/// Locks that earlier leaders granted and whose holders have not contacted this leader yet. All of these
+/// locks expire by `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Unclaimed {
     count: u8,
     until: Time,
 }
 
-/// The lock counts of one leader lease.
+/// The numbers of locks that may be held, as tracked by a leader during one lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Counters {
-    /// Until this time any lock may be held, because the lease has inherited no summary.
+    /// Until this time any lock may be held, because this leader has inherited no summary of the held locks.
     unknown_until: Option<Time>,
     unclaimed: BTreeMap<u16, Unclaimed>,
-    /// The number of locks that this leader counts, by counter and reservation in leases.
+    /// The number of locks for each (counter index, reservation in lease durations).
     counted: BTreeMap<(u16, u8), u32>,
-    /// The summary of `counted`. A change updates only its own counter.
+    /// `counted` in the form that is sent to the voters. It is updated one counter at a time.
     summary: LockSummary,
-    /// For each pending lock, the summary version that a majority must have before it is granted or renewed.
+    /// The locks that cannot be granted or renewed yet, each with the summary version that a majority must
+    /// acknowledge first.
     pending: BTreeMap<String, u64>,
-    /// Increases whenever a lock is counted, or counted for longer.
+    /// The version of the summary. It increases when a lock is added or a lock's reservation grows.
     version: u64,
     has_changed: bool,
 }
@@ -84,12 +86,13 @@ impl Counters {
         let mut counters = Self { has_changed: true, ..Self::default() };
         match summary {
             Some(summary) => counters.unclaimed.extend(summary.counters().map(unclaimed)),
-            None => counters.unknown_until = Some(now + duration_of_leases(LEASES_MAX, settings)),
+            None => counters.unknown_until = Some(now + duration_of_leases(RESERVATION_LEASES_MAX, settings)),
         }
         counters
     }
 
-    /// Deducts the time for which no leader has renewed the inherited locks (rule E30).
+    /// Shortens the wait for inherited locks by `age`, the time during which no leader has renewed them (rule
+    /// E30).
     pub(super) fn shorten_inherited(&mut self, age: Duration, now: Time) {
         for locks in self.unclaimed.values_mut() {
             locks.until = now + locks.until.since(now).saturating_sub(age);
@@ -105,7 +108,8 @@ impl Counters {
         self.is_unknown(now) || self.unclaimed.get(&index).is_some_and(|locks| now < locks.until)
     }
 
-    /// Handles the first claim of a name. Returns whether that frees the other names of its counter.
+    /// Handles a holder's first claim to a lock. Returns whether this unblocks the other lock names that hash
+    /// to the same counter.
     pub(super) fn on_first_claim(&mut self, index: u16) -> bool {
         let Some(locks) = self.unclaimed.get_mut(&index).filter(|locks| locks.count < Counter::SATURATED)
         else {
@@ -116,7 +120,8 @@ impl Counters {
         locks.count == 0 && self.unclaimed.remove(&index).is_some()
     }
 
-    /// Changes the reservation, in leases, with which a name is counted. 0 means that it is not counted.
+    /// Changes a lock's reservation in the summary from `before` to `after` lease durations. A value of 0
+    /// means that the summary does not include the lock.
     pub(super) fn recount(&mut self, name: &str, index: u16, [before, after]: [u8; 2], now: Time) {
         if before == after {
             return;
@@ -128,7 +133,8 @@ impl Counters {
             return;
         }
 
-        // A leader that has inherited no summary has sent none, so a successor would wait for every lock.
+        // While the held locks are unknown, a grant need not wait for the voters. This leader has sent them
+        // no summary, so its successor would wait for all locks to expire.
         if !self.is_unknown(now) {
             self.version += 1;
             self.pending.insert(name.to_owned(), self.version);
@@ -144,9 +150,9 @@ impl Counters {
             *self.counted.entry((index, after)).or_default() += 1;
         }
 
-        // The summary has a saturated count and a maximum, neither of which can be decremented.
+        // Rebuild the counter, because its saturating count and its maximum cannot be decremented.
         self.summary.reset(index);
-        for ((_, leases), count) in self.counted.range((index, 1)..=(index, LEASES_MAX)) {
+        for ((_, leases), count) in self.counted.range((index, 1)..=(index, RESERVATION_LEASES_MAX)) {
             self.summary.add(index, *count, *leases);
         }
     }
@@ -155,7 +161,7 @@ impl Counters {
         self.pending.contains_key(name)
     }
 
-    /// Removes and returns the pending names that this version of the summary counts.
+    /// Removes and returns the names of the pending locks that are included in this version of the summary.
     pub(super) fn take_pending(&mut self, version: u64) -> Vec<String> {
         let names =
             self.pending.iter().filter(|(_, needed)| **needed <= version).map(|(name, _)| name.clone());
@@ -173,7 +179,8 @@ impl Counters {
         self.unclaimed.retain(|_, locks| now < locks.until);
     }
 
-    /// Returns the summary and its version if it may have changed, and all locks are known.
+    /// Returns the lock summary and its version. Returns `None` if the summary is unchanged, or if unknown
+    /// locks may still be held.
     pub(super) fn take_summary(
         &mut self,
         settings: &ElectionConfig,
@@ -183,14 +190,15 @@ impl Counters {
             return None;
         }
 
-        // Inherited locks depend on the time, so they are added here. They exist only after a failover.
+        // Add the inherited locks only now, because their remaining time keeps changing. Such locks exist
+        // only after a failover.
         let mut summary = self.summary.clone();
         let expiries = [1, 2, 3].map(|leases| now + duration_of_leases(leases, settings));
         for (index, Unclaimed { count, until }) in
             self.unclaimed.iter().filter(|(_, locks)| now < locks.until)
         {
             let leases = (1..).zip(expiries).find_map(|(leases, end)| (*until <= end).then_some(leases));
-            summary.add(*index, (*count).into(), leases.unwrap_or(LEASES_MAX));
+            summary.add(*index, (*count).into(), leases.unwrap_or(RESERVATION_LEASES_MAX));
         }
         Some((self.version, summary))
     }

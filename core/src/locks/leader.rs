@@ -14,15 +14,16 @@ use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
 use crate::wire::{Lock, LockEntries, LockEntry, LockOp, LockSummary};
 
-/// The delay of the sweep after a claim has freed other names. Claims within this time share one sweep.
+/// The delay before the lock table is scanned, after a holder's claim has unblocked other locks. All claims
+/// within this delay share one scan.
 const SWEEP_DELAY: Duration = Duration::from_millis(10);
 
 /// The responses to send, grouped by requesting process and send time.
 type Responses = BTreeMap<Requester, Batches>;
 
 impl Locks {
-    /// Starts a new table if this node has won a lease. `inherited` returns the inherited summary and its
-    /// age.
+    /// Starts a new lock table if this node has won a lease. `inherited` returns the summary of the locks
+    /// that earlier leaders granted, and that summary's age.
     pub(crate) fn follow(
         &mut self,
         lease: Option<u64>,
@@ -74,7 +75,7 @@ impl Locks {
             }
 
             let response = self.table.response(requester, entry);
-            // The response for a pending lock is deferred until a majority has a summary that counts the
+            // The response is deferred until a majority of the voters has a lock summary that includes this
             // lock.
             if response.says == LockOp::Nothing || !self.table.counters.is_pending(entry.name) {
                 responses.entry(requester).or_insert_with(|| Batches::new(cx.config)).add(response);
@@ -135,7 +136,7 @@ impl Locks {
         self.respond_all(responses, peers, cx);
     }
 
-    /// Returns the summary for the voters and its version, if it may have changed.
+    /// Returns the summary of held locks for the voters, with its version, if the summary may have changed.
     pub(crate) fn take_summary(&mut self, cx: &Ctx<'_>) -> Option<(u64, LockSummary)> {
         self.table.counters.take_summary(&cx.config.election, cx.now)
     }

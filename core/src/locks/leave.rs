@@ -54,9 +54,9 @@ impl Locks {
         self.send_now(&names, peers, cx);
     }
 
-    /// Reports all held locks as lost, and claims none of them again. A node that changes to a different
-    /// cluster of the same name needs this too, because that cluster's summary does not count its locks (rule
-    /// E24).
+    /// Reports all held locks as lost, and stops renewing them. This is also needed when the node switches to
+    /// a different cluster of the same name, because that cluster's lock summary omits this node's locks
+    /// (rule E24).
     pub(crate) fn lose_all(&mut self, cx: &mut Ctx<'_>) {
         for (name, request) in &mut self.requests {
             request.released = None;
@@ -68,8 +68,8 @@ impl Locks {
         }
     }
 
-    /// Returns the time until which an unlock that is sent now is retransmitted. A leave retries only
-    /// briefly.
+    /// Returns the deadline for retransmitting an unlock that is sent now. The deadline is short while the
+    /// node is leaving.
     pub(super) fn unlock_retry_deadline(&self, cx: &Ctx<'_>) -> Time {
         let settings = &cx.config.election;
         cx.now + if self.is_leaving() { settings.lease / 10 } else { Reservation::longest(settings).duration }

@@ -24,7 +24,7 @@ use crate::config::ElectionConfig;
 use crate::wire::{LockEntry, LockOp, LockSummary};
 
 const LEASE: Duration = Duration::from_secs(12);
-/// The default TTL, and the longest one whose reservation is one lease.
+/// `LONG_TTL` is the default TTL. `SHORT_TTL` is the longest TTL that the leader reserves for only one lease.
 const LONG_TTL: Duration = Duration::from_secs(36);
 const SHORT_TTL: Duration = Duration::from_secs(9);
 
@@ -56,7 +56,8 @@ struct World {
     members: &'static [Member],
     budget: Budget,
     has_legacy_leaders: bool,
-    /// With 0, the leader stops confirming a grant at the first request that does not acknowledge it.
+    /// How often the leader repeats a grant that the requester has not acknowledged. With 0, the leader stops
+    /// at the first request that lacks the acknowledgement.
     confirmations: u8,
 }
 
@@ -75,7 +76,7 @@ struct Message {
 enum Observation {
     FallingToken,
     ShortReservation,
-    /// A successor has granted a lock without the full wait.
+    /// A new leader has granted a lock without waiting for all earlier locks to expire.
     EarlyGrant,
     /// A successor has confirmed a lock that was already unlocked.
     Confirmation,
@@ -112,7 +113,7 @@ enum Inheritance {
     Acknowledged,
     Latest,
     Maximum,
-    /// The successor is an old leader.
+    /// The new leader runs an earlier release.
     Legacy,
 }
 
@@ -444,7 +445,7 @@ impl Model for World {
     }
 }
 
-/// Searches a world with this budget of commands, repeats, delays, successors and ticks.
+/// Checks a model that is limited to the given numbers of commands, repeats, delays, successors and ticks.
 fn check(members: &'static [Member], budget: [u8; 5], has_legacy_leaders: bool, confirmations: u8) {
     let [commands, repeats, delays, successors, ticks] = budget;
     let budget = Budget { commands, repeats, delays, successors, ticks };

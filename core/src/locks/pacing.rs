@@ -21,7 +21,7 @@ const WINDOW_SLOW: usize = 2;
 const WINDOW_FAST: usize = 4;
 const FAST_ROUND_TRIP: Duration = Duration::from_millis(20);
 
-/// The window of a member with many locks is its number of locks divided by this value.
+/// A member with many locks may have one datagram in flight for each group of this many locks.
 const LOCKS_PER_DATAGRAM: usize = 300;
 
 /// A datagram that the leader has not responded to.
@@ -37,10 +37,11 @@ pub(super) struct Pacer {
     /// The names of the queued application locks and shard locks. The two queues are served alternately.
     queues: [VecDeque<String>; 2],
     last_queue: usize,
-    /// Lost datagrams stay for a while: they lengthen the timeout, and a late response still counts.
+    /// The unanswered datagrams. Those that have timed out stay for a while, because they lengthen the next
+    /// timeout and may still get a late response.
     in_flight: VecDeque<InFlight>,
-    /// The shortest TTL that was queued under this leader. It bounds the datagram timeout, so that a full
-    /// window cannot make such a lock expire.
+    /// The shortest TTL of any request queued for the current leader. It limits the datagram timeout, so that
+    /// no lock expires while it waits for room in the send window.
     shortest_ttl: Option<Duration>,
     /// How long the latest response took.
     pub(super) round_trip: Duration,
@@ -62,13 +63,14 @@ impl Pacer {
         minimum.max(locks / LOCKS_PER_DATAGRAM)
     }
 
-    /// Returns when the next datagram counts as lost, if the window is full.
+    /// If the send window is full, returns the time at which the next datagram in flight times out.
     fn blocked_until(&self, window: usize, now: Time) -> Option<Time> {
         let awaited = self.in_flight.iter().map(|datagram| datagram.lost_at).filter(|at| now < *at);
         if awaited.clone().count() >= window { awaited.min() } else { None }
     }
 
-    /// Records a sent datagram. Its timeout is a fraction of `ttl`, and doubles with each unanswered window.
+    /// Records a sent datagram. Its timeout is a fraction of `ttl`, and doubles for every `window` unanswered
+    /// datagrams.
     fn on_sent(&mut self, ttl: Duration, window: usize, now: Time) {
         self.in_flight.drain(..self.in_flight.len().saturating_sub(4 * window));
 
@@ -95,7 +97,7 @@ impl Locks {
             let Some(request) = self.requests.get_mut(name) else { continue };
             self.deadlines.arm_by(Timer::Expire, request.deadline(), cx.now);
 
-            // The renewal of an application's lock never waits.
+            // Renewals of the application's locks bypass the queue.
             if !request.is_internal && request.token(cx.now).is_some() {
                 urgent.push(name);
             } else if !core::mem::replace(&mut request.is_queued, true) {

@@ -36,11 +36,12 @@ pub(super) struct QueueEntry {
     since: Time,
     /// The time at which the entry expires.
     until: Time,
-    /// A leave does not shorten the reservation below this time, which forwarded requests set.
+    /// The lock stays reserved until this time even if the member leaves. Forwarded requests set this time.
     protected_until: Time,
-    /// The reservation for the TTL of the request.
+    /// How long the leader reserves the lock, as derived from the requested TTL.
     reservation: Reservation,
-    /// The number of requests since the grant in which the process was still waiting.
+    /// The number of requests in which the process reported that it was waiting, although it had been granted
+    /// the lock.
     unacknowledged: u8,
     /// The number of grants that the process has missed (rule E23).
     missed: u8,
@@ -57,7 +58,7 @@ pub(super) struct Limits {
     pub(super) entries: usize,
     /// The number of lock tokens per lease.
     pub(super) tokens: u64,
-    /// How often a grant is confirmed again to a process that does not acknowledge it.
+    /// How many times the leader repeats a grant to a process that does not acknowledge it.
     pub(super) confirmations: u8,
     /// The number of counters in the summary. It must be the same on all voters.
     pub(super) counters: u16,
@@ -91,11 +92,11 @@ const SKIP_DOUBLINGS_MAX: u8 = 4;
 /// The holder and the waiters of one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct LockQueue {
-    /// Whether a holder has claimed the lock from this leader, which rules out an unknown holder.
+    /// Whether a process has told this leader that it holds the lock. If so, no unknown process can hold it.
     is_claimed: bool,
     /// The index of the lock's counter in the summary.
     counter: u16,
-    /// The reservation with which the summary counts the lock, in leases. 0 if the lock is not counted.
+    /// The lock's reservation in the lock summary, in lease durations, or 0 if the summary omits the lock.
     leases: u8,
     entries: Vec<QueueEntry>,
 }
@@ -109,7 +110,7 @@ pub(super) struct LockTable {
     /// The latest lock token that was issued.
     token: u64,
     pub(super) counters: Counters,
-    /// Whether a claim has freed other names, so that all queues must be checked.
+    /// Whether a holder's claim has unblocked other locks, so that all queues must be checked.
     pub(super) needs_sweep: bool,
     /// How long an unlock is remembered. Equal to the longest reservation.
     unlock_retention: Duration,
@@ -125,15 +126,16 @@ impl LockQueue {
         Self { counter: limits.counter(name), ..Self::default() }
     }
 
-    /// Whether the lock is held and fully counted, and no entry has expired. [`LockTable::grant`] then has
-    /// nothing to do.
+    /// Whether the lock is held, the lock summary covers every entry's reservation, and no entry has expired.
+    /// [`LockTable::grant`] then has nothing to do.
     fn is_steady(&self, now: Time) -> bool {
         let is_current = |entry: &QueueEntry| now < entry.until && entry.reservation.leases <= self.leases;
         self.entries.iter().any(|entry| entry.token != 0) && self.entries.iter().all(is_current)
     }
 
-    /// Counts the name in the summary if `is_used`. The reservation never shrinks while the name is counted,
-    /// so that waiters which come and go cannot keep the holder's renewals pending.
+    /// Includes the lock in the lock summary if `is_used`, and removes it otherwise. Its reservation never
+    /// shrinks while it is included. Otherwise waiters that come and go could keep the holder's renewals
+    /// waiting for the voters.
     fn count(&mut self, name: &str, is_used: bool, counters: &mut Counters, now: Time) {
         let longest = self.entries.iter().map(|queued| queued.reservation.leases).fold(self.leases, u8::max);
         let leases = if is_used { longest } else { 0 };
@@ -152,7 +154,8 @@ impl QueueEntry {
         self.unacknowledged > limits.confirmations
     }
 
-    /// Handles a repeated request, which was sent at `sent` and claims the lock if `token` is not 0.
+    /// Handles a repeated request that was sent at `sent`. A non-zero `token` means that the process claims
+    /// to hold the lock.
     fn renew(&mut self, sent: u64, token: u64, limits: Limits, now: Time) {
         let duration = self.reservation.duration;
         if token != 0 {
@@ -186,7 +189,7 @@ impl QueueEntry {
 }
 
 impl LockTable {
-    /// Resets the table for a new lease, which has inherited this summary.
+    /// Resets the table for a new lease. `inherited` summarises the locks that earlier leaders granted.
     pub(super) fn begin(
         &mut self,
         lease: u64,
@@ -205,8 +208,8 @@ impl LockTable {
         *self = Self { limits: self.limits, ..Self::default() };
     }
 
-    /// Whether the table has no room for another waiter. Claims may use twice the limit, because a refused
-    /// claim loses its lock.
+    /// Whether the table has no room for another waiter. Existing holders are accepted up to twice the limit,
+    /// because a refused holder would lose its lock.
     pub(super) const fn is_full(&self) -> bool {
         self.len >= self.limits.entries
     }
@@ -346,7 +349,8 @@ impl LockTable {
         let next = next.map(|(index, _)| index);
         queue.count(name, is_held || next.is_some(), &mut self.counters, now);
 
-        // An empty queue is kept while its claim is the only proof that the lock is free.
+        // Keep an empty queue while its `is_claimed` flag is the only proof that no process holds the lock
+        // from an earlier leader.
         if queue.entries.is_empty() && (has_no_inherited || !queue.is_claimed) {
             self.queues.remove(name);
             return None;
@@ -395,7 +399,8 @@ impl LockTable {
         self.queues.iter().filter(|(_, queue)| !queue.is_steady(now)).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Encodes up to `room` bytes of queue entries, starting at the name `from` after `skip` of its entries.
+    /// Encodes up to `room` bytes of queue entries. The list starts at the lock named `from`, and omits the
+    /// first `skip` entries of that lock.
     pub(super) fn list(&self, from: &str, mut skip: usize, room: usize, now: Time) -> Vec<u8> {
         // The lock at which the previous page ended may have been released since.
         if !from.is_empty() && !self.queues.contains_key(from) {
@@ -429,8 +434,9 @@ impl LockTable {
         page
     }
 
-    /// Notes that the latest request for a name was forwarded. An envelope has no incarnation, so the request
-    /// may follow a leave and a rejoin that this leader has not learned of yet (rule E28).
+    /// Keeps a leave from shortening a reservation whose latest request was forwarded. A forwarded message
+    /// has no incarnation, so the member may have sent it after a leave and a rejoin that this leader has not
+    /// seen yet (rule E28).
     pub(super) fn protect_from_leave(&mut self, name: &str, requester: Requester) {
         let Some(queue) = self.queues.get_mut(name) else { return };
         if let Some(entry) = queue.entries.iter_mut().find(|entry| entry.belongs_to(requester)) {
@@ -438,8 +444,8 @@ impl LockTable {
         }
     }
 
-    /// Ends the entries of a process that has left. A lock that it did not release may still be in use, and
-    /// stays reserved until `stopped`. The member's next process may already hold locks of its own.
+    /// Ends the entries of a process that has left, but not those of the member's next process. A lock that
+    /// was not released may still be in use, so it stays reserved until `stopped`.
     pub(super) fn on_left(&mut self, id: NodeId, boot: u64, stopped: Time) {
         let entries = self.queues.values_mut().flat_map(|queue| &mut queue.entries);
         for queued in entries.filter(|queued| (queued.requester.id, queued.requester.boot) == (id, boot)) {

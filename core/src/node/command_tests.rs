@@ -31,15 +31,15 @@ struct Sizes {
 }
 
 const EMPTY: Sizes = Sizes { name: 0, payload: 0, items: 0, number: 0, time: Duration::ZERO };
-const ORDINARY: Sizes = Sizes { name: 1, payload: 1, items: 1, number: 2, time: Duration::from_secs(3) };
-const MAXIMAL: Sizes = Sizes {
+const ORDINARY_SIZES: Sizes = Sizes { name: 1, payload: 1, items: 1, number: 2, time: Duration::from_secs(3) };
+const MAXIMAL_SIZES: Sizes = Sizes {
     name: KEY_BYTES_MAX,
     payload: META_BYTES_MAX,
     items: SEEDS_MAX,
     number: u64::MAX,
     time: Duration::MAX,
 };
-const OVERSIZED: Sizes = Sizes {
+const EXCESSIVE_SIZES: Sizes = Sizes {
     name: KEY_BYTES_MAX + 1,
     payload: WRITE_BYTES_MAX + 1,
     items: SEEDS_MAX * 2,
@@ -54,12 +54,12 @@ fn all_sizes() -> Vec<Sizes> {
     let payloads = around(&[META_BYTES_MAX, QUERY_BYTES_MAX, WRITE_BYTES_MAX]);
     let times = [Duration::ZERO, QUERY_TIME_MAX, Duration::from_nanos(u64::MAX), Duration::MAX];
 
-    let mut all = vec![ORDINARY];
-    all.extend(names.map(|name| Sizes { name, ..ORDINARY }));
-    all.extend(payloads.map(|payload| Sizes { payload, ..ORDINARY }));
-    all.extend(around(&[SEEDS_MAX]).map(|items| Sizes { items, ..ORDINARY }));
-    all.extend([0, u64::MAX].map(|number| Sizes { number, ..ORDINARY }));
-    all.extend(times.map(|time| Sizes { time, ..ORDINARY }));
+    let mut all = vec![ORDINARY_SIZES];
+    all.extend(names.map(|name| Sizes { name, ..ORDINARY_SIZES }));
+    all.extend(payloads.map(|payload| Sizes { payload, ..ORDINARY_SIZES }));
+    all.extend(around(&[SEEDS_MAX]).map(|items| Sizes { items, ..ORDINARY_SIZES }));
+    all.extend([0, u64::MAX].map(|number| Sizes { number, ..ORDINARY_SIZES }));
+    all.extend(times.map(|time| Sizes { time, ..ORDINARY_SIZES }));
     all
 }
 
@@ -209,7 +209,7 @@ fn every_command_is_listed() {
 #[test]
 fn oversized_arguments_are_rejected() {
     let (lan, query) = cluster();
-    for command in commands(OVERSIZED, query).into_iter().filter(has_limits) {
+    for command in commands(EXCESSIVE_SIZES, query).into_iter().filter(has_limits) {
         let actions = lan.nodes[&1].clone().handle(Event::Command(command.clone()), lan.now);
         let is_rejected = actions.iter().any(|action| matches!(action, Action::Answer(Err(_))));
         assert!(is_rejected, "{} was accepted", variant(&command));
@@ -218,7 +218,7 @@ fn oversized_arguments_are_rejected() {
 
 #[test]
 fn no_command_panics_with_empty_maximal_or_oversized_arguments() {
-    run_all_commands(&[EMPTY, MAXIMAL, OVERSIZED]);
+    run_all_commands(&[EMPTY, MAXIMAL_SIZES, EXCESSIVE_SIZES]);
 }
 
 #[test]

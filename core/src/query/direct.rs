@@ -25,7 +25,8 @@ use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
 use crate::wire::{Capability, DirectQuery};
 
-/// The number of slots of a requester. It is part of the wire format.
+/// The number of slots per requester. Each direct query in flight occupies one slot. The number is part of
+/// the wire format.
 const SLOTS: usize = 16;
 const _: () = assert!(QUERIES_MAX <= SLOTS);
 /// The interval between retransmissions doubles up to this value.
@@ -105,7 +106,7 @@ impl Queries {
         Ok(Answer::Querying(id))
     }
 
-    /// Returns a new id in a free slot.
+    /// Returns a new query id that maps to a slot that no running query uses.
     fn next_direct_id(&mut self, peers: Peers<'_>) -> MessageId {
         self.direct_started += 1;
         let first = MessageId::DIRECT + self.direct_started * SLOTS as u64;
@@ -121,7 +122,7 @@ impl Queries {
         (id.epoch, (id.seq - MessageId::DIRECT) / SLOTS as u64) <= (peers.epoch(), self.direct_started)
     }
 
-    /// Transmits the direct queries that are due to the members that have not responded.
+    /// Sends each direct query whose transmission is due. Members that have already responded are skipped.
     pub(super) fn send_direct(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let retry_interval = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
         for index in 0..self.outgoing.len() {
@@ -221,16 +222,17 @@ impl Queries {
         cx.out.notify(Notice::Query { id, name: name.into(), payload: payload.into(), within });
     }
 
-    /// Notes that a member is forgotten. Its table stays, because the same process may return from a
-    /// partition.
+    /// Records that a member was dropped from the view. Its slot table is kept, because the same process may
+    /// return after a partition.
     pub(crate) fn on_member_expired(&mut self, id: NodeId) {
         if let Some(table) = self.slot_tables.get_mut(&id) {
             table.was_forgotten = true;
         }
     }
 
-    /// Returns whether a requester has a slot table or can get one. A table is kept while its member is
-    /// known, because of delayed duplicates, and until its last deadline, because of retransmissions.
+    /// Returns whether a requester has a slot table, or there is room to create one. A table is kept while
+    /// its member is known, to detect delayed duplicates. It is also kept until its last query expires, to
+    /// detect retransmissions.
     fn has_room_for(&mut self, requester: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
         if self.slot_tables.contains_key(&requester) {
             return true;

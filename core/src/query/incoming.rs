@@ -21,8 +21,8 @@ pub(super) struct IncomingQuery {
 enum Stage {
     /// The application has not responded yet. The response is not sent before `not_before`.
     AwaitingReply { not_before: Time },
-    /// The response is sent at `next`, with exponential backoff. A duplicate query can advance that to
-    /// `earliest`.
+    /// The response is retransmitted with exponential backoff, and is next due at `next`. A duplicate query
+    /// can bring that time forward to `earliest`.
     Responding { response: Reply, next: Time, earliest: Time, sent: u32 },
 }
 

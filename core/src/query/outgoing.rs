@@ -43,7 +43,7 @@ pub(super) struct OutgoingQuery {
 }
 
 impl OutgoingQuery {
-    /// Creates a query to `members`, each given with whether it supports the query.
+    /// Creates a query to `members`. Each member is paired with a flag that is true if it supports the query.
     pub(super) fn new(
         id: MessageId,
         deadline: Time,

@@ -18,8 +18,8 @@ use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::membership::Peers;
 
-/// The number of probe intervals for which a node must be the first running voter before it creates the
-/// roster. A node that has just started may not know all members yet.
+/// A node creates the roster after it has been the first running voter for this many probe intervals. The
+/// wait lets a node that has just started discover the other members.
 const STABLE_PERIODS: u32 = 3;
 
 /// Returns how long each voter waits for the previous voter before taking over. Even with a short
@@ -105,8 +105,9 @@ enum Role {
     Passive,
     /// This node is the first running voter in its list.
     First,
-    /// This node creates the roster after one timeout, plus one timeout for each running voter with a lower
-    /// id. Those voters may run a release without this fallback.
+    /// This node creates the roster if no other voter does. It waits one timeout, plus one timeout for each
+    /// running voter with a lower id. It cannot rely on those voters, because their release may lack this
+    /// fallback.
     Fallback { since: Time, lower_ids: u32 },
 }
 
@@ -166,8 +167,8 @@ impl Quorum {
         match bootstrap.role {
             Role::Passive => None,
             Role::First => {
-                // In a new cluster no roster can be in transit, and with all voters running the creator is
-                // certain.
+                // A new cluster whose voters are all running need not wait: no roster can be in transit, and
+                // the creator cannot change.
                 let is_certain =
                     self.is_new_cluster && bootstrap.ids.iter().all(|id| self.is_running(*id, peers));
                 Some(if is_certain { cx.now } else { stable })

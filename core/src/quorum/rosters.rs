@@ -147,16 +147,17 @@ impl Rosters {
         self.disk.restore(self.advertised);
     }
 
-    /// Lets this node rejoin although its domain is inactive, because a member may have a newer roster.
-    /// Otherwise the node becomes dormant again (rule E15).
+    /// Lets this node rejoin although its domain is inactive, because a member may have a newer roster. If no
+    /// newer roster activates the domain, the node becomes dormant again (rule E15).
     pub(crate) fn on_reactivation_attempt(&mut self, cx: &Ctx<'_>) {
         let until = cx.now + cx.config.membership.join_wait * 4;
         self.dormant_from = Some(until);
         self.deadlines.arm(Timer::Dormancy, until, cx.now);
     }
 
-    /// Takes the pending roster change for membership. If `durable`, the record advertises a version only
-    /// once it is on disk, because the leader relies on that (rule E2).
+    /// Takes the roster change that membership has yet to apply. If `durable` is set, the local record
+    /// advertises a version only once it is on disk, because the leader assumes that advertised versions are
+    /// durable (rule E2).
     pub(crate) fn take_update(&mut self, durable: bool) -> Option<RosterUpdate<'_>> {
         let is_local_change = self.pending_event.take()? == RosterEvent::Local;
         let roster_ref = self.local.roster_ref;

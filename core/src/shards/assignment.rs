@@ -9,10 +9,12 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::{NodeId, hash64};
 use crate::placement::mix;
 
-/// The rules that all live participants of a set implement (rule H9). Their results must never change.
+/// The version of the assignment algorithm that all live participants of a set support (rule H9). The results
+/// of an existing version must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum AssignmentRules {
-    /// The rules of version 0.1.2: remainders stay with their owners, and no member backs off.
+    /// The algorithm of version 0.1.2: shards left over after rounding stay with their owners, and no member
+    /// backs off.
     Legacy,
     Current,
 }
@@ -64,8 +66,8 @@ pub(super) fn targets(
     targets
 }
 
-/// Returns the number of shards for each member. A member that backs off keeps what it owns, up to its share,
-/// and the others divide the rest (rule H8).
+/// Returns the number of shards for each member. A member that is backing off keeps its current shards, up to
+/// its share. The other members divide the remaining shards (rule H8).
 fn quotas(set: &str, members: &[Candidate], owned: &[usize], count: usize) -> Vec<usize> {
     let shares = apportion(set, members, count);
     let mut healthy = members.to_vec();
@@ -91,12 +93,14 @@ fn apportion(set: &str, members: &[Candidate], count: usize) -> Vec<usize> {
     })
 }
 
-/// Rounds shares up first for the members that already own more, and then in the order of ids.
+/// Returns the number of shards for each member, as version 0.1.2 does. Shares are rounded up first for
+/// members that own more than their rounded-down share, and then in id order.
 fn legacy_quotas(members: &[Candidate], owned: &[usize], count: usize) -> Vec<usize> {
     round_shares(members, count, |member, floor, _| owned[member] <= floor)
 }
 
-/// Rounds each exact share down, or up in the order of `rank(member, floor, remainder)` while shards remain.
+/// Rounds each member's exact share down, and then hands out the leftover shards one per member, in the order
+/// of `rank(member, floor, remainder)`.
 fn round_shares<R: Ord>(
     members: &[Candidate],
     count: usize,

@@ -60,7 +60,8 @@ impl Backoff {
         self.attempts.get(&shard).is_none_or(|attempts| attempts.retry_at <= now)
     }
 
-    /// Whether this process may inherit a crash. It inherits at most one, and only before it gains a shard.
+    /// Whether this process may take over the failure count of a crashed process. It does so at most once,
+    /// and only before it gains a shard.
     pub(super) fn may_inherit(&self) -> bool {
         self.inherited.is_none() && self.attempts.is_empty()
     }
@@ -99,7 +100,7 @@ impl Backoff {
     }
 }
 
-/// Returns the delay after a single drop.
+/// Returns the retry delay after the application has dropped a shard for the first time.
 pub(super) fn first_retry(lease: Duration) -> Duration {
     lease / 5
 }
@@ -115,7 +116,7 @@ mod tests {
 
     const LEASE: Duration = Duration::from_secs(5);
 
-    /// Drops shard 0 until the member gives it up. Returns the seconds of the backoff.
+    /// Drops shard 0 until the member gives it up. Returns the length of the resulting backoff in seconds.
     fn fail(backoff: &mut Backoff, now: Time) -> u64 {
         backoff.on_gain(0, now);
         while backoff.on_drop(0, LEASE, now) != AfterDrop::GiveUp {}

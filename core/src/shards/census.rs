@@ -22,13 +22,13 @@ pub(super) struct Census {
 }
 
 impl Census {
-    /// `live` is ordered by id, and includes the record of this member.
+    /// Computes the state of a set. `live` must be ordered by id, and must include this member's record.
     pub(super) fn new(set: &ShardSet, rules: AssignmentRules, live: &[Record], me: NodeId) -> Self {
         let me = live.partition_point(|record| record.participant.id < me);
         let mut owners = vec![None; set.count.into()];
         let mut awaited = vec![false; set.count.into()];
 
-        // This member's own locks are certain, so they overrule the records of others.
+        // Apply this member's record last. It is always current, so it overrides the other members' records.
         for member in (0..live.len()).filter(|member| *member != me).chain([me]) {
             for shard in &live[member].participant.owned {
                 owners[usize::from(*shard)] = Some(member);
@@ -72,7 +72,8 @@ impl Census {
             return routes;
         }
 
-        // A member that is marked down may still hold its locks, so it is the last resort.
+        // A member that is marked down may still hold its locks, so route to it if the shard has no other
+        // owner.
         for Record { participant, .. } in down {
             for shard in &participant.owned {
                 routes[usize::from(*shard)] = participant.id;

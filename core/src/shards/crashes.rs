@@ -15,7 +15,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::Membership;
 
-/// A live process with a non-zero weight, as of the previous review.
+/// A process that was live and had a non-zero weight when the shard set was last evaluated.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Worker {
     id: NodeId,
@@ -39,7 +39,7 @@ impl Worker {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct CrashLog {
-    /// The workers of the previous review, ordered by id.
+    /// The live processes with a non-zero weight at the previous evaluation of the set, ordered by id.
     workers: Vec<Worker>,
     /// Each crash with the time at which it is forgotten, the oldest first.
     crashes: Vec<(Crash, Time)>,
@@ -54,7 +54,7 @@ impl CrashLog {
         self.crashes.first().map(|(_, until)| *until)
     }
 
-    /// Compares the records of the other participants with those of the previous review.
+    /// Detects crashes by comparing the other participants' records with their previous records.
     pub(super) fn observe(&mut self, others: &[Record], membership: &Membership, lease: Duration, now: Time) {
         let workers = others.iter().filter_map(|record| self.worker(record, now)).collect();
         for worker in core::mem::replace(&mut self.workers, workers) {
@@ -64,15 +64,15 @@ impl CrashLog {
             }
         }
 
-        // A process that is live again was only unreachable.
+        // Forget the crash of a process that is live again, because that process was only unreachable.
         self.crashes.retain(|(crash, until)| {
             let is_live = membership.members.live_boot(crash.id) == Some(crash.boot);
             now < *until && !is_live && !is_inherited(*crash, others)
         });
     }
 
-    /// Takes the crash that this process should inherit. A crash under this member's id takes precedence over
-    /// the crash of a member that has not returned.
+    /// Removes and returns the crash whose failure count this process should take over. A crash under this
+    /// member's id takes precedence over the crash of a member that has not returned.
     pub(super) fn take_predecessor(&mut self, others: &[Record], membership: &Membership) -> Option<Crash> {
         let members = &membership.members;
         let is_predecessor = |crash: &Crash| {
@@ -108,7 +108,8 @@ impl CrashLog {
     }
 
     fn remember(&mut self, mut crash: Crash, until: Time) {
-        // The process may have crashed before it could inherit the previous crash of its member.
+        // Merge with the member's previous crash, because the process may have crashed before it took over
+        // that failure count.
         if let Some(index) = self.crashes.iter().position(|(earlier, _)| earlier.id == crash.id) {
             let (earlier, _) = self.crashes.remove(index);
             crash.failures = crash.failures.max(earlier.failures);

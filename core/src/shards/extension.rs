@@ -35,7 +35,7 @@ pub(super) struct Extension {
     pub(super) failures: u8,
     /// The boot of the crashed process whose failures this process has inherited.
     pub(super) inherited: Option<u64>,
-    /// The crashes that no process has inherited yet.
+    /// The crashes whose failure counts no replacement process has taken over yet.
     pub(super) crashes: Vec<Crash>,
 }
 

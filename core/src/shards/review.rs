@@ -18,10 +18,11 @@ use crate::error::Rejected;
 use crate::locks::stop_grace;
 use crate::placement::mix;
 
-/// A process can inherit a crash for this many leases after it first knew a leader. Under a new name, it may
-/// start before its predecessor is marked down.
+/// How long a new process may take over the failure count of a crashed process, in lease durations since it
+/// first knew a leader. A replacement with a new name needs this time, because it may start before the
+/// crashed process is marked down.
 const NEWCOMER_LEASES: u32 = 4;
-/// The number of leases after which a failover no longer explains why a shard has no owner.
+/// If a shard has no owner for more than this many lease durations, the cause is not a leader failover.
 const FAILOVER_LEASES: u64 = 6;
 
 impl OpenSet {
@@ -46,8 +47,8 @@ impl OpenSet {
         }
         self.request(&wanted, services, cx);
 
-        // Draining waits for the new owners. If a leader left right after its last release, its successor
-        // might not know that the lock is free (rule H5).
+        // A drain completes only when the shards have new owners. If a leader left right after releasing its
+        // last shard, the next leader might not know that the shard's lock is free (rule H5).
         let is_drained = self.shards.is_empty()
             && (!self.has_started || census.is_handed_over() || self.is_drain_overdue(cx));
         let is_closed = self.is_closing && is_drained;
@@ -124,7 +125,8 @@ impl OpenSet {
         local
     }
 
-    /// Writes the record, or deletes it. Returns false if the member map has no room for it.
+    /// Writes this member's record of the set to its member map, or deletes the record if `is_closed`.
+    /// Returns false if the map has no room for the record.
     fn publish(&self, is_closed: bool, services: &mut Services<'_>, cx: &Ctx<'_>) -> bool {
         let key = record::key(&self.options.name);
         let peers = services.membership.peers();
@@ -308,8 +310,8 @@ impl OpenSet {
         let mut names = Vec::new();
         for (number, owner) in wanted {
             let is_queued = match self.shards.get(number) {
-                // If the owner has changed, a new request is made, so that only a recent response confirms
-                // it.
+                // Make a new request if the owner has changed, so that an old response cannot confirm this
+                // member's place in the queue.
                 Some(Shard::Waiting { owner: before, .. }) if before != owner => owner.is_none(),
                 Some(_) => continue,
                 None => false,
@@ -326,9 +328,9 @@ impl OpenSet {
     }
 }
 
-/// Returns the standby for a shard that has been unowned for `unowned_leases` leases. The standby also
-/// requests the shard, in case the target cannot reach the leader. A working target still wins, because it
-/// queued first (rule H4).
+/// Returns the standby member for a shard that has had no owner for `unowned_leases` lease durations. The
+/// standby also requests the shard, in case the assigned member (`target`) cannot reach the leader. If
+/// `target` can, it gets the shard because it queued first (rule H4).
 fn standby(
     weighted_members: &[usize],
     target: Option<usize>,

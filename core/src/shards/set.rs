@@ -24,7 +24,8 @@ use crate::locks::{LockState, stop_grace};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Shard {
-    /// Queued behind `owner`. The request is confirmed once the leader has named that member as the holder.
+    /// This member is queued for the shard's lock behind `owner`. The request is confirmed once the leader
+    /// has named `owner` as the holder.
     Waiting {
         owner: Option<NodeId>,
         is_confirmed: bool,
@@ -54,7 +55,7 @@ pub(super) struct OpenSet {
     pub(super) routes: Vec<NodeId>,
     /// The time at which each unowned shard was first seen without an owner.
     pub(super) unowned_since: BTreeMap<u16, Time>,
-    /// The assignment rules used in the latest review.
+    /// The version of the algorithm with which the assignment was last computed.
     pub(super) rules: AssignmentRules,
     pub(super) backoff: Backoff,
     pub(super) crash_log: CrashLog,
@@ -106,7 +107,8 @@ impl OpenSet {
     pub(super) fn change(&mut self, options: ShardSet, cx: &Ctx<'_>) {
         self.is_router = false;
 
-        // Until the next review, a stale `Drained` must not be mistaken for the result of the new weight.
+        // Keep callers from mistaking an old `Drained` state for the result of the new weight, which takes
+        // effect only at the next review of the assignment.
         if options.weight > 0 {
             self.draining_since = None;
             self.state =
@@ -128,7 +130,8 @@ impl OpenSet {
         self.options.ttl.unwrap_or_else(|| config.election.lock_ttl())
     }
 
-    /// Schedules a review. Reviews, and so writes of the record, are at least 1/250 of a lease apart.
+    /// Schedules a review of the assignment. Reviews are at least 1/250 of a lease apart, which also limits
+    /// how often this member writes its record.
     pub(super) fn review_soon(&mut self, cx: &Ctx<'_>) {
         self.review_by(self.last_review + cx.config.election.lease / 250, cx.now);
     }
@@ -147,7 +150,8 @@ impl OpenSet {
         cx: &mut Ctx<'_>,
     ) {
         match self.shards.get(&number).copied() {
-            // The shard did not have to move, so its work has failed.
+            // The application released the shard without being asked to, which means that its work has
+            // failed.
             Some(Shard::Owned { token }) if token == released => match self.after_drop(number, cx) {
                 AfterDrop::RetryAt(until) => {
                     self.shards.insert(number, Shard::Stopping { token, until, is_held: true });
@@ -165,7 +169,8 @@ impl OpenSet {
     fn after_drop(&mut self, number: u16, cx: &Ctx<'_>) -> AfterDrop {
         let lease = cx.config.election.lease;
         match self.rules {
-            // The other members would assign the shard to this member again.
+            // Under the legacy rules, giving up is useless: the other members would assign the shard to this
+            // member again.
             AssignmentRules::Legacy => AfterDrop::RetryAt(cx.now + backoff::first_retry(lease)),
             AssignmentRules::Current => self.backoff.on_drop(number, lease, cx.now),
         }
@@ -206,8 +211,8 @@ impl OpenSet {
         self.review_soon(cx);
     }
 
-    /// Returns the time that work gets to stop: a third of the longest TTL. The set's current TTL may differ
-    /// from the TTL with which a lock was requested.
+    /// Returns how long the application has to stop its work: a third of the longest TTL used so far. The
+    /// set's current TTL is not used, because a lock may have been requested with a different TTL.
     pub(super) fn stop_grace(&self) -> Duration {
         stop_grace(self.longest_ttl)
     }

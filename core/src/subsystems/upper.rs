@@ -45,17 +45,18 @@ pub(crate) struct UpperLayers {
     pub(super) has_summaries: bool,
 }
 
-/// The upper layers with their idle summary. Any mutable access invalidates the summary.
+/// The subsystems above membership, with values that are cached while those subsystems are idle. Any mutable
+/// access invalidates the cache.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CachedUpperLayers {
-    /// Present while the upper layers are idle. It is derived from them, so it is not serialised.
+    /// The cached values, if the upper layers are idle. They can be recomputed, so they are not serialised.
     #[serde(skip)]
     idle: Option<IdleSummary>,
     layers: UpperLayers,
 }
 
-/// A summary of idle upper layers. While idle, they have no messages or notices pending, and an exchange with
-/// a member that has identical tables does not change them.
+/// The values that are cached while the upper layers are idle. Idle layers have no pending messages or
+/// notices, and are unaffected by an exchange with a member that has identical tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct IdleSummary {
     /// The earliest deadline of any upper layer.
@@ -130,7 +131,7 @@ impl CachedUpperLayers {
         self.idle.map_or_else(|| self.layers.roots(), |idle| idle.roots)
     }
 
-    /// Returns the KV summary that this node advertises.
+    /// Returns the root hash and sync state that this node advertises for its KV store.
     pub(crate) fn kv_root(&self) -> KvSummary {
         self.idle.map_or_else(|| self.layers.kv.root(), |idle| idle.kv)
     }
@@ -250,15 +251,15 @@ impl UpperLayers {
         &self.locks
     }
 
-    /// Returns the locks, after checking them against the lease and the clock. A lease can expire during a
-    /// pause and can be given up in the middle of an event, so no decision may use an earlier check (rule
-    /// E19).
+    /// Returns the locks, after dropping all lock state that has expired or belongs to an ended lease. Every
+    /// access repeats this check, because a lease can expire during a pause or be given up in the middle of
+    /// an event (rule E19).
     pub(super) fn locks_mut(&mut self, cx: &mut Ctx<'_>) -> &mut Locks {
         self.locks.expire(self.lease(cx), cx);
         &mut self.locks
     }
 
-    /// Returns the shard sets and the subsystems that they use, with the locks checked against the clock.
+    /// Returns the shard sets and the subsystems that they use. Expired locks are dropped first.
     pub(super) fn shard_services<'a>(
         &'a mut self,
         membership: &'a Membership,
@@ -291,8 +292,8 @@ impl UpperLayers {
         self.locks_mut(cx).lock(name, ttl, peers, cx)
     }
 
-    /// Passes the current leader to the locks, if they need it. On the leader, it also passes the summary of
-    /// the locks to the election, and the voters' acknowledgement back (rule E24).
+    /// Passes the current leader to the lock subsystem, if needed. On the leader, also passes the summary of
+    /// held locks to the election, and the voters' acknowledgement to the lock subsystem (rule E24).
     pub(super) fn follow_leader(&mut self, is_needed: bool, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let lease = self.lease(cx);
         if is_needed || lease.is_some() || !self.locks.is_idle() || !self.shards.is_idle() {
@@ -303,7 +304,8 @@ impl UpperLayers {
             self.locks.follow_leader(leader, peers, cx);
         }
 
-        // A sole voter acknowledges immediately, and its grants can change the summary again.
+        // Loop, because a sole voter acknowledges the lock summary immediately, and the resulting grants can
+        // change the summary again.
         while lease.is_some() {
             self.pass_summary(cx);
             let version =
@@ -322,7 +324,8 @@ impl UpperLayers {
         }
     }
 
-    /// Makes the summary exact before the lease is released, so that the successor blocks no free name.
+    /// Removes the locks without a holder from the lock summary before the lease is released, so that the
+    /// next leader does not block them.
     pub(super) fn prepare_handover(&mut self, cx: &mut Ctx<'_>) {
         self.locks_mut(cx).cancel_pending_grants(cx.now);
         self.pass_summary(cx);

@@ -415,13 +415,13 @@ impl<'a> Body<'a> for PublishAck<'a> {
     }
 }
 
-/// A flag in a state's gap count: the list of gaps is truncated.
+/// This bit of a `State`'s gap count byte is set if the list of gaps is truncated.
 const HAS_MORE_GAPS: u8 = 0x80;
-/// A flag in a state's gap count: the `from` field follows.
+/// This bit of a `State`'s gap count byte is set if the `from` field follows.
 const HAS_FROM: u8 = 0x40;
 
 impl State {
-    /// Returns the state for an epoch of which this node knows only that it exists.
+    /// Returns the state for an epoch of `origin` whose broadcasts are all unknown to this node.
     pub(crate) fn unknown(origin: NodeId, epoch: u64) -> Self {
         Self {
             origin,

@@ -9,9 +9,9 @@ use super::codec::Put as _;
 use super::sizes::MESSAGE_BYTES;
 
 /// The format that lists the index and the value of each counter that is not zero.
-const SPARSE: u8 = 1;
+const SPARSE_FORMAT: u8 = 1;
 /// The format that lists the values of all counters.
-const DENSE: u8 = 2;
+const DENSE_FORMAT: u8 = 2;
 const SPARSE_ENTRY_BYTES: usize = 3;
 
 /// The bytes after the fields of a lease message. Earlier releases ignore them.
@@ -71,7 +71,8 @@ impl Counter {
     }
 }
 
-/// The counters in their dense encoding, so that the leader can send each change without encoding them again.
+/// A summary of the held locks, as one counter per hash bucket of lock names. The counters are kept in their
+/// dense encoding, so that the leader need not encode them again after each change.
 ///
 /// Trailing zeros are omitted, which gives equal summaries equal bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -128,7 +129,7 @@ impl LockSummary {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let used = self.0.iter().filter(|byte| **byte != 0).count();
         if used * SPARSE_ENTRY_BYTES < usize::from(Self::COUNTERS) {
-            let mut bytes = Vec::from([SPARSE]);
+            let mut bytes = Vec::from([SPARSE_FORMAT]);
             for (index, counter) in self.counters() {
                 bytes.put_u16(index);
                 bytes.put_u8(counter.to_byte());
@@ -137,7 +138,7 @@ impl LockSummary {
         }
 
         let mut bytes = alloc::vec![0; Self::BYTES_MAX];
-        bytes[0] = DENSE;
+        bytes[0] = DENSE_FORMAT;
         bytes[1..=self.0.len()].copy_from_slice(&self.0);
         bytes
     }
@@ -155,12 +156,12 @@ impl LockSummary {
         };
 
         match bytes {
-            [SPARSE, entries @ ..] if entries.len().is_multiple_of(SPARSE_ENTRY_BYTES) => {
+            [SPARSE_FORMAT, entries @ ..] if entries.len().is_multiple_of(SPARSE_ENTRY_BYTES) => {
                 for entry in entries.chunks_exact(SPARSE_ENTRY_BYTES) {
                     add(u16::from_le_bytes([entry[0], entry[1]]), entry[2])?;
                 }
             }
-            [DENSE, values @ ..] if bytes.len() == Self::BYTES_MAX => {
+            [DENSE_FORMAT, values @ ..] if bytes.len() == Self::BYTES_MAX => {
                 for (index, byte) in (0..).zip(values) {
                     add(index, *byte)?;
                 }
@@ -197,7 +198,7 @@ mod tests {
 
     #[test]
     fn invalid_lock_summary_decodes_to_none() {
-        for bytes in [&[][..], &[9], &[SPARSE, 0], &[SPARSE, 0, 4, 1], &[DENSE, 1]] {
+        for bytes in [&[][..], &[9], &[SPARSE_FORMAT, 0], &[SPARSE_FORMAT, 0, 4, 1], &[DENSE_FORMAT, 1]] {
             assert_eq!(LockSummary::decode(bytes), None, "{bytes:?}");
         }
     }

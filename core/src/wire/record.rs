@@ -96,8 +96,8 @@ impl RecordFields<'_> {
         self.encode_with(Capabilities(bits))
     }
 
-    /// Encodes the record with `capabilities` instead of the three capability fields. This struct is
-    /// released, so it cannot get a field for a new capability.
+    /// Encodes the record with `capabilities` instead of the three capability fields. A new capability cannot
+    /// get its own field, because that would break this struct's public API.
     pub(crate) fn encode_with(&self, capabilities: Capabilities) -> Vec<u8> {
         let mut out = Vec::with_capacity(
             RECORD_FIXED_BYTES

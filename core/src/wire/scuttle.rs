@@ -216,8 +216,8 @@ struct EntryReader<'a> {
     stamp: u64,
 }
 
-/// The value code of a deleted key. Any other code is twice the value's length, plus 1 with a TTL or plus 2
-/// without.
+/// The value code of a deleted key. A value of `len` bytes has the code `2 * len + 1` if it has a TTL, and `2
+/// * len + 2` otherwise.
 const DELETED: u64 = 0;
 
 impl<'a> EntryReader<'a> {

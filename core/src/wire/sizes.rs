@@ -43,10 +43,11 @@ pub(crate) const SHORT_ACK_BYTES: usize = 4;
 pub(super) const VERDICT_BYTES: usize = 8 + INCARNATION_BYTES + 1 + 4 + 8;
 /// The body of an Accused: incarnation, code, boot.
 pub(crate) const ACCUSED_BYTES: usize = INCARNATION_BYTES + 1 + 8;
-// An ack plus an accusation to an unvalidated sender must be no larger than its ping (rules A4 and F6).
+// The response to a ping from an unvalidated sender (an ack plus an Accused message) must be no larger than
+// that ping (rules A4 and F6).
 const _: () = assert!(MESSAGE_BYTES + SHORT_ACK_BYTES + MESSAGE_BYTES + ACCUSED_BYTES <= PROBE_BYTES);
 
-/// A rank: seniority, reseed count, boot number.
+/// The size of a `Rank`, which resolves id conflicts: seniority, reseed count, boot number.
 const RANK_BYTES: usize = 8 + 2 + 8;
 /// The fields of a record that have a fixed width: id, incarnation, rank, shared digest, roster version,
 /// priority, protocol range, flags.
@@ -119,11 +120,12 @@ pub(crate) const RUN_BYTES: usize = 8 + 8 + 8 + 8;
 pub(crate) const REQUEST_BYTES: usize = MESSAGE_BYTES + 4 + 1 + 16;
 /// One map version: owner, epoch, version, fingerprint.
 pub(crate) const FRONTIER_BYTES: usize = 4 * 8;
-/// One position of a Pull: owner, epoch, floor, version.
+/// The size of one entry of a Pull message: owner, epoch, floor, version.
 pub(crate) const PULL_BYTES: usize = 4 * 8;
 /// The maximum number of gaps listed in a broadcast state. A flag indicates further gaps.
 pub(crate) const STATE_GAPS_MAX: usize = 16;
-/// The longest state: origin, epoch, before, low, top, idle, count, from, gaps.
+/// The maximum size of an encoded broadcast `State`. Its fields are `origin`, `epoch`, `before`, `low`,
+/// `top`, `idle`, the gap count, `from` and the gaps.
 const STATE_BYTES_MAX: usize = 6 * 8 + 4 + 1 + 16 * STATE_GAPS_MAX;
 const _: () = assert!(MESSAGE_BYTES + 5 + STATE_BYTES_MAX <= MESSAGE_SPACE_MIN);
 /// The longest Publish without its content: tag, length, id, hops, code, relay tag, arc, fragment index and
@@ -134,7 +136,7 @@ const _: () = assert!(PUBLISH_BYTES + FRAGMENT_BYTES <= MESSAGE_SPACE_MIN);
 const RESPONSE_BYTES_MAX: usize = MESSAGE_BYTES + 8 + 8 + 1 + QUERY_BYTES_MAX;
 const _: () = assert!(RESPONSE_BYTES_MAX <= MESSAGE_SPACE_MIN);
 
-/// The larger envelope of a forwarded message: tag, length, sender, boot.
+/// The size of the larger of the two forwarding envelopes: tag, length, sender, boot.
 pub(crate) const FORWARDED_BYTES: usize = MESSAGE_BYTES + 8 + 8;
 /// The space that a lease renewal reserves for the summary of the held locks.
 const LEASE_SUMMARY_BYTES: usize = 1_033;

@@ -44,13 +44,15 @@ impl<'de> Deserialize<'de> for Keyring {
 
 impl From<EncodedKeyring> for Keyring {
     fn from(EncodedKeyring(numbers): EncodedKeyring) -> Self {
-        // Entry ids are distinct, so the first repeated id starts the rotations.
+        // The list holds the entry ids and then the rotations. Entry ids are distinct, so the first repeated
+        // id marks the start of the rotations.
         let is_entry = |index: &usize| !numbers[..*index].contains(&numbers[*index]);
         let entry_count = (0..numbers.len()).take_while(is_entry).count();
 
         let mut rest = numbers[entry_count..].iter().copied();
         let mut rotations = Vec::new();
-        // Only ages are serialised. With this read time, subtracting an age cannot underflow.
+        // A rotation is serialised with its age, not its time. Use the maximum age as the read time, so that
+        // subtracting an age cannot underflow.
         let read_at = u32::MAX.into();
         while let (Some(id), Some(age), Some(count)) = (rest.next(), rest.next(), rest.next()) {
             let replaces = KeyIds::new(rest.by_ref().take(count as usize).map(KeyId));

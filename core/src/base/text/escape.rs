@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 /// The maximum number of characters in a line of a message.
 const LINE_CHARS_MAX: usize = 1_000;
-/// The number of characters that remain at each end of a longer line.
-const END_CHARS: usize = 400;
+/// The number of characters that are kept at each end when an overlong line is shortened.
+const KEPT_CHARS_PER_END: usize = 400;
 
 /// Returns whether a character can control a terminal, start a new line or change the text direction.
 ///
@@ -55,9 +55,9 @@ pub fn abridged(message: &str) -> String {
             return escaped(line);
         }
 
-        let start: String = line.chars().take(END_CHARS).collect();
-        let end: String = line.chars().skip(count - END_CHARS).collect();
-        escaped(&format!("{start} [{} characters omitted] {end}", count - 2 * END_CHARS))
+        let start: String = line.chars().take(KEPT_CHARS_PER_END).collect();
+        let end: String = line.chars().skip(count - KEPT_CHARS_PER_END).collect();
+        escaped(&format!("{start} [{} characters omitted] {end}", count - 2 * KEPT_CHARS_PER_END))
     };
     message.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }

@@ -20,8 +20,8 @@ use crate::wire::{Kind, LockSummary, describe};
 
 const LEAVE: Command = Command::Leave { within: Duration::from_secs(1) };
 
-/// The reservation of a lock with the default TTL, in milliseconds, without the margin for drift.
-const FULL_WAIT: u64 = 20_000;
+/// How long the leader reserves a lock with the default TTL, in milliseconds, excluding the drift margin.
+const RESERVATION_MS: u64 = 20_000;
 
 impl Lan {
     /// Runs until a member holds a lock, and returns the milliseconds that this took.
@@ -54,7 +54,7 @@ impl Lan {
     }
 }
 
-/// Returns another name that shares the counter of `name`.
+/// Returns another lock name that hashes to the same counter of the lock summary as `name`.
 fn colliding_name(name: &str) -> String {
     let counter = |name: &str| hash64(name.as_bytes()) % u64::from(LockSummary::COUNTERS);
     (0..100_000)
@@ -91,7 +91,7 @@ fn unclaimed_lock_blocks_its_name_and_colliding_names() {
         lan.nodes.remove(&4);
         lan.command(lan.lease_owner(), Command::Resign);
         let elapsed = lan.millis_to_lock(1, &name);
-        assert!((FULL_WAIT..FULL_WAIT + 2_000).contains(&elapsed), "{elapsed} ms for {name}");
+        assert!((RESERVATION_MS..RESERVATION_MS + 2_000).contains(&elapsed), "{elapsed} ms for {name}");
     }
 }
 
@@ -136,7 +136,7 @@ fn restarted_voter_is_not_ready_until_it_votes_again() {
 // Rule E24.
 #[test]
 fn restarted_voter_without_summary_causes_full_failover_wait() {
-    for (uptime, wait) in [(0, FULL_WAIT..30_000), (4_000, 0..8_000)] {
+    for (uptime, wait) in [(0, RESERVATION_MS..30_000), (4_000, 0..8_000)] {
         let mut lan = cluster();
         let leader = lan.lease_owner();
         lan.start_with_seeds(1, boot(1, lan.now.as_nanos()), &lease_config(), &[2]);
@@ -297,7 +297,7 @@ fn sole_voter_skips_startup_wait_only_after_graceful_stop() {
     }
 
     restart(&mut lan);
-    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT, "the last process has crashed");
+    assert!(lan.millis_to_lock(1, "x") > RESERVATION_MS, "the last process has crashed");
 }
 
 // Rule E25.
@@ -311,7 +311,7 @@ fn saved_summary_keeps_held_locks_reserved() {
 
     leave(&mut lan);
     restart(&mut lan);
-    assert!(lan.millis_to_lock(1, "held") >= FULL_WAIT);
+    assert!(lan.millis_to_lock(1, "held") >= RESERVATION_MS);
 }
 
 // Rule E25.
@@ -322,7 +322,7 @@ fn saved_summary_is_invalid_after_rejoin_or_with_another_epoch_or_ballot() {
     lan.command(1, Command::Join { seeds: Vec::new() });
     lan.millis_to_lock(1, "x");
     restart(&mut lan);
-    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT, "the process has crashed after its rejoin");
+    assert!(lan.millis_to_lock(1, "x") > RESERVATION_MS, "the process has crashed after its rejoin");
 
     for changed in [Slot::Epoch, Slot::Ballot] {
         let mut lan = sole_voter();
@@ -331,7 +331,7 @@ fn saved_summary_is_invalid_after_rejoin_or_with_another_epoch_or_ballot() {
             lan.stored.iter_mut().rfind(|(_, slot, ..)| *slot == changed).expect("the slot was written");
         bytes[4] += 1;
         restart(&mut lan);
-        assert!(lan.millis_to_lock(1, "x") > FULL_WAIT, "{changed:?}");
+        assert!(lan.millis_to_lock(1, "x") > RESERVATION_MS, "{changed:?}");
     }
 }
 
@@ -342,7 +342,7 @@ fn clone_of_sole_voter_does_not_use_saved_summary() {
     leave(&mut lan);
     restart(&mut lan);
     lan.event(1, Event::Seed([7; 32]));
-    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT);
+    assert!(lan.millis_to_lock(1, "x") > RESERVATION_MS);
 }
 
 // Rule E25.
@@ -356,7 +356,7 @@ fn saved_summary_is_valid_only_within_five_leases_of_stop() {
         let mut boot = lan.boot_from_disk(1);
         boot.epoch = boot.epoch.saturating_add_signed(clock_step * 1_000_000_000);
         lan.start_with_voters(boot, &durable(), 1, None);
-        assert_eq!(lan.millis_to_lock(1, "x") < FULL_WAIT, is_valid, "{clock_step} s");
+        assert_eq!(lan.millis_to_lock(1, "x") < RESERVATION_MS, is_valid, "{clock_step} s");
     }
 }
 
@@ -372,7 +372,7 @@ fn saved_summary_without_timestamp_causes_full_wait() {
     bytes.drain(32..40);
     bytes.drain(..8);
     restart(&mut lan);
-    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT);
+    assert!(lan.millis_to_lock(1, "x") > RESERVATION_MS);
 }
 
 // Rule E28.
@@ -413,5 +413,5 @@ fn sole_voter_that_rejoins_after_five_leases_does_not_trust_its_summary() {
     leave(&mut lan);
     lan.run(25_000);
     lan.command(1, Command::Join { seeds: Vec::new() });
-    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT);
+    assert!(lan.millis_to_lock(1, "x") > RESERVATION_MS);
 }

@@ -57,8 +57,8 @@ impl Rosters {
         Ok(Answer::Roster(self.local.roster_ref.version))
     }
 
-    /// Adopts a locally made roster, whose number exceeds all known numbers by `step`. Such a roster is
-    /// verified immediately.
+    /// Adopts a roster that this node has created. Its version number is the highest known number plus
+    /// `step`. Such a roster counts as verified immediately.
     fn publish(
         &mut self,
         roster: Roster,
@@ -84,8 +84,8 @@ impl Rosters {
         Ok(())
     }
 
-    /// A partial change requires the latest roster (rule E12). An unverified roster may be stale, so only a
-    /// forced change replaces it (rule E17).
+    /// Rejects a partial change unless this node has the latest roster (rule E12). If the local roster is
+    /// unverified and so may be stale, only a forced change is allowed (rule E17).
     fn require_latest_roster(&self, change: &RosterChange, peers: Peers<'_>) -> Result<(), Rejected> {
         match change {
             RosterChange::Force(_) => return Ok(()),
@@ -99,8 +99,8 @@ impl Rosters {
         }
 
         let roster = self.local.roster.as_ref().ok_or(Rejected::NoRoster)?;
-        // A dormant node misses newer rosters. It may therefore only reactivate a domain, unless all nodes
-        // are dormant.
+        // A dormant node may have missed newer rosters. Unless all nodes are dormant, the only change that it
+        // may make is to reactivate a domain.
         let reactivates = matches!(change, RosterChange::SetActive { active: true, .. });
         let are_others_active = || roster.nodes.values().any(|seat| roster.is_active(&seat.domain));
         if roster.is_silent(self.local.me) && !reactivates && are_others_active() {
@@ -136,7 +136,8 @@ impl Rosters {
         }
 
         if self.published_under != token {
-            // A former leader may have made one change that reached no majority, so one number is skipped.
+            // Skip one version number, because a former leader may have used it for a change that reached no
+            // majority.
             self.published_under = token;
             let generation = self.local.generation();
             self.publish(current.clone(), generation, 2, cx)?;

@@ -38,7 +38,8 @@ pub(crate) struct Disk {
     roster: Vec<u8>,
     /// The serial number of the latest write.
     serial: u64,
-    /// The member map write that must complete first. Otherwise a crash could restore another cluster's keys.
+    /// The serial number of a member map write that must complete before the roster is written. Otherwise a
+    /// restart after a crash could restore another cluster's keys.
     awaited_map_write: Option<u64>,
     /// Whether the disk records which cluster its slots belong to.
     has_cluster_name: bool,
@@ -59,8 +60,8 @@ impl Disk {
         }
     }
 
-    /// Records the cluster on a new disk, so that no node of a different cluster restores its slots. It must
-    /// precede all other writes.
+    /// Writes the cluster name to a new disk, so that no node of a different cluster restores the disk's
+    /// state. This write must precede all other writes.
     pub(crate) fn write_cluster_name(&mut self, cx: &mut Ctx<'_>) {
         if !core::mem::replace(&mut self.has_cluster_name, true) {
             let cluster = cx.config.cluster.clone();
@@ -70,7 +71,7 @@ impl Disk {
         }
     }
 
-    /// Treats the disk like a release without generations, which never writes [`Slot::Life`].
+    /// Imitates a release that predates generations, and so never writes [`Slot::Life`].
     pub(super) fn restore(&mut self, roster_ref: RosterRef) {
         self.has_cluster_name = true;
         self.durable = (roster_ref.version, roster_ref.known_generation());
@@ -93,8 +94,8 @@ impl Disk {
         }
     }
 
-    /// Writes both slots without waiting, because a stopping node gets no confirmations. Drivers keep the
-    /// order.
+    /// Writes the generation and then the roster without waiting in between, because a stopping node gets no
+    /// confirmations. Drivers perform the writes in order.
     pub(super) fn finish(&mut self, roster_ref: RosterRef, bytes: &[u8], cx: &mut Ctx<'_>) {
         if self.has_changed(roster_ref) {
             self.write_generation(roster_ref, bytes, cx);

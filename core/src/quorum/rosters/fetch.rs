@@ -253,7 +253,8 @@ impl Rosters {
 }
 
 /// Returns the member with the latest generation among those that have the sender's roster version. The
-/// sender may run a release without generations, and the other members' records may never change again.
+/// sender's release may predate generations. The other members' records must then be read now, because they
+/// may never change again.
 fn latest_generation(sender: (NodeId, RosterRef), peers: Peers<'_>) -> (NodeId, RosterRef) {
     let same_version =
         peers.live_roster_refs().filter(|(_, roster_ref)| roster_ref.version == sender.1.version);

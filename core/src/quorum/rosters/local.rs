@@ -105,8 +105,8 @@ impl LocalRoster {
         Err(others.first().map_or(Rejected::TooFewVoters, |other| Rejected::OtherRoster(*other)))
     }
 
-    /// Returns the nodes whose majority verifies the roster: the active voters, or all nodes if there are
-    /// none.
+    /// Returns the nodes of which a majority must reconnect before a roster from disk takes effect. These are
+    /// the active voters, or all nodes if no voter is active.
     pub(super) fn awaited_nodes(&self) -> impl Iterator<Item = (NodeId, &Seat)> {
         let roster = self.roster.as_ref();
         let has_voters = roster.is_some_and(|roster| roster.active_voters().next().is_some());
@@ -147,7 +147,7 @@ impl LocalRoster {
         })
     }
 
-    /// Whether more members have a roster of a different origin than of the local origin.
+    /// Whether the members with another cluster's roster outnumber the members with this cluster's roster.
     pub(super) fn is_outnumbered(&self, peers: Peers<'_>) -> bool {
         let rosters = peers.all_roster_refs().filter(|roster_ref| roster_ref.is_some());
         let (same_origin, others): (Vec<RosterRef>, Vec<RosterRef>) =

@@ -66,7 +66,7 @@ impl Rosters {
         self.pending_event.get_or_insert(RosterEvent::External);
         self.deadlines.cancel(Timer::Unverified);
 
-        // Prefer the generation that other members advertise for this version to a derived generation.
+        // If other members advertise a generation for this roster version, use it instead of deriving one.
         if roster_ref.known_generation().is_unknown() {
             let same_version =
                 peers.live_roster_refs().filter(|(_, other)| other.version == roster_ref.version);
@@ -101,8 +101,8 @@ impl Rosters {
         cx.out.notify(Notice::RosterSleeps { tally: self.local.count_reconnected(peers), missing });
     }
 
-    /// Decides whether the member map from disk may be published. While the roster is unverified, rosters of
-    /// other origins must not outnumber those of the local origin.
+    /// Decides whether the member map from disk may be published. While the roster is unverified, the map is
+    /// withheld if more members have another cluster's roster than this cluster's.
     pub(super) fn update_disk_trust(&mut self, peers: Peers<'_>) {
         let can_decide =
             !self.trusts_disk && self.local.roster_ref.is_unverified() && self.knows_all_rosters(peers);
@@ -118,8 +118,8 @@ impl Rosters {
         }
     }
 
-    /// Reports what was archived: the roster and, if it was unverified, `keys` keys of the map. Returns
-    /// whether it was unverified.
+    /// Reports the archived roster to the application, and returns whether that roster was unverified. If it
+    /// was, the notice also reports `keys` discarded member map keys.
     pub(crate) fn report_archived(&mut self, keys: usize, cx: &mut Ctx<'_>) -> bool {
         let Some((LocalRoster { roster: Some(roster), roster_ref, .. }, to)) = self.archived.take() else {
             return false;

@@ -51,8 +51,8 @@ impl Rosters {
         cx.config.election.mode == ElectionMode::Lease || self.local.roster.as_ref().is_some_and(is_leased)
     }
 
-    /// Schedules the requested vote removals. They run in a later tick, when the leader after this event is
-    /// known.
+    /// Schedules the requested vote removals for a later tick, because the current event may still change the
+    /// leader.
     pub(super) fn schedule_vote_removal(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if peers.gives_up_vote(self.local.me) || self.local.voters().any(|(id, _)| peers.gives_up_vote(id)) {
             let soon = cx.now + cx.config.membership.gossip_interval;
@@ -60,8 +60,8 @@ impl Rosters {
         }
     }
 
-    /// Removes the next flagged vote if this node may do so, and clears the local flag once this node's vote
-    /// is gone.
+    /// Removes the next vote that a member has asked to give up, if this node may do so. Clears this node's
+    /// own request once its vote is gone.
     pub(super) fn remove_next_vote(&mut self, token: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if peers.gives_up_vote(self.local.me) && self.is_removal_complete(peers) {
             cx.signals.push(Signal::GivesUpVote(false));
@@ -74,7 +74,8 @@ impl Rosters {
         let Some(next) = self.next_vote_to_remove(token, peers, cx) else { return };
         let change = RosterChange::Replace(roster.without_vote(next));
 
-        // Only an uncommitted previous change is retried on a timer. Other rejections need a view change.
+        // Retry on a timer only if the previous roster change is not committed yet. Any other rejection
+        // persists until the view changes.
         if let (Err(Rejected::RosterUnsettled), Some(since)) =
             (self.change(change, token, peers, cx), self.committed_at)
         {

@@ -364,7 +364,7 @@ fn key_file_with_more_lines_than_limit_is_refused() {
 // Rule F4.
 #[test]
 fn recently_started_member_does_not_retire_replaced_key() {
-    // Rare probes make ten minutes cheap to simulate.
+    // A long probe interval makes ten minutes cheap to simulate.
     let mut config = Config::lan("test");
     config.membership.probe_interval = Duration::from_secs(5);
     let mut files = KeyFiles { lan: Lan::new(0), texts: BTreeMap::new() };
@@ -373,7 +373,8 @@ fn recently_started_member_does_not_retire_replaced_key() {
     }
     files.run(20);
 
-    // The rotation is older than `forget_after`, so only the uptime keeps the replaced key.
+    // The rotation is older than `forget_after`, so the member keeps the replaced key only because it started
+    // recently.
     files.rotate(1, 2, 2 * config.membership.forget_after.as_secs());
     files.run(crate::limits::ENDS_KEYS_AFTER.as_secs() - files.lan.now.since(Time::ZERO).as_secs() - 5);
     assert_eq!(files.common_keys(), Some(vec![1, 2]));
