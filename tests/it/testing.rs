@@ -55,7 +55,7 @@ fn failure_is_shrunk_to_triggering_fault() {
 
     let command =
         format!("BRUIT_SEED={} cargo test testing::failure_is_shrunk_to_triggering_fault", failure.seed);
-    assert!(text.ends_with(&command), "{text}");
+    assert!(text.trim_end_matches(" --release").ends_with(&command), "{text}");
     let story = explain::print(&failure.story);
     assert!(story.lines().all(|line| line.chars().count() <= 80), "{story}");
 

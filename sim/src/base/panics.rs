@@ -3,8 +3,10 @@
 use core::any::Any;
 use core::cell::{Cell, RefCell};
 use core::panic::AssertUnwindSafe;
-use std::panic::{catch_unwind, set_hook, take_hook};
-use std::sync::Once;
+use core::sync::atomic::{AtomicBool, Ordering};
+use std::io::Write as _;
+use std::panic::{PanicHookInfo, catch_unwind, set_hook, take_hook};
+use std::sync::{Arc, Mutex};
 
 thread_local! {
     /// Whether panic messages are suppressed on this thread.
@@ -15,24 +17,57 @@ thread_local! {
     static FIRST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-static HOOK: Once = Once::new();
+static IS_HOOK_INSTALLED: AtomicBool = AtomicBool::new(false);
 
-/// Installs a panic hook that records each panic's location, and then calls the previous hook.
+/// A panic hook that records each panic, and then calls the previous hook.
+struct Hook {
+    previous: Box<dyn Fn(&PanicHookInfo<'_>) + Send + Sync>,
+}
+
+impl Hook {
+    fn on_panic(&self, info: &PanicHookInfo<'_>) {
+        let location = info.location().map(|location| format!("{}:{}", location.file(), location.line()));
+        let message = panic_message(info.payload());
+        let first =
+            FIRST.take().unwrap_or_else(|| format!("{}: {message}", location.as_deref().unwrap_or_default()));
+
+        // The process is about to abort, which discards everything that the test harness has captured.
+        if message == "panic in a destructor during cleanup" {
+            let _ = writeln!(std::io::stderr(), "a destructor panicked after the panic at {first}");
+        }
+
+        FIRST.set(Some(first));
+        LOCATION.set(location);
+        if !QUIET.get() {
+            (self.previous)(info);
+        }
+    }
+}
+
+/// Runs when the application replaces the hook with its own, which would hide the panics of Tokio tasks.
+impl Drop for Hook {
+    fn drop(&mut self) {
+        IS_HOOK_INSTALLED.store(false, Ordering::Release);
+    }
+}
+
 fn install_hook() {
-    HOOK.call_once(|| {
-        let previous_hook = take_hook();
-        set_hook(Box::new(move |info| {
-            let location = info.location().map(|location| format!("{}:{}", location.file(), location.line()));
-            let describe =
-                || format!("{}: {}", location.as_deref().unwrap_or_default(), panic_message(info.payload()));
-            FIRST.with_borrow_mut(|first| _ = first.get_or_insert_with(describe));
-            LOCATION.with_borrow_mut(|latest| *latest = location);
+    static INSTALLING: Mutex<()> = Mutex::new(());
 
-            if !QUIET.get() {
-                previous_hook(info);
-            }
-        }));
-    });
+    // A panicking thread must not change the hook.
+    if IS_HOOK_INSTALLED.load(Ordering::Acquire) || std::thread::panicking() {
+        return;
+    }
+
+    let _installing = INSTALLING.lock();
+    if !IS_HOOK_INSTALLED.load(Ordering::Acquire) {
+        let hook = Arc::new(Hook { previous: take_hook() });
+        let installed = Arc::clone(&hook);
+
+        // `hook` outlives the store, so a concurrent replacement clears the flag only afterwards.
+        set_hook(Box::new(move |info| installed.on_panic(info)));
+        IS_HOOK_INSTALLED.store(true, Ordering::Release);
+    }
 }
 
 /// Calls `f`. If `f` panics, returns the panic's location and message.

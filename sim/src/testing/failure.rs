@@ -181,7 +181,11 @@ fn shared_state<P>(cluster: &Cluster<P>) -> Option<String> {
 
 /// Returns the command that reproduces a seed.
 fn rerun_command(seed: u64, test: &str) -> String {
-    format!("BRUIT_SEED={seed} cargo test {test}").trim_end().to_owned()
+    let executable = std::env::current_exe().unwrap_or_default();
+    let is_release = executable.parent().is_some_and(|directory| directory.ends_with("release/deps"));
+    let profile = if is_release { " --release" } else { "" };
+
+    format!("BRUIT_SEED={seed} cargo test {test}{profile}").trim_end().to_owned()
 }
 
 /// Returns the path of a report, in `bruit-reports` inside Cargo's output directory.

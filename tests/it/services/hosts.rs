@@ -207,3 +207,23 @@ fn work_before_the_healing_is_no_progress() {
     let text = failure_of(test.progress("it works", |run| run.notes().len() as u64));
     assert!(text.starts_with("seed 0 fails: it works"), "{text}");
 }
+
+#[test]
+fn task_panic_fails_the_seed_after_the_panic_hook_was_replaced() {
+    // The hook is global, so the test repeats itself in a process of its own.
+    if std::env::var_os("BRUIT_TEST_CHILD").is_none() {
+        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+        child.arg("after_the_panic_hook_was_replaced").env("BRUIT_TEST_CHILD", "1");
+        let text = String::from_utf8(child.output().unwrap().stdout).unwrap();
+        assert!(text.contains("ok. 1 passed"), "{text}");
+        return;
+    }
+
+    let service = |_, ()| async {
+        std::panic::set_hook(Box::new(|_| {}));
+        sleep(secs(1)).await;
+        let _ = tokio::spawn(async { panic!("out of ink") }).await;
+        pending::<()>().await;
+    };
+    assert!(failure_of(check(|| (), service).seeds(0..1)).contains("out of ink"));
+}
