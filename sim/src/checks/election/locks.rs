@@ -60,11 +60,12 @@ impl Check<CheckContext<'_>> for Holders {
         }
         let Happening::Handled { node } = *event else { return Ok(()) };
         let Some(node_state) = cx.node(node) else { return Ok(()) };
-        if is_snapshot_copy(node, cx) {
-            return Ok(());
-        }
 
         for (name, _) in node_state.locks().own() {
+            // This cannot precede the loop: a process is unknown to the world during its first event.
+            if is_snapshot_copy(node, cx) {
+                break;
+            }
             let Some(own_token) = token(node, name, cx) else { continue };
             cx.count_evaluation();
 
