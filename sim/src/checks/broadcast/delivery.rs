@@ -6,6 +6,7 @@ use bruit_core::{
     MemberState, MessageId, NodeId, Time,
     broadcast::{History, Order},
 };
+use core::time::Duration;
 use std::collections::BTreeSet;
 
 use crate::base::Index;
@@ -13,6 +14,9 @@ use crate::checks::context::CheckContext;
 use crate::checks::messages::Sent;
 use crate::checks::nodes::is_quiescent;
 use crate::kernel::{Check, Violation};
+
+/// A member cannot tell whether a message that was sent this soon after its join predates the join (rule C4).
+const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// CB4: checked at the end, if the bound has passed since the last disturbance. Messages that are younger
 /// than the bound are skipped.
@@ -62,6 +66,12 @@ impl Case<'_> {
     fn must_deliver(&self, node: Index, cx: &CheckContext<'_>) -> bool {
         let receiver = cx.messages.receiver(node);
         let cached = cx.config.broadcast.history == History::Cached;
+
+        // Such a message must arrive over working links, but its loss is not reported.
+        let is_near_join = |joined: Time| (joined..joined + JOIN_TOLERANCE).contains(&self.sent.at);
+        if cx.world.in_cluster_since(node).is_some_and(is_near_join) && !self.could_request(node, cx) {
+            return false;
+        }
 
         // A member that rejoined counts as new. Without history, it need not deliver messages that were sent
         // before its first contact.

@@ -5,7 +5,9 @@
 use core::time::Duration;
 use std::collections::{BTreeSet, HashMap};
 
-use bruit_core::wire::{Alive, Described, Kind, Message, Record, Swim, Verdict, cluster_tag, describe, open};
+use bruit_core::wire::{
+    Alive, Described, Forwarding, Kind, Message, Record, Swim, Verdict, cluster_tag, describe, open,
+};
 use bruit_core::{Incarnation, MemberChange, MemberState, NodeId, Notice, Time, broadcast::Repair};
 
 use crate::base::Index;
@@ -240,6 +242,16 @@ fn lease_bytes_per_second(voters: u64, cx: &CheckContext<'_>) -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
+/// Returns whether a datagram asks for a message to be forwarded. Direct queries do not count: they have no
+/// acknowledgement, so they are retried on all routes until the application responds (rule C15).
+fn assumes_broken_link(bytes: &[u8], cluster: &str) -> bool {
+    let Ok(datagram) = open(bytes, cluster_tag(cluster)) else { return false };
+    datagram.messages.flatten().any(|message| {
+        let Message::Forwarding(Forwarding::Forward(envelope)) = message else { return false };
+        envelope.message.first().copied() != Kind::DirectQuery.tag()
+    })
+}
+
 /// Rejects a request to forward a message, if every direct link has long worked without loss (rule B24).
 fn check_forwarding(from: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
     // A full lock table does not respond, which looks like a broken link.
@@ -333,9 +345,7 @@ impl Check<CheckContext<'_>> for Budget {
             matches!(kind, Kind::Lock | Kind::Forward | Kind::Forwarded) || pulls && kind == Kind::States
         };
         let is_counted = !describe(bytes).is_ok_and(|datagram| datagram.kinds().any(is_extra));
-        if !is_counted
-            && describe(bytes).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::Forward))
-        {
+        if !is_counted && assumes_broken_link(bytes, &cx.config.cluster) {
             check_forwarding(from, cx)?;
         }
         if is_counted { self.check_steady_state(from, bytes, cx) } else { Ok(()) }
