@@ -6,6 +6,7 @@ use bruit_core::{
     MemberState, MessageId, NodeId, Time,
     broadcast::{History, Order},
 };
+use core::time::Duration;
 use std::collections::BTreeSet;
 
 use crate::base::Index;
@@ -14,8 +15,11 @@ use crate::checks::messages::Sent;
 use crate::checks::nodes::is_quiescent;
 use crate::kernel::{Check, Violation};
 
-/// Checks that broadcasts reach connected members (CB4). The check runs at the end, if the bound has passed
-/// since the last disturbance. Messages that are younger than the bound are skipped.
+/// A member cannot tell whether a message that was sent this soon after its join predates the join (rule C4).
+const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
+
+/// CB4: checked at the end, if the bound has passed since the last disturbance. Messages that are younger
+/// than the bound are skipped.
 ///
 /// A member that considered the origin alive at send time must deliver the message or report it as lost. With
 /// history, the same applies to a member that joined later, if all other members still cache the message.
@@ -62,6 +66,12 @@ impl Case<'_> {
     fn must_deliver(&self, node: Index, cx: &CheckContext<'_>) -> bool {
         let receiver = cx.messages.receiver(node);
         let cached = cx.config.broadcast.history == History::Cached;
+
+        // Such a message must arrive over working links, but its loss is not reported.
+        let is_near_join = |joined: Time| (joined..joined + JOIN_TOLERANCE).contains(&self.sent.at);
+        if cx.world.in_cluster_since(node).is_some_and(is_near_join) && !self.could_request(node, cx) {
+            return false;
+        }
 
         // A member that rejoined counts as new. Without history, it need not deliver messages that were sent
         // before its first contact.
