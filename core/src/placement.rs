@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_follow_the_weights_and_keys_move_only_to_a_new_member() {
+    fn keys_are_distributed_in_proportion_to_member_weights() {
         let before = placement(4);
         let after = placement(5);
         let mut shares = [0_u32; 5];
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn fewer_owners_are_prefix_of_more_owners_and_zero_weight_is_excluded() {
+    fn requesting_fewer_owners_returns_a_prefix_of_the_longer_list() {
         let all = placement(7).owners("key", usize::MAX);
         assert!(all.len() == 7 && (0..7).all(|n| placement(7).owners("key", n) == all[..n]));
         assert_eq!(Placement::new([(NodeId(1), "", 0)]).owners("key", 1), []);

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn wire_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_wire_fuzz_target() {
         for bytes in inputs(2_000, 600) {
             wire(&bytes);
         }
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn node_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_node_fuzz_target() {
         for bytes in inputs(100, 20_000) {
             node(&bytes);
         }
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn broadcast_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_broadcast_fuzz_target() {
         for bytes in inputs(300, 3_000) {
             broadcast(&bytes);
         }
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn store_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_store_fuzz_target() {
         for bytes in inputs(300, 3_000) {
             store(&bytes);
         }
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn kv_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_kv_fuzz_target() {
         for bytes in inputs(300, 3_000) {
             kv(&bytes);
         }
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn quorum_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_quorum_fuzz_target() {
         for bytes in inputs(500, 2_000) {
             quorum(&bytes);
         }
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn election_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_election_fuzz_target() {
         for bytes in inputs(300, 1_000) {
             election(&bytes);
         }
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn locks_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_locks_fuzz_target() {
         for bytes in inputs(300, 1_000) {
             locks(&bytes);
         }
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn cluster_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_cluster_fuzz_target() {
         for bytes in inputs(60, 600) {
             cluster(&bytes);
         }
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn commands_target_survives_random_inputs() {
+    fn random_inputs_do_not_crash_the_commands_fuzz_target() {
         for bytes in inputs(300, 400) {
             commands(&bytes);
         }

@@ -350,7 +350,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shortened_story_keeps_the_lines_around_a_fault() {
+    fn shortened_explanation_keeps_the_lines_around_a_fault() {
         let line = |at| {
             let kind = if at == 100 { "crash" } else { "note" };
             Line { at: Time::from_secs(at), node: None, kind, text: at.to_string() }

@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn former_step_simulates_members_without_generations() {
+    fn members_that_simulate_an_older_version_do_not_know_their_generation() {
         /// Asserts that every member has the roster. The flag states whether the members must know their
         /// generation or must not know it.
         struct KnowsGeneration(bool);
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn direct_query_accepts_set_or_list() {
+    fn query_recipients_can_be_written_as_a_string_or_a_list() {
         for to in ["'n2'", "'n2..n3'", "['n2', 'n3']"] {
             let step = format!("at = '1s'\nop = 'query-to'\nnode = 'n1'\nwithin = '1s'\nto = {to}");
             let scenario = Scenario::parse(&format!("{HEAD}nodes = 3\n[[step]]\n{step}"));
@@ -375,13 +375,13 @@ mod tests {
     }
 
     #[test]
-    fn step_error_reports_line_number() {
+    fn error_in_a_step_includes_the_line_number() {
         assert_invalid("nodes = 3\n[[step]]\nat = '1s'\nop = 'crash'\nnoode = 'n2'\n", "(line 8)");
         assert_invalid("nodes = 3\n[[step]]\nat = '1s'\nop = 'crsh'\nnode = 'n2'\n", "(line 7)");
     }
 
     #[test]
-    fn errors_name_the_key_the_value_and_the_limit() {
+    fn validation_error_includes_the_key_the_value_and_the_limit() {
         assert_invalid("nodes = 0", "`nodes` is 0, and must be 1 to 100000");
         assert_invalid("nodes = 3\ncolour = 1", "unknown field `colour`");
 

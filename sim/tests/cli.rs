@@ -32,7 +32,7 @@ fn assert_usage_error(arguments: &[&str], part: &str) {
 }
 
 #[test]
-fn run_and_sweep_report_rejected_step() {
+fn rejected_scenario_step_is_reported_to_the_user() {
     // The lock step is rejected, because this scenario does not enable leases.
     let path = temp_path("rejected.toml");
     let step = "[[step]]\nat = '1s'\nop = 'toggle-lock'\nnode = 'n2'\nname = 'job'\n";
@@ -52,7 +52,7 @@ fn run_and_sweep_report_rejected_step() {
 }
 
 #[test]
-fn usage_errors_state_the_cause() {
+fn usage_error_includes_its_cause() {
     assert_usage_error(&["fly"], "unrecognized subcommand");
     assert_usage_error(&["sweep", "--seeds", "5..5"], "not a range of seeds");
     assert_usage_error(&["run", "nowhere.toml"], "nowhere.toml");
@@ -69,7 +69,7 @@ fn usage_errors_state_the_cause() {
 
 #[test]
 #[ignore = "long"]
-fn similar_lines_are_collapsed_in_text_but_not_in_json() {
+fn similar_lines_are_collapsed_only_in_text_output() {
     let starts = |extra_args: &[&str]| {
         let output = bruit_sim(&[&["run", "many", "--nodes", "150", "--no-checks"], extra_args].concat());
         let text = String::from_utf8(output.stdout).expect("the text is UTF-8");
@@ -96,7 +96,7 @@ fn tour_is_deterministic() {
 
 #[test]
 #[ignore = "long"]
-fn tour_lists_checks_only_on_request() {
+fn checks_are_listed_in_the_tour_only_on_request() {
     assert_eq!(tour("1").matches('✓').count(), 1);
     let listed = String::from_utf8(bruit_sim(&["--checks"]).stdout).expect("the text is UTF-8");
     assert!(bruit_sim::checks::promises().all(|(_, promise)| listed.contains(promise)), "{listed}");
@@ -129,7 +129,7 @@ fn tour_fits_80_by_50_terminal() {
 
 #[test]
 #[ignore = "long"]
-fn tour_broadcasts_reach_all_members() {
+fn broadcasts_in_the_tour_reach_all_members() {
     for seed in ["1", "2", "3", "4", "5"] {
         let text = tour(seed);
         for part in
@@ -160,7 +160,7 @@ fn assert_well_formed(svg: &str) {
 
 #[test]
 #[ignore = "long"]
-fn svg_is_deterministic_and_self_contained() {
+fn same_seed_produces_the_same_self_contained_svg() {
     let file = temp_path("cut.svg");
     let draw = || {
         assert_eq!(bruit_sim(&["--svg", &file]).status.code(), Some(0));
@@ -189,7 +189,7 @@ fn scenario_renders_as_svg() {
 }
 
 #[test]
-fn no_checks_flag_changes_only_the_verdict_line() {
+fn disabling_the_checks_changes_only_the_verdict_line() {
     let run = |extra_args: &[&str]| {
         let output = bruit_sim(&[&["run", "many", "--nodes", "5"], extra_args].concat());
         assert_eq!(output.status.code(), Some(0));
@@ -201,7 +201,7 @@ fn no_checks_flag_changes_only_the_verdict_line() {
 }
 
 #[test]
-fn svg_write_error_names_the_file() {
+fn error_for_an_unwritable_svg_includes_the_file_name() {
     assert_usage_error(&["--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");
     assert_usage_error(&["run", "tour", "--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");
     assert_usage_error(&["--svg", "cut.svg", "run", "tour"], "after the command");
@@ -228,7 +228,7 @@ fn replay_reproduces_trace() {
 
 #[test]
 #[ignore = "long"]
-fn saved_plan_replays_like_its_seed() {
+fn saved_plan_produces_the_same_run_as_its_seed() {
     let printed = bruit_sim(&["replay", "11", "--plan"]);
     let file = std::env::temp_dir().join(format!("bruit-sim-plan-{}.json", std::process::id()));
     std::fs::write(&file, &printed.stdout).expect("the file is written");
@@ -272,7 +272,7 @@ fn scenario_file_may_use_bom_crlf_or_utf16() {
 
 #[test]
 #[ignore = "long"]
-fn sweep_prints_coverage_and_accepts_unlimited_failures() {
+fn sweep_prints_a_coverage_table() {
     let output = bruit_sim(&["sweep", "--seeds", "0..6", "--failures", "0"]);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(text.contains("6 seeds, "), "{text}");
@@ -322,7 +322,7 @@ that = { held-alive = "n3" }
 
 #[test]
 #[ignore = "long"]
-fn failing_scenario_is_shrunk_and_explained() {
+fn failing_scenario_is_reduced_to_the_cause_of_its_failure() {
     let file = temp_path("wrong.toml");
     let small = temp_path("small.toml");
     std::fs::write(&file, FAILING_SCENARIO).expect("the file is written");
@@ -363,7 +363,7 @@ fn passing_run_is_not_shrunk() {
 
 #[test]
 #[ignore = "long"]
-fn merged_shards_equal_unsharded_sweep() {
+fn merging_partial_sweeps_gives_the_output_of_the_whole_sweep() {
     let sweep = ["sweep", "--plans", "basic", "--seeds", "0..23", "--failures", "0", "--json"];
     let whole = bruit_sim(&sweep);
     let parts: Vec<String> = (1..=3).map(|part| temp_path(&format!("part-{part}"))).collect();
@@ -401,7 +401,7 @@ fn json_output_has_one_object_per_line() {
 
 #[test]
 #[ignore = "long"]
-fn paper_command_outputs_table_json_and_svg() {
+fn paper_command_supports_every_output_format() {
     let figure = std::env::temp_dir().join(format!("bruit-sim-{}.svg", std::process::id()));
     let path = figure.to_str().expect("the path is UTF-8");
     let small = ["paper", "bimodal", "--members", "8", "--broadcasts", "16", "--svg", path];

@@ -112,7 +112,7 @@ fn render_in_browser(name: &str, page: &str) -> Option<String> {
 }
 
 #[test]
-fn report_shows_failure_and_handles_keys_and_clicks() {
+fn failure_report_responds_to_keyboard_and_mouse_input() {
     // This script simulates user input and writes each result to an `<output>` element.
     let script = r##"<script>
         const tell = (id) => { const text = detail.textContent; html(document.body, "output", text, { id }); };
@@ -159,7 +159,7 @@ step = [
 "#;
 
 #[test]
-fn report_shows_holders_and_detected_partition() {
+fn report_shows_who_holds_locks_and_shards_during_a_partition() {
     let script = r#"<script>
         const tell = (text) => html(document.body, "output", text);
         const box = map.getBoundingClientRect();

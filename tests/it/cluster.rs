@@ -45,7 +45,7 @@ fn crash_among_128_members_is_detected_within_20_s_at_25_percent_loss() -> Check
 // Rule B19: probes are retried.
 #[test]
 #[ignore = "deep"]
-fn hour_at_5_percent_loss_causes_no_false_down() -> Checked {
+fn no_member_is_marked_down_during_an_hour_at_5_percent_loss() -> Checked {
     let mut lan = Lan::of(208, 128)?;
     lan.sim.set_network(NetworkConfig::uniform(link().with_loss(50_000)))?;
     lan.sim.run_for(secs(3_600))?;

@@ -60,7 +60,7 @@ fn ping(node: &Node, to: u64) -> Vec<u8> {
 // Rule B4: fingerprints exclude local state.
 #[test]
 #[ignore = "deep"]
-fn equal_tables_cost_32_bytes_per_ping_at_any_size() {
+fn comparing_equal_member_tables_takes_32_bytes_per_ping_at_any_size() {
     for members in [10, 10_000] {
         let mut bench = tables(members);
 

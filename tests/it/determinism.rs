@@ -136,13 +136,13 @@ fn hash_of_broadcasts(seed: u64) -> Result<u64, Violation> {
 
 #[test]
 #[ignore = "long"]
-fn golden_hashes() -> Checked {
+fn membership_traces_match_their_golden_hashes() -> Checked {
     golden("golden.txt", 600..624, hash)
 }
 
 #[test]
 #[ignore = "long"]
-fn golden_hashes_of_broadcasts() -> Checked {
+fn broadcast_traces_match_their_golden_hashes() -> Checked {
     golden("golden-broadcast.txt", 700..740, hash_of_broadcasts)
 }
 
@@ -206,7 +206,7 @@ fn pinned_plans_are_distinct() {
 /// Runs the pinned plans with all checks, and compares their traces.
 #[test]
 #[ignore = "long"]
-fn golden_hashes_of_fault_plans() {
+fn fault_plan_traces_match_their_golden_hashes() {
     let mut hashes = String::new();
     let mut exercised = BTreeSet::new();
 

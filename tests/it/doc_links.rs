@@ -37,13 +37,13 @@ fn document_links_resolve() {
 }
 
 #[test]
-fn rules_are_implemented_and_tested_and_citations_are_valid() {
+fn rule_citations_in_code_and_tests_match_the_documented_rules() {
     let output = Command::new("bash").arg("tests/rules").current_dir(root()).output().expect("bash runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
-fn crate_ships_every_page() {
+fn published_crate_includes_every_documentation_page() {
     for document in
         documents().iter().filter(|path| !["README.md", "CONTRIBUTING.md"].contains(&path.as_str()))
     {

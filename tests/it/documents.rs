@@ -44,14 +44,14 @@ fn readme_program_matches_example() {
 /// Each driver has its own copy of the flag service, because a published example cannot include a file from
 /// another package.
 #[test]
-fn both_drivers_show_the_same_flag_service() {
+fn flag_service_example_is_identical_in_both_drivers() {
     let [udp, tokio] = ["udp/examples/flags", "tokio/examples/flags_tokio"]
         .map(|example| read(&root().join("drivers").join(example).join("service.rs")));
     assert_eq!(udp, tokio);
 }
 
 #[test]
-fn document_fragments_appear_in_sources() {
+fn code_fragments_in_the_docs_appear_in_the_sources() {
     let mut documents = vec![root().join("README.md")];
     let mut sources = Vec::new();
     collect(&root().join("docs"), "md", &mut documents);

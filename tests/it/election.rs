@@ -163,7 +163,7 @@ fn bully_elects_highest_member_without_repeated_notices() -> Checked {
 // Rule E7: leases favour a stable leader over priority.
 #[test]
 #[ignore = "long"]
-fn bully_leader_fails_over_and_takes_over_after_restart() -> Checked {
+fn restarted_bully_leader_regains_leadership_after_a_failover() -> Checked {
     let mut lan = Lan::configured(730, 5, &config(ElectionMode::Bully))?;
     lan.until_leader_agreed(secs(5), 0..5, None)?;
 
@@ -190,7 +190,7 @@ fn lower_priority_joiner_does_not_change_leader() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn bully_elects_leader_per_partition_and_highest_wins_after_heal() -> Checked {
+fn highest_bully_leader_wins_when_a_partition_heals() -> Checked {
     let mut lan = Lan::configured(732, 6, &config(ElectionMode::Bully))?;
     lan.until_leader_agreed(secs(5), 0..6, None)?;
 
@@ -318,7 +318,7 @@ fn voters_with_one_way_or_flapping_links_do_not_unseat_leader() -> Checked {
 // Rule E6: pre-vote protects the current leader.
 #[test]
 #[ignore = "long"]
-fn leader_marked_down_keeps_lease_if_it_returns_before_expiry() -> Checked {
+fn leader_that_was_marked_down_keeps_its_lease_if_it_returns_before_expiry() -> Checked {
     let mut config = config(ElectionMode::Lease);
     config.election.lease = secs(12);
     for seed in 754..759 {
@@ -378,7 +378,7 @@ fn leases_do_not_overlap_within_configured_drift() -> Checked {
 /// leaders.
 #[test]
 #[ignore = "long"]
-fn excessive_drift_overlaps_leases_but_tokens_stay_ordered() -> Checked {
+fn fencing_tokens_stay_ordered_when_clock_drift_makes_leases_overlap() -> Checked {
     let overlap = (760..775).find_map(|seed| fail_over_with_drift(seed, 40, |checks| checks).err());
     assert_eq!(overlap.map(|violation| violation.check), Some("CE1"));
 

@@ -113,7 +113,7 @@ impl Cluster {
 }
 
 #[test]
-fn lock_requested_before_join_waits_for_named_voters() {
+fn lock_request_made_before_joining_waits_for_the_named_voters() {
     let mut cluster = Cluster::new(true);
     cluster.nodes = (0..3).map(|index| cluster.boot(index).expect("a new disk")).collect();
     for index in 0..3 {
@@ -175,7 +175,7 @@ fn state_from_another_cluster_prevents_start() {
 }
 
 #[test]
-fn unconfirmed_writes_are_reported_if_durability_is_required() {
+fn unconfirmed_disk_writes_are_reported_if_durability_is_required() {
     for is_durable in [false, true] {
         let mut cluster = Cluster::new(false);
         cluster.config.election.durable = is_durable;

@@ -36,7 +36,7 @@ async fn tokio_builder_passes_the_settings_to_the_node() {
 }
 
 #[test]
-fn application_test_passes_settings_to_nodes() {
+fn application_test_harness_forwards_the_settings_to_its_nodes() {
     #[derive(Debug)]
     struct Idle;
     impl App for Idle {}

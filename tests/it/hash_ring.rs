@@ -17,7 +17,7 @@ fn owners(sim: &Sim<Node>, index: u32) -> Vec<NodeId> {
 }
 
 #[test]
-fn placement_moves_only_keys_of_unreachable_members() -> Checked {
+fn only_the_keys_of_unreachable_members_get_a_new_owner() -> Checked {
     for seed in 0..5 {
         let mut sim = Sim::new(seed, |boot| {
             Node::new(boot, Config::lan("ring"), Time::ZERO).expect("a preset is valid")

@@ -40,7 +40,7 @@ fn pair() -> BareCluster {
 }
 
 #[test]
-fn record_and_verdict_merge_in_any_order() {
+fn merging_a_record_with_a_verdict_is_order_independent() {
     // Rule B2: content and verdict are merged separately, so the new address is accepted in any order.
     let old = record(9, at(5, 0), 90);
     let new = record(9, at(7, 0), 91);
@@ -65,7 +65,7 @@ fn record_and_verdict_merge_in_any_order() {
 }
 
 #[test]
-fn second_hand_down_only_causes_suspicion() {
+fn gossiped_down_verdict_is_treated_as_a_suspicion() {
     // Rule B1: a second-hand Down is only a suspicion.
     let mut bench = pair();
     let bytes = record(9, at(1, 0), 9);
@@ -141,7 +141,7 @@ fn unknown_record_extension_is_relayed_unchanged() {
 
 // Rule G5: records are relayed byte for byte.
 #[test]
-fn unknown_messages_are_skipped_and_counted() {
+fn messages_of_an_unknown_kind_are_skipped() {
     let mut bench = pair();
     let mut header = forge::header("test", NodeId(2), NodeId(1));
     header.incarnation = bench.node(2).incarnation();
@@ -161,7 +161,7 @@ fn unknown_messages_are_skipped_and_counted() {
 }
 
 #[test]
-fn reconciliations_of_unknown_tables_are_ignored_and_counted() {
+fn requests_to_reconcile_unknown_tables_are_ignored() {
     // A newer version may reconcile tables that this version does not have. Only known tables get a response.
     let reconcile_table = |table: u8| {
         let mut bench = pair();

@@ -224,7 +224,7 @@ fn exactly_one_snapshot_copy_survives() -> Checked {
 // Rule A2b: rank decides between duplicate processes.
 #[test]
 #[ignore = "long"]
-fn id_duplicated_during_partition_has_one_survivor() -> Checked {
+fn only_one_process_survives_when_an_id_is_duplicated_during_a_partition() -> Checked {
     for seed in 540..550 {
         let mut lan = four_members(seed)?;
         let split = Partition::Split { groups: vec![vec![OLD]] };
@@ -254,7 +254,7 @@ fn id_duplicated_during_partition_has_one_survivor() -> Checked {
 // Rule A2c: cloned processes reseed.
 #[test]
 #[ignore = "deep"]
-fn snapshot_of_crashed_process_rejoins() -> Checked {
+fn crashed_process_rejoins_when_resumed_from_a_snapshot() -> Checked {
     for seed in 550..560 {
         for elsewhere in [false, true] {
             for down in [false, true] {

@@ -212,7 +212,7 @@ fn rolling_restart_without_disks_loses_no_key() -> Checked {
 // Rule D15: readiness and leaving protect KV data.
 #[test]
 #[ignore = "long"]
-fn rolling_replacement_gated_on_readiness_loses_no_key() -> Checked {
+fn rolling_replacement_loses_no_key_if_each_step_waits_for_readiness() -> Checked {
     let mut lan = Lan::of(614, 3)?;
     lan.until_all_synced()?;
     for key in 0..100 {
@@ -312,7 +312,7 @@ fn last_write_wins_after_partition() -> Checked {
 
 // Rule D10: KV deletes leave tombstones.
 #[test]
-fn deleted_key_resurrects_only_after_grace_period_and_is_reported() -> Checked {
+fn deleted_key_can_reappear_only_after_the_tombstone_grace_period() -> Checked {
     let mut config = lan();
     config.store.kv_grace = secs(120);
     for (downtime, returns) in [(secs(60), false), (secs(200), true)] {
@@ -386,7 +386,7 @@ fn expired_value_stays_expired_after_restart() -> Checked {
 
 // Rule D9: the last of concurrent KV writes wins.
 #[test]
-fn running_member_uses_its_new_wall_clock_for_conflicts() -> Checked {
+fn write_conflicts_are_resolved_with_the_new_time_after_a_wall_clock_change() -> Checked {
     let mut lan = Lan::new(610, &lan())?;
     lan.sim.set_epochs(Epochs::Clock);
     lan.sim.spawn_many(2)?;
@@ -448,7 +448,7 @@ fn frequently_written_key_triggers_no_reconciliation() -> Checked {
 // Rule D13: compatibility with members without the KV store.
 #[test]
 #[ignore = "long"]
-fn members_without_kv_support_relay_writes_but_get_no_requests() -> Checked {
+fn writes_are_relayed_by_members_that_lack_kv_support() -> Checked {
     let config = lan();
     let node_config = config.clone();
     // Every second member simulates an earlier version without the KV store.

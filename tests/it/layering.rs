@@ -58,7 +58,7 @@ fn modules_import_only_lower_layers() {
 }
 
 #[test]
-fn upward_import_is_detected() {
+fn import_from_a_higher_layer_is_detected() {
     let source = "use crate::{id::NodeId, quorum::{Quorum, roster}};\nfn f() -> crate::node::Node { g() }";
     let imports = imports(source, "crate::");
     assert_eq!(imports, ["id", "node", "quorum"].map(String::from).into());

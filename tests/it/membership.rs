@@ -174,7 +174,7 @@ fn member_can_rejoin_after_leave() -> Checked {
 
 // Rule A7: operators can add and remove members.
 #[test]
-fn removed_member_stops_and_rejoins_with_higher_incarnation() -> Checked {
+fn removed_member_can_rejoin_with_a_higher_incarnation() -> Checked {
     let mut lan = Lan::of(12, 4)?;
     lan.command(0, Command::RemovePeer(NodeId(4)))?.expect("the member is known");
     lan.until(secs(2), |cluster| cluster.node(Index(3)).is_some_and(|node| node.phase() == Phase::Ended))?;
@@ -324,7 +324,7 @@ fn clusters_with_different_names_do_not_merge() -> Checked {
 }
 
 #[test]
-fn incompatible_protocol_versions_are_hidden_from_view() -> Checked {
+fn members_with_an_incompatible_protocol_version_are_hidden_from_the_view() -> Checked {
     // Tables store and relay all members, and only the view is filtered. A node issues no verdicts about
     // members of other versions (rule B5).
     let new = |id: NodeId| [3, 5].contains(&id.0);
@@ -353,7 +353,7 @@ fn incompatible_protocol_versions_are_hidden_from_view() -> Checked {
 
 // Rule B5: filters apply to the view, not the table.
 #[test]
-fn vetoed_member_is_hidden_and_the_roots_stay_equal() -> Checked {
+fn veto_hides_a_member_without_changing_the_root_hashes() -> Checked {
     let uses_admission = |id: NodeId| id == NodeId(1);
     let checks = bruit_sim::checks::Checks::new(&lan(), ROUND_TRIP, DECLARED_LOSS_PPM).only(&["CM2", "CM9"]);
     let config_of = move |boot: &bruit_core::Boot| {
@@ -388,7 +388,7 @@ fn vetoed_member_is_hidden_and_the_roots_stay_equal() -> Checked {
 
 // Rule B5: filters apply to the view, not the table.
 #[test]
-fn admission_request_times_out_as_accepted() -> Checked {
+fn member_is_admitted_when_its_admission_request_times_out() -> Checked {
     let mut config = lan();
     config.membership.admission = bruit_core::AdmissionPolicy::Ask(secs(3));
     let mut lan = Lan::new(33, &config)?;
@@ -419,7 +419,7 @@ fn metadata_update_reaches_all_members() -> Checked {
 }
 
 #[test]
-fn largest_record_spreads_at_minimum_mtu() -> Checked {
+fn largest_member_record_is_gossiped_even_at_the_minimum_mtu() -> Checked {
     let mut config = Config::lan("c".repeat(bruit_core::limits::CLUSTER_BYTES_MAX));
     config.mtu = bruit_core::limits::MTU_MIN;
     let mut lan = Lan::new(37, &config)?;
@@ -452,7 +452,7 @@ fn largest_record_spreads_at_minimum_mtu() -> Checked {
 }
 
 #[test]
-fn ping_measures_round_trip_and_fails_for_wrong_id() -> Checked {
+fn ping_returns_a_round_trip_time_only_for_the_correct_id() -> Checked {
     let mut lan = Lan::of(35, 2)?;
     let addr = lan.sim.cluster().addr(Index(1));
     lan.command(0, Command::Ping { id: NodeId(2), addr })?.expect("the ping is accepted");

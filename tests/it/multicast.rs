@@ -110,7 +110,7 @@ fn few_members_respond_to_joiner_at_any_cluster_size() -> Checked {
 // Rule B15: responses to multicast Joins are sampled.
 #[test]
 #[ignore = "deep"]
-fn simultaneous_start_of_200_members_converges_with_few_echoes() -> Checked {
+fn simultaneous_start_of_200_members_needs_few_join_responses() -> Checked {
     let mut lan = large_cluster(950)?;
     let capture = Capture::default();
     lan.sim.check(capture.clone());

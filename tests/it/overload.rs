@@ -261,7 +261,7 @@ fn five_senders_share_their_links_without_flooding_them() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn thirty_two_senders_keep_the_leader_and_all_members() -> Checked {
+fn overload_from_32_senders_causes_no_failover_or_false_down() -> Checked {
     const SENDERS: u32 = 32;
     let mut voters = Voters::new(64)?;
     voters.sim.spawn_many(SENDERS - MEMBERS)?;
@@ -328,7 +328,7 @@ fn elected_leader_survives_round_trip_of_2_s() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn join_over_slow_link_sends_little_more_than_store_size() -> Checked {
+fn traffic_of_a_join_over_a_slow_link_barely_exceeds_the_store_size() -> Checked {
     const KEYS: u32 = 3_000;
     for kbit in [10 * KBIT, KBIT] {
         let mut voters = Voters::new(64)?;
@@ -355,7 +355,7 @@ fn join_over_slow_link_sends_little_more_than_store_size() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn shards_survive_half_bandwidth_and_recover_from_one_tenth() -> Checked {
+fn shard_ownership_recovers_from_a_bandwidth_shortage() -> Checked {
     // The shard renewals normally take about 500 kbit/s at the leader, including headers.
     let mut voters = Voters::new(4_096)?;
     voters.limit_links(250)?;

@@ -52,7 +52,7 @@ fn long_partition_causes_no_false_down_within_either_side() -> Checked {
 // Rule B1: a second-hand Down is only a suspicion.
 #[test]
 #[ignore = "deep"]
-fn partition_of_10_minutes_merges_within_30_s() -> Checked {
+fn sides_merge_within_30_s_after_a_partition_of_10_minutes() -> Checked {
     // Each side has 100 members. `bruit-sim bench` measures sides of 500.
     let mut lan = Lan::of(105, 200)?;
     split_at(&mut lan, 100)?;
@@ -67,7 +67,7 @@ fn partition_of_10_minutes_merges_within_30_s() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn short_partition_causes_no_down() -> Checked {
+fn no_member_is_marked_down_during_a_short_partition() -> Checked {
     let mut lan = Lan::of(106, 10)?;
     split_at(&mut lan, 5)?;
     lan.sim.run_for(secs(2))?;
@@ -79,7 +79,7 @@ fn short_partition_causes_no_down() -> Checked {
 
 // Rule B6: an isolated node postpones verdicts for a bounded time.
 #[test]
-fn isolated_member_is_marked_down_and_rejoins() -> Checked {
+fn isolated_member_rejoins_after_being_marked_down() -> Checked {
     let mut lan = Lan::of(107, 3)?;
     lan.sim.partition(&Partition::Isolate { nodes: vec![Index(2)] })?;
     let within = lan.bounds().completeness;
@@ -95,7 +95,7 @@ fn isolated_member_is_marked_down_and_rejoins() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn member_resumed_with_full_inbox_marks_no_peer_down() -> Checked {
+fn member_that_resumes_with_a_full_inbox_does_not_mark_peers_down() -> Checked {
     // Rule B7 must hold even if the driver fires its timers before it reads the socket.
     for (seed, release) in [(108, Release::TimersFirst), (109, Release::InboxFirst), (110, Release::Random)] {
         let mut lan = Lan::of(seed, 20)?;
@@ -122,7 +122,7 @@ fn member_resumed_with_full_inbox_marks_no_peer_down() -> Checked {
 // Rule B7: late wake-ups extend deadlines.
 #[test]
 #[ignore = "long"]
-fn short_pauses_cause_no_down() -> Checked {
+fn no_member_is_marked_down_during_short_pauses() -> Checked {
     let mut lan = Lan::of(111, 20)?;
     for round in 0..20 {
         let index = Index(round % 20);
@@ -174,7 +174,7 @@ fn staggered_tombstone_expiry_keeps_root_hashes_equal() -> Checked {
 // Rule B1: a second-hand Down is only a suspicion.
 #[test]
 #[ignore = "long"]
-fn flapping_link_causes_no_down() -> Checked {
+fn no_member_is_marked_down_when_a_link_flaps() -> Checked {
     let mut lan = Lan::of(113, 10)?;
     let flap = Flap { down: secs(3), up: secs(3) };
     lan.sim.partition_with(
@@ -192,7 +192,7 @@ fn flapping_link_causes_no_down() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn member_without_ingress_causes_no_false_down() -> Checked {
+fn member_that_receives_nothing_does_not_get_healthy_members_marked_down() -> Checked {
     // All datagrams to n10 are dropped for ten minutes. The other members may mark only n10 Down.
     let mut lan = Lan::of(114, 10)?;
     lan.sim.partition(&Partition::Ingress { nodes: vec![Index(9)] })?;

@@ -19,7 +19,7 @@ fn verdict(header: &str, steps: &[&str]) -> Verdict {
 }
 
 #[test]
-fn documented_failover_scenario_passes_and_a_false_assertion_fails() {
+fn documented_failover_scenario_meets_its_expectations() {
     let page = include_str!("../../docs/simulator-reference.md");
     let text = page.split("```toml\n").find(|block| block.starts_with("name = \"failover\""));
     let text = text.and_then(|block| block.split("```").next()).expect("the page has the scenario");
@@ -65,7 +65,7 @@ fn invalid_settings_and_loads_are_rejected() {
 
 #[test]
 #[ignore = "long"]
-fn member_without_a_link_to_the_leader_keeps_and_gets_locks() {
+fn member_can_use_locks_without_a_direct_link_to_the_leader() {
     for link in [r#"from = "n3", to = "n4""#, r#"from = "n3", to = "n4", one_way = true"#] {
         let steps = format!(
             r#"{{ at = "15s", op = "toggle-lock", node = "n4", name = "x" }},
@@ -91,7 +91,7 @@ fn voters_that_reach_each_other_only_through_a_non_voter_have_a_leader() {
 
 #[test]
 #[ignore = "long"]
-fn busy_key_does_not_starve_a_later_key() {
+fn frequently_written_key_does_not_starve_a_later_key() {
     let header = "nodes = 2\nfor = '30s'\nnetwork = { link = { delay = { constant = '75ms' } } }";
     let steps = r#"
         { at = "15s", op = "every", period = "20ms", until = "23s", do = [{ op = "kv", node = "n1", key = 1, bytes = 17000 }] },
@@ -144,7 +144,7 @@ fn isolated_lock_holder_stops_before_next_holder_starts() {
 }
 
 #[test]
-fn full_lock_table_still_serves_its_entries() {
+fn requests_already_in_a_full_lock_table_are_still_served() {
     let steps = r#"
         { at = "0s", op = "tiny-limits" },
         { at = "15s", op = "toggle-lock", node = "n4", name = "job" },
@@ -159,7 +159,7 @@ fn full_lock_table_still_serves_its_entries() {
 }
 
 #[test]
-fn crash_loop_keeps_targeting_first_leader() {
+fn crash_loop_fault_stays_on_the_original_leader_after_a_failover() {
     let steps = r#"
         { at = "0s", op = "await-leader", within = "9s", then = { op = "crash-loop", count = 3, down = "3s", up = "1s" } },
         { at = "9s", op = "expect", that = { leads = "n2" } },

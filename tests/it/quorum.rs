@@ -102,7 +102,7 @@ impl Lan {
 }
 
 #[test]
-fn sole_survivor_loses_quorum_but_still_reads_member_maps() -> Checked {
+fn sole_survivor_can_read_member_maps_without_a_quorum() -> Checked {
     let mut lan = Lan::of_voters(601, 3)?;
     for index in 0..3 {
         let answer = lan.command(index, Command::Write(vec![Write::put("k", "v")]))?;
@@ -123,7 +123,7 @@ fn sole_survivor_loses_quorum_but_still_reads_member_maps() -> Checked {
 }
 
 #[test]
-fn quorum_survives_one_of_three_leaving() -> Checked {
+fn quorum_is_kept_when_one_of_three_voters_leaves() -> Checked {
     let mut lan = Lan::of_voters(602, 3)?;
     lan.leave(0)?;
     assert_eq!(
@@ -153,7 +153,7 @@ fn clusters_with_different_version_names_do_not_merge() -> Checked {
 }
 
 #[test]
-fn node_added_to_roster_is_never_seen_until_it_starts() -> Checked {
+fn node_added_to_the_roster_has_never_seen_status_until_it_starts() -> Checked {
     let mut lan = Lan::of_voters(604, 2)?;
     lan.set_roster(0, Roster { closed: true, ..voters(0..3) })?;
     lan.sim.run_for(secs(2))?;
@@ -188,7 +188,7 @@ fn node_without_quorum_blames_itself_for_unreachable_peer() -> Checked {
 }
 
 #[test]
-fn quorum_follows_roster_growth_partition_and_heal() -> Checked {
+fn quorum_state_reflects_roster_and_network_changes() -> Checked {
     let mut lan = Lan::new(606, &config())?;
     lan.sim.spawn_many(1)?;
     lan.sim.run_for(secs(5))?;
@@ -299,7 +299,7 @@ fn zone(zone: u32, active: bool) -> RosterChange {
 
 // Rule E14: an unreachable domain is not immediately down.
 #[test]
-fn members_of_failed_zone_are_suspected_before_down() -> Checked {
+fn members_of_a_failed_zone_are_suspected_before_being_marked_down() -> Checked {
     let mut lan = Lan::configured(615, 6, &config())?;
     lan.set_roster(0, zones())?;
     lan.until_roster_converged()?;
@@ -326,7 +326,7 @@ fn members_of_failed_zone_are_suspected_before_down() -> Checked {
 // Rule E15: dormant nodes can be reactivated.
 #[test]
 #[ignore = "long"]
-fn deactivating_failed_zones_restores_quorum_and_is_reversible() -> Checked {
+fn deactivating_failed_zones_restores_the_quorum() -> Checked {
     let mut lan = Lan::configured(616, 6, &config())?;
     lan.set_roster(0, zones())?;
     lan.until_roster_converged()?;

@@ -42,69 +42,69 @@ fn replay(target: &str, body: fn(&[u8])) {
 }
 
 #[test]
-fn fuzz_inputs_of_the_wire() {
+fn stored_fuzz_inputs_for_the_wire_format_cause_no_panic() {
     replay("wire", bytes::wire);
 }
 
 #[test]
-fn fuzz_inputs_of_a_node() {
+fn stored_fuzz_inputs_for_a_node_cause_no_panic() {
     replay("node", bytes::node);
 }
 
 #[test]
 #[ignore = "long"]
-fn fuzz_inputs_of_a_cluster() {
+fn stored_fuzz_inputs_for_a_cluster_cause_no_panic() {
     replay("cluster", bytes::cluster);
 }
 
 #[test]
-fn fuzz_inputs_of_the_quorum() {
+fn stored_fuzz_inputs_for_the_quorum_cause_no_panic() {
     replay("quorum", bytes::quorum);
 }
 
 #[test]
 #[ignore = "long"]
-fn fuzz_inputs_of_elections() {
+fn stored_fuzz_inputs_for_elections_cause_no_panic() {
     replay("election", bytes::election);
 }
 
 #[test]
-fn fuzz_inputs_of_locks() {
+fn stored_fuzz_inputs_for_locks_cause_no_panic() {
     replay("locks", bytes::locks);
 }
 
 #[test]
-fn fuzz_inputs_of_the_store() {
+fn stored_fuzz_inputs_for_the_store_cause_no_panic() {
     replay("store", bytes::store);
 }
 
 #[test]
-fn fuzz_inputs_of_the_kv_store() {
+fn stored_fuzz_inputs_for_the_kv_store_cause_no_panic() {
     replay("kv", bytes::kv);
 }
 
 #[test]
-fn fuzz_inputs_of_broadcasts() {
+fn stored_fuzz_inputs_for_broadcasts_cause_no_panic() {
     replay("broadcast", bytes::broadcast);
 }
 
 #[test]
-fn fuzz_inputs_of_a_hostile_peer() {
+fn stored_fuzz_inputs_for_a_hostile_peer_cause_no_panic() {
     replay("peer", bytes::peer);
 }
 
 #[test]
-fn fuzz_inputs_of_commands() {
+fn stored_fuzz_inputs_for_commands_cause_no_panic() {
     replay("commands", bytes::commands);
 }
 
 #[test]
-fn fuzz_inputs_of_restored_slots() {
+fn stored_fuzz_inputs_for_restored_slots_cause_no_panic() {
     replay("slots", bytes::slots);
 }
 
 #[test]
-fn fuzz_inputs_of_journals_and_state_files() {
+fn stored_fuzz_inputs_for_journals_and_state_files_cause_no_panic() {
     replay("files", files::files);
 }
 
@@ -120,7 +120,7 @@ fn names(subdirectory: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_inputs_of_every_target_are_replayed() {
+fn every_fuzz_target_has_a_replay_test() {
     assert_eq!(
         names("fuzz_targets"),
         [

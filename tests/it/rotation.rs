@@ -126,7 +126,7 @@ fn partition_for(lan: &mut Lan, seconds: u64) -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn enabling_encryption_survives_partition() -> Checked {
+fn encryption_can_be_enabled_despite_a_partition() -> Checked {
     let mut lan = hundred_members(45, true)?;
     for (keys, unencrypted) in [(&[0], true), (&[0], false)] {
         for index in 0..100 {

@@ -140,7 +140,7 @@ fn enabling_and_disabling_encryption_causes_no_false_down() -> Checked {
 
 // Rule F3: each pair of members uses a shared key.
 #[test]
-fn member_without_key_stays_until_encryption_is_enforced() -> Checked {
+fn member_without_a_key_remains_in_the_cluster_until_encryption_is_enforced() -> Checked {
     let config = lan();
     // Skip the membership checks, because the member without the key ends up isolated.
     let checks = Checks::new(&config, ROUND_TRIP, DECLARED_LOSS_PPM).only(&["CF1", "CF2"]);

@@ -81,7 +81,7 @@ fn meanings(list: &str) -> String {
 }
 
 #[test]
-fn settings_in_introduction_exist() {
+fn settings_named_in_the_page_introduction_exist() {
     let page = std::fs::read_to_string(root().join("docs/settings.md")).expect("the page exists");
     let (introduction, _) = page.split_once(BEGIN).expect("the page has a list");
     let lan = all_settings(&Config::lan("any"));

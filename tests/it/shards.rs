@@ -145,7 +145,7 @@ fn is_balanced(cluster: &Cluster<Node>) -> bool {
 
 #[test]
 #[ignore = "long"]
-fn join_and_drain_move_minimum_number_of_shards_quickly() -> Checked {
+fn adding_or_draining_a_member_moves_the_minimum_number_of_shards() -> Checked {
     for seed in 0..3 {
         let mut workers = Workers::new(seed, 6, &[(SET, 64)], None)?;
         workers.lan.sim.spawn(Spawn::new())?;
@@ -170,7 +170,7 @@ fn join_and_drain_move_minimum_number_of_shards_quickly() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn shards_stay_during_pause_and_move_after_crash() -> Checked {
+fn shards_move_only_if_their_owner_crashes_rather_than_pauses_briefly() -> Checked {
     // After an election, the time for which the shards stay reserved is rounded up to whole lease durations.
     for (ttl, expiry, leases) in [(None, millis(20_420), 4), (Some(secs(9)), millis(12_260), 3)] {
         let mut workers = Workers::new(1, 6, &[(SET, 64)], ttl)?;
@@ -221,7 +221,7 @@ fn rolling_restart_moves_each_shard_about_once() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn rolling_restarts_have_no_long_gaps() -> Checked {
+fn rolling_restarts_leave_no_shard_unowned_for_long() -> Checked {
     for (members, pause, seeds) in [(6, secs(6), 0..30), (6, secs(2), 0..30), (20, secs(6), 0..6)] {
         let runs: Vec<_> =
             seeds.map(|seed| rolling_restart(seed, members, pause)).collect::<Result<_, _>>()?;
@@ -244,7 +244,7 @@ fn rolling_restarts_have_no_long_gaps() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn largest_set_costs_the_leader_at_most_70_kb_per_second() -> Checked {
+fn leader_traffic_is_at_most_70_kb_per_second_for_the_largest_shard_set() -> Checked {
     for members in [5, 100] {
         let mut workers = Workers::new(1, members, &[(SET, 4_096)], None)?;
         workers.lan.sim.run_for(secs(10))?;
@@ -267,7 +267,7 @@ fn three_large_sets_rebalance_after_leader_leaves() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn shards_of_a_crashed_leader_delay_about_half_of_all_other_locks() -> Checked {
+fn about_half_of_unrelated_locks_are_delayed_when_a_leader_with_shards_crashes() -> Checked {
     let mut workers = Workers::new(1, 5, &[(SET, 4_096)], None)?;
     workers.lan.sim.crash(workers.leader())?;
     workers.lan.sim.run_for(secs(10))?;

@@ -39,7 +39,7 @@ fn votes() -> Test<Voter> {
 
 #[test]
 #[ignore = "deep"]
-fn failure_is_shrunk_to_triggering_fault() {
+fn failing_run_is_shrunk_to_the_fault_that_caused_it() {
     let failure = votes().try_run().expect_err("a voter that crashes forgets the votes");
     let text = failure.to_string();
     assert_eq!(failure.violation.check, "all votes are counted");
@@ -53,8 +53,10 @@ fn failure_is_shrunk_to_triggering_fault() {
     let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(text.contains(" crashes") && unwrapped.contains("but restarted at"), "{text}");
 
-    let command =
-        format!("BRUIT_SEED={} cargo test testing::failure_is_shrunk_to_triggering_fault", failure.seed);
+    let command = format!(
+        "BRUIT_SEED={} cargo test testing::failing_run_is_shrunk_to_the_fault_that_caused_it",
+        failure.seed
+    );
     assert!(text.trim_end_matches(" --release").ends_with(&command), "{text}");
     let story = explain::print(&failure.story);
     assert!(story.lines().all(|line| line.chars().count() <= 80), "{story}");
@@ -66,7 +68,7 @@ fn failure_is_shrunk_to_triggering_fault() {
 
 #[test]
 #[ignore = "long"]
-fn check_passes_without_triggering_fault() {
+fn check_passes_when_the_fault_that_triggers_the_bug_is_absent() {
     votes().without(Kind::Crashes).run();
 }
 
@@ -206,7 +208,7 @@ impl App for DatagramCounter {
 
 #[test]
 #[ignore = "deep"]
-fn report_names_lost_datagram_that_caused_failure() {
+fn report_identifies_the_lost_datagram_that_caused_the_failure() {
     let send_once = |_: &mut DatagramCounter, cx: &mut Context<'_>| {
         let local_id = cx.id();
         let peer = cx.node().live_members().find(|member| member.id != local_id).map(|member| member.addr);
@@ -330,7 +332,7 @@ impl App for Worker {
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "deep"]
-fn named_voters_agree_on_roster_and_grant_lock() {
+fn cluster_started_with_named_voters_grants_a_lock() {
     for voters in [3, 2] {
         let test = check(|| Worker { ignores_lock_loss: false, is_working: false }).voters(voters);
         test.nodes(3..=6)
@@ -348,7 +350,7 @@ fn named_voters_agree_on_roster_and_grant_lock() {
 
 #[test]
 #[ignore = "deep"]
-fn report_of_exclusion_violation_names_lock_holders() {
+fn report_of_a_mutual_exclusion_violation_identifies_the_lock_holders() {
     let test = check(|| Worker { ignores_lock_loss: true, is_working: false }).voters(3).seeds(0..400);
     let test = test.config(Config::local("careless")).shrink_for(secs(5));
     let test =
@@ -374,7 +376,7 @@ impl App for Draining {
 }
 
 #[test]
-fn a_rolling_restart_waits_for_each_application_and_keeps_the_shared_state() {
+fn a_rolling_restart_waits_for_each_application_to_shut_down() {
     let test =
         check_with(Arc::default, Draining).nodes(2..=2).faults([Kind::Leaves]).shrink_for(Duration::ZERO);
     let test =

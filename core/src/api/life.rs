@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generation_slot_round_trips_and_rejects_wrong_lengths() {
+    fn generation_slot_is_decoded_only_if_its_length_is_correct() {
         let generations = Lives {
             map: Life(7 << FORCE_COUNT_BITS | 2),
             rosters: vec![(RosterVersion(9), Life(7 << FORCE_COUNT_BITS)), (RosterVersion(10), Life(3))],
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn forcing_a_generation_increments_its_count_and_keeps_its_origin() {
+    fn forcing_a_generation_changes_only_its_force_count() {
         let random = Life::from_random(0xABCD_EF01);
         let derived = Life::derived_from(RosterVersion(7), b"roster");
         assert!(!random.is_derived() && derived.is_derived() && Life::UNKNOWN.is_derived());

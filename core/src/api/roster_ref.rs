@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn unverified_roster_never_supersedes_a_roster_of_another_origin() {
+    fn unverified_roster_never_supersedes_the_roster_of_another_cluster() {
         assert!(!unverified(STAGING, 9).supersedes(verified(PROD, 1)));
         assert!(!unverified(STAGING, 9).supersedes(unverified(PROD, 1)));
         assert!(!unverified(STAGING, 9).supersedes(RosterRef::NONE));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_roster_of_the_same_origin_wins_even_if_unverified() {
+    fn newer_roster_of_the_same_cluster_wins_even_if_unverified() {
         assert!(unverified(PROD, 9).supersedes(verified(PROD, 8)));
         let forced = PROD.forced().expect("the force count is 0");
         assert!(
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn derived_generation_matches_any_origin_with_the_same_version() {
+    fn roster_with_a_derived_generation_matches_any_roster_of_the_same_version() {
         let derived = Life::derived_from(RosterVersion(8), b"roster");
         assert!(
             unverified(PROD, 8).supersedes(verified(derived, 8))

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadlines_pop_by_time_then_key_and_never_early() {
+    fn due_deadlines_are_popped_in_order_of_time_then_key() {
         let mut deadlines = Deadlines::new();
         deadlines.set('b', Time::from_millis(5));
         deadlines.set('a', Time::from_millis(5));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn delay_until_moves_only_matching_earlier_deadlines() {
+    fn delay_until_affects_only_selected_deadlines_before_the_given_time() {
         let mut deadlines = Deadlines::new();
         for key in 1..=4 {
             deadlines.set(key, Time::from_secs(key));

@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inline_and_heap_keys_sort_and_serialise_like_strings() {
+    fn inline_and_heap_keys_behave_like_strings() {
         let texts = ["", "a", "a\0", "aaaaaaaaaaaaaaaaaaaaaaa", "aaaaaaaaaaaaaaaaaaaaaaaa", "ab", "é"];
         let keys: Vec<Key> = texts.map(Key::from).into();
         assert!(keys.is_sorted() && texts.is_sorted());

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unmeasured_member_gets_the_longest_round_trip() {
+    fn member_without_samples_is_assumed_to_have_the_longest_round_trip() {
         let mut recent = RecentRoundTrips::default();
         for (member, millis) in [(1, 2), (2, 80), (1, 30)] {
             recent.measure(NodeId(member), Duration::from_millis(millis));
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn timeout_exceeds_and_tracks_the_measured_round_trip() {
+    fn timeout_stays_above_the_measured_round_trip_time() {
         let mut estimate = RoundTrip::default();
         assert_eq!(estimate.timeout(), None);
 

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn duration_parser_accepts_units_and_fractions_and_rejects_other_input() {
+    fn duration_parser_accepts_only_numbers_with_units() {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
         assert_eq!(duration("1.5m"), Ok(Duration::from_secs(90)));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn decode_strips_byte_order_mark_and_normalises_line_endings() {
+    fn decode_normalises_text_with_a_byte_order_mark_or_crlf() {
         for text in ["a\nb\n", "\u{feff}a\nb\n", "a\r\nb\r\n", "a\rb\r"] {
             assert_eq!(decode(text.as_bytes()).as_deref(), Ok("a\nb\n"), "{text:?}");
         }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn decode_rejects_other_encodings_and_suggests_utf8() {
+    fn error_for_an_unsupported_encoding_suggests_utf8() {
         assert_eq!(
             decode(b"a\0b\0"),
             Err("it looks like UTF-16 without a mark; save it as UTF-8".to_owned())

@@ -110,7 +110,7 @@ mod tests {
     use alloc::string::ToString;
 
     #[test]
-    fn time_saturates_and_displays_with_millisecond_precision() {
+    fn time_arithmetic_saturates_instead_of_overflowing() {
         assert_eq!((Time::from_millis(1_250)).to_string(), "1.250s");
         assert_eq!(Time::MAX + Duration::from_secs(1), Time::MAX);
         assert_eq!(Time::ZERO - Duration::from_secs(1), Time::ZERO);

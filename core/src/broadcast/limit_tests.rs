@@ -31,7 +31,7 @@ fn ack_lists_a_bounded_number_of_silent_members() {
 }
 
 #[test]
-fn largest_message_is_delivered_and_larger_is_rejected() {
+fn message_size_limit_is_exact() {
     let mut config = Config::lan("test");
     config.broadcast.payload_bytes_max = u32::MAX;
     let Err(ConfigError::OutOfRange { max, .. }) = config.validate() else {

@@ -171,7 +171,9 @@ impl Queue {
         };
 
         let waiting = self.peers.get_mut(to).map(|peer| &mut peer.transmissions);
-        match waiting.and_then(|all| all.iter_mut().rev().take(DUPLICATE_SEARCH_DEPTH).flatten().find(is_same)) {
+        match waiting
+            .and_then(|all| all.iter_mut().rev().take(DUPLICATE_SEARCH_DEPTH).flatten().find(is_same))
+        {
             Some(queued) => {
                 queued.fragment_mask |= fragment_mask;
                 self.peer(to, due, |peer| (peer.payload_sent_at, COALESCE_INTERVAL)).due

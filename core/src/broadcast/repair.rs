@@ -793,7 +793,7 @@ mod tests {
     use crate::config::Ratio;
 
     #[test]
-    fn fanout_adds_capped_share_of_members() {
+    fn digest_fanout_grows_with_the_cluster_up_to_a_cap() {
         let check = |of, out_of, others, expected| {
             let period = Duration::from_millis(100);
             let beta = Ratio { of, out_of };
@@ -811,7 +811,7 @@ mod tests {
     }
 
     #[test]
-    fn poll_keeps_only_messages_that_no_member_has() {
+    fn message_is_unavailable_only_if_no_polled_member_has_it() {
         let state = |low, top, gaps: &[(u64, u64)], more| State {
             origin: NodeId(1),
             epoch: 1,

@@ -96,7 +96,7 @@ fn every_preset_delivers_exactly_once_to_all_members() {
 }
 
 #[test]
-fn relay_sends_one_copy_per_member_from_the_first_message() {
+fn even_the_first_message_is_relayed_only_once_to_each_member() {
     let mut lan = lan(20, BroadcastConfig::relay());
     let copies = |lan: &Lan| lan.nodes.values().map(|node| node.stats().broadcasts_received).sum::<u64>();
     // New members have already requested the history.
@@ -113,7 +113,7 @@ fn relay_sends_one_copy_per_member_from_the_first_message() {
 }
 
 #[test]
-fn delivery_reports_hop_count() {
+fn delivered_message_includes_its_hop_count() {
     let mut lan = lan(20, BroadcastConfig::relay());
     lan.send_text(1, "a");
     lan.run(1_000);
@@ -150,7 +150,7 @@ fn relay_bypasses_crashed_members() {
 
 // Rule C10.
 #[test]
-fn slow_task_completes_promptly_despite_lost_ack() {
+fn lost_ack_barely_delays_the_delivery_report_of_a_slow_relay() {
     // Returns the millisecond in which the report completes, if the origin receives nothing at `lost_at`.
     let completed_at = |lost_at: Option<u64>| {
         let mut lan = lan(20, BroadcastConfig::relay());
@@ -175,7 +175,7 @@ fn slow_task_completes_promptly_despite_lost_ack() {
 }
 
 #[test]
-fn collector_sends_each_message_once_per_member() {
+fn batched_message_is_sent_once_to_each_member() {
     let mut lan = lan(10, BroadcastConfig::collected());
     lan.kinds.clear();
     for id in 1..=10 {
@@ -200,7 +200,7 @@ fn multicast_sends_one_datagram_per_member() {
 }
 
 #[test]
-fn message_can_override_first_phase() {
+fn message_can_override_the_configured_dissemination_method() {
     let mut lan = lan(9, BroadcastConfig::relay());
     let first = Some(FirstPhase::Multicast { group: None });
     lan.command(1, Command::Broadcast(Broadcast { first, ..Broadcast::new("t", "a") }));
@@ -232,7 +232,7 @@ fn only_lost_fragment_is_retransmitted() {
 }
 
 #[test]
-fn origin_order_waits_for_earlier_messages() {
+fn ordered_delivery_waits_for_earlier_messages() {
     let broadcast = BroadcastConfig { order: Order::Origin, ..BroadcastConfig::bimodal() };
     let mut lan = lan(3, broadcast);
     lan.send_text(1, "a");
@@ -365,7 +365,7 @@ fn late_joiner_receives_history_only_if_configured() {
 
 // Rule C4.
 #[test]
-fn history_begins_at_first_contact() {
+fn join_time_of_a_lone_member_is_its_first_contact_with_a_peer() {
     for (history, expected) in
         [(History::Cached, vec!["after", "before"]), (History::SinceJoin, vec!["after"])]
     {
@@ -459,7 +459,7 @@ fn persisted_seen_set_prevents_redelivery_after_restart() {
 
 // Rule C3.
 #[test]
-fn restored_mark_is_compared_only_after_origin_rejoins() {
+fn anti_entropy_ignores_a_restored_origin_until_it_rejoins() {
     let broadcast = BroadcastConfig {
         persist_seen: PersistSeen::Every(Duration::from_secs(1)),
         ..BroadcastConfig::relay()
@@ -489,7 +489,7 @@ fn restored_mark_is_compared_only_after_origin_rejoins() {
 
 // Rule A1.
 #[test]
-fn origin_moves_above_epoch_persisted_by_peer() {
+fn restarted_origin_raises_its_epoch_above_the_one_that_a_peer_persisted() {
     let broadcast = BroadcastConfig {
         persist_seen: PersistSeen::Every(Duration::from_secs(1)),
         ..BroadcastConfig::relay()
@@ -521,7 +521,7 @@ fn origin_moves_above_epoch_persisted_by_peer() {
 
 #[test]
 #[ignore = "long"]
-fn mark_of_expired_origin_is_not_compared() {
+fn anti_entropy_ignores_an_origin_whose_record_has_expired() {
     let broadcast = BroadcastConfig::relay();
     let mut lan = lan(3, broadcast.clone());
     lan.send_text(3, "a");
@@ -562,7 +562,7 @@ fn messages_of_non_member_are_not_requested() {
 
 // Rule C6.
 #[test]
-fn report_gives_majority_then_all_or_missing_members() {
+fn delivery_report_announces_the_majority_before_the_final_result() {
     let mut lan = lan(5, BroadcastConfig::relay());
     let report = |text: &str| Command::Broadcast(Broadcast::new("t", text).report(Duration::from_secs(3)));
     lan.command(1, report("a"));
@@ -579,7 +579,7 @@ fn report_gives_majority_then_all_or_missing_members() {
 }
 
 #[test]
-fn report_waits_for_durable_seen_sets() {
+fn delivery_report_waits_until_receivers_have_persisted_the_message_as_seen() {
     let broadcast = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
     let mut lan = lan(3, broadcast);
     lan.command(1, Command::Broadcast(Broadcast::new("t", "a").report(Duration::from_secs(9))));
@@ -596,7 +596,7 @@ fn report_waits_for_durable_seen_sets() {
 }
 
 #[test]
-fn delegate_acknowledges_only_after_its_own_disk_write() {
+fn relaying_member_acknowledges_only_after_its_own_disk_write() {
     // Two of the four other members relay to the remaining two.
     let first = FirstPhase::Relay { fanout: 2 };
     let broadcast =
@@ -619,7 +619,7 @@ fn delegate_acknowledges_only_after_its_own_disk_write() {
 }
 
 #[test]
-fn collector_bypasses_failed_hub() {
+fn message_is_delivered_when_the_batching_member_has_failed() {
     let mut lan = lan(6, BroadcastConfig::collected());
     let hub =
         (1..=6).min_by_key(|id| crate::base::id::hash64(&u64::to_le_bytes(*id))).expect("there are members");
@@ -632,7 +632,7 @@ fn collector_bypasses_failed_hub() {
 
 // Rule C6.
 #[test]
-fn report_completes_despite_lost_acks() {
+fn delivery_report_completes_despite_lost_acks() {
     let mut lan = lan(3, BroadcastConfig::relay());
     lan.dropped_kinds.push(Kind::PublishAck);
     lan.command(1, Command::Broadcast(Broadcast::new("t", "a").report(Duration::from_secs(9))));
@@ -691,7 +691,7 @@ fn invalid_broadcasts_are_rejected_with_reason() {
 // Rule C5.
 #[test]
 #[ignore = "long"]
-fn flood_is_rejected_as_busy_and_accepted_messages_arrive() {
+fn backpressure_during_a_flood_loses_no_accepted_message() {
     let mut lan = lan(3, BroadcastConfig { batch: Duration::from_millis(50), ..BroadcastConfig::bimodal() });
     let mut accepted = 0;
     let busy = loop {
@@ -714,7 +714,7 @@ fn flood_is_rejected_as_busy_and_accepted_messages_arrive() {
 // Rule C13.
 #[test]
 #[ignore = "long"]
-fn throughput_exceeds_fixed_rate_without_rate_limit() {
+fn removing_the_rate_limit_increases_throughput() {
     let accepted = |rate_bytes_max| {
         let mut lan = lan(2, BroadcastConfig { rate_bytes_max, ..BroadcastConfig::relay() });
         for _ in 0..100 {
@@ -733,7 +733,7 @@ fn throughput_exceeds_fixed_rate_without_rate_limit() {
 // Rule C13.
 #[test]
 #[ignore = "long"]
-fn lagging_member_keeps_sender_at_steady_rate() {
+fn lagging_member_throttles_a_sender_that_has_no_rate_limit() {
     let accepted = |rate_bytes_max| {
         let mut lan = lan(3, BroadcastConfig { rate_bytes_max, ..BroadcastConfig::relay() });
         for millis in 0..400 {
@@ -752,7 +752,7 @@ fn lagging_member_keeps_sender_at_steady_rate() {
 
 // Rule C13.
 #[test]
-fn flood_waits_briefly_before_evicting_messages_of_paused_member() {
+fn sender_waits_briefly_before_evicting_messages_that_a_paused_member_lacks() {
     let mut lan = lan(
         3,
         BroadcastConfig { cache_bytes_max: 1 << 19, pending_bytes_max: 1 << 17, ..BroadcastConfig::relay() },

@@ -82,7 +82,7 @@ mod tests {
     use crate::{Node, Time};
 
     #[test]
-    fn lease_term_must_lie_between_patience_and_lease() {
+    fn lease_term_must_be_between_the_patience_and_lease_settings() {
         let config = Config::lan("test");
         let ElectionConfig { patience, lease, .. } = config.election;
         let start = |lease_term| {

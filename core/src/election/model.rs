@@ -497,7 +497,7 @@ fn two_leases_never_overlap() {
 // Rules E4 and E26.
 #[test]
 #[ignore = "long"]
-fn renewals_with_different_terms_never_overlap_with_another_lease() {
+fn leases_never_overlap_when_renewals_request_different_durations() {
     let (states, found) = explore(World { has_terms: true, ..correct_world("2,1,0,2") });
     std::eprintln!("{states} states");
     assert_eq!(found, ["both nodes lead in turn"]);
@@ -506,7 +506,7 @@ fn renewals_with_different_terms_never_overlap_with_another_lease() {
 // Rule E3.
 #[test]
 #[ignore = "long"]
-fn short_grant_or_short_abstention_allows_two_leaders() {
+fn two_leaders_are_possible_if_voters_grant_or_abstain_too_briefly() {
     let correct_world = correct_world("1,1,1,1");
     for world in [
         World { grant: correct_world.lease - 1, ..correct_world },

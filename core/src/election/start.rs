@@ -184,7 +184,13 @@ impl Election {
         self.acceptor.promised = self.acceptor.promised.max(ballot);
 
         let mut bytes = Vec::new();
-        bytes.put_u64s([SAVED_SUMMARY_FORMAT, epoch, ballot, self.electorate.digest, self.wall_clock.at(cx.now)]);
+        bytes.put_u64s([
+            SAVED_SUMMARY_FORMAT,
+            epoch,
+            ballot,
+            self.electorate.digest,
+            self.wall_clock.at(cx.now),
+        ]);
         bytes.put(self.summary_store.summary());
         self.summary_writes += 1;
         cx.out.store(Slot::Locks, self.summary_writes, &bytes);

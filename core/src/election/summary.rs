@@ -271,7 +271,7 @@ mod tests {
 
     // Rule E24.
     #[test]
-    fn slow_election_or_renewal_does_not_transfer_summary() {
+    fn lock_summary_is_not_transferred_by_a_slow_election_or_renewal() {
         for (elapsed, is_within_half_lease) in [(1, true), (2, false)] {
             let summary = LockSummary::default().encode();
             let now = Time::from_secs(elapsed);
@@ -292,7 +292,7 @@ mod tests {
 
     // Rule E24.
     #[test]
-    fn successor_inherits_no_summary_if_one_vote_lacks_it() {
+    fn new_leader_inherits_no_lock_summary_if_one_vote_lacks_it() {
         let summary = LockSummary::default().encode();
         for votes in [[&summary[..], &[]], [&[], &summary]] {
             let mut promises = Promises::default();

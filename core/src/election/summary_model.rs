@@ -504,7 +504,7 @@ fn search(world: World) {
 // Rule E24.
 #[test]
 #[ignore = "long"]
-fn held_lock_is_inherited_from_voter_that_refused_leader() {
+fn new_leader_learns_of_a_held_lock_from_a_voter_that_refused_the_old_leader() {
     for (late_deliveries, restarts, elections) in [(1, 1, 1), (1, 0, 2)] {
         let budget = Budget { renewals: 2, late_deliveries, restarts, elections };
         search(World { rosters: &[0b111], legacy: 0, refusing: 0b100, budget });
@@ -521,7 +521,7 @@ fn successor_inherits_held_lock_despite_restarts_and_late_requests() {
 // Rule E24.
 #[test]
 #[ignore = "long"]
-fn held_lock_is_inherited_across_current_and_legacy_leaders() {
+fn held_lock_is_inherited_between_leaders_of_different_releases() {
     check(&[0b111], 0, [2, 0, 1, 2]);
     check(&[0b111], 0b010, [1, 1, 0, 2]);
 }

@@ -35,7 +35,10 @@ impl Term {
     /// Returns the term for a renewal that is sent now. `minimum` is the configured term.
     pub(super) fn next(&self, minimum: Duration, timeout: Duration, now: Time) -> Duration {
         let overdue = now.since(self.due);
-        minimum.max(self.needed).max(overdue.saturating_mul(DELAY_HEADROOM_FACTOR)).max(timeout * TIMEOUTS_PER_TERM)
+        minimum
+            .max(self.needed)
+            .max(overdue.saturating_mul(DELAY_HEADROOM_FACTOR))
+            .max(timeout * TIMEOUTS_PER_TERM)
     }
 
     /// Records that a majority has granted the request sent at `sent`. Returns when the next renewal is due.

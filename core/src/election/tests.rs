@@ -74,7 +74,7 @@ impl Lan {
 }
 
 #[test]
-fn bully_elects_highest_member_and_notifies_each_change_once() {
+fn bully_mode_elects_the_highest_ranked_member() {
     let mut lan = bully_cluster(5);
     let (leader, first) = lan.leader();
     assert_eq!(leader, 5);
@@ -106,7 +106,7 @@ fn bully_leader_stays_when_lower_members_join() {
 
 // Rule E11.
 #[test]
-fn priority_outranks_id_and_can_change_at_runtime() {
+fn priority_set_at_runtime_takes_precedence_over_the_member_id() {
     let mut lan = bully_cluster(4);
     lan.command(2, Command::SetPriority(7));
     lan.run(2_000);
@@ -168,7 +168,7 @@ fn node_with_elections_off_does_not_block_election() {
 }
 
 #[test]
-fn majority_grants_lease_and_renewals_keep_token() {
+fn leader_keeps_its_fencing_token_across_lease_renewals() {
     let mut lan = lease_cluster(3, &config(ElectionMode::Lease));
     let first = lan.leader();
     assert_eq!(first.0, 3);
@@ -204,7 +204,7 @@ fn leader_keeps_lease_when_any_other_voter_fails() {
 }
 
 #[test]
-fn crashed_leader_is_replaced_with_higher_token() {
+fn successor_of_a_crashed_leader_has_a_higher_fencing_token() {
     let mut lan = lease_cluster(3, &config(ElectionMode::Lease));
     let (_, first) = lan.leader();
 
@@ -285,7 +285,7 @@ fn missing_roster_or_majority_is_reported_as_no_quorum() {
 
 // Rule E2.
 #[test]
-fn leader_changes_one_voter_at_a_time_and_keeps_lease() {
+fn leader_keeps_its_lease_while_changing_one_voter_at_a_time() {
     let mut lan = lease_cluster(4, &config(ElectionMode::Lease));
     let leader = lan.leader();
     let change = |ids: core::ops::RangeInclusive<u64>| Command::ChangeRoster(voters(ids));

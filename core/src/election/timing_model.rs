@@ -449,7 +449,7 @@ fn explore(world: World) -> impl Checker<World> {
 // Rules E26, E29 and E30.
 #[test]
 #[ignore = "long"]
-fn held_lock_is_inherited_despite_short_terms_lapsed_promises_and_aged_summaries() {
+fn new_leader_inherits_a_held_lock_regardless_of_election_timing() {
     for budget in [[5, 3, 0, 0, 1], [4, 1, 1, 0, 1], [5, 2, 0, 1, 1], [4, 2, 0, 0, 2]] {
         explore(world(budget)).assert_properties();
     }
@@ -458,7 +458,7 @@ fn held_lock_is_inherited_despite_short_terms_lapsed_promises_and_aged_summaries
 // Rules E29 and E30.
 #[test]
 #[ignore = "long"]
-fn early_promise_lapse_or_summary_ageing_is_unsafe() {
+fn expiring_promises_or_ageing_lock_summaries_too_early_is_unsafe() {
     let correct = world([5, 1, 0, 0, 2]);
     explore(World { ages_after: TICK, ..correct }).assert_any_discovery("age is not overstated");
     explore(World { lapses_after: Duration::ZERO, ..correct }).assert_any_discovery("age is not overstated");

@@ -69,7 +69,7 @@ mod tests {
     use crate::wire::{KvEntries, KvPurpose};
 
     #[test]
-    fn collection_stops_at_limit_and_response_is_marked_truncated() {
+    fn response_is_truncated_at_the_size_limit() {
         let mut table = Table::default();
         for number in 0..100 {
             table.set(

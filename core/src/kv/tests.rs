@@ -90,7 +90,7 @@ fn any_member_can_write_and_delete_a_replicated_key() {
 }
 
 #[test]
-fn converged_replicas_start_no_exchanges() {
+fn converged_replicas_start_no_anti_entropy_exchanges() {
     let mut lan = lan(5);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(20_000);
@@ -114,7 +114,7 @@ fn anti_entropy_repairs_lost_write() {
 
 // Rule D9.
 #[test]
-fn value_survives_restart_of_writer_and_can_be_overwritten() {
+fn restarted_writer_can_overwrite_its_earlier_value() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("k", "first")]);
     lan.kv(1, [Write::put("k", "a")]);
@@ -168,7 +168,7 @@ fn values_and_tombstones_survive_cluster_restart() {
 
 // Rule D11.
 #[test]
-fn expiry_leaves_tombstone_that_hides_older_value() {
+fn older_value_stays_hidden_after_a_newer_value_expires() {
     let mut lan = lan(3);
     lan.inbound_blocked = Vec::from([3]);
     lan.kv(1, [Write::put("k", "old")]);
@@ -396,7 +396,7 @@ fn leaving_member_hands_over_unreplicated_keys() {
 
 // Rule D15.
 #[test]
-fn only_last_leaving_member_reports_failed_handover() {
+fn only_the_last_member_to_leave_reports_that_no_peer_took_its_keys() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(100);
@@ -411,7 +411,7 @@ fn only_last_leaving_member_reports_failed_handover() {
 }
 
 #[test]
-fn conditional_write_checks_local_replica() {
+fn write_condition_is_checked_against_the_local_replica() {
     let mut lan = lan(2);
     let put = |value, expect| Write::put("k", value).expect(expect);
     let (version, _) = lan.kv(1, [put("a", Expect::Nothing)]);
@@ -443,7 +443,7 @@ fn full_table_accepts_deletes() {
 }
 
 #[test]
-fn full_table_backs_off_anti_entropy() {
+fn anti_entropy_is_suspended_when_the_table_is_full() {
     let mut small = config();
     small.store.quota_bytes = 20_000;
     let mut lan = Lan::with(1, &config());
@@ -464,7 +464,7 @@ fn full_table_backs_off_anti_entropy() {
 }
 
 #[test]
-fn watcher_resumes_from_cursor_or_must_resync() {
+fn watcher_can_resume_only_from_a_valid_cursor() {
     let mut lan = lan(2);
     let start = lan.nodes[&2].kv().cursor();
     lan.notices.clear();
@@ -521,7 +521,7 @@ fn resurrected_value_is_reported() {
 }
 
 #[test]
-fn members_without_kv_relay_writes_and_get_no_exchanges() {
+fn writes_are_relayed_by_members_that_have_no_kv_store() {
     let mut lan = Lan::with(1, &config());
     for id in 2..=4 {
         let node = crate::Node::new(boot(id, 1), config(), lan.now)
@@ -596,7 +596,7 @@ proptest! {
 }
 
 #[test]
-fn copies_of_one_write_keep_earlier_expiry() {
+fn merging_two_copies_of_a_write_keeps_the_earlier_expiry() {
     let mut table = Table::default();
     let copy = |life| entry((1, 5, life));
     assert_eq!(table.merge(&key("k"), copy(9)), MergeResult::Newer);

@@ -140,7 +140,7 @@ mod tests {
 
     // Rule G6.
     #[test]
-    fn sole_class_uses_the_whole_datagram() {
+    fn traffic_class_without_competition_gets_the_whole_datagram() {
         assert_eq!(fill_fixed(1, [(0, 1), (10, 10)]), [0, 100]);
     }
 
@@ -187,7 +187,7 @@ mod tests {
 
     // Rule G6.
     #[test]
-    fn small_datagrams_do_not_reduce_a_deficit() {
+    fn small_datagrams_do_not_reduce_the_bytes_that_a_class_has_carried_over() {
         let rooms = || [100, 20].into_iter().cycle().take(400);
         let sent = fill_varying(rooms(), [90, 1], |_, _| true);
         assert!(sent[0] > 0, "{sent:?}");

@@ -34,7 +34,8 @@ impl Reservation {
     pub(super) fn for_ttl(ttl: Duration, settings: &ElectionConfig) -> Self {
         let ttl = ttl.min(settings.lock_ttl());
         let nominal = ttl + stop_grace(ttl);
-        let leases = (1..RESERVATION_LEASES_MAX).find(|leases| nominal <= settings.lease * u32::from(*leases));
+        let leases =
+            (1..RESERVATION_LEASES_MAX).find(|leases| nominal <= settings.lease * u32::from(*leases));
         Self { duration: with_drift(nominal, settings), leases: leases.unwrap_or(RESERVATION_LEASES_MAX) }
     }
 
@@ -222,7 +223,7 @@ mod tests {
 
     // Rule E24.
     #[test]
-    fn unlock_updates_saturated_count_and_longest_reservation() {
+    fn lock_summary_counter_is_recomputed_after_an_unlock() {
         let mut counters = Counters::default();
         let mut change = |locks: usize, leases: [u8; 2]| {
             for _ in 0..locks {

@@ -466,7 +466,7 @@ const fn waiter(name: &'static str, ttl: Duration) -> Member {
 // Rules E19 to E23.
 #[test]
 #[ignore = "long"]
-fn lock_is_exclusive_and_tokens_rise() {
+fn lock_never_has_two_holders() {
     const MEMBERS: &[Member] = &[waiter("x", LONG_TTL), waiter("x", LONG_TTL)];
     check(MEMBERS, [3, 0, 2, 1, 0], false, 8);
     check(MEMBERS, [2, 1, 1, 1, 5], false, 0);
@@ -475,7 +475,7 @@ fn lock_is_exclusive_and_tokens_rise() {
 // Rule E24.
 #[test]
 #[ignore = "long"]
-fn inherited_counts_protect_colliding_names_across_three_leaders() {
+fn locks_with_colliding_hashes_stay_exclusive_across_three_leaders() {
     const MEMBERS: &[Member] = &[holder("x", LONG_TTL), holder("y", LONG_TTL), waiter("y", SHORT_TTL)];
     check(MEMBERS, [3, 1, 1, 2, 0], false, 8);
     check(MEMBERS, [2, 1, 0, 2, 3], false, 8);

@@ -182,7 +182,7 @@ mod tests {
 
     // Rule E31.
     #[test]
-    fn unanswered_requests_back_off_and_a_late_response_opens_the_window() {
+    fn lock_requests_are_sent_with_backoff_until_a_response_arrives() {
         let ttl = Duration::from_secs(30);
         let mut pacer = Pacer::default();
         let mut now = Time::ZERO;

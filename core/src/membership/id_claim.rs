@@ -682,7 +682,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn challenge_above_relay_limit_is_dropped_until_others_expire() {
+    fn challenge_is_not_relayed_while_too_many_relays_are_pending() {
         let mut relays = ChallengeRelays::default();
         let requester = crate::lan::addr(2);
         let until = Time::from_secs(1);

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_merge_by_incarnation_then_state() {
+    fn member_states_are_merged_by_comparing_incarnations_first() {
         //    stored     received   result
         check("alive 1", "alive 2", "alive 2");
         check("alive 2", "alive 1", "alive 2");
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn second_hand_down_without_evidence_is_only_a_suspicion() {
+    fn received_down_verdict_is_only_a_suspicion_without_local_evidence() {
         check("alive 1", "down 1", "suspect 1");
         check("alive 1", "down 2", "suspect 2");
         check("suspect 1", "down 1", "suspect 1");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn only_duplicate_down_or_left_counts_as_repeated() {
+    fn verdict_is_classed_as_repeated_only_if_it_equals_the_stored_tombstone() {
         let outcome = |text| merge(claim(text), claim(text), Evidence::Silence);
         assert_eq!(["alive 1", "down 1", "left 1"].map(outcome), {
             [Outcome::Ignored, Outcome::Repeated, Outcome::Repeated]

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tombstone_is_spread_then_kept_as_guard_then_purged() {
+    fn tombstone_is_spread_only_during_the_first_half_of_its_lifetime() {
         let forget_after = Duration::from_secs(100);
         let check = |age, expected, next| {
             let age = nanos(Duration::from_secs(age));

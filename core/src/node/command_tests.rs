@@ -31,7 +31,8 @@ struct Sizes {
 }
 
 const EMPTY: Sizes = Sizes { name: 0, payload: 0, items: 0, number: 0, time: Duration::ZERO };
-const ORDINARY_SIZES: Sizes = Sizes { name: 1, payload: 1, items: 1, number: 2, time: Duration::from_secs(3) };
+const ORDINARY_SIZES: Sizes =
+    Sizes { name: 1, payload: 1, items: 1, number: 2, time: Duration::from_secs(3) };
 const MAXIMAL_SIZES: Sizes = Sizes {
     name: KEY_BYTES_MAX,
     payload: META_BYTES_MAX,
@@ -197,7 +198,7 @@ fn variant(command: &Command) -> String {
 }
 
 #[test]
-fn every_command_is_listed() {
+fn sample_commands_include_every_command_variant() {
     // The error for an unknown variant lists all variants.
     let error = Command::deserialize(StrDeserializer::<Error>::new("?")).expect_err("unknown").to_string();
     let variants: Vec<&str> = error.split('`').skip(3).step_by(2).collect();

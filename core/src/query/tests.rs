@@ -84,7 +84,7 @@ fn stats(lan: &Lan, id: u64) -> BTreeMap<&'static str, u64> {
 
 // Rule C14.
 #[test]
-fn each_member_responds_once_and_only_to_requester() {
+fn each_member_sends_exactly_one_response_to_the_requester() {
     let mut lan = lan(5);
     start_query(&mut lan, 2, Query::new("load", "now").within(Duration::from_secs(4)));
     let deliveries = respond(&mut lan, 2_100);
@@ -137,7 +137,7 @@ fn responses_of_large_cluster_are_spread_over_at_most_half_the_timeout() {
 
 // Rule C14.
 #[test]
-fn lost_response_is_retransmitted_and_delivered_once() {
+fn retransmitted_response_is_delivered_exactly_once() {
     let mut lan = lan(3);
     lan.dropped_kinds = std::vec![Kind::Response, Kind::Forward];
     start_query(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(10)));
@@ -152,7 +152,7 @@ fn lost_response_is_retransmitted_and_delivered_once() {
 }
 
 #[test]
-fn silent_member_times_out_but_empty_reply_counts_as_response() {
+fn member_that_sends_an_empty_reply_is_not_reported_as_silent() {
     let mut lan = lan(3);
     let query = start_query(&mut lan, 1, Query::new("load", ""));
     lan.run(100);
@@ -171,7 +171,7 @@ fn silent_member_times_out_but_empty_reply_counts_as_response() {
 }
 
 #[test]
-fn failed_reply_carries_reason() {
+fn requester_receives_the_error_message_of_a_failed_handler() {
     let mut lan = lan(2);
     let query = start_query(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(1)));
     lan.run(50);
@@ -209,7 +209,7 @@ fn query_reaches_only_members_matching_zone_and_tags() {
 }
 
 #[test]
-fn legacy_member_is_reported_unable_and_receives_query_as_broadcast() {
+fn member_of_a_release_without_queries_is_reported_as_unable_to_respond() {
     let mut lan = lan(2);
     let legacy =
         Node::new(boot(3, 1), Config::lan("test"), lan.now).expect("a valid configuration").without_kv();
@@ -304,7 +304,7 @@ fn forge(lan: &mut Lan, (from, to, source): (u64, u64, u64), response: Response<
 
 // Rule C14.
 #[test]
-fn forged_late_duplicate_and_unsolicited_responses_are_dropped_and_counted() {
+fn invalid_responses_are_counted_instead_of_delivered() {
     let mut lan = lan(3);
     let MessageId { epoch, seq, .. } = start_query(&mut lan, 1, Query::new("load", ""));
     let response = |seq| Response { epoch, seq, says: ResponseBody::This(b"x") };
@@ -325,7 +325,7 @@ fn forged_late_duplicate_and_unsolicited_responses_are_dropped_and_counted() {
 }
 
 #[test]
-fn query_payload_round_trips_and_ignores_trailing_bytes() {
+fn query_payload_is_decoded_despite_trailing_bytes() {
     let tags = crate::base::tags::encode(&[(String::from("role"), String::from("db"))].into())
         .expect("the tags are short");
     let mut bytes = wire::QueryPayload::encode(7, "load", "eu", &tags, b"now");
@@ -341,7 +341,7 @@ fn query_payload_round_trips_and_ignores_trailing_bytes() {
 }
 
 #[test]
-fn incoming_queries_above_limits_are_dropped_and_counted() {
+fn incoming_queries_above_the_limits_are_counted_as_refused() {
     let lan = lan(2);
     let peers = lan.nodes[&1].subsystems().membership.peers();
     let mut queries = super::Queries::new(&boot(1, 1));

@@ -68,7 +68,7 @@ fn as_archived(notice: &Notice<'_>) -> Option<(Life, usize, NodeId)> {
 }
 
 #[test]
-fn stale_disk_does_not_affect_cluster_and_its_map_is_archived() {
+fn member_with_a_disk_from_another_cluster_does_not_affect_this_cluster() {
     check_stale_disk(&voters([1, 2]));
 }
 
@@ -127,7 +127,7 @@ fn check_stale_disk(roster: &Roster) {
 
 // Rule E17.
 #[test]
-fn unverified_roster_waits_for_voters_of_same_generation() {
+fn restored_roster_takes_effect_only_when_voters_of_its_generation_return() {
     let old = cluster(2, &voters([1, 2]), 3).disk(1);
     let other = cluster(2, &voters([2, 4, 5]), 0).disk(2);
     let mut lan = Lan::with(0, &config());
@@ -262,7 +262,7 @@ fn forced_roster_wins_over_restored_roster() {
 
 // Rule E17.
 #[test]
-fn disk_without_generation_keeps_roster_and_map() {
+fn state_is_restored_from_a_disk_that_predates_generations() {
     let mut lan = cluster(3, &voters([1, 2, 3]), 0);
     for id in 1..=3 {
         lan.command(id, Command::Write(std::vec![Write::put("k", "v")]));
@@ -287,7 +287,7 @@ fn disk_without_generation_keeps_roster_and_map() {
 
 /// Node 3 has missed a roster change, and too few voters have restarted to verify any roster.
 #[test]
-fn disk_without_generation_keeps_map_even_if_all_rosters_are_unverified() {
+fn map_from_a_disk_that_predates_generations_is_kept_while_no_roster_is_verified() {
     let mut lan = cluster(3, &voters([1, 2, 4, 5]), 0);
     lan.command(3, Command::Write(std::vec![Write::put("k", "v")]));
     lan.run(1_000);
@@ -352,7 +352,7 @@ fn roster_change_is_persisted_on_immediate_stop() {
 }
 
 #[test]
-fn clusters_with_same_name_merge_and_both_are_notified() {
+fn both_sides_are_notified_when_clusters_with_the_same_name_merge() {
     let mut first = cluster(1, &voters([1]), 3);
     let second = cluster(2, &voters([2]), 0);
     let winner = first.generation(1);
@@ -396,7 +396,7 @@ fn roster_fetched_from_legacy_member_gets_generation_from_other_members() {
 
 // Rule E17.
 #[test]
-fn node_with_foreign_roster_cannot_become_lease_voter() {
+fn node_with_the_roster_of_another_cluster_cannot_become_a_voter_in_lease_mode() {
     let disk = cluster(2, &voters([1, 2]), 3).disk(2);
     let mut config = config();
     config.election.mode = crate::config::ElectionMode::Lease;
@@ -421,7 +421,7 @@ fn node_with_foreign_roster_cannot_become_lease_voter() {
 }
 
 #[test]
-fn record_advertises_unverified_roster() {
+fn restored_roster_is_advertised_before_it_is_verified() {
     let disk = cluster(2, &voters([1, 2]), 0).disk(1);
     let mut lan = Lan::with(0, &config());
     lan.restart(1, 9, disk);
@@ -440,7 +440,7 @@ fn record_advertises_unverified_roster() {
 }
 
 #[test]
-fn only_leave_that_breaks_quorum_is_reported() {
+fn quorum_warning_is_emitted_only_for_a_leave_that_ends_the_quorum() {
     let mut lan = cluster(5, &voters([1, 2, 3]), 0);
     for id in [1, 4, 2, 3] {
         lan.command(id, Command::Leave { within: core::time::Duration::from_secs(1) });

@@ -67,7 +67,7 @@ impl Lan {
 }
 
 #[test]
-fn roster_reaches_all_members_and_gives_quorum() {
+fn all_members_have_a_quorum_once_the_roster_has_spread() {
     let mut lan = lan(5);
     assert_eq!(lan.nodes_in_quorum().len(), 5, "without a roster every node is up");
 
@@ -167,7 +167,7 @@ fn non_voters_derive_quorum_state_from_voters() {
 }
 
 #[test]
-fn quorum_loss_is_suspected_then_confirmed_after_timeout() {
+fn suspected_quorum_loss_is_confirmed_after_the_timeout() {
     let mut config = Config::lan("test");
     config.quorum.timeout = Duration::from_secs(30);
     let mut lan = Lan::with(3, &config);
@@ -506,7 +506,7 @@ proptest! {
 }
 
 #[test]
-fn holders_counts_members_with_current_roster() {
+fn roster_holder_count_includes_only_members_with_the_current_version() {
     let mut lan = Lan::new(4);
     lan.run(3_000);
     lan.command(1, Command::ChangeRoster(RosterChange::Replace(voters([1, 2, 3]))));

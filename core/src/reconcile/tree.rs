@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_tree_caches_sums_of_widest_ranges() {
+    fn fingerprints_of_the_widest_ranges_are_cached_in_a_large_tree() {
         let mut tree = Tree::new();
         for id in 0..3 * SUMS_THRESHOLD as u64 {
             tree.set(NodeId(id), Some(u64::MAX - id));

@@ -133,14 +133,14 @@ mod tests {
 
     // Rule H7.
     #[test]
-    fn largest_remainder_takes_precedence_over_current_owner() {
+    fn leftover_shard_is_assigned_by_largest_remainder_regardless_of_its_owner() {
         assert_eq!(targets(AssignmentRules::Current, "s", &members(&[1, 1_000]), &[Some(0)]), [Some(1)]);
         assert_eq!(apportion("s", &members(&[1, 1_000, 1_000]), 8), [0, 4, 4]);
     }
 
     // Rule H7.
     #[test]
-    fn ties_follow_rendezvous_placement_of_set_name() {
+    fn ties_between_members_are_broken_by_rendezvous_hashing_of_the_set_name() {
         let members = members(&[1; 6]);
         let placement = Placement::new(members.iter().map(|member| (member.id, "", 1)));
         for set in (0..12).map(|number| format!("job-{number}")) {
@@ -152,7 +152,7 @@ mod tests {
 
     // Rule H9.
     #[test]
-    fn legacy_rules_prefer_owner_and_then_lowest_id() {
+    fn legacy_assignment_prefers_the_current_owner_to_the_lowest_id() {
         let members = members(&[1, 5, 5, 1]);
         assert_eq!(targets(AssignmentRules::Legacy, "s", &members, &[Some(3), None]), [Some(3), Some(0)]);
     }
@@ -160,7 +160,7 @@ mod tests {
     proptest! {
         // Rule H7.
         #[test]
-        fn shares_match_weights_and_partial_moves_keep_targets(
+        fn weighted_assignment_stays_the_same_while_shards_are_moving(
             rules in prop::sample::select(&[AssignmentRules::Legacy, AssignmentRules::Current][..]),
             weights in prop::collection::vec(0..4_u16, 1..8),
             backing_off in prop_oneof![Just(0), any::<u8>()],

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn backoff_doubles_up_to_its_limit_and_stable_work_resets_it() {
+    fn consecutive_failures_double_the_backoff_up_to_its_limit() {
         let mut backoff = Backoff::default();
         for seconds in [10, 20, 40, 80, 160, 320, 320] {
             let now = backoff.until;
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn drop_count_resets_after_long_work_or_long_idle_time() {
+    fn shard_drops_are_forgotten_after_a_long_working_or_idle_period() {
         for (idle, work) in [(1, WORKING_LEASES), (MEMORY_LEASES + 1, 0)] {
             let mut backoff = Backoff::default();
             fail(&mut backoff, Time::ZERO);

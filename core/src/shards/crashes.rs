@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_crash_soon_after_starting_work_increases_backoff() {
+    fn backoff_increases_only_if_a_process_crashes_soon_after_starting_work() {
         let lease = Duration::from_secs(5);
         let now = Time::ZERO + lease * STABLE_LEASES;
         for (working_since, failures) in [(Some(now), 4), (None, 3), (Some(Time::ZERO), 1)] {

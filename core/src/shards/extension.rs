@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn extension_encoding_is_stable_and_ignores_trailing_bytes() {
+    fn extension_matches_golden_bytes() {
         let crashes = vec![Crash { id: NodeId(5), boot: 6, failures: 7 }];
         let extension = Extension { is_backing_off: true, failures: 2, inherited: Some(4), crashes };
         let bytes = extension.encode();

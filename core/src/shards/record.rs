@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn record_encoding_is_stable_and_bound_to_boot_number() {
+    fn shard_record_matches_golden_bytes() {
         let id = NodeId(1);
         let state = MemberState::Alive;
         let record = Participant { id, state, count: 64, weight: 2, owned: vec![1, 9], awaited: vec![3] };
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn set_name_may_contain_slash() {
+    fn shard_set_name_may_contain_a_slash() {
         assert_eq!(parse_lock(&lock("a/1", 2)), Some(("a/1", 2)));
     }
 }

@@ -96,7 +96,7 @@ impl Lan {
 }
 
 #[test]
-fn new_member_gets_its_share_after_rebalance_delay_and_routes_update() {
+fn new_member_gets_its_share_after_the_rebalance_delay() {
     let mut lan = cluster(&set());
     lan.command(5, Command::OpenShards(set().weight(2)));
     assert_eq!(lan.run_workers(9_000), 0);
@@ -111,7 +111,7 @@ fn new_member_gets_its_share_after_rebalance_delay_and_routes_update() {
 }
 
 #[test]
-fn only_shard_record_writes_trigger_review() {
+fn unrelated_map_writes_do_not_cause_the_assignment_to_be_recomputed() {
     let mut lan = cluster(&set());
     let last_review = |lan: &Lan| lan.nodes[&1].subsystems.upper.get().shards.sets[SET].last_review;
     lan.run(2_000);
@@ -130,7 +130,7 @@ fn only_shard_record_writes_trigger_review() {
 
 // Rule H5.
 #[test]
-fn closed_set_is_drained_first_and_its_record_is_deleted() {
+fn shard_set_is_drained_before_it_is_closed() {
     let mut lan = cluster(&set());
     lan.command(3, Command::CloseShards(SET.into()));
     assert_eq!(lan.run_workers(500), 3);
@@ -149,7 +149,7 @@ fn shards_of_crashed_member_move_when_their_ttl_has_passed() {
 
 // Rule H2.
 #[test]
-fn overdue_release_revokes_token_but_keeps_lock_for_grace_period() {
+fn shard_that_is_not_released_in_time_stays_locked_for_the_grace_period() {
     let mut lan = cluster(&set().release_within(Duration::from_secs(1)));
     lan.command(4, Command::OpenShards(set().weight(0).release_within(Duration::from_secs(1))));
     lan.run(500);
@@ -191,7 +191,7 @@ fn member_with_different_shard_count_gets_no_shards() {
 
 // Rule H6.
 #[test]
-fn router_with_different_shard_count_reports_mismatch_and_drains() {
+fn member_with_zero_weight_reports_a_shard_count_mismatch() {
     let mut lan = cluster(&set());
     let router = ShardSet::new(SET, 24).weight(0);
     lan.command(5, Command::OpenShards(router.clone()));
@@ -207,7 +207,7 @@ fn router_with_different_shard_count_reports_mismatch_and_drains() {
 // Rule H7.
 #[test]
 #[ignore = "long"]
-fn small_sets_spread_over_members_that_start_a_minute_apart() {
+fn small_shard_sets_are_spread_over_members_that_start_a_minute_apart() {
     let mut lan = Lan::new(0);
     for id in 1..=3 {
         start(&mut lan, id);
@@ -240,7 +240,7 @@ fn dropped_shard_is_regained_with_higher_token_after_backoff() {
 }
 
 #[test]
-fn leave_drains_shards_and_refuses_new_weights() {
+fn leaving_member_hands_over_all_its_shards() {
     let mut lan = cluster(&set());
     lan.command(4, Command::Leave { within: Duration::from_secs(5) });
     assert_eq!(lan.owners().len(), 12, "the tokens last until the hand-over");
@@ -266,7 +266,7 @@ fn leave_meets_its_deadline_if_no_shard_is_released() {
 
 // Rule B28.
 #[test]
-fn permanent_leave_removes_vote_and_drains() {
+fn member_that_leaves_permanently_gives_up_its_vote_and_shards() {
     let mut lan = cluster(&set());
     lan.command(2, Command::LeavePermanently { within: Duration::from_secs(60) });
     assert_eq!(lan.run_workers(15_000), 3);
@@ -298,7 +298,7 @@ fn shard_sets_above_their_limits_are_refused() {
 }
 
 #[test]
-fn lock_names_and_record_key_of_open_set_are_reserved() {
+fn application_cannot_use_the_names_reserved_by_an_open_shard_set() {
     let mut lan = cluster(&set());
     let lock = "bruit.orders/3";
     let key = "bruit.shards/orders";

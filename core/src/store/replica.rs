@@ -221,7 +221,8 @@ impl Replica {
         let total_bytes = |buffered: &VecDeque<BufferedSegment>| {
             buffered.iter().map(|buffered| buffered.bytes.len()).sum::<usize>()
         };
-        while self.buffered.len() > BUFFERED_SEGMENTS_MAX || total_bytes(&self.buffered) > BUFFERED_BYTES_MAX {
+        while self.buffered.len() > BUFFERED_SEGMENTS_MAX || total_bytes(&self.buffered) > BUFFERED_BYTES_MAX
+        {
             self.buffered.pop_front();
         }
     }

@@ -104,7 +104,7 @@ fn batch_of_writes_is_atomic() {
 
 // Rule D8.
 #[test]
-fn rejected_write_reports_exceeded_limit() {
+fn error_of_a_rejected_write_names_the_exceeded_limit() {
     let mut config = config();
     config.store.quota_bytes = 2_000;
     let mut lan = Lan::with(1, &config);
@@ -291,7 +291,7 @@ fn restarted_member_keeps_its_map_only_if_restored() {
 }
 
 #[test]
-fn map_is_kept_after_failure_and_dropped_after_leave() {
+fn map_outlives_its_owner_unless_the_owner_leaves_gracefully() {
     let mut lan = lan(5);
     lan.put(2, "k", "a");
     lan.put(3, "k", "b");
@@ -316,7 +316,7 @@ fn map_is_kept_after_failure_and_dropped_after_leave() {
 
 // Rule D1.
 #[test]
-fn delete_reaches_member_partitioned_beyond_grace_period() {
+fn partitioned_member_learns_of_a_delete_even_after_the_tombstone_is_purged() {
     let mut config = config();
     config.store.grace = Duration::from_secs(2);
     let mut lan = Lan::with(4, &config);
@@ -410,7 +410,7 @@ fn forged_version_blocks_replication_only_temporarily() {
 // Rule D8.
 #[test]
 #[ignore = "long"]
-fn watcher_resumes_from_cursor_or_must_resync() {
+fn watcher_can_resume_only_from_a_valid_cursor() {
     let mut lan = lan(2);
     let start = lan.nodes[&2].store().cursor();
     let read = |lan: &Lan, since: Cursor| -> Result<Vec<(String, bool)>, Resync> {
@@ -479,7 +479,7 @@ fn converged_store_sends_no_messages() {
 
 // Rule D5.
 #[test]
-fn ttl_keeps_running_while_segment_is_buffered() {
+fn ttl_keeps_running_while_an_out_of_order_update_is_buffered() {
     let mut lan = lan(4);
     lan.put(2, "a", "1");
     lan.run(3_000);
@@ -539,7 +539,7 @@ fn lan_with_stamp(stamp: u64) -> Lan {
 
 // Rule D6.
 #[test]
-fn new_member_reads_and_supersedes_map_with_large_timestamp() {
+fn new_member_can_supersede_a_value_with_a_large_timestamp() {
     for stamp in [(1 << 32) - 1, (1 << 32) + 1, 1 << 60] {
         let mut lan = lan_with_stamp(stamp);
         assert_eq!(lan.text(2, 1, "k"), some("old"), "timestamp {stamp}");

@@ -164,7 +164,7 @@ fn header_of(node: &Node, receiver: u64) -> Header {
 }
 
 #[test]
-fn message_from_insufficiently_trusted_sender_is_ignored_and_counted() {
+fn message_from_an_insufficiently_trusted_sender_is_ignored() {
     for broadcast in [BroadcastConfig::bimodal(), BroadcastConfig::relay(), BroadcastConfig::pull()] {
         let lan = cluster(broadcast);
         let member = header_of(&lan.nodes[&4], 1);
@@ -208,7 +208,7 @@ fn message_from_insufficiently_trusted_sender_is_ignored_and_counted() {
 }
 
 #[test]
-fn reconciliation_of_unknown_table_is_ignored_and_counted() {
+fn reconciliation_of_an_unknown_table_is_ignored() {
     let lan = cluster(BroadcastConfig::bimodal());
     let header = header_of(&lan.nodes[&4], 1);
     let before = *lan.nodes[&1].stats();
@@ -240,7 +240,7 @@ fn reconciliation_of_unknown_table_is_ignored_and_counted() {
 }
 
 #[test]
-fn records_count_as_reconciled_only_after_member_table_delta() {
+fn record_is_counted_as_reconciled_only_if_it_follows_a_member_table_delta() {
     let lan = cluster(BroadcastConfig::bimodal());
     let header = header_of(&lan.nodes[&4], 1);
     let record = sample_messages().into_iter().find(|body| body[0] == 6).expect("an Alive message");
@@ -419,7 +419,7 @@ fn serialising_and_resuming_nodes_does_not_change_behaviour() {
 }
 
 #[test]
-fn seen_set_write_confirmed_after_leave_causes_no_traffic() {
+fn node_sends_nothing_when_its_seen_set_is_stored_after_it_has_left() {
     let broadcast =
         BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::bimodal() };
     let mut lan = cluster(broadcast);
@@ -474,7 +474,7 @@ fn force_slow_path(datagram: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn probe_fast_path_matches_slow_path() {
+fn probes_have_the_same_effect_on_the_fast_and_slow_paths() {
     // A node remembers the last three members that pinged it, so the cluster must be larger than that.
     let mut lan = Lan::new(6);
     let mut compared = 0;

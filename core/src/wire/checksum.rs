@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checksum_matches_the_crc32c_check_value_and_can_be_extended() {
+    fn checksum_matches_the_crc32c_check_value() {
         // The check value of the CRC catalogue.
         assert_eq!(checksum(b"123456789"), 0xe306_9283);
         assert_eq!(extend(checksum(b"1234"), b"56789"), 0xe306_9283);

@@ -609,7 +609,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn skipping_and_decoding_progress_accept_the_same_bytes(
+        fn ack_entry_validator_accepts_the_same_bytes_as_the_decoder(
             code in 0..10_u8, missing in 0..10_u8, mut bytes in prop::collection::vec(any::<u8>(), 0..90)
         ) {
             bytes.insert(0, code);

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_id_extension_round_trips_and_is_omitted_without_keys() {
+    fn key_ids_round_trip_through_the_record_extension() {
         let keys = KeyIds::new([KeyId(0x0102_0304), KeyId::UNSEALED]);
         let mut tail = alloc::vec![0, 1, 2, 7, 7];
 

@@ -279,7 +279,7 @@ mod tests {
 
     // Rule D13.
     #[test]
-    fn kv_entries_match_golden_bytes_and_do_not_parse_as_a_segment() {
+    fn kv_entries_match_golden_bytes() {
         let states = [
             KvState::Value(b"on"),
             KvState::Deleted { rest: 200 },
@@ -315,7 +315,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_kv_entries_are_rejected_or_round_trip(
+        fn all_kv_entries_that_decode_survive_a_round_trip(
             bytes in prop::collection::vec(any::<u8>(), 0..200),
         ) {
             let bytes = [&[0; 4][..], &bytes].concat();

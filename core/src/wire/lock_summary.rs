@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_summary_adds_nine_bytes_that_earlier_decoders_ignore() {
+    fn earlier_decoders_ignore_the_nine_bytes_of_an_empty_lock_summary() {
         let vote = Election::LeaseVote(LeaseVote { ticket: 1, granted: true, promised: 2, wait: 0 });
         let summary = LockSummary::default().encode();
         let with_summary = Message::WithSummary(vote, LeaseTrailer { cookie: 7, summary: &summary });

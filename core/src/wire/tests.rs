@@ -338,7 +338,7 @@ fn decoder_skips_unknown_messages_and_trailing_fields() {
 }
 
 #[test]
-fn ping_and_ack_encode_the_same_kv_summary() {
+fn ping_and_ack_encode_the_kv_root_hash_identically() {
     for (summary, in_ping) in [
         (KvSummary::new(0, true), None),
         (KvSummary::new(0, false), Some(1)),
@@ -369,7 +369,7 @@ fn unknown_record_extensions_are_relayed_unchanged() {
 
 proptest! {
     #[test]
-    fn arbitrary_message_is_rejected_or_round_trips(tag: u8, body in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn every_message_that_decodes_survives_a_round_trip(tag: u8, body in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Ok(message) = Message::decode(tag, &body) {
             if !matches!(message, Message::Unknown { .. }) {
                 let bytes = encoded(&message);

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn mistyped_variable_is_reported_and_kubernetes_variables_are_ignored() {
+    fn only_mistyped_environment_variables_are_reported_as_unknown() {
         let names =
             ["PATH", "BRUIT_BIND", "BRUIT_BNID", "BRUIT_PORT", "BRUIT_PORT_7946_UDP", "BRUIT_SERVICE_HOST"];
         assert_eq!(unknown_variables(names.map(str::to_owned).into_iter()), ["BRUIT_BNID"]);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn broadcast_error_names_the_setting() {
+    fn error_for_an_invalid_broadcast_setting_includes_its_name() {
         assert_rejected("[broadcast]\npreset = 'flood'", &["broadcast.preset is \"flood\"", "push-ack"]);
         assert_rejected("[broadcast]\nfirst = 'flood'", &["broadcast.first is \"flood\"", "multicast"]);
         assert_rejected("[broadcast]\nfirst = 5", &["broadcast.first is 5"]);

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clock_starts_near_zero_and_is_monotonic() {
+    fn clock_increases_monotonically_from_near_zero() {
         let clock = Clock::start();
         let first = clock.now();
         assert!(first < Time::from_secs(60), "{first}");

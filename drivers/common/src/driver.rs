@@ -582,7 +582,7 @@ mod tests {
     }
 
     #[test]
-    fn stopped_driver_rejects_commands_and_ends_subscriptions() {
+    fn a_stopped_driver_rejects_commands() {
         let Started { mut driver, mut notices, .. } = settings().start().expect("starts");
         let mut out = Outbox::new();
         drop(driver.stop());

@@ -174,7 +174,7 @@ mod tests {
     use bruit_core::{Boot, Command, Config, Event, Node, NodeId, Time, Write};
 
     #[test]
-    fn follower_yields_snapshot_then_changes_and_new_snapshot_after_lagging() {
+    fn a_watch_that_falls_behind_gets_a_new_snapshot() {
         let boot = Boot::new(NodeId(1), "one", "127.0.0.1:1".parse().expect("an address"), 1, [1; 32]);
         let mut node = Node::new(boot, Config::local("test"), Time::ZERO).expect("valid");
         let write =

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn drop_releases_lock_despite_inherited_descriptor() {
+    fn a_dropped_lock_is_released_even_if_its_descriptor_was_inherited() {
         let dir = tempfile::tempdir().expect("a directory");
         let lock = try_lock(dir.path()).expect("opened").expect("free");
         let _inherited = lock.0.try_clone().expect("duplicated");

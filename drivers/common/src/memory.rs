@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_adds_a_side_until_healed() {
+    fn each_partition_isolates_another_group_until_the_network_is_healed() {
         let network = MemoryNetwork::new();
         let sockets = [(); 5].map(|()| network.socket());
         network.partition(sockets[..2].iter().map(addr));

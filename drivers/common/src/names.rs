@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn seed_error_explains_quotes_and_slashes() {
+    fn a_seed_with_quotes_or_slashes_is_rejected_with_an_explanation() {
         for text in
             ["\"web:7000\"", "'web:7000'", "“web:7000”", "„web:7000“", "‘10.0.0.1:7000’", "web:7000\""]
         {
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_name_is_a_definite_result_but_dns_failure_is_not() {
+    fn an_unknown_name_is_distinguished_from_a_dns_outage() {
         let mut names = DnsCache::default();
         names.set(["a:1", "b:1"].into_iter());
         let mut answer = |name, answer: Result<_, &str>| {
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn name_is_refreshed_every_minute_and_retried_sooner_after_failure() {
+    fn a_failed_lookup_is_repeated_sooner_than_a_successful_lookup() {
         let mut names = DnsCache::default();
         names.set(["a:1"].into_iter());
         let second = Time::from_secs;
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn lookup_backoff_is_capped_and_resets_when_a_peer_responds() {
+    fn lookup_backoff_grows_up_to_a_limit_until_a_peer_responds() {
         let mut names = DnsCache::default();
         names.set(["a:1"].into_iter());
 

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_reader_gets_lag_count_and_newest_notices() {
+    fn a_slow_reader_is_told_how_many_old_notices_were_dropped() {
         let (sender, mut notices) = notices(2);
         let dropped: Vec<_> = (0..5).map(|number| sender.push(ping_failed(number))).collect();
         assert_eq!(dropped, [0, 0, 1, 1, 1]);
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn task_is_woken_by_notice_and_by_sender_drop() {
+    fn a_task_is_woken_when_a_notice_arrives_or_the_sender_is_dropped() {
         let (sender, mut notices) = notices(2);
         let woken = Arc::new(WakeCounter::default());
         let waker = Waker::from(Arc::clone(&woken));
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn recv_times_out_and_abandoned_queue_discards_notices() {
+    fn notices_are_discarded_once_the_reader_is_dropped() {
         let (sender, mut notices) = notices(2);
         assert_eq!(notices.try_recv(), None);
         assert_eq!(notices.recv_timeout(Duration::from_millis(1)), Err(RecvError::Timeout));

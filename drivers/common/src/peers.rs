@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_is_reloaded_on_change_and_invalid_lines_are_skipped() {
+    fn valid_lines_are_reloaded_when_the_file_changes() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("peers");
         let mut file = PeersFile::new(path.clone());
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_file_is_truncated_at_a_line_and_reported() {
+    fn an_oversized_file_is_truncated_at_a_line_boundary() {
         let line = "10.0.0.1:7000\n";
         let (peers, trouble) = read(line.repeat(FILE_BYTES_MAX / line.len() + 9).as_bytes());
         assert_eq!(peers.len(), FILE_BYTES_MAX / line.len());

@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_peers_file_are_merged_into_one_set() {
+    fn addresses_from_dns_are_merged_with_those_from_the_peers_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("peers");
         std::fs::write(&path, "127.0.0.9:7000\n").expect("written");

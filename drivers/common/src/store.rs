@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn urgent_slots_are_written_first() {
+    fn urgent_state_files_are_written_first() {
         let now = Instant::now();
         let mut pending = PendingWrites::default();
         for slot in [Slot::Map, Slot::SeenSet, Slot::Epoch, Slot::Roster, Slot::Ballot] {
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn busy_slot_does_not_starve_other_slots() {
+    fn a_constantly_changing_file_does_not_starve_other_files() {
         let now = Instant::now();
         for busy in [Slot::SeenSet, Slot::Map, Slot::Ballot] {
             let others = [Slot::Epoch, Slot::SeenSet, Slot::Map, Slot::Roster, Slot::Ballot];
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn ballot_overtakes_busy_slots() {
+    fn an_election_ballot_is_written_before_constantly_changing_files() {
         let now = Instant::now();
         let mut pending = PendingWrites::default();
         for serial in 0..100 {
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_slot_waits_for_its_retry_delay() {
+    fn a_failed_write_is_not_retried_before_its_retry_delay() {
         let now = Instant::now();
         let mut pending = PendingWrites::default();
         pending.add(Slot::Ballot, 1, vec![]);
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn map_backoff_grows_but_smaller_write_is_retried_early() {
+    fn the_retry_delay_of_a_member_map_grows_unless_the_map_shrinks() {
         let start = Instant::now();
         let mut pending = PendingWrites::default();
         pending.add(Slot::Map, 1, vec![0; 100]);
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_queue_retries_once_without_delay() {
+    fn a_failed_write_gets_one_immediate_retry_when_the_queue_is_closed() {
         let now = Instant::now();
         let mut pending = PendingWrites::default();
         pending.requeue(Slot::Map, 1, vec![], now);
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_startup_write_is_retried_without_confirmation() {
+    fn a_write_that_failed_at_startup_is_retried_without_notifying_the_node() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
         state.write_later(Slot::Epoch, b"epoch");
@@ -509,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn failing_map_write_does_not_block_ballot() {
+    fn an_election_ballot_is_written_even_while_the_member_map_cannot_be_written() {
         let dir = tempfile::tempdir().expect("a directory");
         let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
         std::fs::create_dir(dir.path().join("map.new")).expect("created");
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn drop_flushes_the_latest_write() {
+    fn dropping_the_store_flushes_the_latest_write() {
         let dir = tempfile::tempdir().expect("a directory");
         let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
         let store = Store::start(state, |_, _, written| written.expect("written")).expect("a thread");
@@ -588,7 +588,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn deleted_files_are_rewritten_and_reported_once() {
+    fn deleted_files_are_rewritten() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("state");
         let (store, results) = store_in(&path);
@@ -666,7 +666,7 @@ mod tests {
     }
 
     #[test]
-    fn close_times_out_on_hung_writer_and_directory_stays_locked() {
+    fn the_directory_stays_locked_when_closing_gives_up_on_a_hung_writer() {
         let dir = tempfile::tempdir().expect("a directory");
         let open = || StateDir::open(dir.path(), NodeId(1));
         let (_release, hung) = channel::<()>();

@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn archive_message_names_the_restore_option() {
+    fn the_message_about_archived_state_mentions_the_option_that_restores_it() {
         let message = |roster, keys| {
             let former = "staging".to_owned();
             let cluster = "prod".to_owned();

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn change_wakes_only_its_topic_in_creation_order() {
+    fn a_change_wakes_only_the_waiters_for_its_topic() {
         let waiters = Waiters::default();
         let (sender, woken) = channel();
         let all = [Topic::Kv, Topic::Lock("job".into()), Topic::Kv].map(|topic| waiters.add(topic));

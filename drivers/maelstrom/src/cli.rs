@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn bench_accepts_maelstrom_options_and_defaults_to_table() {
+    fn the_bench_command_accepts_maelstroms_options() {
         let parse =
             |line: &str| match Cli::try_parse_from(line.split(' ')).expect("the arguments are valid").mode {
                 Some(Mode::Bench(args)) => args,

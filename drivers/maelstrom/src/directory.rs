@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_connect_every_pair_and_exclude_local_node() {
+    fn seeds_connect_every_pair_of_distinct_nodes() {
         for count in [1, 2, 3, 5, 24, 25] {
             let all: Vec<Directory> = (0..count).map(|node| directory(&format!("n{node}"), count)).collect();
             let contacts = |view: &Directory, other: &Directory| view.seeds().contains(&other.local);

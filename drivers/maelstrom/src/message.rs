@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn body_may_be_missing_or_of_another_type() {
+    fn a_line_is_parsed_even_if_its_body_is_not_an_object() {
         for text in [r#"{"src":"c1"}"#, r#"{"src":"c1","body":[1]}"#, r#"{"src":"c1","body":null}"#] {
             let message = Message::parse(text.as_bytes()).expect("a sender");
             assert_eq!(message.raw("type"), None, "{text}");

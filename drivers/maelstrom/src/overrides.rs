@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn single_settings_are_replaced() {
+    fn an_override_replaces_a_single_setting() {
         let config =
             lan_with(&["broadcast.batch=120ms", "mtu=1300", r#"broadcast.first={"push":{"fanout":3}}"#]);
         let config = config.expect("all are settings");

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_preset_is_valid_and_its_lines_are_short() {
+    fn every_preset_is_a_valid_config_with_a_small_mtu() {
         for preset in Preset::ALL {
             let config = preset.config();
             assert_eq!(config.validate(), Ok(()), "{}", preset.name());

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn read_line_handles_eof_and_truncates_long_lines() {
+    fn an_oversized_input_line_is_truncated() {
         let mut text = b"one\n\ntwo\n".to_vec();
         text.extend(vec![b'x'; LINE_BYTES_MAX + 5]);
         text.extend(b"\nthree");

@@ -113,7 +113,7 @@ fn spawn(preset: &str, output: Sender<Value>) -> (Child, Option<ChildStdin>) {
 
 #[test]
 #[ignore = "long"]
-fn three_processes_replicate_values_and_exit_on_eof() {
+fn three_processes_replicate_values_over_pipes() {
     let mut cluster = Cluster::start(3, "latency");
     for node in 0..3 {
         let response = cluster.request(node, json!({"type": "topology", "topology": {}}));

@@ -25,7 +25,7 @@ fn describe(update: Option<StoreUpdate>) -> String {
 }
 
 #[tokio::test]
-async fn member_map_writes_reach_async_and_blocking_watches() {
+async fn a_write_to_a_member_map_is_seen_by_async_and_blocking_watches() {
     let config = bruit_tokio::Config::local("follow");
     let (writer, _notices) =
         bruit_tokio::Bruit::bind("127.0.0.1:0", "writer", config.clone()).await.expect("starts");
@@ -78,7 +78,7 @@ fn describe_kv(update: Option<KvUpdate>) -> String {
 }
 
 #[tokio::test]
-async fn kv_key_outlives_its_writer_and_is_writable_by_other_members() {
+async fn a_kv_key_outlives_its_writer() {
     let config = bruit_tokio::Config::local("keys");
     let (task, _notices) =
         bruit_tokio::Bruit::bind("127.0.0.1:0", "task", config.clone()).await.expect("starts");
@@ -112,7 +112,7 @@ async fn kv_key_outlives_its_writer_and_is_writable_by_other_members() {
 }
 
 #[test]
-fn blocking_kv_handle_waits_for_initial_sync_and_watches() {
+fn the_blocking_kv_handle_can_wait_for_the_initial_sync() {
     let (bruit, _notices) =
         bruit_udp::Bruit::bind("127.0.0.1:0", "alone", bruit_udp::Config::local("keys")).expect("starts");
     bruit.start().expect("starts");

@@ -34,7 +34,7 @@ async fn cluster_of_two() -> [(Bruit, Notices); 2] {
 }
 
 #[tokio::test]
-async fn status_watch_follows_changes_and_ends_with_the_node() {
+async fn a_status_watch_follows_the_status_until_the_node_stops() {
     let (a, _a_notices) = start("a").await;
     let mut watch = a.watch();
     assert_eq!((watch.latest().phase, watch.latest().members), (Phase::Idle, 0));
@@ -64,7 +64,7 @@ async fn status_watch_follows_changes_and_ends_with_the_node() {
 }
 
 #[tokio::test]
-async fn status_watch_works_inside_read() {
+async fn a_status_watch_is_usable_inside_a_read_closure() {
     let (a, _notices) = start("a").await;
     let watch = a.watch();
     a.join(NO_SEEDS).expect("joins");
@@ -134,7 +134,7 @@ async fn datagram_flood_does_not_starve_other_tasks() {
 }
 
 #[tokio::test]
-async fn dropping_last_handle_stops_node_and_releases_address() {
+async fn dropping_the_last_handle_stops_the_node() {
     let [(a, mut a_notices), (b, _b_notices)] = cluster_of_two().await;
     let other = a.clone();
     drop(a);

@@ -139,7 +139,7 @@ fn run(seed: u64) -> Vec<(Time, &'static str, String)> {
 }
 
 #[test]
-fn application_survives_partition_and_runs_deterministically() {
+fn an_application_runs_deterministically_through_a_partition() {
     let log = run(1);
     let has_logged = |by: &str, expected: &str, from: u64, until: u64| {
         let within = Time::from_secs(from)..Time::from_secs(until);
@@ -159,7 +159,7 @@ fn application_survives_partition_and_runs_deterministically() {
 }
 
 #[test]
-fn custom_socket_overrides_runtime_socket_but_not_its_clock() -> turmoil::Result {
+fn a_node_with_a_custom_socket_still_uses_the_clock_of_its_runtime() -> turmoil::Result {
     let _runtime = use_runtime(Arc::new(Simulated { seed: AtomicU64::new(1) }));
     let mut sim = turmoil::Builder::new().simulation_duration(Duration::from_secs(60)).build();
     sim.client("host", async {

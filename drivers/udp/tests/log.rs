@@ -60,7 +60,7 @@ impl Recorder {
 }
 
 #[test]
-fn subscriber_receives_events_and_may_call_the_handle() {
+fn a_log_subscriber_can_call_the_handle_without_deadlock() {
     let recorder = Recorder::default();
     tracing_subscriber::registry().with(recorder.clone()).init();
 

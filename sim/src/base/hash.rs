@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hash_depends_on_every_byte_and_on_length() {
+    fn hash_changes_when_any_byte_or_the_length_changes() {
         let bytes = [3; 40];
         let whole = hash_bytes(&bytes);
         assert_eq!(whole, hash_bytes(&bytes));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn diverges_returns_first_differing_second() {
+    fn trace_comparison_returns_the_second_in_which_traces_diverge() {
         let mut a = TraceHash::new(1);
         let mut b = TraceHash::new(1);
         for second in 1..=5 {

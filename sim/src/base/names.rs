@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn group_syntax_round_trips() {
+    fn process_group_round_trips_through_text() {
         for text in ["n1", "n1..n3", "n1..n3, n7", ""] {
             assert_eq!(parse_group(text).map(|group| print_group(&group)).as_deref(), Some(text));
         }

@@ -28,8 +28,9 @@ impl Hook {
     fn on_panic(&self, info: &PanicHookInfo<'_>) {
         let location = info.location().map(|location| format!("{}:{}", location.file(), location.line()));
         let message = panic_message(info.payload());
-        let first =
-            FIRST_PANIC.take().unwrap_or_else(|| format!("{}: {message}", location.as_deref().unwrap_or_default()));
+        let first = FIRST_PANIC
+            .take()
+            .unwrap_or_else(|| format!("{}: {message}", location.as_deref().unwrap_or_default()));
 
         // The process is about to abort, which discards everything that the test harness has captured.
         if message == "panic in a destructor during cleanup" {

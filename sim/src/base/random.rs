@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_are_deterministic_and_differ_by_purpose_and_number() {
+    fn random_stream_is_determined_by_its_seed_purpose_and_number() {
         let draw = |purpose, number| Random::of(1, purpose, number).next_u64();
         assert_eq!(draw(Purpose::Delay, 0), draw(Purpose::Delay, 0));
         assert_ne!(draw(Purpose::Delay, 0), draw(Purpose::Delay, 1));

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_is_generated() {
+    fn fuzzer_can_generate_every_command() {
         let voters = Voters::small();
         let name = |command| format!("{command:?}").chars().take_while(char::is_ascii_alphanumeric).collect();
         let generated: Vec<String> =
@@ -135,7 +135,7 @@ mod tests {
 
     /// The inputs in `fuzz/regressions/commands` must keep decoding to the same commands.
     #[test]
-    fn stored_inputs_keep_their_meaning() {
+    fn stored_fuzz_inputs_still_decode_to_the_same_commands() {
         let node = &Voters::small().nodes[0];
         assert_eq!(decode(&[1, 4], node), Some(Command::Leave { within: Duration::MAX }));
         assert_eq!(decode(&[25, 6, 8], node), Some(Command::ListLocks { from: "x".repeat(256), skip: 1 }));

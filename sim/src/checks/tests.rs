@@ -35,7 +35,7 @@ fn has_bad_history(source: &str, id: &str) -> bool {
 }
 
 #[test]
-fn every_check_is_tested_with_a_bad_history() {
+fn every_check_has_a_test_in_which_it_detects_a_violation() {
     let sources = sources();
     let with_history = |id: &str| sources.iter().any(|(_, source)| has_bad_history(source, id));
     let ids = TABLE.iter().map(|(id, ..)| *id).chain(["CS6"]);
@@ -61,7 +61,7 @@ fn evaluations(scenario: &str, id: &str) -> u64 {
 }
 
 #[test]
-fn leave_is_evaluated_after_the_bound() {
+fn leave_check_evaluates_the_view_of_every_remaining_member() {
     let leave = r#"
         name = "leave"
         about = "One of four leaves."
@@ -77,7 +77,7 @@ fn leave_is_evaluated_after_the_bound() {
 }
 
 #[test]
-fn crash_is_evaluated_at_every_other_member() {
+fn crash_check_evaluates_the_view_of_every_surviving_member() {
     let crash = r#"
         name = "crash"
         about = "One of four crashes."

@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn table_has_all_rows_and_sums_merged_runs() {
+    fn coverage_table_adds_up_the_counts_of_merged_runs() {
         let plan = Plan::draw(5);
         let mut coverage = Coverage::default();
         let empty: Vec<Row> = coverage.rows().collect();
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_count_every_operation_including_nested_ones() {
+    fn nested_operations_are_counted_in_the_coverage_table() {
         // Operations are counted from the plan, so the outcome of any short run will do.
         let outcome = trial::run(&Plan { nodes: 1, acts: Vec::new(), ..Plan::draw(1) }, Vec::new());
         let mut coverage = Coverage::default();

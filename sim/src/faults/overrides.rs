@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_durations_and_variants_can_be_set() {
+    fn override_accepts_a_number_a_duration_or_an_enum_variant() {
         let set = |setting, value| with_setting(&Config::lan("x"), setting, &value);
         assert_eq!(set("mtu", json!(1_300)).map(|config| config.mtu), Ok(1_300));
         assert_eq!(

@@ -3,7 +3,7 @@ use bruit_core::broadcast::{FirstPhase, Order, PersistSeen, Repair};
 
 #[test]
 #[ignore = "long"]
-fn generated_plans_are_valid_and_round_trip_through_json() {
+fn generated_plans_are_valid() {
     let generations = (0..200).map(|seed| Plans::Lives.draw(seed));
     let topology = (0..200).map(|seed| Plans::Roads.draw(seed));
     let wide = (0..600).map(|seed| Plans::Wide.draw(seed));
@@ -31,7 +31,7 @@ fn spawn_times_in_a_plan_are_distinct() {
 
 /// If this hash changes, recorded seeds no longer produce the same plans.
 #[test]
-fn basic_plans_are_frozen() {
+fn basic_plan_of_a_seed_never_changes() {
     let text: String = (0..50)
         .map(|seed| serde_json::to_string(&Plan::draw(seed).acts).expect("acts can be serialized"))
         .collect();

@@ -711,7 +711,7 @@ mod tests {
     use super::Op;
 
     #[test]
-    fn alias_parses_and_serializes_as_released_name() {
+    fn operation_parsed_from_an_alias_is_serialized_with_its_canonical_name() {
         let parse = |text: &str| serde_json::from_str::<Op>(text).expect("the operation is valid");
         let partition = r#"{"op": "cut", "cut": {"isolate": {"nodes": "n1"}}}"#;
 

@@ -156,7 +156,7 @@ fn run_with_all_faults(seed: u64, checks: bool) -> Sim<Toy> {
 }
 
 #[test]
-fn trace_depends_on_seed_but_not_on_checks() {
+fn same_seed_produces_the_same_trace_with_or_without_checks() {
     let one = run_with_all_faults(7, true);
     let two = run_with_all_faults(7, true);
     let unchecked = run_with_all_faults(7, false);
@@ -167,7 +167,7 @@ fn trace_depends_on_seed_but_not_on_checks() {
 }
 
 #[test]
-fn trace_hash_is_frozen() {
+fn trace_hash_of_a_fixed_run_never_changes() {
     // The hash must be the same on every platform and in every build profile.
     assert_eq!(run_with_all_faults(1, false).trace_hash(), 500195081760260899);
 }
@@ -182,7 +182,7 @@ fn cloned_simulation_produces_same_trace() {
 }
 
 #[test]
-fn extra_node_does_not_change_other_random_streams() {
+fn adding_a_node_does_not_change_the_random_numbers_of_other_nodes() {
     let sent_by_first = |nodes| {
         let mut sim = toys(5, nodes, 3);
         run(&mut sim, 1);
@@ -213,7 +213,7 @@ fn fault_effects_are_counted() {
 }
 
 #[test]
-fn loss_duplication_and_corruption_match_configured_rates() {
+fn link_faults_occur_at_their_configured_rates() {
     let link = Link { duplicate_ppm: 70_000, corrupt_ppm: 20_000, ..constant(1).with_loss(250_000) };
     let mut sim = with_link(11, 10, link);
     run(&mut sim, 60);
@@ -252,7 +252,7 @@ fn burst_loss_matches_configured_rate_and_length() {
 }
 
 #[test]
-fn uniform_delay_is_bounded_and_evenly_distributed() {
+fn uniform_delay_is_evenly_distributed_between_its_bounds() {
     let min = 10 * MS;
     let max = 50 * MS;
     let mut sim = with_link(13, 1, Link::with_delay(Delay::Uniform { min, max }));
@@ -305,7 +305,7 @@ fn crossings(sim: &Sim<Toy>, from: u64, to: u64) -> usize {
 }
 
 #[test]
-fn partition_blocks_traffic_and_applies_in_flight_policy() {
+fn partition_handles_in_flight_datagrams_according_to_its_policy() {
     let split = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
     let run_with = |in_flight| {
         let mut sim = with_link(4, 4, constant(30));
@@ -328,7 +328,7 @@ fn partition_blocks_traffic_and_applies_in_flight_policy() {
 }
 
 #[test]
-fn flapping_partition_passes_traffic_while_up() {
+fn traffic_crosses_a_flapping_partition_while_the_link_is_up() {
     let mut sim = with_link(4, 4, constant(1));
     let split = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
     let flap = Flap { down: 500 * MS, up: 500 * MS };
@@ -340,7 +340,7 @@ fn flapping_partition_passes_traffic_while_up() {
 }
 
 #[test]
-fn resumed_process_receives_inbox_and_one_tick() {
+fn resumed_process_receives_its_queued_datagrams_with_a_single_tick() {
     let mut sim = with_link(6, 2, constant(1));
     run(&mut sim, 1);
     let index = Index(1);
@@ -383,7 +383,7 @@ fn datagram_to_unknown_address_counts_as_unreachable() {
 }
 
 #[test]
-fn clock_drift_and_late_ticks_change_tick_rate() {
+fn tick_rate_is_affected_by_clock_drift_and_tick_delays() {
     let mut sim = with_link(1, 3, constant(1));
     sim.set_clock_rate(Index(1), 100_000).expect("no check fails");
     sim.set_late_ticks(Index(2), 10 * MS);

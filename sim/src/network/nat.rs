@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn published_port_is_always_open_and_is_used_for_responses() {
+    fn peer_can_always_communicate_through_a_published_nat_port() {
         let mut published = Nat::new(Translation::Published);
         assert_ne!(published.map_outgoing(Time::ZERO, SOCKET_PORT, peer(9)), PUBLISHED_PORT);
         assert_eq!(published.map_incoming(Time::from_secs(100), PUBLISHED_PORT, peer(9)), Some(SOCKET_PORT));

@@ -229,8 +229,12 @@ impl Run {
             let first = Index(0);
             return vec![Act { at: ROSTER_AT, op: Op::Voters { node, first, voters, force: false } }];
         }
-        let open =
-            Op::OpenShards { name: SHARD_SET_NAME.to_owned(), count: self.shards, min_members: self.nodes, ttl: None };
+        let open = Op::OpenShards {
+            name: SHARD_SET_NAME.to_owned(),
+            count: self.shards,
+            min_members: self.nodes,
+            ttl: None,
+        };
         // A cluster that is declared new assigns its shards without the start-up wait.
         [Op::NameVoters { voters }, Op::NewCluster, open].map(|op| Act { at: Duration::ZERO, op }).into()
     }

@@ -36,7 +36,7 @@ fn click_after_rewind_discards_later_actions() {
 }
 
 #[test]
-fn frame_shows_views_leader_messages_and_locks() {
+fn frame_contains_the_current_state_of_the_cluster() {
     let open = "open nodes=5&seed=3&10s=lock:n1:door&10100ms=lock:n2:door&11s=say:n3:hello&12s=crash:n4";
     let frame = last_response(&[open, "run 30000"]);
 
@@ -49,7 +49,7 @@ fn frame_shows_views_leader_messages_and_locks() {
 }
 
 #[test]
-fn plan_from_url_matches_page_trace_and_passes_checks() {
+fn plan_built_from_a_url_produces_the_same_trace_as_the_page() {
     let text = "nodes=5&seed=9&9s=cut:n4,n5&12s=say:n1:one&15s=lock:n5:door&16s=write:n2:k:v&30s=heal&32s=crash:n1&until=40s";
     let address: Address = text.parse().expect("an address");
     let outcome = trial::run(&address.plan(), Vec::new());
@@ -59,7 +59,7 @@ fn plan_from_url_matches_page_trace_and_passes_checks() {
 }
 
 #[test]
-fn shards_move_when_a_member_joins_drains_crashes_or_is_isolated() {
+fn shards_are_reassigned_when_the_available_members_change() {
     let text = "nodes=5&seed=2&shards=12&13s=join&26s=weight:n1:0&30s=crash:n2&30s=cut:n6&until=65s";
     let mut playground = Playground::start(text.parse().expect("a run"));
 

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn true_at_returns_earliest_time_that_reaches_deadline() {
+    fn local_deadline_converts_to_the_earliest_simulator_time_that_reaches_it() {
         let mut clock = Clock::TRUE;
         for ppm in [-333_333, -7, 0, 1, 77_777] {
             clock.set_rate(Time::from_millis(3), ppm);

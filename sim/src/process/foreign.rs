@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn foreign_disk_contains_map_kv_roster_and_generation() {
+    fn disk_from_another_cluster_contains_the_state_of_that_cluster() {
         for seed in 0..4 {
             let slots: Vec<Slot> = disk(NodeId(7), [seed; 32]).into_iter().map(|(slot, _)| slot).collect();
             assert!(

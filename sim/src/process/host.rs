@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn recovered_disk_retries_latest_failed_write_per_slot() {
+    fn latest_failed_write_of_each_slot_is_retried_when_the_disk_recovers() {
         let mut disk = Disk::default();
         assert!(disk.set_fails(true).is_empty());
         disk.refuse(Slot::Epoch, 1, vec![1]);
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn stale_disk_has_previous_contents() {
+    fn stale_disk_has_the_contents_from_before_the_latest_write() {
         let mut disk = Disk::default();
         disk.write(Slot::Epoch, (1, 1), vec![1]);
         assert!(disk.stale().is_empty());

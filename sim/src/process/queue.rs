@@ -146,7 +146,7 @@ mod tests {
     use crate::base::Random;
 
     #[test]
-    fn entries_are_ordered_by_time_then_tie_then_sequence() {
+    fn entries_are_ordered_by_time_then_tie_breaker_then_insertion() {
         let mut queue = Queue::default();
         let entries = [(2, 0, 1), (1, u64::MAX, 2), (1, 0, 3), (1, 0, 4), (3, 0, 5)];
         for (time, tie, op) in entries {
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn near_and_far_entries_pop_in_order() {
+    fn entries_are_popped_in_time_order_however_far_ahead_they_are() {
         let mut queue = Queue::default();
         let mut random = Random::new(5, 100, 0);
         let mut now = Time::ZERO;

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wall_clock_applies_its_error() {
+    fn wall_clock_reading_includes_the_configured_error() {
         let now = Time::from_secs(60);
         let hour = Duration::from_secs(3_600);
         let correct = WallClock::Right.nanos(now, 1);

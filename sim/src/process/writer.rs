@@ -53,7 +53,8 @@ impl Writer {
             return None;
         }
 
-        let urgency = |slot| URGENT_SLOTS.iter().position(|urgent| *urgent == slot).unwrap_or(URGENT_SLOTS.len());
+        let urgency =
+            |slot| URGENT_SLOTS.iter().position(|urgent| *urgent == slot).unwrap_or(URGENT_SLOTS.len());
         let waiting = self.waiting.iter().enumerate();
         let (next, _) = waiting.min_by_key(|(_, write)| (write.position, urgency(write.slot), write.slot))?;
 
@@ -79,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ballot_overtakes_queued_writes_and_replaces_older_ballot() {
+    fn latest_ballot_is_written_before_other_queued_writes() {
         let mut writer = Writer::default();
         writer.add(Slot::Kv, 1);
         assert_eq!(writer.start_next(), Some(1));

@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn undetected_crash_lowers_level() {
+    fn view_is_shown_as_inaccurate_until_a_crash_is_detected() {
         let start = Time::ZERO;
         let crash = Time::from_secs(4);
         let noticed = Time::from_secs(6);
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn caption_is_omitted_if_untrue_or_too_large() {
+    fn partition_caption_is_omitted_when_it_would_be_wrong_or_too_large() {
         let draw = |seen: usize| {
             let rows = vec![vec![(Time::ZERO, 2), (Time::from_secs(2), seen)]; 2];
             let groups = vec![0..1, 1..2];

@@ -127,7 +127,8 @@ impl Holders {
         });
         self.current = current;
 
-        let excess = u32::try_from(self.current.len().saturating_sub(EAGER_POLL_RESOURCES_MAX)).unwrap_or(u32::MAX);
+        let excess =
+            u32::try_from(self.current.len().saturating_sub(EAGER_POLL_RESOURCES_MAX)).unwrap_or(u32::MAX);
         self.next_poll = cluster.now() + INTERVAL_PER_RESOURCE * excess;
     }
 

@@ -63,7 +63,7 @@ fn record_crash_run() -> (Report, Time) {
 }
 
 #[test]
-fn page_is_self_contained_and_escapes_user_input() {
+fn page_is_self_contained_even_when_user_input_contains_html() {
     let (report, end) = record_crash_run();
     let page = report.page(&About::new(HTML_INJECTION, end).again(HTML_INJECTION));
 
@@ -82,7 +82,7 @@ fn page_is_self_contained_and_escapes_user_input() {
 }
 
 #[test]
-fn page_shows_crash_detection_and_violation() {
+fn page_contains_the_events_of_a_failed_run() {
     let (report, end) = record_crash_run();
     let violation = Violation::new("CM7", end, "n2 differs from n4").at_node(Index(1));
     let data = data(&report.page(&About::new("t", end).violation(Some(&violation)).judged(&[("CM7", 3)])));

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn heal_is_removed_or_renumbered_with_its_partition() {
+    fn heal_operations_are_updated_when_a_partition_is_removed() {
         let cut = |node| Op::Cut {
             cut: Partition::Isolate { nodes: vec![Index(node)] },
             in_flight: Default::default(),

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn seed_variable_accepts_one_seed_or_range() {
+    fn seed_environment_variable_accepts_one_seed_or_a_range() {
         assert_eq!((seeds("17"), seeds("3..5")), (17..18, 3..5));
         for text in ["", "x", "5..5", "..3"] {
             assert!(panics::quietly(|| panics::catch(|| seeds(text))).is_err(), "{text}");

@@ -145,7 +145,7 @@ fn concurrent_joiners_see_no_loss_or_delay() -> Checked {
 
 // Rule C4: messages from before a join are not reported lost.
 #[test]
-fn existing_members_receive_first_burst_with_history_disabled() -> Checked {
+fn existing_members_receive_the_first_messages_even_if_history_is_disabled() -> Checked {
     for (name, broadcast) in presets() {
         for seed in 0..5 {
             let config = config_with(BroadcastConfig { history: History::SinceJoin, ..broadcast.clone() });
@@ -197,7 +197,7 @@ fn origin_order_delivers_old_epoch_before_new_epoch() -> Checked {
 
 // Rule C6: delivery reports identify the members.
 #[test]
-fn pending_report_times_out_once_after_leave() -> Checked {
+fn pending_delivery_report_gets_exactly_one_timeout_after_a_leave() -> Checked {
     let mut group = cluster_with_limit_check(29, 4, &config_with(BroadcastConfig::relay()))?;
     group.lan.sim.partition(&Partition::Isolate { nodes: vec![Index(0)] })?;
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
@@ -216,7 +216,7 @@ fn pending_report_times_out_once_after_leave() -> Checked {
 
 // Rule C2: persisting the seen set.
 #[test]
-fn stalled_disk_is_reported_and_blocks_delivery() -> Checked {
+fn delivery_is_blocked_while_the_disk_is_stalled() -> Checked {
     let durable = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
     let mut group = cluster_with_limit_check(11, 2, &config_with(durable))?;
     group.lan.sim.set_disk_delay(secs(3_600));
@@ -286,7 +286,7 @@ fn large_messages_are_repaired_after_partition() -> Checked {
 }
 
 #[test]
-fn rate_limited_repair_delivers_or_reports_every_message() -> Checked {
+fn rate_limited_repair_loses_no_message_silently() -> Checked {
     let slow = BroadcastConfig {
         order: Order::Origin,
         cache_bytes_max: 256 << 10,
@@ -306,7 +306,7 @@ fn rate_limited_repair_delivers_or_reports_every_message() -> Checked {
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
-fn refusal_for_one_origin_does_not_affect_another_origin() -> Checked {
+fn refused_repair_request_for_one_origin_does_not_affect_another_origin() -> Checked {
     for (name, broadcast) in presets() {
         for seed in 6_009..6_020 {
             let mut group = cluster_with_limit_check(seed, 6, &config_with(broadcast.clone()))?;
@@ -367,7 +367,7 @@ fn messages_buffered_for_ordering_are_delivered_after_restart() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn failing_disk_keeps_cache_within_limit() -> Checked {
+fn cache_stays_within_its_limit_while_the_disk_fails() -> Checked {
     let small = BroadcastConfig {
         persist_seen: PersistSeen::BeforeDelivery,
         cache_bytes_max: 256 << 10,

@@ -175,7 +175,7 @@ fn frequently_paused_member_loses_nothing_in_flood() -> Checked {
 // Rule C13: flow control for bursts.
 #[test]
 #[ignore = "deep"]
-fn crash_during_flood_keeps_survivors_within_limits() -> Checked {
+fn survivors_stay_within_resource_limits_after_a_crash_during_a_flood() -> Checked {
     let mut group = low_latency_cluster(3, BroadcastConfig::relay())?;
     let mut accepted = flood_from_first(&mut group, 8, 10)?;
     group.lan.sim.crash(Index(2))?;
@@ -189,7 +189,7 @@ fn crash_during_flood_keeps_survivors_within_limits() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn burst_of_small_messages_shares_datagrams() -> Checked {
+fn small_messages_in_a_burst_are_batched_into_shared_datagrams() -> Checked {
     let mut group =
         BroadcastCluster::of(350, 6, BroadcastConfig { batch: millis(2), ..BroadcastConfig::relay() })?;
     group.costs.clear();

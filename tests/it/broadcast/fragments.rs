@@ -125,7 +125,7 @@ fn relay_with_smaller_mtu_serves_every_fragment() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn evicted_reassemblies_are_requested_again() -> Checked {
+fn partly_reassembled_message_is_requested_again_after_eviction() -> Checked {
     // Twenty origins compete for sixteen reassembly buffers. The last fragment of each message is dropped at
     // first.
     let mut group = BroadcastCluster::of(354, 21, BroadcastConfig::relay())?;
@@ -151,7 +151,7 @@ fn evicted_reassemblies_are_requested_again() -> Checked {
 // Rule C8: fragments have a fixed size.
 #[test]
 #[ignore = "long"]
-fn large_messages_cross_slow_link_with_short_queue() -> Checked {
+fn large_messages_are_delivered_over_a_slow_link_with_a_short_queue() -> Checked {
     const QUEUE: usize = 27;
     let mut group = BroadcastCluster::of(351, 3, BroadcastConfig::relay())?;
 

@@ -269,7 +269,7 @@ fn origin_order_is_preserved_under_loss() -> Checked {
 }
 
 #[test]
-fn broadcast_is_rejected_while_joining_but_accepted_without_seeds() -> Checked {
+fn broadcast_is_rejected_while_a_member_waits_for_its_seeds() -> Checked {
     let mut group = BroadcastCluster::empty(304, &config_with(BroadcastConfig::relay()))?;
     // No process has this address.
     let unused_addr = "10.9.9.9:7569".parse().expect("an address");

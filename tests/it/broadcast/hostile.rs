@@ -175,7 +175,7 @@ fn spoofed_source_address_causes_no_amplification() {
 }
 
 #[test]
-fn forward_task_from_unvalidated_address_is_ignored() {
+fn request_to_forward_is_ignored_if_its_source_address_is_unvalidated() {
     let mut bench = BareCluster::of(3, &config_with(BroadcastConfig::relay()));
     for id in 1..=3 {
         bench.join(id, 1);

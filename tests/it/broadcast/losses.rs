@@ -99,7 +99,7 @@ fn evicted_last_message_is_reported_as_lost() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn small_cache_loses_oldest_messages_and_reports_them() -> Checked {
+fn oldest_messages_are_reported_as_lost_when_the_cache_is_too_small() -> Checked {
     for (name, broadcast) in presets() {
         let small = BroadcastConfig {
             cache_bytes_max: 256 << 10,
@@ -165,7 +165,7 @@ fn all_messages_are_delivered_at_25_percent_loss() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn high_water_mark_reconciliation_alone_delivers_messages() -> Checked {
+fn reconciling_high_water_marks_is_enough_to_deliver_messages() -> Checked {
     let marks = BroadcastConfig {
         first: bruit_core::broadcast::FirstPhase::None,
         repair: Repair::None,

@@ -33,7 +33,7 @@ fn constant_delay_cluster(members: u32) -> Result<BroadcastCluster, Violation> {
 
 #[test]
 #[ignore = "deep"]
-fn lossless_push_is_delivered_once_and_acknowledged_by_majority() -> Checked {
+fn push_on_a_lossless_network_is_acknowledged_by_a_majority() -> Checked {
     for members in [3, 10, 50] {
         let mut group = constant_delay_cluster(members)?;
         let id = group.broadcast_text(1, "x")?;
@@ -109,7 +109,7 @@ fn pull_delivers_message_if_all_pushes_are_lost() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn duplicates_are_delivered_once_and_acknowledged_once() -> Checked {
+fn duplicated_push_is_processed_only_once() -> Checked {
     let mut group = BroadcastCluster::of(312, 10, push_only())?;
     let duplicating = Link { duplicate_ppm: 1_000_000, ..link() };
     group.lan.sim.set_network(NetworkConfig::uniform(duplicating))?;
@@ -149,7 +149,7 @@ fn duplicates_are_delivered_once_and_acknowledged_once() -> Checked {
 }
 
 #[test]
-fn push_in_two_member_cluster_counts_one_peer() -> Checked {
+fn push_in_a_two_member_cluster_is_acknowledged_by_the_only_peer() -> Checked {
     let mut group = BroadcastCluster::of(313, 2, push_only())?;
     let id = group.broadcast_text(0, "x")?;
     group.until_delivered(&[id], DELIVERY_TIME)?;

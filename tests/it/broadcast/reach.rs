@@ -91,7 +91,7 @@ fn next_message_in_order_is_accepted_when_reorder_buffer_is_full() -> Checked {
 // Rule C6: delivery reports identify the members.
 #[test]
 #[ignore = "long"]
-fn member_with_failed_disk_is_reported_missing_and_polled_with_backoff() -> Checked {
+fn delivery_report_lists_a_member_with_a_failed_disk_as_missing() -> Checked {
     for (name, preset) in presets() {
         let config = config_with(BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..preset });
         let mut group = group(25, 5, &config)?;
@@ -143,7 +143,7 @@ fn sender_respects_rate_limit() -> Checked {
 
 // Rule C16: one congestion window for each member.
 #[test]
-fn message_stops_being_pending_if_no_marker_is_echoed() -> Checked {
+fn message_stops_being_pending_even_if_no_flow_control_marker_is_echoed() -> Checked {
     let mut group = group(61, 4, &config_with(with_small_caches(Order::Origin)))?;
     let is_publish = |message: &Message<'_>| matches!(message, Message::Gossip(Gossip::Publish(_)));
     group.lan.sim.set_filter(Some(Filter::new(move |passing| !is_publish(&passing.message))));

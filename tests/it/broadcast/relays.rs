@@ -40,7 +40,7 @@ fn relay_redundancy_is_at_most_2_percent() -> Checked {
 // Rule C10: forward tasks are acknowledged twice.
 #[test]
 #[ignore = "deep"]
-fn crashed_relays_delay_messages_briefly_without_loss() -> Checked {
+fn messages_are_only_briefly_delayed_when_relays_crash() -> Checked {
     let mut group = BroadcastCluster::of(391, 30, BroadcastConfig::relay())?;
     for index in 20..25 {
         group.lan.sim.crash(Index(index))?;
@@ -143,7 +143,7 @@ fn zone_preference_reduces_cross_zone_traffic() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn broadcast_reaches_1000_members_in_40_ms_and_is_reported_in_80_ms() -> Checked {
+fn broadcast_reaches_1000_members_within_40_ms() -> Checked {
     // Targets: the first message takes at most 40 ms and 300 bytes per member, or 500 ms at 25% loss. The
     // report takes at most 80 ms, or 250 ms at 5% loss.
     let config = config_with(BroadcastConfig::relay());

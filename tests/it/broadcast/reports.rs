@@ -18,7 +18,7 @@ pub(super) fn reports(group: &BroadcastCluster, id: MessageId) -> Vec<Reached> {
 
 #[test]
 #[ignore = "deep"]
-fn report_announces_majority_then_all() -> Checked {
+fn delivery_to_a_majority_is_reported_before_delivery_to_all() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = BroadcastCluster::of(380, 9, broadcast)?;
         let id = group.accepted(2, Broadcast::new("", "x").report(secs(30)))?;
@@ -59,7 +59,7 @@ fn timed_out_report_lists_missing_members() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn report_lists_failed_members_and_ignores_joiners() -> Checked {
+fn delivery_report_covers_only_the_members_present_at_send_time() -> Checked {
     let mut group = BroadcastCluster::of(382, 5, BroadcastConfig::relay())?;
     group.lan.sim.crash(Index(4))?;
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(120)))?;
@@ -72,7 +72,7 @@ fn report_lists_failed_members_and_ignores_joiners() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn minority_side_does_not_report_majority() -> Checked {
+fn minority_side_does_not_report_delivery_to_a_majority() -> Checked {
     let mut group = BroadcastCluster::of(383, 5, BroadcastConfig::relay())?;
     group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(1)]] })?;
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;

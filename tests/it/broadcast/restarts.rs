@@ -69,7 +69,7 @@ fn restart_without_seen_set_redelivers_messages() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn crash_between_persist_and_delivery_delivers_at_most_once() -> Checked {
+fn crash_between_persisting_and_delivering_causes_no_duplicate() -> Checked {
     let durable = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
     for number in 0..20 {
         let mut group = BroadcastCluster::of(340 + number, 4, durable.clone())?;
@@ -90,7 +90,7 @@ fn crash_between_persist_and_delivery_delivers_at_most_once() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn origin_that_reuses_epoch_moves_to_new_epoch() -> Checked {
+fn origin_starts_a_new_epoch_after_reusing_an_old_one() -> Checked {
     // The clock is set back, so the origin reuses its first epoch, whose sequence numbers are already in
     // every seen set (rule A1).
     for (name, broadcast) in presets() {

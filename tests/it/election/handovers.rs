@@ -24,7 +24,7 @@ fn resigning_leader_hands_over_within_three_round_trips() -> Checked {
 /// ignore further messages from the former leader.
 // Rule E16: a released lease ends promptly.
 #[test]
-fn leaving_leader_hands_over() -> Checked {
+fn leader_hands_over_its_lease_when_it_leaves() -> Checked {
     for seed in 0..20 {
         let (mut lan, leader) = elected_cluster(seed, 5, &config(ElectionMode::Lease))?;
         lan.command(leader, Command::Leave { within: secs(1) })?.expect("the node is running");
@@ -36,7 +36,7 @@ fn leaving_leader_hands_over() -> Checked {
 // Rule E16: a released lease ends promptly.
 #[test]
 #[ignore = "long"]
-fn late_duplicate_of_release_does_not_unseat_successor() -> Checked {
+fn late_duplicate_of_a_lease_release_does_not_unseat_the_new_leader() -> Checked {
     for seed in 0..20 {
         let (mut lan, leader) = elected_cluster(seed, 5, &config(ElectionMode::Lease))?;
         let reorder = Reorder { ppm: 300_000, by: millis(200) };

@@ -129,7 +129,7 @@ fn roster_change_with_too_few_voters_is_rejected() -> Checked {
 }
 
 #[test]
-fn removed_leader_hands_over_and_removed_voter_does_not_lead() -> Checked {
+fn member_removed_from_the_roster_no_longer_leads() -> Checked {
     let (mut lan, leader) = elected_cluster(1, 5, &config(ElectionMode::Lease))?;
     let closed = Roster { closed: true, ..roster(1..=5) };
     change(&mut lan, leader, &RosterChange::Replace(closed))?.expect("the member is the leader");
@@ -149,7 +149,7 @@ fn removed_leader_hands_over_and_removed_voter_does_not_lead() -> Checked {
 
 // Rule E16: a released lease ends promptly.
 #[test]
-fn leader_that_loses_its_vote_hands_over() -> Checked {
+fn leader_hands_over_when_it_stops_being_a_voter() -> Checked {
     let (mut lan, leader) = elected_cluster(1, 4, &config(ElectionMode::Lease))?;
     let remaining = (0..4).filter(|index| *index != leader).map(|index| id(index).0);
     change(&mut lan, leader, &RosterChange::Replace(roster(remaining)))?.expect("the member is the leader");

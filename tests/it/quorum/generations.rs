@@ -53,7 +53,7 @@ impl Lan {
 /// member's domain.
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
-fn foreign_disk_does_not_affect_cluster() -> Checked {
+fn disk_from_another_cluster_does_not_affect_the_running_cluster() -> Checked {
     for seed in 700..712 {
         let mut lan = Lan::of_voters(seed, 4)?;
         lan.command(1, Command::Write(vec![Write::put("k1", "here")]))?.expect("the write is accepted");
@@ -101,7 +101,7 @@ fn host_with_stale_disk_joins_rebuilt_cluster() -> Checked {
 
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
-fn full_restart_keeps_generation_in_any_order() -> Checked {
+fn generation_is_kept_when_all_members_restart_in_any_order() -> Checked {
     for (seed, order) in (720..).zip([[0, 1, 2], [2, 1, 0], [1, 2, 0], [2, 0, 1]]) {
         let mut lan = Lan::of_voters(seed, 3)?;
         lan.sim.crash(Index(2))?;
@@ -161,7 +161,7 @@ fn rebuilt_cluster(seed: u64, old: Roster) -> Result<Lan, bruit_sim::Violation> 
 
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
-fn rebuilt_cluster_wins_when_old_voters_return_together() -> Checked {
+fn rebuilt_cluster_keeps_its_generation_when_the_old_voters_return_together() -> Checked {
     let mut lan = rebuilt_cluster(740, voters(2..5))?;
     let generation = lan.generations(1)[0];
     for index in 2..5 {

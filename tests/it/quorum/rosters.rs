@@ -122,7 +122,7 @@ fn zone_can_be_reactivated_at_any_stage_of_deactivation() -> Checked {
 
 // Rule E15: dormant nodes can be reactivated.
 #[test]
-fn dormant_node_that_leaves_and_rejoins_is_reactivated_with_its_zone() -> Checked {
+fn dormant_node_is_reactivated_with_its_zone_even_after_a_rejoin() -> Checked {
     let mut lan = Lan::configured(624, 6, &config())?;
     lan.set_roster(0, zones())?;
     lan.until_roster_converged()?;
@@ -223,7 +223,7 @@ fn restart(lan: &mut Lan, nodes: &[u32]) -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn dormant_zone_is_reactivated_after_restarts_or_being_forgotten() -> Checked {
+fn inactive_zone_can_be_reactivated_after_members_restart_or_forget_it() -> Checked {
     let mut without_addrs = zones();
     for seat in without_addrs.nodes.values_mut() {
         seat.addr = None;
@@ -247,7 +247,7 @@ fn dormant_zone_is_reactivated_after_restarts_or_being_forgotten() -> Checked {
 /// After its domain is deactivated, a node keeps running briefly so that other members can fetch the roster.
 // Rule E15: dormant nodes can be reactivated.
 #[test]
-fn join_during_deactivation_does_not_prevent_dormancy() -> Checked {
+fn node_becomes_dormant_despite_a_join_during_zone_deactivation() -> Checked {
     let mut lan = Lan::configured(629, 6, &config())?;
     lan.set_roster(0, zones())?;
     lan.until_roster_converged()?;

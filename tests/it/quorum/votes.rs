@@ -36,7 +36,7 @@ fn has_leader_after_crash(lan: &mut Lan, others: &[u32]) -> Result<bool, Violati
 // Rule E18: only a permanent leave removes a vote.
 #[test]
 #[ignore = "long"]
-fn permanent_leave_removes_vote() -> Checked {
+fn voter_that_leaves_permanently_loses_its_vote() -> Checked {
     for (seed, waits) in (740..).zip([true, false]) {
         let (mut lan, leaver, others) = four_voters(seed)?;
         lan.command(leaver, Command::GiveUpVote)?.expect("other voters remain");
@@ -69,7 +69,7 @@ fn permanent_leave_removes_vote() -> Checked {
 
 // Rule E18: only a permanent leave removes a vote.
 #[test]
-fn temporary_leave_keeps_vote() -> Checked {
+fn voter_that_leaves_temporarily_keeps_its_vote() -> Checked {
     let (mut lan, leaver, others) = four_voters(742)?;
     lan.leave(leaver)?;
     lan.sim.run_for(secs(20))?;

@@ -41,7 +41,7 @@ fn timeline_of<S: 'static>(test: Test<S>) -> Vec<Line> {
 }
 
 #[test]
-fn a_panic_in_a_detached_task_fails_the_seed() {
+fn a_panic_in_a_detached_task_fails_the_run() {
     let service = |host: Host, ()| async move {
         tokio::spawn(async move {
             host.note("last note");
@@ -58,7 +58,7 @@ fn a_panic_in_a_detached_task_fails_the_seed() {
 }
 
 #[test]
-fn a_task_that_never_yields_ends_the_test() {
+fn the_test_fails_if_a_task_never_yields() {
     static RELEASE: Barrier = Barrier::new(2);
     let service = |_, ()| async {
         RELEASE.wait();
@@ -71,7 +71,7 @@ fn a_task_that_never_yields_ends_the_test() {
 }
 
 #[test]
-fn a_random_select_is_seeded_or_its_remedy_is_named() {
+fn the_failure_report_suggests_tokio_unstable_only_if_select_is_unseeded() {
     let service = |host: Host, ()| async move {
         for _ in 0..64 {
             host.note(tokio::select! { () = async {} => "heads", () = async {} => "tails" });
@@ -89,7 +89,7 @@ fn a_random_select_is_seeded_or_its_remedy_is_named() {
 }
 
 #[test]
-fn a_wrong_address_is_named() {
+fn the_error_explains_a_wrong_bind_or_seed_address() {
     for (bind, seed, expected) in [
         ("127.0.0.1:7569", "n1:7569", "bind `host.addr()` or 0.0.0.0"),
         ("0.0.0.0:7000", "n1:7569", "has bound port 7000"),
@@ -115,7 +115,7 @@ fn an_unsupported_fault_fails_the_test() {
 }
 
 #[test]
-fn a_stop_waits_for_the_disk_and_the_next_boot_reads_it() {
+fn a_write_before_a_graceful_stop_is_restored_at_the_next_boot() {
     let service = |host: Host, ()| async move {
         let bruit = start(&host).await;
         if bruit.kv().get("key").is_some() {
@@ -154,7 +154,7 @@ fn a_crash_runs_no_destructor() {
 
 #[test]
 #[ignore = "long"]
-fn deployment_faults_follow_the_warm_up_and_a_stubborn_process_is_killed() {
+fn deployment_faults_are_injected_after_the_warm_up() {
     let service = |host: Host, ()| async move {
         host.shutdown().await;
         pending::<()>().await;
@@ -172,7 +172,7 @@ fn deployment_faults_follow_the_warm_up_and_a_stubborn_process_is_killed() {
 
 #[test]
 #[ignore = "long"]
-fn faults_and_explanations_use_the_node_of_the_service() {
+fn the_simulator_finds_the_leader_among_nodes_that_services_started() {
     // n1 starts last so that it does not lead, because a fault that finds no leader hits n1 by default. The
     // delay also makes each node start later than its process.
     let service = |host: Host, ()| async move {
@@ -198,7 +198,7 @@ fn faults_and_explanations_use_the_node_of_the_service() {
 
 #[test]
 #[ignore = "long"]
-fn work_before_the_healing_is_no_progress() {
+fn work_done_before_the_faults_end_does_not_count_as_progress() {
     let service = |host: Host, ()| async move {
         host.note("worked once");
         pending::<()>().await;

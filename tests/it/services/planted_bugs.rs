@@ -60,7 +60,7 @@ fn a_shutdown_that_aborts_its_workers_is_found() {
 
 #[test]
 #[ignore = "deep"]
-fn a_shutdown_that_aborts_its_workers_is_shrunk() {
+fn the_failing_run_is_shrunk_when_a_shutdown_aborts_its_workers() {
     find_and_shrink(aborted_workers, NO_REPEAT, "signal");
 }
 
@@ -72,7 +72,7 @@ fn a_write_that_ignores_its_token_is_found() {
 
 #[test]
 #[ignore = "deep"]
-fn a_write_that_ignores_its_token_is_shrunk() {
+fn the_failing_run_is_shrunk_when_a_write_ignores_its_fencing_token() {
     find_and_shrink(ignored_token, NO_DUPLICATE, "pause");
 }
 
@@ -84,6 +84,6 @@ fn a_guard_that_is_dropped_too_early_is_found() {
 
 #[test]
 #[ignore = "deep"]
-fn a_guard_that_is_dropped_too_early_is_shrunk() {
+fn the_failing_run_is_shrunk_when_a_lock_guard_is_dropped_too_early() {
     find_and_shrink(early_drop, NO_DUPLICATE, "signal");
 }

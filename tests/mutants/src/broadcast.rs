@@ -24,7 +24,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "own-forward-tasks-have-no-limit",
         checks: &["CB7"],
         patches: &[(RELAY, "3 * ERRANDS_MAX;", "30 * ERRANDS_MAX;")],
-        by: By::Scenario("broadcast::floods::crash_during_flood_keeps_survivors_within_limits"),
+        by: By::Scenario(
+            "broadcast::floods::survivors_stay_within_resource_limits_after_a_crash_during_a_flood",
+        ),
     },
     Mutant {
         name: "last-questions-never-end",
@@ -34,7 +36,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "            schedule.poll = None;\n            let before",
             "            let before",
         )],
-        by: By::Unit("broadcast::tests::polls::requests_are_paced_again_after_polled_message_arrives"),
+        by: By::Unit(
+            "broadcast::tests::polls::repair_requests_are_paced_again_after_a_nearly_lost_message_arrives",
+        ),
     },
     Mutant {
         name: "a-repeated-message-is-news",
@@ -57,7 +61,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        epochs.insert(index, opened);\n",
             "        epochs.clear();\n        epochs.insert(0, opened);\n        let _ = index;\n",
         )],
-        by: By::Unit("broadcast::log::tests::third_epoch_closes_the_oldest"),
+        by: By::Unit("broadcast::log::tests::opening_a_third_epoch_closes_the_oldest_epoch"),
     },
     Mutant {
         name: "an-absent-origin-is-forgotten",
@@ -97,7 +101,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        if now.since(poll.started_at) > duration_max {\n",
             "        if now.since(poll.started_at) > duration_max * 10_000 {\n",
         )],
-        by: By::Unit("broadcast::tests::polls::long_poll_rechecks_members_that_responded_early"),
+        by: By::Unit(
+            "broadcast::tests::polls::members_are_asked_again_when_the_poll_for_a_missing_message_is_slow",
+        ),
     },
     Mutant {
         name: "the-order-of-the-origin-is-ignored",
@@ -163,7 +169,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        while self.cache.bytes() > bytes_max {\n",
             "        while self.cache.bytes() > bytes_max * 4 {\n",
         )],
-        by: By::Scenario("broadcast::losses::small_cache_loses_oldest_messages_and_reports_them"),
+        by: By::Scenario(
+            "broadcast::losses::oldest_messages_are_reported_as_lost_when_the_cache_is_too_small",
+        ),
     },
     Mutant {
         name: "the-latest-is-dropped-first",
@@ -173,7 +181,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "epoch.cached.iter().position(|(_, handle)| self.cache.is_evictable(*handle))",
             "epoch.cached.iter().rposition(|(_, handle)| self.cache.is_evictable(*handle))",
         )],
-        by: By::Scenario("broadcast::losses::small_cache_loses_oldest_messages_and_reports_them"),
+        by: By::Scenario(
+            "broadcast::losses::oldest_messages_are_reported_as_lost_when_the_cache_is_too_small",
+        ),
     },
     Mutant {
         name: "nothing-is-ever-given-up",
@@ -203,7 +213,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "                Some(_) if peers.receiver(from.id) != Some(from.addr) => {\n",
             "                Some(_) if peers.receiver(from.id).is_none() => {\n",
         )],
-        by: By::Scenario("broadcast::hostile::forward_task_from_unvalidated_address_is_ignored"),
+        by: By::Scenario(
+            "broadcast::hostile::request_to_forward_is_ignored_if_its_source_address_is_unvalidated",
+        ),
     },
     Mutant {
         name: "members-are-served-without-end",
@@ -223,9 +235,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "let progress = task.progress();\n        let task = ",
             "let progress = Progress::Held;\n        let task = ",
         )],
-        by: By::Scenario(
-            "broadcast::reach::member_with_failed_disk_is_reported_missing_and_polled_with_backoff",
-        ),
+        by: By::Scenario("broadcast::reach::delivery_report_lists_a_member_with_a_failed_disk_as_missing"),
     },
     Mutant {
         name: "who-never-answers-is-waited-for-for-ever",
@@ -257,7 +267,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "rest.within(seq, seq).next().is_some()",
             "rest.is_empty()",
         )],
-        by: By::Scenario("broadcast::fragments::large_messages_cross_slow_link_with_short_queue"),
+        by: By::Scenario(
+            "broadcast::fragments::large_messages_are_delivered_over_a_slow_link_with_a_short_queue",
+        ),
     },
     Mutant {
         name: "a-retransmitted-query-runs-again",

@@ -10,10 +10,9 @@ const PROPOSER: &str = "core/src/election/proposer.rs";
 /// The exhaustive check of the lease.
 const MODEL: By = By::Model("election::model::two_leases_never_overlap");
 const TERMS_MODEL: By =
-    By::Model("election::model::renewals_with_different_terms_never_overlap_with_another_lease");
-const TIMING_MODEL: By = By::Model(
-    "election::timing_model::held_lock_is_inherited_despite_short_terms_lapsed_promises_and_aged_summaries",
-);
+    By::Model("election::model::leases_never_overlap_when_renewals_request_different_durations");
+const TIMING_MODEL: By =
+    By::Model("election::timing_model::new_leader_inherits_a_held_lock_regardless_of_election_timing");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -170,7 +169,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "self.prepare(now)",
             ),
         ],
-        by: By::Scenario("election::leader_marked_down_keeps_lease_if_it_returns_before_expiry"),
+        by: By::Scenario("election::leader_that_was_marked_down_keeps_its_lease_if_it_returns_before_expiry"),
     },
     Mutant {
         name: "a-lower-bully-stays",

@@ -16,7 +16,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "lowest.map_or(self.incarnation.epoch, |lowest| lowest.saturating_sub(1));",
             "lowest.map_or(self.incarnation.epoch, |_| self.incarnation.epoch);",
         )],
-        by: By::Scenario("identity::id_duplicated_during_partition_has_one_survivor"),
+        by: By::Scenario("identity::only_one_process_survives_when_an_id_is_duplicated_during_a_partition"),
     },
     Mutant {
         name: "time-alone-earns-seniority",

@@ -12,14 +12,14 @@ const PROPOSER: &str = "core/src/election/proposer.rs";
 const EXPIRED_LEASE: &str = "if self.table.lease != 0 && Some(self.table.lease) != lease {";
 
 /// The exhaustive searches.
-const MODEL: By = By::Model("locks::model::lock_is_exclusive_and_tokens_rise");
+const MODEL: By = By::Model("locks::model::lock_never_has_two_holders");
 const COUNTS_MODEL: By =
-    By::Model("locks::model::inherited_counts_protect_colliding_names_across_three_leaders");
+    By::Model("locks::model::locks_with_colliding_hashes_stay_exclusive_across_three_leaders");
 const TTL_MODEL: By = By::Model("locks::model::lock_is_exclusive_with_mixed_ttls_and_legacy_leaders");
 const VOTERS_MODEL: By =
     By::Model("election::summary_model::successor_inherits_held_lock_despite_restarts_and_late_requests");
 const VERSIONS_MODEL: By =
-    By::Model("election::summary_model::held_lock_is_inherited_across_current_and_legacy_leaders");
+    By::Model("election::summary_model::held_lock_is_inherited_between_leaders_of_different_releases");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -221,7 +221,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.queues.get_mut(name)?",
             "self.queues.get_mut(name).filter(|_| self.len < self.limits.entries)?",
         )],
-        by: By::Scenario("progress::full_lock_table_still_serves_its_entries"),
+        by: By::Scenario("progress::requests_already_in_a_full_lock_table_are_still_served"),
     },
     Mutant {
         name: "a-successor-ignores-the-summary",

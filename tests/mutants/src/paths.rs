@@ -51,7 +51,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "filter(|entry| entry.state() == MemberState::Down);",
             "filter(|entry| entry.state() == MemberState::Down && false);",
         )],
-        by: By::Unit("membership::tests::suspicion::ping_to_down_member_carries_accusation"),
+        by: By::Unit("membership::tests::suspicion::ping_tells_a_down_member_that_it_is_marked_down"),
     },
     Mutant {
         name: "joins-keep-their-port",

@@ -39,7 +39,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "assignment::targets(rules, &set.name, &members, &owners)",
             "assignment::targets(rules, &set.name, &members, &vec![None; owners.len()])",
         )],
-        by: By::Scenario("shards::join_and_drain_move_minimum_number_of_shards_quickly"),
+        by: By::Scenario("shards::adding_or_draining_a_member_moves_the_minimum_number_of_shards"),
     },
     Mutant {
         name: "a-shard-token-omits-the-lease",

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rotation_clause_round_trips_and_malformed_clauses_are_rejected() {
+    fn only_well_formed_rotation_clauses_are_parsed() {
         let replaces = KeyIds::new([KeyId(0x81aa_03ff), KeyId(7)]);
         let rotation = Rotation { replaces, since: 1_772_649_000 };
         assert_eq!(rotation.to_string(), "replaces 81aa03ff 00000007 since 2026-03-04T18:30:00Z");

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn utc_timestamps_match_known_values_and_round_trip() {
+    fn utc_timestamps_convert_to_and_from_known_values() {
         for (text, seconds) in [
             ("1970-01-01T00:00:00Z", 0),
             ("1999-12-31T23:59:59Z", 946_684_799),

@@ -125,7 +125,7 @@ fn throughput_recovers_after_route_gets_longer() {
 
 // Rule C16.
 #[test]
-fn silent_member_gets_one_window_and_markers_back_off() {
+fn traffic_to_a_silent_member_is_bounded() {
     let mut link = Bottleneck::new(1, 125_000, 10_000);
     link.round_trip = Duration::from_secs(100);
     let outcome = link.run(10);

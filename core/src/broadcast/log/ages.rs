@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn samples_give_highest_sequence_number_and_age() {
+    fn samples_map_between_sequence_numbers_and_ages() {
         let mut ages = Ages::default();
         ages.record(20, secs(60), Time::from_secs(10), &BroadcastConfig::relay());
         ages.record(21, secs(0), Time::from_secs(10), &BroadcastConfig::relay());
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn downsampling_keeps_ages_within_a_factor() {
+    fn downsampling_underestimates_ages_by_a_bounded_factor() {
         let mut ages = Ages::default();
         for seq in 1..=200_000 {
             ages.record(seq, Duration::ZERO, Time::from_millis(seq * 20), &BroadcastConfig::relay());
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn small_cache_keeps_recent_ages_within_a_factor() {
+    fn estimated_ages_reach_the_repair_timeouts_with_a_small_cache() {
         let mut ages = Ages::default();
         let settings = crate::Config::small("test").broadcast;
         for seq in 1..=100_000 {

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_persists_seen_set_immediately() {
+    fn seen_messages_are_persisted_immediately_on_leave() {
         let mut node = node(PersistSeen::Every(Duration::from_secs(3_600)), Vec::new());
         let epoch = node.incarnation().epoch;
         assert_eq!(stored(&mut node, JOIN_ALONE), None);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_writes_nothing_if_persistence_is_disabled() {
+    fn nothing_is_written_on_leave_if_persistence_is_disabled() {
         let mut node = node(PersistSeen::Never, Vec::new());
         assert_eq!(stored(&mut node, JOIN_ALONE), None);
         assert_eq!(stored(&mut node, Command::Broadcast(Message::new("t", b"x"))), None);

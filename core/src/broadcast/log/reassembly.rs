@@ -202,7 +202,7 @@ mod tests {
 
     // Rule C8.
     #[test]
-    fn invalid_fragment_does_not_block_item() {
+    fn invalid_fragment_does_not_prevent_reassembly() {
         let mut reassembly = Reassembly::new();
         reassembly.add(id(1), &first_of(9), NOW);
         reassembly.add(id(1), &first_of(2), NOW);

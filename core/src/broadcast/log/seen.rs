@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_declared_lost_count_as_seen() {
+    fn sequence_numbers_are_treated_as_seen_once_declared_lost() {
         let mut seen = seen(&[10]);
         assert_eq!(seen.give_up(3, 12), [(3, 9)]);
         assert_eq!(
@@ -220,7 +220,7 @@ mod tests {
 
     // Rule C1.
     #[test]
-    fn insert_above_range_limit_is_rejected_without_losing_gaps() {
+    fn insert_is_rejected_if_it_would_create_too_many_gaps() {
         let mut seen = Seen::new(0);
         let mut seqs = (2..).step_by(2);
         assert!(seqs.by_ref().take(RANGES_MAX).all(|seq| seen.insert(seq) == SeenResult::New));

@@ -113,7 +113,7 @@ fn id(epoch: u64, seq: u64) -> MessageId {
 }
 
 #[test]
-fn arrival_order_delivers_immediately_and_once() {
+fn unordered_message_is_delivered_only_on_its_first_arrival() {
     let mut harness = Harness::new(Order::Arrival);
     assert_eq!([3, 1, 3, 1].map(|seq| harness.insert(1, seq)), [true, true, false, false]);
     assert_eq!(harness.events(), ["1:3", "1:1"]);
@@ -122,7 +122,7 @@ fn arrival_order_delivers_immediately_and_once() {
 }
 
 #[test]
-fn origin_order_holds_messages_until_gaps_are_filled() {
+fn ordered_delivery_waits_until_gaps_are_filled() {
     let mut harness = Harness::new(Order::Origin);
     for seq in [3, 2, 1] {
         harness.insert(1, seq);
@@ -168,7 +168,7 @@ fn loss_of_messages_before_join_is_not_reported() {
 }
 
 #[test]
-fn third_epoch_closes_the_oldest() {
+fn opening_a_third_epoch_closes_the_oldest_epoch() {
     let mut harness = Harness::new(Order::Arrival);
     for (epoch, seq) in [(1, 1), (1, 3), (2, 1), (1, 2), (2, 3)] {
         assert!(harness.insert(epoch, seq));
@@ -182,7 +182,7 @@ fn third_epoch_closes_the_oldest() {
 }
 
 #[test]
-fn origin_order_holds_new_epoch_until_previous_is_complete() {
+fn ordered_delivery_waits_until_the_previous_epoch_is_complete() {
     let mut harness = Harness::new(Order::Origin);
     harness.insert(1, 1);
     harness.insert(1, 3);
@@ -199,7 +199,7 @@ fn origin_order_holds_new_epoch_until_previous_is_complete() {
 }
 
 #[test]
-fn unknown_local_message_reveals_epoch_reuse() {
+fn epoch_reuse_is_noticed_when_a_peer_has_an_unknown_message_from_this_node() {
     let mut harness = Harness::new(Order::Arrival);
     let own = harness.log.next_id();
     assert!(own.seq == 1 && harness.log.is_local(ME, 7) && !harness.log.is_local(ME, 6));
@@ -256,7 +256,7 @@ fn missing_message_is_requested_after_restart() {
 }
 
 #[test]
-fn delivery_waits_for_durable_seen_set() {
+fn message_is_delivered_only_after_it_is_persisted_as_seen() {
     let mut harness = Harness::new(Order::Arrival);
     harness.config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
     harness.insert(1, 1);
@@ -269,7 +269,7 @@ fn delivery_waits_for_durable_seen_set() {
 }
 
 #[test]
-fn seen_set_written_while_third_epoch_opens_is_restorable() {
+fn seen_set_is_restorable_if_written_while_a_third_epoch_is_opening() {
     let mut harness = Harness::new(Order::Arrival);
     harness.config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
     for (epoch, seq) in [(1, 2), (2, 1)] {
@@ -289,7 +289,7 @@ fn seen_set_written_while_third_epoch_opens_is_restorable() {
 }
 
 #[test]
-fn state_lists_missing_and_evicted_messages() {
+fn missing_and_evicted_messages_are_listed_in_the_digest() {
     let mut harness = Harness::new(Order::Arrival);
     for seq in [2, 3, 6, 7] {
         harness.insert(1, seq);
@@ -311,7 +311,7 @@ fn state_lists_missing_and_evicted_messages() {
 }
 
 #[test]
-fn fingerprint_tracks_highest_sequence_number_and_membership() {
+fn fingerprint_of_an_origin_depends_on_its_highest_sequence_number_and_membership() {
     let mut harness = Harness::new(Order::Arrival);
     assert_eq!(harness.log.fingerprint(OTHER), None);
 
@@ -332,7 +332,7 @@ fn fingerprint_tracks_highest_sequence_number_and_membership() {
 }
 
 #[test]
-fn oldest_absent_origin_is_evicted_at_limit() {
+fn oldest_former_member_is_forgotten_when_too_many_are_tracked() {
     let mut harness = Harness::new(Order::Arrival);
     let id_of = |origin| MessageId { origin: NodeId(origin), epoch: 1, seq: 1 }.into();
     let item = encode_item("t", b"x");

@@ -83,10 +83,10 @@ pub(super) fn send(
     // The retry of a fragmented message carries only the id, so that the delegate reports the missing
     // fragments.
     let is_fragmented_retry = child.sends > 0 && all > 1;
-    let fragment_mask = fragment_mask
-        .map_or(if child.is_offer || child.has_message || is_fragmented_retry { 0 } else { all }, |requested| {
-            requested & all
-        });
+    let fragment_mask = fragment_mask.map_or(
+        if child.is_offer || child.has_message || is_fragmented_retry { 0 } else { all },
+        |requested| requested & all,
+    );
     let forward = ForwardTask::Relay { tag, arc: child.arc };
     let transmission = Transmission { handle: task.handle, task: forward, fragment_mask };
 

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn end_of_silence_is_reported_once() {
+    fn return_of_a_silent_member_is_reported_once() {
         let mut links = Links::default();
         links.mark_silent(PEER);
         assert_eq!((links.on_heard(PEER), links.on_heard(PEER)), (true, false));

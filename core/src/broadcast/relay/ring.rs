@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn fanout_is_smallest_that_keeps_minimum_depth() {
+    fn fanout_is_minimised_without_deepening_the_relay_tree() {
         assert_eq!(
             [1, 2, 12, 13, 144, 145, 1_000, 10_000].map(|count| min_fanout(count, 12)),
             [1, 2, 12, 4, 12, 6, 10, 10]
@@ -280,7 +280,7 @@ mod tests {
     proptest! {
         // Rule C9.
         #[test]
-        fn parts_cover_arc_exactly_once_except_excluded_positions(
+        fn splitting_a_ring_range_puts_each_included_member_in_exactly_one_part(
             members in 1..200_u64, zones in 1..9_u64, parts in 2..13_usize, ends in any::<(u64, u64)>(),
             excluded in (1..200_u64, prop::option::of(1..200_u64)), by_zone in any::<bool>()
         ) {
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_stay_within_one_zone_if_zones_are_preferred() {
+    fn splitting_by_zone_keeps_each_part_within_one_zone() {
         let mut ring = ring(5, 100);
         let local_position = ring.members.remove(0).0;
         ring.local_position = local_position;

@@ -129,7 +129,7 @@ mod tests {
 
     // Rule C13.
     #[test]
-    fn stalled_flood_protects_latest_message_as_long_as_oldest() {
+    fn newest_message_of_a_stalled_flood_stays_cached_as_long_as_the_oldest() {
         let mut window = Window::default();
         let [oldest, latest] = [100, SIZE_INITIAL + 1].map(|len| {
             window.open(len);

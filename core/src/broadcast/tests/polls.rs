@@ -30,7 +30,7 @@ fn run_without(lan: &mut Lan, text: &str, millis: u64) {
 
 // Rule C1.
 #[test]
-fn long_poll_rechecks_members_that_responded_early() {
+fn members_are_asked_again_when_the_poll_for_a_missing_message_is_slow() {
     let mut lan = polling(3);
     lan.send_text(1, "payload");
     run_without(&mut lan, "payload", LOST_AFTER_MILLIS - 1_000);
@@ -43,7 +43,7 @@ fn long_poll_rechecks_members_that_responded_early() {
 
 // Rule C1.
 #[test]
-fn requests_are_paced_again_after_polled_message_arrives() {
+fn repair_requests_are_paced_again_after_a_nearly_lost_message_arrives() {
     let mut lan = polling(8);
     lan.send_text(1, "payload 1");
     run_without(&mut lan, "payload", LOST_AFTER_MILLIS + 2_000);

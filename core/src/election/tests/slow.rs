@@ -99,7 +99,7 @@ fn leader_keeps_its_lease_when_round_trip_rises() {
 
 // Rule E27.
 #[test]
-fn candidates_on_slow_links_need_one_attempt() {
+fn election_over_slow_links_succeeds_at_the_first_attempt() {
     for (size, millis) in [(3, 200), (3, 450), (5, 450)] {
         let mut lan = cluster(size, None);
         lan.delay = Duration::from_millis(millis);
@@ -133,7 +133,7 @@ fn leaders_in_a_crash_loop_lose_to_a_stable_voter() {
 
 // Rule E29.
 #[test]
-fn voter_promised_to_losing_candidate_supports_leader_after_one_lease() {
+fn promise_to_a_losing_candidate_expires_after_one_lease() {
     let mut lan = cluster(3, None);
     let leaders = lan.leaders();
     let voter = lan.nodes.get_mut(&1).expect("the node is running");
@@ -147,7 +147,7 @@ fn voter_promised_to_losing_candidate_supports_leader_after_one_lease() {
 
 // Rule E26.
 #[test]
-fn crashed_leader_is_replaced_after_one_term() {
+fn crashed_leader_is_replaced_after_the_configured_lease_term() {
     let mut lan = cluster(3, Some(TERM));
     let token = lan.crash_leader();
     lan.next_leader(token, TERM + TERM / 10);
@@ -155,7 +155,7 @@ fn crashed_leader_is_replaced_after_one_term() {
 
 // Rule E26.
 #[test]
-fn term_grows_after_delayed_renewal() {
+fn leader_requests_a_longer_lease_term_after_a_delayed_renewal() {
     let mut lan = cluster(3, Some(TERM));
     let leaders = lan.leaders();
     for outage in [600, 1_800] {
@@ -169,7 +169,7 @@ fn term_grows_after_delayed_renewal() {
 
 // Rule E26.
 #[test]
-fn leader_with_short_term_survives_slow_roster_distribution() {
+fn leader_with_a_short_lease_term_keeps_leading_while_a_roster_spreads_slowly() {
     let mut lan = cluster(3, Some(TERM));
     let leaders = lan.leaders();
 
@@ -186,7 +186,7 @@ fn leader_with_short_term_survives_slow_roster_distribution() {
 
 // Rule E5.
 #[test]
-fn tokens_rise_after_ten_restarts_and_a_wipe_of_all_voters() {
+fn fencing_tokens_keep_increasing_after_all_voters_lose_their_disks() {
     for size in [1, 3] {
         let mut lan = cluster(size, None);
         lan.run(20_000);
@@ -225,7 +225,7 @@ fn durable_voter_is_not_ready_until_its_first_write_is_confirmed() {
 
 // Rule E28.
 #[test]
-fn leave_ends_lease_unless_renewal_was_forwarded() {
+fn lease_ends_when_the_leader_leaves_unless_its_renewal_was_forwarded() {
     for is_forwarded in [false, true] {
         let mut lan = cluster(3, None);
         if is_forwarded {

@@ -216,7 +216,7 @@ fn host_with_large_table() -> Host {
 // Rule D14.
 #[test]
 #[ignore = "long"]
-fn small_change_to_large_table_causes_small_prompt_write() {
+fn small_change_to_a_large_table_is_persisted_incrementally() {
     let mut host = host_with_large_table();
     host.write(Vec::from([Write::put("flag", "on")]));
     host.run(SECOND);
@@ -251,7 +251,7 @@ fn small_change_after_large_import_is_durable_within_a_second() {
 
 // Rule D14.
 #[test]
-fn driver_without_small_slots_gets_whole_table() {
+fn whole_table_is_written_if_the_driver_lacks_incremental_writes() {
     let mut host = host_with_large_table();
     let mut boot = host.boot();
     boot.restored.retain(|(slot, _)| *slot != Slot::KvLatest && *slot != Slot::KvRecent);
@@ -266,7 +266,7 @@ fn driver_without_small_slots_gets_whole_table() {
 }
 
 #[test]
-fn stopping_member_writes_whole_table() {
+fn whole_table_is_written_when_the_member_stops() {
     let mut host = host_with_large_table();
     host.write(Vec::from([Write::put("flag", "on")]));
     host.run(5 * SECOND);
@@ -311,7 +311,7 @@ fn expired_tombstone_still_hides_value_in_older_table() {
 
 // Rule D14.
 #[test]
-fn small_slots_of_another_table_are_ignored() {
+fn incremental_writes_are_ignored_if_they_belong_to_another_table() {
     let mut host = host_with_large_table();
     let former = host.disk.clone();
     host.write(Vec::from([Write::put("flag", "on")]));

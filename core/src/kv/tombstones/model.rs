@@ -121,7 +121,7 @@ fn all_states_converge_without_resurrecting_deleted_value() {
 
 #[test]
 #[ignore = "long"]
-fn simpler_designs_fail_with_legacy_peer() {
+fn simpler_tombstone_designs_fail_with_a_peer_of_an_older_release() {
     assert_eq!(search(1, true, Design::ComparesAll), Err("anti-entropy never converges"));
     assert!(search(1, true, Design::IgnoresStaleValues).is_err());
 }

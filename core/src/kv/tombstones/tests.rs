@@ -83,7 +83,7 @@ fn expire_sessions(lan: &mut Lan, count: usize) {
 
 // Rule D10.
 #[test]
-fn delete_survives_many_expiries_with_replaced_or_legacy_members() {
+fn deleted_key_stays_deleted_after_many_other_values_expire() {
     for has_legacy_peer in [false, true] {
         let mut lan = Lan::with(0, &Config::lan("test"));
         for id in 1..=3 {

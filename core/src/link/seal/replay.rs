@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn flooded_replay_filter_stays_bounded_and_accepts_no_replay() {
+    fn replay_filter_stays_bounded_during_a_flood() {
         let mut filter = ReplayFilter::new(1);
         let flood: Vec<u64> = (1..=3 * REPEATS_MAX as u64).collect();
         assert!(observe(&mut filter, &flood, at(1)).iter().all(|is_new| *is_new));

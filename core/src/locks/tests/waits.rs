@@ -84,7 +84,7 @@ fn free_lock_is_granted_immediately_after_failover() {
 
 // Rule E24.
 #[test]
-fn unclaimed_lock_blocks_its_name_and_colliding_names() {
+fn inherited_lock_with_an_unknown_holder_blocks_all_names_with_the_same_hash() {
     for name in ["x".into(), colliding_name("x")] {
         let mut lan = cluster();
         lan.lock(4, "x");
@@ -97,7 +97,7 @@ fn unclaimed_lock_blocks_its_name_and_colliding_names() {
 
 // Rule E24.
 #[test]
-fn claim_unblocks_names_with_colliding_hash() {
+fn names_with_the_same_hash_are_unblocked_when_the_holder_claims_its_lock() {
     let mut lan = cluster();
     lan.lock(4, "x");
     lan.command(lan.lease_owner(), Command::Resign);
@@ -135,7 +135,7 @@ fn restarted_voter_is_not_ready_until_it_votes_again() {
 
 // Rule E24.
 #[test]
-fn restarted_voter_without_summary_causes_full_failover_wait() {
+fn new_leader_waits_for_all_locks_to_expire_if_a_voter_lost_its_lock_summary() {
     for (uptime, wait) in [(0, RESERVATION_MS..30_000), (4_000, 0..8_000)] {
         let mut lan = cluster();
         let leader = lan.lease_owner();
@@ -164,7 +164,7 @@ fn lock_released_during_election_is_free_after_failover() {
 
 // Rule E24.
 #[test]
-fn lock_is_granted_only_after_majority_stores_summary() {
+fn lock_is_granted_only_after_a_majority_has_stored_the_lock_summary() {
     let mut lan = cluster();
     lan.dropped_kinds.extend([Kind::LeaseVote, Kind::Forwarded]);
     lan.lock(4, "x");
@@ -216,7 +216,7 @@ fn ttl_outside_its_range_is_refused() {
 
 // Rule E19.
 #[test]
-fn lock_with_custom_ttl_is_renewed_and_fails_over_after_reservation() {
+fn custom_ttl_determines_when_the_lock_of_a_crashed_holder_is_granted_again() {
     let mut lan = cluster();
     let ttl = Duration::from_secs(3);
     lan.command(4, Command::LockFor { name: "x".into(), ttl });
@@ -233,7 +233,7 @@ fn lock_with_custom_ttl_is_renewed_and_fails_over_after_reservation() {
 
 // Rule E25.
 #[test]
-fn new_cluster_grants_lock_and_syncs_kv_within_one_second() {
+fn cluster_declared_as_new_is_usable_within_one_second() {
     for voters in [1, 3] {
         let mut lan = Lan::new(0);
         for id in 1..=voters {
@@ -248,7 +248,7 @@ fn new_cluster_grants_lock_and_syncs_kv_within_one_second() {
 
 // Rule E25.
 #[test]
-fn new_cluster_is_rejected_after_join_or_restored_state() {
+fn new_cluster_command_is_rejected_after_joining_or_restoring_state() {
     let mut lan = sole_voter();
     assert_eq!(lan.refused(1, Command::NewCluster), Rejected::NotNew);
     for slot in [Slot::Roster, Slot::Ballot] {
@@ -302,7 +302,7 @@ fn sole_voter_skips_startup_wait_only_after_graceful_stop() {
 
 // Rule E25.
 #[test]
-fn saved_summary_keeps_held_locks_reserved() {
+fn held_locks_stay_reserved_after_a_restart_with_a_saved_lock_summary() {
     let mut lan = sole_voter();
     lan.start(boot(2, 1), &lease_config());
     lan.run(2_000);
@@ -316,7 +316,7 @@ fn saved_summary_keeps_held_locks_reserved() {
 
 // Rule E25.
 #[test]
-fn saved_summary_is_invalid_after_rejoin_or_with_another_epoch_or_ballot() {
+fn saved_lock_summary_is_invalid_after_a_rejoin_or_a_change_of_epoch_or_ballot() {
     let mut lan = sole_voter();
     leave(&mut lan);
     lan.command(1, Command::Join { seeds: Vec::new() });
@@ -337,7 +337,7 @@ fn saved_summary_is_invalid_after_rejoin_or_with_another_epoch_or_ballot() {
 
 // Rule E25.
 #[test]
-fn clone_of_sole_voter_does_not_use_saved_summary() {
+fn clone_of_a_sole_voter_ignores_the_saved_lock_summary() {
     let mut lan = sole_voter();
     leave(&mut lan);
     restart(&mut lan);
@@ -347,7 +347,7 @@ fn clone_of_sole_voter_does_not_use_saved_summary() {
 
 // Rule E25.
 #[test]
-fn saved_summary_is_valid_only_within_five_leases_of_stop() {
+fn saved_lock_summary_expires_five_leases_after_the_voter_stops() {
     for (clock_step, is_valid) in [(-2, false), (22, true), (24, false)] {
         let mut lan = sole_voter();
         lan.run(2_000);
@@ -362,7 +362,7 @@ fn saved_summary_is_valid_only_within_five_leases_of_stop() {
 
 // Rule E25.
 #[test]
-fn saved_summary_without_timestamp_causes_full_wait() {
+fn saved_lock_summary_without_a_timestamp_is_ignored() {
     let mut lan = sole_voter();
     leave(&mut lan);
 
@@ -377,7 +377,7 @@ fn saved_summary_without_timestamp_causes_full_wait() {
 
 // Rule E28.
 #[test]
-fn leave_shortens_reservation_unless_request_was_forwarded() {
+fn lock_is_freed_sooner_when_its_holder_leaves_unless_the_request_was_forwarded() {
     for (is_forwarded, wait) in [(false, 5_000..7_000), (true, 19_000..22_000)] {
         let mut lan = cluster();
         if is_forwarded {
@@ -393,7 +393,7 @@ fn leave_shortens_reservation_unless_request_was_forwarded() {
 
 // Rule E28.
 #[test]
-fn rejoin_changes_boot_number_but_not_epoch() {
+fn rejoining_member_gets_a_new_boot_number_in_the_same_epoch() {
     let mut lan = cluster();
     let before = lan.nodes[&4].clone();
     lan.command(4, LEAVE);
@@ -408,7 +408,7 @@ fn rejoin_changes_boot_number_but_not_epoch() {
 
 // Rule E25.
 #[test]
-fn sole_voter_that_rejoins_after_five_leases_does_not_trust_its_summary() {
+fn sole_voter_discards_its_lock_summary_if_it_rejoins_after_five_leases() {
     let mut lan = sole_voter();
     leave(&mut lan);
     lan.run(25_000);

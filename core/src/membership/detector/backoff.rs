@@ -90,7 +90,7 @@ mod tests {
 
     // Rule B27.
     #[test]
-    fn only_a_delayed_ack_raises_the_factor_and_prompt_acks_lower_it() {
+    fn backoff_factor_is_raised_only_while_acks_are_delayed() {
         let settings = Config::lan("test").membership;
         let late = Time::ZERO + settings.probe_timeout * 2;
         let mut backoff = Backoff::default();

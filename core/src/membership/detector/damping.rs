@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flap_count_is_capped_and_halves_every_half_life() {
+    fn flap_count_is_halved_after_each_half_life() {
         let id = NodeId(3);
         let half_life = Duration::from_secs(120);
         let mut returns = FlapCounts::default();

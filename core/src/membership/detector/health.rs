@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_delay_beyond_slack_worsens_health() {
+    fn late_wake_up_worsens_local_health_only_if_the_delay_exceeds_late_slack() {
         let config = Config::lan("test");
         let slack = config.membership.late_slack;
         let wake = Time::from_secs(10);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn isolation_freezes_verdicts_for_a_bounded_time() {
+    fn isolated_node_postpones_down_verdicts_for_a_limited_time() {
         let config = Config::lan("test");
         let mut health = Health::new(&config, Time::ZERO);
         let silence = health.isolation_timeout;

@@ -636,7 +636,7 @@ mod tests {
     }
 
     #[test]
-    fn only_first_ack_with_matching_author_and_seq_completes_probe() {
+    fn probe_is_completed_only_by_the_first_matching_ack() {
         let mut prober = Prober::default();
         let seq = prober.begin(TARGET, None, None, Time::ZERO).seq;
         assert!(!prober.on_ack(NodeId(8), seq, None) && !prober.on_ack(TARGET, seq + 1, None));
@@ -645,7 +645,7 @@ mod tests {
     }
 
     #[test]
-    fn ack_from_path_counts_for_advertised_address_once_path_is_published() {
+    fn ack_from_an_alternative_address_is_credited_to_the_advertised_one_once_they_are_equal() {
         let [addr, path] = ["10.0.0.1:7", "10.0.0.2:7"].map(|addr| addr.parse().ok());
         let mut prober = Prober::default();
         let seq = prober.begin(TARGET, addr, path, Time::ZERO).seq;

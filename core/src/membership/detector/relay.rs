@@ -147,7 +147,7 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn relay_is_nacked_once_and_kept_for_late_ack() {
+    fn relayed_ping_still_accepts_a_late_ack_after_its_nack() {
         let requester = Partner { id: NodeId(1), addr: "10.0.0.1:7".parse().expect("an address") };
         let at = Time::from_millis;
         let relay =

@@ -567,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn unsigned_accusation_is_refuted_and_higher_incarnation_causes_epoch_jump() {
+    fn accusation_without_a_boot_number_is_refuted_only_at_the_current_incarnation() {
         let check = |epoch, counter, is_accusation, has_joined, expected| {
             let reported = Incarnation { epoch, counter };
             let reaction = identity(5, 1).on_unsigned(reported, is_accusation, has_joined, NOW);
@@ -587,7 +587,7 @@ mod tests {
 
     // Rule A1.
     #[test]
-    fn alive_report_at_higher_epoch_is_challenged_before_epoch_jump() {
+    fn process_challenges_a_live_duplicate_before_overtaking_its_epoch() {
         let mut identity = identity(5, 1);
         let reported = Incarnation::first(6);
         assert_eq!(identity.on_unsigned(reported, false, true, NOW), Reaction::Nothing);
@@ -610,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn junior_duplicate_causes_one_immediate_epoch_jump() {
+    fn process_immediately_overtakes_the_epoch_of_a_junior_duplicate() {
         let mut identity = identity(5, 1);
         assert_eq!(identity.on_signed(junior(6), addr(1), NOW), Reaction::Jump(Incarnation::first(6)));
 
@@ -623,7 +623,7 @@ mod tests {
 
     // Rule A2b.
     #[test]
-    fn process_stops_only_on_senior_claim_to_pending_challenge() {
+    fn process_stops_only_when_a_senior_duplicate_answers_its_pending_challenge() {
         let smaller = Rank { seniority: 1, draws: 0, boot: 8 };
         let greater = Rank { seniority: 90, ..smaller };
         let claim = |identity: &mut Identity, nonce, rank, now| {
@@ -659,7 +659,7 @@ mod tests {
 
     // Rule A2b.
     #[test]
-    fn reports_of_dead_predecessors_cause_epoch_jumps_but_no_stop() {
+    fn process_is_not_stopped_by_reports_of_its_dead_predecessors() {
         // Members report three different predecessors in arbitrary order. The reports carry no rank, and no
         // predecessor responds.
         let mut identity = identity(1, 4);
@@ -685,7 +685,7 @@ mod tests {
     }
 
     #[test]
-    fn epoch_jumps_above_unresponsive_duplicate_back_off_exponentially() {
+    fn process_waits_exponentially_longer_each_time_it_overtakes_a_silent_duplicate() {
         let mut identity = identity(2, 4);
         let mut now = NOW;
         let mut waits = Vec::new();
@@ -712,7 +712,7 @@ mod tests {
 
     // Rule A2c.
     #[test]
-    fn clone_reseeds_and_challenges_original_after_one_second() {
+    fn reseeded_clone_waits_one_second_before_challenging_the_original() {
         let mut identity = identity(5, 1);
         let rank = identity.rank();
         let above = Incarnation { epoch: 5, counter: 1 };
@@ -740,7 +740,7 @@ mod tests {
     }
 
     #[test]
-    fn different_record_at_local_incarnation_reveals_clone() {
+    fn clone_is_recognised_by_a_different_record_with_the_same_incarnation() {
         let mut identity = identity(5, 1);
         let other = record(identity.rank(), identity.incarnation());
         assert!(matches!(identity.on_signed(other, addr(1), NOW), Reaction::Reseed { .. }));
@@ -752,7 +752,7 @@ mod tests {
 
     // Rule A2b.
     #[test]
-    fn receiving_own_challenge_keeps_challenge_to_remote_duplicate_pending() {
+    fn process_keeps_waiting_for_a_remote_duplicate_when_its_own_challenge_comes_back() {
         let mut identity = identity(5, 1);
         let other = Rank { seniority: 1, draws: 0, boot: 8 };
         let remote_route = Route { addr: Some(addr(2)), via: None };
@@ -769,7 +769,7 @@ mod tests {
 
     // Rule A2c.
     #[test]
-    fn claim_from_local_address_causes_reseed_with_junior_rank() {
+    fn process_takes_a_junior_rank_when_a_duplicate_responds_from_its_advertised_address() {
         let mut identity = identity(5, 1);
         let other = Rank { seniority: 9, draws: 3, boot: 8 };
         let local_route = Route { addr: Some(addr(1)), via: None };
@@ -794,7 +794,7 @@ mod tests {
 
     // Rule A3.
     #[test]
-    fn epoch_plausibility_bound_is_unaffected_by_jumps() {
+    fn raising_the_local_epoch_does_not_raise_the_highest_plausible_epoch() {
         let clock = 1 << 62;
         let mut identity = identity(clock, 1);
         assert!(

@@ -336,7 +336,7 @@ mod tests {
 
     // Rule A2a.
     #[test]
-    fn id_is_claimed_immediately_if_holder_left_or_had_local_address() {
+    fn id_is_claimed_immediately_if_its_holder_has_left_or_had_the_same_address() {
         let here = Holder { addr: addr(1), ..holder_in(MemberState::Alive, 5) };
         let left = holder_in(MemberState::Left, 5);
         for name in [NameState::Held(left), NameState::Held(here)] {
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn holder_without_recent_reports_is_treated_as_down() {
+    fn id_holder_is_treated_as_down_when_contacts_stop_reporting_it() {
         let mut waiting = waiting(&[(2, NameState::Held(holder_in(MemberState::Alive, 5)))]);
         let settings = Config::lan("test").membership;
         let silent = START + settings.join_wait;
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn not_joined_responses_free_id_only_if_unanimous() {
+    fn not_joined_responses_allow_claiming_the_id_only_if_every_contact_sends_one() {
         let mut waiting = waiting(&[(2, NameState::NotJoined), (2, NameState::NotJoined)]);
         assert_eq!(steps(&mut waiting, START), []);
         waiting.on_answer(addr(3), NameState::NotJoined, START);
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn id_is_claimed_after_join_wait_without_responses() {
+    fn id_is_claimed_if_no_contact_responds_within_join_wait() {
         let mut waiting = waiting(&[]);
         let wait = Config::lan("test").membership.join_wait;
         assert_eq!(steps(&mut waiting, START + wait / 2), [Next::Poll]);
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn id_in_use_is_reported_once_and_wait_times_out() {
+    fn waiting_process_gives_up_if_its_id_stays_in_use() {
         let alive = holder_in(MemberState::Alive, 5);
         let mut waiting = waiting(&[(2, NameState::Held(alive))]);
         assert_eq!(steps(&mut waiting, START), [Next::NotifyInUse(alive)]);
@@ -415,7 +415,7 @@ mod tests {
 
     // Rule A2a.
     #[test]
-    fn down_holder_is_challenged_twice_before_id_is_claimed() {
+    fn id_of_a_down_member_is_claimed_only_after_two_challenges() {
         let down = holder_in(MemberState::Down, 5);
         let mut silent = waiting(&[(2, NameState::Held(down))]);
         let ask = Next::Ask { to: addr(9), nonce: 41 };

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn join_waits_for_lookup_and_uses_its_addresses() {
+    fn joining_node_waits_for_the_addresses_from_its_seed_lookup() {
         let mut lan = lan_with_pending_lookup();
         lan.command(2, Command::SetMeta(b"early".to_vec()));
         lan.run(1_000);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn node_with_hung_or_failed_lookup_runs_but_is_not_ready() {
+    fn node_is_not_ready_if_its_seed_lookup_hangs_or_fails() {
         for failure in [None, Some(Discovery::Failed)] {
             let mut lan = lan_with_pending_lookup();
             report(&mut lan, failure);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_lookup_result_is_trusted_after_ten_seconds_despite_repeats() {
+    fn empty_lookup_result_is_trusted_ten_seconds_after_it_first_appears() {
         let mut lan = lan_with_pending_lookup();
         for _ in 0..9 {
             report(&mut lan, [Discovery::Found(vec![]), Discovery::Complete]);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_cancels_join_that_waits_for_lookup() {
+    fn leaving_cancels_a_join_that_is_waiting_for_a_seed_lookup() {
         let mut lan = lan_with_pending_lookup();
         lan.command(2, Command::Leave { within: Duration::from_secs(1) });
         report(&mut lan, [Discovery::Found(vec![addr(1)]), Discovery::Complete]);

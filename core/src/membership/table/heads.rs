@@ -69,7 +69,7 @@ mod tests {
     use crate::membership::rules::Claim;
 
     #[test]
-    fn heads_keep_their_rows_across_pages() {
+    fn entries_keep_their_row_numbers_when_pages_are_added() {
         let mut heads = Heads::default();
         let claim = Claim::new(Incarnation::first(1), MemberState::Alive);
         for row in 0..2_500 {

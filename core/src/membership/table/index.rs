@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn sequential_ids_and_partial_ranges_do_not_cluster() {
+    fn entries_stay_near_their_ideal_cells_when_keys_are_unevenly_distributed() {
         assert!(max_displacement::<ById>((1..3_000).map(NodeId)) < LINEAR_SCAN_MAX);
         assert!(
             max_displacement::<ByPosition>((1..2_000).map(|at| id_at(u64::MAX / 8_000 * at)))
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_with_same_home_cell_are_found() {
+    fn ids_that_map_to_the_same_cell_are_all_found() {
         let mut index = OrderedIndex::<ByPosition>::default();
         let mut rows = Rows::default();
         for offset in 0..5_000 {

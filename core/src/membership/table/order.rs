@@ -78,7 +78,7 @@ mod tests {
     use crate::base::rng::Stream;
 
     #[test]
-    fn insertion_into_large_order_does_not_skip_or_repeat_members() {
+    fn inserting_into_a_large_probe_order_does_not_skip_or_repeat_members() {
         let mut order = Order::default();
         let mut rng = Rng::new([7; 32], Stream::Membership);
         for row in 0..2_000 {

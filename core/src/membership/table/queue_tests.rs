@@ -25,7 +25,7 @@ fn packed(table: &mut Table, capacity: usize, limit: u32) -> Vec<u64> {
 }
 
 #[test]
-fn least_sent_updates_go_first_until_retransmit_limit() {
+fn updates_with_the_fewest_transmissions_are_sent_first() {
     let mut updates = table();
     for id in 1..=3 {
         updates.enqueue(NodeId(id), Update::Record);

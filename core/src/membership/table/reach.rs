@@ -104,7 +104,7 @@ mod tests {
 
     // Rule B16.
     #[test]
-    fn path_is_used_only_while_advertised_address_is_unresponsive() {
+    fn alternative_address_is_used_only_while_the_advertised_address_is_unresponsive() {
         let path = Some("10.0.0.2:7".parse().expect("an address"));
         let answered = |record, path| ProbeAcks { record, path };
         let mut reach = Reach { path, ..Reach::default() };

@@ -24,7 +24,7 @@ fn record_of(id: NodeId, boot: u64, incarnation: Incarnation) -> Vec<u8> {
 }
 
 #[test]
-fn shown_member_count_tracks_every_change() {
+fn count_of_visible_members_is_correct_after_every_change() {
     let two = NodeId(2);
     let mut table = Table::new(NodeId(1));
     let shown = |table: &Table, count, after: &str| {
@@ -67,7 +67,7 @@ fn shown_member_count_tracks_every_change() {
 }
 
 #[test]
-fn next_verdict_clears_removed_flag_from_fingerprint() {
+fn removal_no_longer_affects_the_fingerprint_after_a_newer_verdict() {
     let [one, other] = [true, false].map(|removed| {
         let mut table = Table::new(NodeId(1));
         table.insert(NodeId(2), claim(1, MemberState::Left), NOW.as_nanos());
@@ -87,7 +87,7 @@ fn next_verdict_clears_removed_flag_from_fingerprint() {
 
 // Rule B11.
 #[test]
-fn entry_has_one_expiry_and_down_members_are_chosen_round_robin() {
+fn member_that_is_repeatedly_marked_down_has_only_one_expiry() {
     let two = NodeId(2);
     let three = NodeId(3);
     let mut table = Table::new(NodeId(1));
@@ -112,7 +112,7 @@ fn entry_has_one_expiry_and_down_members_are_chosen_round_robin() {
 }
 
 #[test]
-fn only_guards_of_former_members_are_evictable() {
+fn only_old_tombstones_of_former_members_can_be_evicted() {
     let mut table = Table::new(NodeId(1));
     for (id, state, was_live, is_guard) in [
         (2, MemberState::Down, true, false),
@@ -141,7 +141,7 @@ fn only_guards_of_former_members_are_evictable() {
 // The second process's record replaces the first one's, but the verdict was about the first process.
 // Rule A1.
 #[test]
-fn accusation_names_other_process_with_same_record_number() {
+fn accusation_identifies_the_other_process_when_two_used_the_same_record_number() {
     let two = NodeId(2);
     let mut table = Table::new(NodeId(1));
     let accused_boot = |table: &Table, boot| table.get(two).map(|entry| entry.boot_to_accuse(boot));
@@ -287,7 +287,7 @@ fn cloned_table_serialises_like_original_after_same_changes() {
 }
 
 #[test]
-fn stored_records_round_trip() {
+fn stored_records_are_read_back_unchanged() {
     let mut table = Table::new(NodeId(1));
     for id in 2..200 {
         table.insert(NodeId(id), claim(1, MemberState::Left), NOW.as_nanos());

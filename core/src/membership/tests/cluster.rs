@@ -27,7 +27,7 @@ fn nodes_with_one_seed_converge_within_a_second() {
 }
 
 #[test]
-fn steady_state_costs_one_ping_and_ack_per_member_and_period() {
+fn idle_cluster_needs_one_probe_per_member_in_each_period() {
     let mut lan = Lan::new(8);
     lan.run(30_000);
 
@@ -43,7 +43,7 @@ fn steady_state_costs_one_ping_and_ack_per_member_and_period() {
 }
 
 #[test]
-fn all_members_detect_crash_and_keep_failure_report() {
+fn crash_is_detected_by_every_member() {
     let mut lan = Lan::new(5);
     lan.run(2_000);
 
@@ -188,7 +188,7 @@ fn failures(lan: &mut Lan, id: u64, secs: u64) -> Vec<(u64, Notice<'static>)> {
 
 // Rule B13.
 #[test]
-fn silent_seed_is_reported_with_backoff_until_first_contact() {
+fn silent_seed_is_reported_at_growing_intervals_until_a_member_responds() {
     let mut lan = Lan::new(0);
     lan.start(boot(2, 1), &Config::lan("test"));
 
@@ -207,7 +207,7 @@ fn silent_seed_is_reported_with_backoff_until_first_contact() {
 
 // Rule B13.
 #[test]
-fn seed_of_other_cluster_is_reported_without_response_loop() {
+fn seed_that_belongs_to_another_cluster_is_reported() {
     let mut lan = Lan::new(2);
     lan.run(2_000);
 
@@ -273,7 +273,7 @@ fn node_is_not_a_member_before_claiming_its_id() {
 }
 
 #[test]
-fn restart_is_reported_with_or_without_preceding_down() {
+fn restart_is_reported_whether_or_not_the_member_was_marked_down() {
     use MemberChange::{Down, Restarted, Suspected, Up};
     let mut lan = Lan::new(3);
     lan.run(2_000);
@@ -335,7 +335,7 @@ fn metadata_and_address_changes_reach_all_members() {
 }
 
 #[test]
-fn removed_member_stops_and_notifies_application() {
+fn member_stops_when_an_operator_removes_it() {
     let mut lan = Lan::new(4);
     lan.run(2_000);
     lan.command(1, Command::RemovePeer(NodeId(2)));
@@ -362,7 +362,7 @@ fn ping_reports_round_trip_or_failure() {
 }
 
 #[test]
-fn admission_can_be_accepted_vetoed_or_time_out() {
+fn admission_request_is_decided_by_the_application_or_by_a_timeout() {
     let mut config = Config::lan("test");
     config.membership.admission = AdmissionPolicy::Ask(Duration::from_secs(60));
     let mut lan = Lan::with(3, &config);
@@ -400,7 +400,7 @@ fn veto_can_be_lifted_while_node_waits_for_its_id() {
 // Rule B5.
 #[test]
 #[ignore = "long"]
-fn member_with_incompatible_protocol_is_hidden_and_eventually_purged() {
+fn member_with_an_incompatible_protocol_is_hidden_until_it_is_purged() {
     let mut lan = Lan::new(3);
     let mut config = Config::lan("test");
     config.membership.protocol = (2, 2);

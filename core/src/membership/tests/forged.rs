@@ -261,7 +261,7 @@ fn unsolicited_join_answer_does_not_validate_seed() {
 // Rule B18: an echo from another address may respond to a Join to a seed, but its cookie is returned to the
 // seed.
 #[test]
-fn spoofed_echo_triggers_join_to_seed_but_not_to_victim() {
+fn spoofed_join_echo_does_not_redirect_the_join_to_a_victim() {
     let seed = addr(201);
     let victim = addr(200);
     for (to, joins) in [(victim, 0), (seed, 1)] {
@@ -363,7 +363,7 @@ fn forged_challenges_are_reported_once_per_boot() {
 
 // Rules A2a and A2b.
 #[test]
-fn removal_with_different_boot_does_not_stop_node() {
+fn node_is_not_stopped_by_a_removal_that_names_a_different_boot() {
     let mut lan = Lan::new(3);
     lan.run(5_000);
 

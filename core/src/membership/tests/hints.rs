@@ -69,7 +69,7 @@ fn members_that_left_one_by_one_find_each_other_in_any_order() {
 }
 
 #[test]
-fn hints_expire_and_do_not_delay_readiness() {
+fn unreachable_remembered_members_are_tried_a_limited_number_of_times() {
     let mut lan = crashed(3);
     restart(&mut lan, 2, &config(), &[]);
     lan.run(12_100);
@@ -95,7 +95,7 @@ fn different_member_at_remembered_address_is_not_joined() {
 }
 
 #[test]
-fn responsive_seed_replaces_hints() {
+fn responsive_seed_takes_precedence_over_remembered_members() {
     let mut lan = crashed(2);
     lan.start_with_seeds(1, boot(1, lan.now.as_nanos()), &config(), &[]);
     lan.start_with_seeds(9, boot(9, 1), &config(), &[]);
@@ -107,7 +107,7 @@ fn responsive_seed_replaces_hints() {
 }
 
 #[test]
-fn disabling_remember_members_erases_hints_without_trying_them() {
+fn stored_addresses_are_erased_when_remember_members_is_off() {
     let mut lan = crashed(3);
     let mut off = config();
     off.membership.remember_members = false;
@@ -119,7 +119,7 @@ fn disabling_remember_members_erases_hints_without_trying_them() {
 }
 
 #[test]
-fn hints_of_another_cluster_are_ignored() {
+fn remembered_members_of_another_cluster_are_ignored() {
     let mut lan = crashed(3);
     restart(&mut lan, 2, &Config::lan("other"), &[]);
     lan.run(70_000);
@@ -127,7 +127,7 @@ fn hints_of_another_cluster_are_ignored() {
 }
 
 #[test]
-fn stable_cluster_stores_sixteen_hints_and_stops_writing() {
+fn remembered_members_are_not_rewritten_while_the_cluster_is_stable() {
     let mut lan = Lan::new(20);
     lan.run(5_000);
     let before = writes(&lan, 2);

@@ -102,7 +102,7 @@ fn waiting_process_without_address_ignores_its_own_response() {
 }
 
 #[test]
-fn not_joined_response_from_former_contact_does_not_free_id() {
+fn id_is_not_claimed_when_only_a_former_contact_says_it_has_not_joined() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
     add_duplicate(&mut lan, 2, addr(DUPLICATE));
@@ -127,7 +127,7 @@ fn not_joined_response_from_former_contact_does_not_free_id() {
 }
 
 #[test]
-fn pause_during_wait_does_not_free_id() {
+fn waiting_process_does_not_claim_a_used_id_after_being_paused() {
     // Rules A2a and B7: the process is paused right after its poll, before it can read the responses.
     let mut lan = Lan::new(3);
     lan.run(3_000);
@@ -146,7 +146,7 @@ fn pause_during_wait_does_not_free_id() {
 
 // Rule A2a.
 #[test]
-fn pause_after_challenge_to_down_holder_does_not_free_id() {
+fn process_does_not_claim_a_used_id_if_it_is_paused_after_challenging_the_holder() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
 
@@ -329,7 +329,7 @@ fn header_with_local_id_is_ignored_if_reflected_or_while_leaving() {
 
 // Rule A2b.
 #[test]
-fn duplicates_without_other_members_leave_one_survivor() {
+fn exactly_one_duplicate_survives_when_there_are_no_other_members() {
     // No member can relay a challenge. It is enough that one duplicate knows the other's address.
     const NOBODY: u64 = 77;
     for seed_of_first in [DUPLICATE, NOBODY] {
@@ -408,7 +408,7 @@ fn member_at_unvalidated_address_cannot_add_members() {
 }
 
 #[test]
-fn unsolicited_echoes_trigger_one_join_per_member_and_interval() {
+fn unsolicited_join_echoes_from_a_member_are_answered_once_per_interval() {
     // Rule B10: member 1 has sent no Join, and member 2 sends it echoes with different cookies.
     let mut lan = Lan::new(3);
     lan.run(3_000);

@@ -41,7 +41,7 @@ fn leaving_node_ignores_challenges() {
 
 // Rule A1.
 #[test]
-fn accusation_names_only_process_seen_at_that_incarnation() {
+fn accusation_has_a_boot_number_only_if_that_boot_was_seen_at_the_accused_incarnation() {
     let mut lan = Lan::new(3);
     lan.run(2_000);
     let before = lan.nodes[&2].incarnation();
@@ -215,7 +215,7 @@ fn reseed_changes_random_numbers() {
 }
 
 #[test]
-fn conflicting_record_from_restored_snapshot_converges() {
+fn cluster_converges_after_a_restored_node_publishes_a_conflicting_record() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
     let saved = lan.nodes[&2].clone();
@@ -258,7 +258,7 @@ fn duplicate_process_notices_are_limited_per_minute() {
 }
 
 #[test]
-fn different_observed_address_triggers_self_challenge() {
+fn node_challenges_itself_when_it_is_observed_at_a_different_address() {
     // Rule A2c: member 2's echo reports the address at which it observed member 1.
     let challenges = |seen| {
         let mut lan = Lan::new(3);
@@ -275,7 +275,7 @@ fn different_observed_address_triggers_self_challenge() {
 }
 
 #[test]
-fn verdict_above_local_incarnation_causes_epoch_jump() {
+fn node_raises_its_epoch_when_its_id_is_reported_at_a_higher_incarnation() {
     // Rule A1: the verdict concerns a predecessor with a higher epoch, which this process does not know of.
     let mut lan = Lan::new(3);
     lan.run(3_000);

@@ -53,7 +53,7 @@ fn isolated_duplicate_yields_whichever_side_makes_contact() {
 }
 
 #[test]
-fn duplicate_with_earlier_first_contact_survives() {
+fn duplicate_that_met_another_member_first_is_the_survivor() {
     let mut lan = lan(100 * SECOND, &[]);
     let config = Config::lan("test");
     lan.start_with_seeds(3, boot(3, 106 * SECOND), &config, &[ISOLATED]);

@@ -53,7 +53,7 @@ fn mass_leave_is_not_reported_as_failure() {
 
 // Rule B12.
 #[test]
-fn leave_before_join_completes_is_not_reported_as_failure() {
+fn leaving_during_a_join_is_not_reported_as_a_failure() {
     let mut known = 0;
     for delay in 0..12 {
         let mut lan = Lan::with_hosts();
@@ -97,7 +97,7 @@ fn whole_cluster_leaves_without_waiting_for_timeout() {
 
 #[test]
 #[ignore = "long"]
-fn leave_after_mass_failure_reaches_survivors() {
+fn survivors_of_a_mass_failure_learn_of_a_later_leave() {
     for members in [16, 20, 25, 30] {
         let mut lan = Lan::with_hosts();
         for key in 1..=members {

@@ -21,7 +21,7 @@ fn receive(lan: &mut Lan, message: Message<'_>) {
 }
 
 #[test]
-fn indirect_probe_above_limit_is_ignored_and_counted() {
+fn indirect_probes_beyond_the_limit_are_ignored() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
     let request = PingReq { seq: 1, target: NodeId(3), calls: false, relayed: false };
@@ -49,7 +49,7 @@ fn full_rate_limiter_rejects_members_until_next_interval() {
 }
 
 #[test]
-fn failure_report_above_limit_evicts_oldest() {
+fn oldest_failure_report_is_evicted_when_there_are_too_many() {
     let mut members = Lan::new(1).nodes[&1].subsystems().membership.members.clone();
     let last = 100 + OBITUARIES_MAX as u64;
     with_ctx(Time::from_secs(1), |cx| {

@@ -15,7 +15,7 @@ use crate::wire::{self, Record};
 
 // Rule A2a: a restarted seed reports the id as unknown, but the other contacts know its holder.
 #[test]
-fn one_seed_with_empty_table_does_not_free_id_in_use() {
+fn used_id_is_not_claimed_when_only_one_seed_reports_it_as_unknown() {
     let config = Config::lan("test");
     let mut lan = Lan::with(0, &config);
     for id in 1..=4 {
@@ -48,7 +48,7 @@ fn one_seed_with_empty_table_does_not_free_id_in_use() {
 
 // Rule B12: a leave cancels all pending challenges.
 #[test]
-fn claim_for_challenge_from_before_leave_is_ignored() {
+fn response_to_a_challenge_is_ignored_if_the_node_has_left_in_between() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
 
@@ -89,7 +89,7 @@ fn claim_for_challenge_from_before_leave_is_ignored() {
 
 // Rule A2c: a challenge that survived a leave would block all later self-challenges.
 #[test]
-fn leave_cancels_pending_challenge() {
+fn leaving_cancels_a_pending_id_challenge() {
     let mut lan = Lan::new(0);
     let first_member = Node::new(boot(1, 1), Config::lan("test"), lan.now).expect("a valid configuration");
     lan.nodes.insert(1, first_member);
@@ -132,7 +132,7 @@ fn tick_at_maximum_time_terminates() {
 // Rule B7: the new random seed arrives after a minute, so verdicts must be postponed by that delay.
 // Rule A2c.
 #[test]
-fn waiting_for_reseed_postpones_verdicts() {
+fn down_verdicts_are_postponed_while_the_node_waits_for_a_random_seed() {
     let mut lan = Lan::with(5, &Config::memberlist_lan("test"));
     lan.run(5_000);
 
@@ -238,7 +238,7 @@ fn id_in_use_is_detected_at_high_epochs() {
 // The new random seed arrives just after the leave command. The leave must not appear as a failure.
 // Rule A2c.
 #[test]
-fn leave_during_pending_reseed_is_announced() {
+fn leave_is_announced_even_if_requested_while_waiting_for_a_random_seed() {
     let mut lan = Lan::new(4);
     lan.run(5_000);
 
@@ -259,7 +259,7 @@ fn leave_during_pending_reseed_is_announced() {
 // Rules A7 and A2a.
 #[test]
 #[ignore = "long"]
-fn three_duplicates_leave_one_survivor_after_partition_heals() {
+fn exactly_one_of_three_duplicates_survives_after_a_partition_heals() {
     let config = Config::lan("test");
     for order in 0..6 {
         let mut lan = Lan::with_hosts();
@@ -300,7 +300,7 @@ fn three_duplicates_leave_one_survivor_after_partition_heals() {
 // Rule A2a.
 #[test]
 #[ignore = "long"]
-fn recently_restarted_seed_does_not_free_id_in_use() {
+fn recently_restarted_seed_does_not_let_a_duplicate_claim_a_used_id() {
     let config = Config::lan("test");
     let seeds = vec![addr(1), addr(3), addr(4)];
     let mut failures = Vec::new();
@@ -328,7 +328,7 @@ fn recently_restarted_seed_does_not_free_id_in_use() {
 
 // Rule A2b: the senior process leaves and rejoins, while a standby tries to claim the id.
 #[test]
-fn rejoin_that_races_with_standby_leaves_one_survivor() {
+fn exactly_one_process_survives_when_a_rejoin_races_with_a_standby() {
     let config = Config::lan("test");
     for gap in [0, 1, 10, 100, 1_000, 5_000] {
         let mut lan = Lan::with_hosts();
@@ -609,7 +609,7 @@ fn joined_in_reused_epoch(seconds: u64) -> (Lan, u64) {
 // In a reused epoch, new data would be mistaken for the predecessor's data.
 // Rule A1.
 #[test]
-fn process_in_reused_epoch_jumps_at_first_contact() {
+fn process_that_reuses_an_epoch_takes_a_higher_one_when_it_meets_a_member() {
     for seconds in 5..15 {
         let (mut lan, previous) = joined_in_reused_epoch(seconds);
         lan.run(10);
@@ -625,7 +625,7 @@ fn process_in_reused_epoch_jumps_at_first_contact() {
 
 // Rule A2c.
 #[test]
-fn restored_snapshot_moves_above_reused_incarnation_whichever_record_wins() {
+fn restored_node_that_reuses_an_incarnation_always_takes_a_higher_one() {
     for (previous, later) in [(b"a", b"b"), (b"b", b"a")] {
         let mut lan = Lan::new(3);
         lan.run(3_000);

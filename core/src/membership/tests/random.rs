@@ -178,7 +178,7 @@ fn fuzz_duplicates(round: u64, verbose: bool) -> Result<(), String> {
 
 #[test]
 #[ignore = "long"]
-fn random_duplicates_leave_one_survivor_per_id() {
+fn one_process_per_id_survives_random_faults() {
     check_rounds(40, fuzz_duplicates);
 }
 

@@ -38,7 +38,7 @@ fn tables_converge_after_more_crashes_than_tombstones_max() {
 }
 
 #[test]
-fn never_live_tombstones_above_limit_are_rejected_without_evicting_members() {
+fn excess_tombstones_of_unknown_ids_do_not_evict_members() {
     let mut config = Config::lan("test");
     config.membership.tombstones_max = 6;
     let mut lan = Lan::with(4, &config);
@@ -55,7 +55,7 @@ fn never_live_tombstones_above_limit_are_rejected_without_evicting_members() {
 
 // Rule B11.
 #[test]
-fn full_table_evicts_only_guards() {
+fn full_table_evicts_only_tombstones_past_half_their_lifetime() {
     let mut config = Config::lan("test");
     config.membership.members_max = 4;
     config.membership.forget_after = Duration::from_secs(600);
@@ -128,7 +128,7 @@ fn admission_request_is_repeated_after_rejoin() {
 
 // Rule B12.
 #[test]
-fn leave_fails_pending_pings_exactly_once() {
+fn pending_pings_fail_exactly_once_when_the_node_leaves() {
     for within in [Duration::ZERO, Duration::from_secs(2)] {
         let mut lan = Lan::new(2);
         lan.run(3_000);
@@ -150,7 +150,7 @@ fn leave_fails_pending_pings_exactly_once() {
 // Rule B12.
 #[test]
 #[ignore = "long"]
-fn probe_from_before_leave_causes_no_suspicion_after_rejoin() {
+fn probe_that_was_interrupted_by_a_leave_causes_no_suspicion_after_rejoining() {
     let mut lan = Lan::new(6);
     lan.run(5_000);
 
@@ -305,7 +305,7 @@ fn three_of_four_probes_go_to_ring_successor() {
 }
 
 #[test]
-fn failed_probes_slow_probing_until_local_health_recovers() {
+fn node_sends_probes_less_often_while_its_local_health_is_poor() {
     // Lifeguard's local health: member 1 receives neither acks nor nacks.
     let mut lan = Lan::new(8);
     lan.run(10_000);

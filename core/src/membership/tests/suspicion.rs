@@ -22,7 +22,7 @@ fn due_in(lan: &Lan, id: u64, suspect: u64) -> u64 {
 }
 
 #[test]
-fn confirmations_do_not_undo_extension_after_late_wake_up() {
+fn suspicion_that_was_extended_after_a_pause_is_not_shortened_by_confirmations() {
     // Rule B7: member 1 receives a suspicion, pauses for a minute, and then reads a queued confirmation.
     for config in [Config::lan("test"), Config::memberlist_lan("test")] {
         let mut lan = Lan::with(8, &config);
@@ -70,7 +70,7 @@ fn after_isolation(config: &Config) -> (Lan, u64, NodeId, Incarnation) {
 }
 
 #[test]
-fn confirmations_do_not_undo_extension_after_isolation() {
+fn suspicion_that_was_extended_after_isolation_is_not_shortened_by_confirmations() {
     // Rule B6: after seven seconds of isolation, member 1 receives several confirmations.
     let (mut lan, sender, suspect, incarnation) = after_isolation(&Config::lan("test"));
     let min_timeout = crate::api::estimate::suspicion_min(&Config::lan("test"), 8);
@@ -87,7 +87,7 @@ fn confirmations_do_not_undo_extension_after_isolation() {
 }
 
 #[test]
-fn suspicion_from_isolation_does_not_corroborate_second_hand_down() {
+fn suspicion_raised_while_isolated_is_no_evidence_for_a_received_down_verdict() {
     // Rules B1 and B6: after its isolation, member 1 receives a Down about one of its suspects. Final pings
     // are disabled, so nothing else protects the suspect.
     let mut config = Config::lan("test");
@@ -102,7 +102,7 @@ fn suspicion_from_isolation_does_not_corroborate_second_hand_down() {
 }
 
 #[test]
-fn datagram_from_suspect_prevents_accepting_second_hand_down() {
+fn received_down_verdict_is_not_accepted_if_the_suspect_still_sends_datagrams() {
     // Rule B1: member 1 receives from member 3, but its accusations to member 3 are lost.
     for heard_during_probe in [true, false] {
         let mut lan = Lan::new(8);
@@ -133,7 +133,7 @@ fn datagram_from_suspect_prevents_accepting_second_hand_down() {
 }
 
 #[test]
-fn long_suspected_member_gets_final_pings_despite_second_hand_down() {
+fn long_suspected_member_is_pinged_again_even_if_another_member_reports_it_down() {
     // Rule B1: the link between members 1 and 3 has long been broken, and no member has confirmed the
     // suspicion.
     let mut lan = Lan::new(8);
@@ -171,7 +171,7 @@ fn long_suspected_member_gets_final_pings_despite_second_hand_down() {
 
 #[test]
 #[ignore = "long"]
-fn suspend_does_not_end_freeze_of_isolated_node() {
+fn isolated_node_still_postpones_down_verdicts_after_being_suspended() {
     // Rules B6 and B7: member 1 is suspended for an hour, and its network returns eight seconds after the
     // resume.
     let downs = |suspend: bool| {
@@ -305,7 +305,7 @@ fn received_suspicion_is_confirmed_if_suspect_does_not_respond() {
 }
 
 #[test]
-fn ping_to_suspect_carries_suspicion() {
+fn ping_tells_a_suspect_that_it_is_suspected() {
     // Lifeguard's buddy system: gossip about the suspicion has ended by the time of the last pings.
     let mut lan = Lan::new(3);
     lan.run(5_000);
@@ -379,7 +379,7 @@ fn fully_confirmed_suspect_still_has_time_to_refute() {
 }
 
 #[test]
-fn second_hand_down_evicts_healthy_member_only_if_configured() {
+fn down_verdict_about_a_healthy_member_is_believed_only_if_the_config_says_so() {
     for config in [Config::lan("test"), Config::memberlist_lan("test")] {
         for hearsay in [Hearsay::Doubt, Hearsay::Believe] {
             let mut config = config.clone();
@@ -422,7 +422,7 @@ fn failure_report_contains_time_of_last_datagram() {
 }
 
 #[test]
-fn suspect_that_sends_gets_more_time_than_silent_suspect() {
+fn suspicion_lasts_longer_if_the_suspect_keeps_sending() {
     // Rule B1: member 1 receives only one ping per second from member 2, and optionally one from the suspect.
     let suspected_for = |pings: bool| {
         let mut lan = Lan::new(4);
@@ -452,7 +452,7 @@ fn suspect_that_sends_gets_more_time_than_silent_suspect() {
 }
 
 #[test]
-fn suspect_gets_final_pings_before_verdict() {
+fn suspect_is_pinged_repeatedly_just_before_it_is_marked_down() {
     // Rule B1: during the last probe timeout, member 1's pings are less than 90 ms apart.
     let mut lan = Lan::new(4);
     lan.run(5_000);
@@ -552,7 +552,7 @@ fn flapping_member_is_shown_as_down_until_stable() {
 // Rule B14.
 #[test]
 #[ignore = "long"]
-fn flap_damping_ends_on_accept_veto_or_leave_but_survives_observer_rejoin() {
+fn flap_damping_ends_when_the_member_leaves_or_its_admission_is_decided() {
     let on_probation = || {
         let mut lan = Lan::with(6, &Config::lan("test"));
         lan.run(5_000);
@@ -590,7 +590,7 @@ fn flap_damping_ends_on_accept_veto_or_leave_but_survives_observer_rejoin() {
 
 // Rules B1 and F6.
 #[test]
-fn ping_to_down_member_carries_accusation() {
+fn ping_tells_a_down_member_that_it_is_marked_down() {
     let mut lan = Lan::new(3);
     lan.run(2_000);
     lan.nodes.remove(&3);

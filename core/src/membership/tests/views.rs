@@ -55,7 +55,7 @@ fn removing_member_that_has_left_keeps_root_hashes_equal() {
 // The removal would revive a tombstone that all members have already stopped spreading (rule B3).
 // Rule A7.
 #[test]
-fn removal_of_member_with_guard_is_rejected() {
+fn removing_a_member_is_rejected_once_its_tombstone_is_no_longer_spread() {
     let (config, mut lan) = cluster_after_leave();
     lan.run(250_000);
     assert!(lan.has_converged());
@@ -69,7 +69,7 @@ fn removal_of_member_with_guard_is_rejected() {
 
 // `MemberChange` guarantees that Forgotten follows Down or Left.
 #[test]
-fn forgotten_notice_follows_left_or_down_after_long_pause() {
+fn member_is_reported_as_gone_before_it_is_forgotten_even_after_a_long_pause() {
     let mut config = Config::lan("test");
     config.membership.forget_after = Duration::from_secs(100);
     let mut lan = Lan::with(4, &config);
@@ -96,7 +96,7 @@ fn forgotten_notice_follows_left_or_down_after_long_pause() {
 // Check CM11: notices follow the order documented in `MemberChange`, and the last notice agrees with the
 // view.
 #[test]
-fn rejoin_and_crash_during_observer_pause_are_notified_in_order() {
+fn notices_stay_in_order_when_a_paused_observer_misses_a_rejoin_before_a_crash() {
     let mut lan = Lan::new(4);
     lan.run(5_000);
     lan.command(4, Command::Leave { within: Duration::from_secs(1) });

@@ -25,7 +25,7 @@ fn sent(lan: &Lan, kind: Kind) -> u64 {
 
 // Rule C15.
 #[test]
-fn query_to_one_member_takes_one_round_trip_and_no_broadcast() {
+fn query_to_one_member_completes_in_one_round_trip() {
     let mut lan = lan(4);
     start_direct_query(&mut lan, 1, &[3]);
     respond(&mut lan, 2);
@@ -41,7 +41,7 @@ fn query_to_one_member_takes_one_round_trip_and_no_broadcast() {
 }
 
 #[test]
-fn only_named_matching_members_receive_and_answer_query() {
+fn direct_query_reaches_only_the_named_members_that_match_its_filter() {
     let mut lan = lan(4);
     let MessageId { epoch, seq, .. } = start_direct_query(&mut lan, 1, &[4, 1, 2, 4]);
     forge(&mut lan, (3, 1, 3), Response { epoch, seq, says: ResponseBody::Nothing });
@@ -172,7 +172,7 @@ fn nothing_is_sent_to_a_member_that_has_left_or_runs_an_earlier_release() {
 }
 
 #[test]
-fn unknown_members_too_many_members_and_long_direct_queries_are_rejected() {
+fn direct_query_with_invalid_arguments_is_rejected() {
     let mut lan = lan(2);
     let query_of_len = |len: usize| Query::new("load", std::vec![0; len - 4]);
     assert_eq!(lan.refused(1, command(&[2, 9], query_of_len(4))), Rejected::UnknownMember(NodeId(9)));
@@ -195,7 +195,7 @@ fn unknown_members_too_many_members_and_long_direct_queries_are_rejected() {
 }
 
 #[test]
-fn query_refused_at_capacity_runs_on_retransmission() {
+fn query_that_a_busy_member_refused_is_accepted_when_retransmitted() {
     let requesters = (QUESTIONS_MAX / QUERIES_MAX) as u64;
     let mut lan = lan(requesters + 1);
     let first = start_direct_query(&mut lan, 2, &[1]);

@@ -84,7 +84,7 @@ fn lowest_id_creates_roster_if_voters_wait_for_each_other() {
 }
 
 #[test]
-fn next_id_creates_roster_if_lowest_id_does_not() {
+fn voter_with_the_next_id_creates_the_roster_if_the_lowest_does_not() {
     assert_created_after(&mut cluster(&[&[], &[1, 2, 3], &[1, 2, 3]]), 2, 2);
 }
 

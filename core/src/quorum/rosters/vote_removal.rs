@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_leave_keeps_vote() {
+    fn voter_keeps_its_vote_after_an_ordinary_leave() {
         let mut lan = cluster(3, ElectionMode::Lease);
         lan.command(3, LEAVE);
         lan.run(CONVERGENCE_MS);
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_or_domain_roster_keeps_entry_after_vote_removal() {
+    fn former_voter_stays_listed_if_the_roster_is_closed_or_uses_domains() {
         let open = voters(1..=2);
         let closed = Roster { closed: true, ..open.clone() };
         let domains = Roster { rule: Rule::ActiveDomains, ..open.clone() };

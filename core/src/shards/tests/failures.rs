@@ -66,7 +66,7 @@ fn crash_looping_member_regains_shards_with_exponential_backoff() {
 // Rule H8.
 #[test]
 #[ignore = "long"]
-fn crash_loop_is_recognised_under_new_names() {
+fn crash_loop_is_recognised_even_if_each_replacement_has_a_new_name() {
     crash_loop([6, 7]);
 }
 

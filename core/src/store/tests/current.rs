@@ -36,7 +36,7 @@ fn restarted_member_has_no_current_map_until_it_writes() {
 
 // Rule D17.
 #[test]
-fn restored_map_becoming_current_triggers_notice() {
+fn application_is_notified_when_a_restored_map_becomes_current() {
     let mut lan = ready();
     lan.dropped_kinds = std::vec![Kind::Publish];
     lan.start(crate::Boot { restored: std::vec![saved_map(&lan)], ..boot(2, 1 << 40) }, &config());
@@ -53,7 +53,7 @@ fn restored_map_becoming_current_triggers_notice() {
 
 // Rule D17.
 #[test]
-fn new_epoch_of_same_process_keeps_map_current() {
+fn map_stays_current_when_its_owner_changes_epoch_without_restarting() {
     let mut lan = ready();
     lan.dropped_kinds = std::vec![Kind::Publish];
 
@@ -83,7 +83,7 @@ fn new_epoch_of_same_process_keeps_map_current() {
 }
 
 #[test]
-fn expiry_changes_revision_of_replica() {
+fn revision_of_a_replica_changes_when_a_value_expires() {
     let mut lan = ready();
     lan.write(2, [Write::put("busy", "yes").ttl(Duration::from_millis(100))]);
     lan.run(10);

@@ -18,7 +18,7 @@ fn synced() -> Lan {
 }
 
 #[test]
-fn equal_value_is_skipped_unless_ttl_is_involved() {
+fn rewrite_of_an_equal_value_is_skipped_if_neither_write_has_a_ttl() {
     for command in [Command::WriteIfChanged, Command::KvIfChanged] {
         let mut lan = synced();
         let expiring = Write::put("k", "b").ttl(Duration::from_secs(9));
@@ -44,7 +44,7 @@ fn equal_value_is_skipped_unless_ttl_is_involved() {
 }
 
 #[test]
-fn skipped_write_checks_precondition_but_not_size() {
+fn unchanged_write_is_checked_only_for_its_precondition() {
     for command in [Command::WriteIfChanged, Command::KvIfChanged] {
         let mut lan = synced();
         let [a, b] = ["a", "b"].map(|key| Write::put(key, std::vec![0; 40_000]));

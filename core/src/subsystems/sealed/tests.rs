@@ -64,7 +64,7 @@ fn down_notices(lan: &Lan) -> usize {
 }
 
 #[test]
-fn encrypted_cluster_works_and_sends_no_plaintext() {
+fn encrypted_cluster_sends_no_plaintext() {
     let mut lan = encrypted_cluster(5, &[1]);
     assert!(lan.has_converged() && lan.nodes.values().all(|node| node.member_count() == 5));
 
@@ -77,7 +77,7 @@ fn encrypted_cluster_works_and_sends_no_plaintext() {
 
 // Rule F2.
 #[test]
-fn outsiders_without_cluster_key_are_rejected_and_reported() {
+fn nodes_without_the_cluster_key_are_rejected() {
     let mut lan = encrypted_cluster(3, &[1]);
     start(&mut lan, 4, &[2]);
     lan.start(boot(5, 1), &Config::lan("test"));
@@ -285,7 +285,7 @@ impl KeyFiles {
 
 #[test]
 #[ignore = "long"]
-fn rotation_distributes_new_key_and_later_retires_old_key() {
+fn key_rotation_eventually_replaces_the_old_key_on_all_members() {
     let mut files = KeyFiles::new(5);
     files.rotate(3, 2, 0);
     files.run(20);
@@ -302,7 +302,7 @@ fn rotation_distributes_new_key_and_later_retires_old_key() {
 // Rule F4.
 #[test]
 #[ignore = "long"]
-fn member_returning_after_forget_after_distributes_its_new_key() {
+fn forgotten_member_distributes_its_new_key_when_it_returns() {
     let mut files = KeyFiles::new(4);
     files.rotate(3, 2, 0);
 
@@ -343,7 +343,7 @@ fn concurrent_rotations_keep_both_keys_until_next_rotation() {
 }
 
 #[test]
-fn key_without_rotation_marker_is_not_distributed() {
+fn key_without_a_replaces_clause_is_not_distributed() {
     let mut files = KeyFiles::new(3);
     let text = format!("{}\n{}", key(2).reveal(), files.texts[&1]);
     files.write(1, text);

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arbitrary_bytes_round_trip_and_invalid_hex_is_rejected() {
+    fn arbitrary_bytes_survive_a_round_trip() {
         for bytes in [&b"hello"[..], b"", b"\xff\x00\x7f", "gr\u{fc}n\n".as_bytes()] {
             assert_eq!(Bytes::of(bytes).to_vec().as_deref(), Some(bytes));
         }

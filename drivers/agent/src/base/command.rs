@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_oversized_output_and_timeout_are_reported() {
+    fn error_states_why_a_command_failed() {
         let failed = run("echo no such thing >&2; exit 3", 20_000).expect_err("the command fails");
         assert_eq!(
             (failed.to_string().as_str(), failed.reason.as_str()),
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn background_process_does_not_delay_the_response_and_can_keep_writing() {
+    fn background_process_does_not_delay_the_response() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("ended");
         let started = Instant::now();
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn command_receives_large_input_and_control_path_but_no_encryption_key() {
+    fn command_receives_only_its_intended_input_and_variables() {
         let env = [("BRUIT_QUERY", "x")];
         let input = vec![b'x'; 1_000_000];
         let within = Duration::from_secs(20);

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn label_is_the_escaped_name_or_falls_back_to_the_id() {
+    fn label_is_the_id_only_if_the_member_has_no_name() {
         assert_eq!(label("", "n1"), "n1");
         assert_eq!(label("e\nvil", "n1"), "e\\nvil");
     }

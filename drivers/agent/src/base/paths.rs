@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn long_socket_stem_is_shortened_and_stays_unique() {
+    fn shortened_socket_file_names_stay_unique() {
         let name = "payments-api-5d9c7b6f4d-x2x9k.payments.svc.cluster.local";
         let [one, two] =
             ["1", "2"].map(|suffix| stem("payments-production", &format!("{name}-{suffix}"), 60));

@@ -79,7 +79,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn stat_parser_accepts_any_process_name_and_detects_zombies() {
+    fn proc_stat_is_parsed_for_any_process_name() {
         let stat = |state: &str, threads: u32| {
             let fields = format!(" {state} 7 8 9 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0\n");
             Stat::parse(&[b"12 (a) R \xff)", fields.as_bytes()].concat())

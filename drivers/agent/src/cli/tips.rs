@@ -32,7 +32,8 @@ const COMMAND_TIPS: [(&str, &str); 16] = [
 const BROADCAST_TIP: &str = "`bruit broadcast TEXT` sends a message to all members";
 const REACHABILITY_TIP: &str = "`bruit broadcast --report 10s TEXT` reports which members received a message";
 const MEMBERS_TIP: &str = "`bruit members` lists the members with their tags";
-const VOTERS_TIP: &str = "`bruit roster` shows and replaces the voters, and `bruit status` shows their status";
+const VOTERS_TIP: &str =
+    "`bruit roster` shows and replaces the voters, and `bruit status` shows their status";
 const BACKUP_TIP: &str = "`bruit kv export` prints a backup, and `bruit kv import` restores it";
 
 /// Tips for the options of other tools. Each entry has a command, an option, and a tip that names bruit's

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn value_parsers_accept_whitespace_and_negative_numbers_and_reject_mistakes() {
+    fn option_values_are_accepted_only_if_well_formed() {
         assert_eq!(tag("role = web"), Ok(("role".to_owned(), "web".to_owned())));
         assert_eq!(tag_filter(" role "), Ok(("role".to_owned(), None)));
 

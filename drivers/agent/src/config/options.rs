@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variable_is_split_at_commas_for_tags_but_not_for_commands() {
+    fn environment_variable_is_split_only_for_comma_separated_options() {
         let options = agent_options();
         let values = |name: &str, text: &str| {
             let option = options.iter().find(|option| option.name() == name).expect("present");

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn false_variable_overrides_switch_in_file() {
+    fn environment_variable_can_disable_a_flag_that_the_file_enables() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("bruit.toml");
         std::fs::write(&file, "json = true\n").expect("the directory is writable");

@@ -643,7 +643,7 @@ mod tests {
     }
 
     #[test]
-    fn start_error_names_the_relevant_option() {
+    fn startup_error_mentions_the_relevant_option() {
         let bind = |port, kind: io::ErrorKind| StartError::Bind {
             addr: SocketAddr::from(([10, 0, 0, 1], port)),
             source: kind.into(),

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn overflow_drops_the_oldest_events_and_is_reported_once() {
+    fn full_queue_drops_the_oldest_events() {
         let backlog = Backlog::default();
         for seq in 0..NOTICES_MAX as u64 + 3 {
             backlog.add(broadcast(seq, 0));

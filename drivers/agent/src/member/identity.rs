@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_host_name_is_shortened_and_stays_unique() {
+    fn shortened_host_names_stay_unique() {
         assert_eq!(default_name("web-1", "0.0.0.0:7946"), "web-1-7946");
         assert_eq!(default_name("web-1", ""), "web-1-7946");
 

@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn config_mismatch_message_names_the_setting_and_preset_values() {
+    fn config_mismatch_message_includes_the_values_of_the_presets() {
         let text = text(&[], Notice::ConfigMismatch { id: NodeId(3), field: "lease" });
         for expected in [
             "web-3 has a different value for lease",

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leader_changes_are_counted_once_per_token_and_lost_locks_are_counted() {
+    fn each_leader_change_or_lost_lock_is_counted_once() {
         let counters = EventCounters::default();
         let leading = |token| Leadership::Leading { token };
         for leadership in [leading(1), Leadership::Vacant, leading(1), leading(2)] {

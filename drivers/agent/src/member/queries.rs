@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn summary_lists_members_without_a_response_by_reason() {
+    fn query_summary_explains_why_each_response_is_missing() {
         let names = |count: usize| (0..count).map(|number| format!("m{number}")).collect::<Vec<_>>();
         let end = QuerySummaryView {
             answered: 2,

@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn newest_events_are_retained_and_member_changes_are_counted() {
+    fn only_the_newest_events_are_retained() {
         let boot = Boot::new(NodeId(1), "one", "127.0.0.1:1".parse().expect("an address"), 1, [1; 32]);
         let mut node = Node::new(boot, Config::local("test"), Time::ZERO).expect("valid");
         node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn pings_by_top_are_not_logged() {
+    fn pings_sent_by_bruit_top_are_not_logged() {
         let failed = |ping| DriverNotice::Node(Notice::PingFailed { ping: PingId(ping), id: NodeId(1) });
         let recent = RecentActivity::default();
         assert!(!recent.take_top_ping(&failed(1)));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn only_newest_warnings_are_retained_without_a_reader() {
+    fn only_the_newest_warnings_are_retained_even_if_none_is_read() {
         let recent = RecentActivity::default();
         for number in (0..10).chain([8]) {
             recent.record_warning(WarningView::new("command", number.to_string()));

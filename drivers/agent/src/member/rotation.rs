@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn rotation_summary_reports_progress_and_remaining_steps() {
+    fn key_rotation_output_describes_the_progress() {
         let heading = "generated 0c77d1e4, which replaces 5f3a19c2, 81aa03ff\n";
         assert_eq!(
             view(&[], &["web-7"], Some(86_400_000), false),

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failed_member_has_no_share() {
+    fn failed_member_is_shown_without_shards() {
         let failed = ParticipantView {
             id: "n1".to_owned(),
             name: "a".to_owned(),

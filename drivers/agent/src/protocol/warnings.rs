@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn congestion_warning_names_the_longest_congested_peers() {
+    fn congestion_warning_lists_the_peers_that_have_been_congested_longest() {
         let peers = (5..10).map(|secs| (format!("web-{secs}"), Duration::from_secs(secs)));
         let warning = congestion_of(peers.collect()).expect("peers are congested");
 
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn warning_without_peers_keeps_its_released_json_format() {
+    fn warning_without_peers_has_the_json_format_of_earlier_releases() {
         let json = r#"{"kind":"disk","text":"full"}"#;
         let warning: WarningView = serde_json::from_str(json).expect("`peers` is optional");
         assert_eq!(serde_json::to_string(&warning).expect("plain data"), json);

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn large_cluster_lists_unhealthy_members_first_and_scrolls() {
+    fn unhealthy_members_are_listed_first_in_a_large_cluster() {
         let name = |number: u16| format!("node-{number:03}");
         let members = (1..=300).map(|number| {
             member(number, &name(number), if number.is_multiple_of(100) { "down" } else { "alive" })
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn header_reports_stale_data_and_disconnects() {
+    fn header_shows_when_the_agent_is_unresponsive_or_disconnected() {
         let mut state = state(vec![member(1, "web-1", "alive")]);
         let second = |state: &mut State| render(state, 80, 16).lines().nth(1).map(str::to_owned);
         let now = std::time::Instant::now();
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn control_characters_are_escaped_and_tiny_windows_do_not_panic() {
+    fn screen_is_drawn_safely_with_control_characters_or_a_tiny_window() {
         let mut evil = member(2, "e\u{1b}[2Jvil\u{202e}", "alive");
         evil.member.state = "alive\u{1b}[31m".to_owned();
         let mut state = state(vec![member(1, "web-1", "alive"), evil]);

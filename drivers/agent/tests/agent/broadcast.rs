@@ -109,7 +109,7 @@ fn listener_exits_on_ctrl_c_or_when_the_agent_leaves() {
 }
 
 #[test]
-fn paused_listener_does_not_block_senders_and_gets_a_missed_count() {
+fn paused_listener_does_not_block_senders() {
     // Twice the capacity of a reader's queue (16 MiB), because the signal takes a moment to stop the
     // listener.
     const SENT: u64 = 512;
@@ -145,7 +145,7 @@ fn paused_listener_does_not_block_senders_and_gets_a_missed_count() {
 }
 
 #[test]
-fn delivery_report_lists_missing_members_and_sets_the_exit_code() {
+fn delivery_report_lists_the_members_that_did_not_acknowledge() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, _b, mut c] = start_trio(dir.path(), &[], "");
     let text = a.cli_ok(&["broadcast", "--report", "30s", "hello"]);
@@ -169,7 +169,7 @@ fn delivery_report_lists_missing_members_and_sets_the_exit_code() {
 }
 
 #[test]
-fn invalid_or_premature_broadcast_is_refused_with_a_reason() {
+fn refusal_of_a_broadcast_states_the_reason() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_socket, silent_addr) = silent_socket();
     let alone = Agent::start(dir.path(), "alone", &[&silent_addr]);
@@ -190,7 +190,7 @@ fn invalid_or_premature_broadcast_is_refused_with_a_reason() {
 }
 
 #[test]
-fn full_send_queue_refuses_broadcasts_and_its_usage_is_reported() {
+fn broadcast_is_refused_when_the_send_queue_is_full() {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = "[broadcast]\nrate_bytes_max = 65536\npending_bytes_max = 65536\n";
     let [a, _b, _c] = start_trio(dir.path(), &[], settings);
@@ -223,7 +223,7 @@ fn full_send_queue_refuses_broadcasts_and_its_usage_is_reported() {
 }
 
 #[test]
-fn inconsistent_broadcast_options_fail_the_start() {
+fn agent_does_not_start_with_inconsistent_broadcast_options() {
     let agent = |settings: &str, extra: &[&str]| {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("config.toml");

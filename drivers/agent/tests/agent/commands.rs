@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::support::{Agent, JsonLines, bruit, silent_socket, start_pair, start_pair_without_config};
 
 #[test]
-fn crash_restart_and_leave_are_reported_as_down_up_and_left() {
+fn each_change_of_a_members_state_is_reported() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let mut b = Agent::start(dir.path(), "b", &[&a.addr]);
@@ -96,7 +96,7 @@ fn basic_commands_print_the_expected_output_and_exit_codes() {
 }
 
 #[test]
-fn members_are_sorted_by_name_and_filtered_by_state_zone_and_tag() {
+fn members_command_lists_the_matching_members_in_name_order() {
     let dir = tempfile::tempdir().expect("a directory");
     let a =
         Agent::start_with(dir.path(), "a", &[], &["--tag", "role=db", "--tag", "dc=eu", "--zone", "r1"], "");
@@ -137,7 +137,7 @@ fn members_are_sorted_by_name_and_filtered_by_state_zone_and_tag() {
 
 #[test]
 #[ignore = "long"]
-fn failed_join_logs_its_cause_and_the_member_leaves_alone() {
+fn cause_of_a_failed_join_is_logged() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     // Keeping the socket open ensures that no other process responds at this address.
@@ -156,7 +156,7 @@ fn failed_join_logs_its_cause_and_the_member_leaves_alone() {
 }
 
 #[test]
-fn sighup_without_a_config_file_leaves_the_cluster() {
+fn agent_without_a_config_file_leaves_on_sighup() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, mut b] = start_pair_without_config(dir.path());
     b.signal("HUP");
@@ -250,7 +250,7 @@ fn failed_start_reports_its_reason_and_exit_code() {
 }
 
 #[test]
-fn control_socket_is_private_and_a_stale_socket_is_replaced() {
+fn control_socket_is_private_to_its_owner() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = Agent::start(dir.path(), "a", &[]);
@@ -267,7 +267,7 @@ fn control_socket_is_private_and_a_stale_socket_is_replaced() {
 }
 
 #[test]
-fn estimate_and_replay_work_without_an_agent() {
+fn offline_commands_need_no_agent() {
     let output = bruit().args(["estimate", "--nodes", "128", "--json"]).output().expect("the process runs");
     assert_eq!(output.status.code(), Some(0));
     let json: Value = serde_json::from_slice(&output.stdout).expect("JSON");
@@ -319,7 +319,7 @@ fn replay(dir: &Path, args: &[&str]) -> (Option<i32>, Vec<String>, String) {
 }
 
 #[test]
-fn journal_of_release_0_1_2_is_listed_with_its_commit() {
+fn listing_of_a_0_1_2_journal_shows_the_git_commit_that_wrote_it() {
     let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/44b95e9/journal");
     let (code, lines, error) = replay(&journal, &["--events"]);
     assert_eq!(code, Some(0), "{error}");
@@ -330,7 +330,7 @@ fn journal_of_release_0_1_2_is_listed_with_its_commit() {
 }
 
 #[test]
-fn journal_of_another_release_is_listed_but_not_replayed() {
+fn journal_of_another_release_can_only_be_listed() {
     let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/7517a0c/journal");
     let reason = "written by bruit 0.1.0: replay it with commit 7517a0c";
 
@@ -359,7 +359,7 @@ fn journal_of_another_release_is_listed_but_not_replayed() {
 }
 
 #[test]
-fn unanswered_join_is_pending_and_fails_only_with_wait() {
+fn unanswered_join_fails_only_with_the_wait_option() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let (_socket, addr) = silent_socket();

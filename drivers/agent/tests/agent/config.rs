@@ -86,7 +86,7 @@ fn flags_override_variables_which_override_the_file() {
 }
 
 #[test]
-fn config_error_names_the_file_line_and_remedy() {
+fn config_error_includes_the_line_number_and_a_remedy() {
     let dir = tempfile::tempdir().expect("a directory");
     for (line, parts) in [
         ("bnid = 'x'", &["unknown option bnid", "did you mean bind?"][..]),
@@ -130,7 +130,7 @@ fn config_error_names_the_file_line_and_remedy() {
 }
 
 #[test]
-fn config_check_reads_variables_and_reports_the_same_errors_as_the_agent() {
+fn config_check_reports_the_same_errors_as_the_agent() {
     let dir = tempfile::tempdir().expect("a directory");
     let long = "x".repeat(70);
     for (line, variable) in [
@@ -211,7 +211,7 @@ fn error_names_the_invalid_environment_variable() {
 }
 
 #[test]
-fn reload_applies_live_settings_and_lists_those_that_need_a_restart() {
+fn reload_applies_only_the_settings_that_need_no_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let control = dir.path().join("a.sock");
     let head = "cluster = 'shop'\npreset = 'local'\nbind = '127.0.0.1:0'\njson = true\n";
@@ -248,7 +248,7 @@ fn reload_applies_live_settings_and_lists_those_that_need_a_restart() {
 /// killed when its standard input closes.
 #[cfg(target_os = "linux")]
 #[test]
-fn sighup_reloads_a_service_with_a_config_file_and_otherwise_stops_it() {
+fn sighup_reloads_a_service_only_if_it_has_a_config_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = write_config(dir.path(), "tags = ['role=db']\n");
     let start = |name: &str, config: &[&str]| {
@@ -312,7 +312,7 @@ fn tags_set_at_run_time_survive_a_restart() {
 }
 
 #[test]
-fn lease_term_is_validated_printed_and_used_in_estimates() {
+fn lease_term_setting_is_honoured_by_offline_commands() {
     let dir = tempfile::tempdir().expect("a directory");
     let file =
         |term: &str| write_config(dir.path(), &format!("cluster = 'c'\n[election]\nlease_term = {term}\n"));
@@ -338,7 +338,7 @@ fn lease_term_is_validated_printed_and_used_in_estimates() {
 }
 
 #[test]
-fn lease_term_is_passed_to_the_node_and_recorded_in_the_journal() {
+fn lease_term_setting_is_passed_to_the_node() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = write_config(dir.path(), "[election]\nlease_term = '1s'\n");
     let journal = dir.path().join("recorded");

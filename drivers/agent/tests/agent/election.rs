@@ -29,7 +29,7 @@ fn assert_does_not_lead(output: &Output) {
 }
 
 #[test]
-fn bully_elects_the_highest_priority_and_fails_over_after_a_crash() {
+fn bully_elects_the_live_member_with_the_highest_priority() {
     let Some(group) = multicast_args() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let start = |name, priority| {
@@ -58,7 +58,7 @@ fn bully_elects_the_highest_priority_and_fails_over_after_a_crash() {
 }
 
 #[test]
-fn elect_and_resign_fail_when_elections_are_disabled() {
+fn election_commands_fail_when_elections_are_disabled() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     for command in ["elect", "resign"] {

@@ -10,7 +10,7 @@ fn health(agent: &Agent) -> (Option<i32>, String) {
 }
 
 #[test]
-fn first_member_becomes_healthy_and_an_unjoined_member_does_not() {
+fn member_is_healthy_only_after_starting_or_joining_a_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = Agent::start(dir.path(), "first", &[]);
     assert!(
@@ -35,7 +35,7 @@ fn first_member_becomes_healthy_and_an_unjoined_member_does_not() {
 }
 
 #[test]
-fn probation_is_reported_separately_from_down() {
+fn flap_damped_member_is_distinguished_from_a_down_member() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, b, _c] = start_trio(dir.path(), &[], "probation_returns = 1\n");
     let file = dir.path().join("roster");

@@ -25,7 +25,7 @@ fn http_request(addr: SocketAddr, request: &str) -> Option<(u16, String, String)
 }
 
 #[test]
-fn http_serves_health_metrics_members_and_leader_read_only() {
+fn http_server_provides_its_read_only_endpoints() {
     let dir = tempfile::tempdir().expect("a directory");
     let addr = free_addr();
     let a = Agent::start_with(dir.path(), "a", &[], &["--http", &addr.to_string()], "");
@@ -74,7 +74,7 @@ fn http_serves_health_metrics_members_and_leader_read_only() {
 
 #[test]
 #[ignore = "long"]
-fn idle_http_clients_time_out_and_free_their_slots() {
+fn idle_http_clients_are_disconnected_after_a_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let addr = free_addr();
     let a = Agent::start_with(dir.path(), "a", &[], &["--http", &addr.to_string()], "");

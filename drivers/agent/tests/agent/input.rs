@@ -31,7 +31,7 @@ fn oversized_input_gets_a_short_refusal() {
 }
 
 #[test]
-fn messages_keep_combining_marks_and_escape_control_characters() {
+fn messages_escape_control_characters_without_altering_combining_marks() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "मुंबई,\u{1b}[31m"]);
     let status = a.cli_ok(&["status"]);
@@ -60,7 +60,7 @@ fn query_handler_works_when_the_agent_inherits_an_ignored_sigchld() {
 
 #[test]
 #[ignore = "long"]
-fn truncated_passphrase_gets_a_warning_and_derives_the_same_key() {
+fn oversized_passphrase_is_truncated_with_a_warning() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("passphrase");
     let [fitting, long] = [4_096, 4_097].map(|len| {

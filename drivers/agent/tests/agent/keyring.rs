@@ -31,7 +31,7 @@ pub(crate) fn keys(agent: &Agent) -> Vec<(String, u64)> {
 }
 
 #[test]
-fn members_with_the_key_join_and_unknown_senders_are_listed() {
+fn only_members_with_the_encryption_key_can_join() {
     let dir = tempfile::tempdir().expect("a directory");
     let (file, id) = keygen(dir.path(), "keyring");
     let a = start(dir.path(), "a", &[], &file);
@@ -127,7 +127,7 @@ fn encryption_is_enabled_and_disabled_without_a_restart() {
 }
 
 #[test]
-fn invalid_key_file_fails_a_start_but_a_running_agent_keeps_its_keys() {
+fn invalid_key_file_is_fatal_only_at_startup() {
     let dir = tempfile::tempdir().expect("a directory");
     let (file, id) = keygen(dir.path(), "keyring");
     let refused = |path: &Path| {

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use crate::support::{Agent, JsonLines, KillOnDrop, bruit, skip, start_pair, wait_until};
 
 #[test]
-fn any_member_can_change_a_kv_key_and_the_key_outlives_its_writer() {
+fn kv_key_is_not_tied_to_the_member_that_wrote_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let [mut a, b] = start_pair(dir.path());
     let mut watcher = bruit();
@@ -51,7 +51,7 @@ fn any_member_can_change_a_kv_key_and_the_key_outlives_its_writer() {
 }
 
 #[test]
-fn kv_backup_is_restored_and_keys_survive_a_restart() {
+fn kv_import_durably_restores_an_exported_backup() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = Agent::start(dir.path(), "a", &[]);
     for (key, value) in [("a", "1"), ("b", "two\nlines"), ("c/\u{1b}", "\u{1b}[31m")] {
@@ -98,7 +98,7 @@ fn kv_backup_is_restored_and_keys_survive_a_restart() {
 }
 
 #[test]
-fn kv_get_prints_exact_bytes_and_truncated_export_fails() {
+fn kv_output_is_never_silently_altered_or_truncated() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     a.cli_ok(&["kv", "put", "config", "one\ntwo\u{e9}"]);
@@ -118,7 +118,7 @@ fn start_single_agent(dir: &std::path::Path) -> Agent {
 }
 
 #[test]
-fn kv_watch_reports_initial_values_and_a_prefix_delete() {
+fn kv_watch_prints_the_current_values_before_later_changes() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = start_single_agent(dir.path());
     for key in ["flags/a", "flags/b", "flagship"] {
@@ -148,7 +148,7 @@ fn kv_watch_reports_initial_values_and_a_prefix_delete() {
 
 #[test]
 #[ignore = "long"]
-fn disk_failure_warns_until_recovery_and_makes_the_last_member_exit_with_1() {
+fn failure_to_persist_the_kv_store_is_reported() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = start_single_agent(dir.path());
     let warns = |agent: &Agent| String::from_utf8_lossy(&agent.cli(&["health"]).stdout).contains("cannot ");

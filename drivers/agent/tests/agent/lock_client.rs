@@ -70,7 +70,7 @@ fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
 
 #[test]
 #[ignore = "needs user namespaces"]
-fn job_without_procfs_is_killed_when_the_wrapper_or_supervisor_dies() {
+fn job_is_killed_when_a_bruit_lock_process_dies_on_a_host_without_procfs() {
     let (dir, one) = start_voter();
     let job = "trap \"\" TERM; sleep 60 & echo $PPID > parent; echo $! > pid; wait";
     let start = || {
@@ -91,7 +91,7 @@ fn job_without_procfs_is_killed_when_the_wrapper_or_supervisor_dies() {
 
 #[test]
 #[ignore = "needs user namespaces"]
-fn job_hidden_by_hidepid_is_killed_when_the_wrapper_or_supervisor_dies() {
+fn job_hidden_by_hidepid_is_killed_when_a_bruit_lock_process_dies() {
     // An unreadable program is not dumpable, so `hidepid` hides it from a user without capabilities.
     const HIDDEN: &str = "install -m 111 /bin/sh /bin/sleep . && exec unshare -Urmpf --kill-child sh -c '
         mount -t proc -o hidepid=ptraceable proc /proc && exec setpriv --bounding-set=-all sh -exc \"$TEST\"'";
@@ -119,7 +119,7 @@ fn job_hidden_by_hidepid_is_killed_when_the_wrapper_or_supervisor_dies() {
 
 #[test]
 #[ignore = "needs user namespaces and script(1)"]
-fn piped_job_without_procfs_can_read_the_terminal() {
+fn job_in_a_pipeline_can_read_the_terminal_on_a_host_without_procfs() {
     let (dir, one) = start_voter();
     let line =
         format!("true | {WITHOUT_PROC} $BRUIT lock job -- sh -c 'read word < /dev/tty; echo $word > got'");
@@ -133,7 +133,7 @@ fn piped_job_without_procfs_can_read_the_terminal() {
 
 #[test]
 #[ignore = "needs user namespaces"]
-fn pid_1_exits_with_128_plus_the_signal() {
+fn client_running_as_pid_1_exits_with_128_plus_the_signal_number() {
     let (dir, one) = start_voter();
     let killed = format!("exec {AS_PID_1} $BRUIT lock job -- sh -c 'kill -TERM $$'");
     assert_eq!(exit_code(spawn(&mut shell(&one, dir.path(), &killed))), Some(143));
@@ -146,7 +146,7 @@ fn pid_1_exits_with_128_plus_the_signal() {
 }
 
 #[test]
-fn background_processes_get_a_grace_period_and_are_then_stopped_with_a_warning() {
+fn background_processes_are_stopped_after_a_grace_period() {
     let (_dir, one) = start_voter();
     let finished = lock(&one, &["job", "--", "sh", "-c", "(sleep 0.2; echo late) &"]);
     assert_eq!(finished.stdout, b"late\n");
@@ -158,7 +158,7 @@ fn background_processes_get_a_grace_period_and_are_then_stopped_with_a_warning()
 }
 
 #[test]
-fn try_and_wait_time_out_on_a_stopped_agent() {
+fn lock_request_with_a_time_limit_fails_when_the_agent_is_suspended() {
     let (dir, one) = start_voter();
     one.signal("STOP");
     let clients = ["--try", "--wait 100ms"]
@@ -180,7 +180,7 @@ fn suspended_waiter_does_not_start_its_command_after_the_timeout() {
 }
 
 #[test]
-fn full_standard_error_does_not_block_the_client() {
+fn client_does_not_block_when_its_stderr_pipe_is_full() {
     let (dir, one) = start_voter();
     let _holder = holder(&one, dir.path());
     let (mut full, _unread) = UnixStream::pair().expect("a socket pair");
@@ -202,7 +202,7 @@ fn min_hold_applies_only_to_a_command_that_was_started() {
 }
 
 #[test]
-fn refusal_names_min_hold_and_its_remaining_time() {
+fn lock_refusal_includes_the_remaining_minimum_hold_time() {
     let (_dir, one) = start_voter();
     assert_eq!(code(&one, &["job", "--min-hold", "1h", "--", "true"]), Some(0));
     let refused = lock(&one, &["job", "--try", "--", "true"]);
@@ -234,7 +234,7 @@ fn released_lock_is_immediately_free_on_another_member() {
 }
 
 #[test]
-fn waiter_is_notified_of_a_down_holder_and_the_lock_expiry() {
+fn waiter_is_told_when_the_lock_of_a_failed_holder_expires() {
     let dir = tempfile::tempdir().expect("a directory");
     // The long lease keeps the lock from expiring before the failure is detected.
     let one = Agent::start_with(dir.path(), "one", &[], &["--dev"], "[election]\nlease = '1m'");
@@ -248,7 +248,7 @@ fn waiter_is_notified_of_a_down_holder_and_the_lock_expiry() {
 }
 
 #[test]
-fn sole_voter_delays_locks_after_a_crash_but_not_after_a_graceful_stop() {
+fn restarted_sole_voter_delays_locks_only_after_a_crash() {
     let (dir, mut one) = start_voter_with(&["--voters", "one"]);
     let settings = dir.path().join("short.toml");
     let options = ["--voters", "one", "--config", settings.to_str().expect("a path")];

@@ -23,7 +23,7 @@ pub(crate) fn lock(agent: &Agent, args: &[&str]) -> Output {
 
 #[test]
 #[ignore = "long"]
-fn lock_runs_a_command_and_maps_each_outcome_to_an_exit_code() {
+fn lock_command_maps_each_outcome_to_an_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
     let one = start_sole_voter(dir.path());
     // `--try` fails at first, because a new leader does not know yet whether an earlier leader has granted
@@ -82,7 +82,7 @@ fn lock_runs_a_command_and_maps_each_outcome_to_an_exit_code() {
 
 #[test]
 #[ignore = "long"]
-fn voters_option_creates_the_roster_and_a_leaving_agent_releases_its_lock() {
+fn leaving_agent_releases_its_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let voters = ["--voters", "a,b,c"];
     let a = Agent::start_with_args(dir.path(), "a", &[], &voters);
@@ -118,7 +118,7 @@ fn voters_option_creates_the_roster_and_a_leaving_agent_releases_its_lock() {
 }
 
 #[test]
-fn dev_agent_grants_a_lock_and_a_conditional_write_immediately() {
+fn dev_agent_is_usable_immediately_after_startup() {
     let dir = tempfile::tempdir().expect("a directory");
     let one = Agent::start_with_args(dir.path(), "one", &[], &["--dev"]);
     // `lock --try` and `health` do not wait for start-up, so they succeed only if the agent is ready
@@ -131,7 +131,7 @@ fn dev_agent_grants_a_lock_and_a_conditional_write_immediately() {
 }
 
 #[test]
-fn dev_rejects_cluster_options_from_variables_and_files() {
+fn dev_mode_rejects_cluster_options_from_the_environment_or_a_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("bruit.toml");
     // Use `config --check`, which starts no agent, so that no datagram is sent even if an option is wrongly

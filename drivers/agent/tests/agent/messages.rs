@@ -25,7 +25,7 @@ fn duplicate_name_is_logged_by_both_agents() {
 }
 
 #[test]
-fn debug_level_logs_datagram_send_errors() {
+fn datagram_send_errors_are_logged_at_debug_level() {
     let dir = tempfile::tempdir().expect("a directory");
     let help = bruit().args(["agent", "--help"]).output().expect("the process runs");
     let help = String::from_utf8(help.stdout).expect("valid UTF-8");
@@ -52,7 +52,7 @@ fn debug_level_logs_datagram_send_errors() {
 }
 
 #[test]
-fn seed_lists_tolerate_whitespace_and_unusable_seeds_are_reported() {
+fn only_unusable_seeds_in_a_list_are_reported() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let b = Agent::start(dir.path(), "b", &[&format!(" {}, [::1]:9,", a.addr)]);
@@ -93,7 +93,7 @@ fn with_runtime_dir(dir: &Path) -> Command {
 }
 
 #[test]
-fn default_sockets_are_unique_and_found_by_member_name() {
+fn default_socket_is_found_by_member_name() {
     let dir = tempfile::tempdir().expect("a directory");
     let pod = "payments-api-5d9c7b6f4d-x2x9k.payments.svc.cluster.local";
     let pairs =
@@ -176,7 +176,7 @@ fn timeouts_of_a_suspended_member_or_agent_are_explained() {
 }
 
 #[test]
-fn quorum_loss_message_names_departed_voters_and_suggests_force() {
+fn quorum_loss_message_lists_the_voters_that_have_left() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, b, c] = start_trio(dir.path(), &["--elect", "lease"], "[election]\nlease = '1s'\n");
     let file = dir.path().join("voters");
@@ -216,7 +216,7 @@ fn quorum_loss_message_names_departed_voters_and_suggests_force() {
 }
 
 #[test]
-fn empty_member_filter_and_estimate_without_a_cluster_name_succeed() {
+fn unusual_valid_command_lines_succeed() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     assert_eq!(
@@ -375,7 +375,7 @@ fn file_passed_as_a_directory_gets_a_readable_error() {
 }
 
 #[test]
-fn agent_starts_with_a_damaged_epoch_file_and_logs_its_path() {
+fn agent_starts_despite_a_damaged_epoch_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = Agent::start(dir.path(), "a", &[]);
     a.cli_ok(&["put", "k", "v"]);

@@ -23,7 +23,7 @@ pub(crate) fn await_metrics(agent: &Agent, names: &[&str], value: u64) {
 }
 
 #[test]
-fn quorum_loss_by_a_leave_appears_in_the_log_and_metrics() {
+fn quorum_loss_is_reported_when_a_voter_leaves() {
     let gauges = ["ready", "has_quorum", "has_leader"];
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "a,b", "--priority", "5"]);
@@ -41,7 +41,7 @@ fn quorum_loss_by_a_leave_appears_in_the_log_and_metrics() {
 }
 
 #[test]
-fn metrics_count_the_leader_and_its_locks() {
+fn metrics_reflect_leadership_and_held_locks() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
     let mut holder = Client::connect(&agent.control);

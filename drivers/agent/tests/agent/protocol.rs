@@ -97,7 +97,7 @@ fn responses_match_the_documented_examples() {
 }
 
 #[test]
-fn refusal_has_a_code_only_after_hello() {
+fn refusal_has_an_error_code_only_if_the_client_has_sent_hello() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start(dir.path(), "a", &[]);
     let mut plain = Client::connect(&agent.control);
@@ -120,7 +120,7 @@ fn refusal_has_a_code_only_after_hello() {
 }
 
 #[test]
-fn oversized_name_in_listen_or_kv_get_is_too_large_only_after_hello() {
+fn oversized_name_in_a_read_is_refused_only_if_the_client_has_sent_hello() {
     let (_dir, agent) = dev_agent();
     let get = |len| json!({ "do": "kv_get", "key": "k".repeat(len) }).to_string();
     let listen = |len| json!({ "do": "listen", "topic": "t".repeat(len) }).to_string();
@@ -151,7 +151,7 @@ fn write_without_a_value_deletes_the_key_unless_it_has_a_ttl() {
 }
 
 #[test]
-fn lock_connection_refuses_other_requests_and_keeps_the_lock() {
+fn lock_is_kept_when_another_request_on_its_connection_is_refused() {
     let (_dir, agent) = dev_agent();
     let mut client = Client::with_codes(&agent);
     assert!(client.request(LOCK)["ok"]["locked"].is_object());
@@ -166,7 +166,7 @@ fn lock_connection_refuses_other_requests_and_keeps_the_lock() {
 }
 
 #[test]
-fn watch_connection_refuses_other_requests_and_keeps_watching() {
+fn watch_continues_when_another_request_on_its_connection_is_refused() {
     let (_dir, agent) = dev_agent();
     let mut client = Client::with_codes(&agent);
 
@@ -179,7 +179,7 @@ fn watch_connection_refuses_other_requests_and_keeps_watching() {
 }
 
 #[test]
-fn unterminated_request_is_refused() {
+fn request_without_a_trailing_newline_is_refused() {
     let (_dir, agent) = dev_agent();
     for (request, code) in [(MEMBERS, "invalid_request"), (&" ".repeat(1 << 20), "too_large")] {
         let mut client = Client::with_codes(&agent);

@@ -98,7 +98,7 @@ fn failed_handler_causes_a_health_warning() {
 }
 
 #[test]
-fn member_events_overtake_broadcasts_and_drops_at_shutdown_are_logged() {
+fn member_events_are_handled_before_queued_broadcasts() {
     let dir = tempfile::tempdir().expect("a directory");
     let out = dir.path().join("events");
     let gate = dir.path().join("gate");
@@ -155,7 +155,7 @@ fn member_events_overtake_broadcasts_and_drops_at_shutdown_are_logged() {
 }
 
 #[test]
-fn query_to_reaches_only_named_members_and_unchanged_put_is_skipped() {
+fn direct_query_reaches_only_the_named_members() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, _b, _c] = start_trio(dir.path(), &["--on-query", "text=cat"], "");
     let run = |args: &[&str]| {

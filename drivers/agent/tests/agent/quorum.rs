@@ -51,7 +51,7 @@ fn isolated_agent_reports_quorum_loss_and_recovery() {
 }
 
 #[test]
-fn permanent_leave_removes_the_vote() {
+fn permanent_leave_removes_the_member_from_the_voters() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, mut b, c] = start_trio(dir.path(), &["--elect", "lease"], "[election]\nlease = '1s'\n");
     let file = dir.path().join("voters");

@@ -17,7 +17,7 @@ fn member(agent: &Agent, name: &str) -> Bruit {
 }
 
 #[test]
-fn shards_command_shows_shares_unowned_shards_count_mismatches_and_key_owners() {
+fn shards_command_shows_how_shards_are_distributed() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start_with_args(dir.path(), "viewer", &[], &[]);
     assert_eq!(agent.cli_ok(&["shards"]), "no member has a shard set open\n");

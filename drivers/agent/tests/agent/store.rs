@@ -5,7 +5,7 @@ use std::process::Stdio;
 use crate::support::{Agent, JsonLines, bruit, start_pair, wait_until};
 
 #[test]
-fn delete_requires_a_local_value_and_reports_an_exposed_older_value() {
+fn delete_affects_only_the_members_own_map() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, b] = start_pair(dir.path());
     a.cli_ok(&["put", "colour", "red"]);
@@ -33,7 +33,7 @@ fn delete_requires_a_local_value_and_reports_an_exposed_older_value() {
 }
 
 #[test]
-fn member_map_writes_replicate_and_survive_a_restart() {
+fn replicated_member_map_survives_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let [mut a, b] = start_pair(dir.path());
     let mut watcher = bruit();

@@ -86,7 +86,7 @@ impl Client {
 }
 
 #[test]
-fn job_shares_the_callers_process_group_and_propagates_signals_and_exit_status() {
+fn job_behaves_like_a_direct_child_of_the_caller() {
     let (dir, one) = start_voter();
     let script = "trap 'sleep 1.5; exit 7' TERM; echo $$ > pid; while :; do sleep 0.05; done";
     let (mut wrapper, job) = start(&one, dir.path(), script);
@@ -118,7 +118,7 @@ fn job_shares_the_callers_process_group_and_propagates_signals_and_exit_status()
 }
 
 #[test]
-fn no_descendant_outlives_the_wrapper_the_supervisor_or_the_agent() {
+fn all_job_processes_are_killed_when_a_bruit_lock_process_or_the_agent_dies() {
     let (dir, mut one) = start_voter();
     // The script starts a process that is hard to find and stop: it is orphaned, runs in another session,
     // lacks the lock's environment variables, and ignores SIGTERM.

@@ -64,7 +64,7 @@ impl Terminal {
 
 #[test]
 #[ignore = "long"]
-fn top_reports_an_unresponsive_agent_reconnects_and_restores_the_terminal() {
+fn top_keeps_working_across_an_outage_of_the_agent() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut agent = Agent::start(dir.path(), "a", &[]);
     agent.wait_member("up", "a");

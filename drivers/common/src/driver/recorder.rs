@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn journal_resumes_after_full_disk_and_replay_reports_the_gap() {
+    fn the_journal_resumes_with_a_reported_gap_after_the_disk_was_full() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut recorded = RecordedNode::start(dir.path());
         assert_eq!(recorded.feed(50), Vec::<String>::new());

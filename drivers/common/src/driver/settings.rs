@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn epoch_increases_with_each_start_and_is_persisted_first() {
+    fn each_start_persists_a_higher_epoch() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut epochs = Vec::new();
         for _ in 0..3 {
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn persist_seen_requires_state_directory() {
+    fn the_persist_seen_setting_requires_a_state_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         for persist in [PersistSeen::Every(Duration::from_secs(1)), PersistSeen::BeforeDelivery] {
             let mut persistent = settings();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn start_in_another_cluster_archives_map_and_roster() {
+    fn map_and_roster_are_archived_when_a_member_starts_in_another_cluster() {
         let dir = tempfile::tempdir().expect("a directory");
         let persistent = Settings { name: "a".to_owned(), id: NodeId::from_name("a"), ..settings() };
         let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..persistent };
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn journal_accepts_former_members_directory_but_not_state_directory() {
+    fn a_former_members_directory_is_usable_for_a_journal_unless_it_holds_state() {
         let dir = tempfile::tempdir().expect("a directory");
         let [state, journal] = ["state", "journal"].map(|name| dir.path().join(name));
         let one = Settings {
@@ -320,7 +320,7 @@ mod tests {
 
     /// A directory at the path of the temporary file makes the epoch write fail.
     #[test]
-    fn failed_epoch_write_prevents_only_the_first_start() {
+    fn failing_to_write_the_epoch_is_fatal_only_at_the_first_start() {
         let dir = tempfile::tempdir().expect("a directory");
         let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..settings() };
         let obstacle = dir.path().join("epoch.new");

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn command_indices_of_0_1_0_are_translated() {
+    fn commands_recorded_by_version_0_1_0_are_decoded_despite_renumbering() {
         let encode = |command| {
             let record = (Time::ZERO, EventRecord::Command(Cow::Owned(command)));
             postcard::to_allocvec(&record).expect("serialised")

@@ -15,7 +15,7 @@ mod tests {
     use crate::journal::JournalError;
 
     #[test]
-    fn version_error_names_both_commits_of_0_1_1() {
+    fn the_version_error_mentions_both_commits_released_as_0_1_1() {
         let error = JournalError::Version { path: "j".into(), found: "0.1.1".into(), ours: "0.1.2" };
         assert_eq!(
             error.to_string(),

@@ -53,7 +53,7 @@ fn journal_replays_to_the_same_hash() {
 }
 
 #[test]
-fn segments_rotate_and_the_oldest_are_removed() {
+fn rotation_removes_the_oldest_segments() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 1_000);
     let kept = segments(dir.path()).expect("listed");
@@ -69,7 +69,7 @@ fn segments_rotate_and_the_oldest_are_removed() {
 }
 
 #[test]
-fn journal_stops_before_using_the_disk_reserve() {
+fn the_journal_stops_before_it_uses_reserved_disk_space() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut node = Node::new(boot(5), Config::local("test"), Time::ZERO).expect("valid");
     let mut journal =
@@ -94,7 +94,7 @@ fn journal_stops_before_using_the_disk_reserve() {
 }
 
 #[test]
-fn replay_tolerates_torn_record_but_rejects_corruption() {
+fn replay_distinguishes_a_truncated_record_from_corruption() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 40);
     let path = dir.path().join(file_name(1));
@@ -112,7 +112,7 @@ fn replay_tolerates_torn_record_but_rejects_corruption() {
 }
 
 #[test]
-fn damaged_segment_is_reported_and_other_segments_replay() {
+fn a_damaged_segment_does_not_prevent_replaying_other_segments() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 40);
     write(dir.path(), 6, 30);
@@ -274,7 +274,7 @@ fn last_frame(bytes: &[u8]) -> usize {
 }
 
 #[test]
-fn second_writer_and_invalid_segment_size_are_rejected() {
+fn a_journal_does_not_start_with_a_locked_directory_or_an_invalid_segment_size() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::new(boot(5), Config::local("test"), Time::ZERO).expect("valid");
     let create = |settings| Journal::create(settings, boot(5), &node, Time::ZERO);

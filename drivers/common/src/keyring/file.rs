@@ -389,7 +389,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn key_file_is_created_private_and_rejected_if_world_accessible() {
+    fn a_key_file_must_not_be_world_accessible() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().expect("a directory");
         let file = KeyFile::new(dir.path().join("keyring"));
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn key_file_errors_name_the_file_without_leaking_keys() {
+    fn an_error_mentions_the_key_file_without_leaking_keys() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = KeyFile::new(dir.path().join("keyring"));
         assert!(file.read().expect_err("missing").to_string().starts_with("cannot read "));

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failed_write_keeps_old_file_and_removes_temp_file() {
+    fn a_failed_write_leaves_only_the_old_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("map.slot");
         replace(&path, |temp| write_flushed(temp, b"old")).expect("written");
@@ -150,7 +150,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn space_budget_keeps_the_reserve_free() {
+    fn a_write_is_rejected_if_it_needs_reserved_disk_space() {
         const MIB: u64 = 1024 * 1024;
         let fits = |len, budget, free, size| fits(len, budget, free, size).is_ok();
         assert!(fits(MIB, SpaceBudget::KeepReserve, 2 * MIB, 100 * MIB));
@@ -165,7 +165,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn unsupported_directory_fsync_is_ignored_but_disk_errors_are_not() {
+    fn a_directory_fsync_error_is_ignored_only_if_fsync_is_unsupported() {
         use rustix::io::Errno;
         let is_ignored = |errno: Errno| cannot_flush_dirs(&errno.into());
         assert!([Errno::INVAL, Errno::NOTSUP, Errno::OPNOTSUPP].into_iter().all(is_ignored));

@@ -10,7 +10,7 @@ fn open(path: &Path) -> StateDir {
 }
 
 #[test]
-fn written_slots_are_restored() {
+fn written_state_files_are_restored() {
     let dir = tempfile::tempdir().expect("a directory");
     let state = open(dir.path());
     assert_eq!(state.restore().expect("empty"), vec![]);
@@ -39,7 +39,7 @@ fn open_removes_temp_file_of_interrupted_write() {
 }
 
 #[test]
-fn start_without_epoch_write_needs_clock_ahead_of_stored_epoch() {
+fn a_member_may_start_without_writing_its_epoch_only_if_the_clock_is_past_the_stored_epoch() {
     let stored = |epoch: u64| vec![(Slot::Epoch, epoch.to_le_bytes().to_vec())];
     let day = 86_400_000_000_000;
     assert!(may_start_unwritten(&stored(day), 2 * day), "the clock is a day ahead");
@@ -59,7 +59,7 @@ fn two_processes_do_not_share_a_directory() {
 }
 
 #[test]
-fn restore_detects_any_corrupt_byte_and_keeps_the_file() {
+fn any_corrupt_byte_is_detected_when_a_file_is_restored() {
     let dir = tempfile::tempdir().expect("a directory");
     let state = open(dir.path());
     state.write(Slot::Epoch, &9_u64.to_le_bytes()).expect("written");
@@ -257,7 +257,7 @@ fn member_map_of_release_0_1_0_is_readable() {
 }
 
 #[test]
-fn cluster_change_archives_state_and_changing_back_restores_it() {
+fn returning_to_a_former_cluster_restores_its_archived_state() {
     let dir = copy_of("a");
     let staging = start(dir.path(), "staging", "a").expect("opened");
 
@@ -398,7 +398,7 @@ fn new_archive_does_not_overwrite_earlier_archive() {
 }
 
 #[test]
-fn wrong_member_error_names_owner_and_remedy() {
+fn the_error_for_another_members_directory_mentions_the_owner() {
     let dir = copy_of("a");
     let error = start(dir.path(), "fixture", "x").expect_err("refused").to_string();
     assert!(error.contains("belongs to a member other than x. If the host name has changed"), "{error}");
@@ -410,7 +410,7 @@ fn wrong_member_error_names_owner_and_remedy() {
 }
 
 #[test]
-fn failed_owner_write_is_deferred_unless_the_cluster_changes() {
+fn failing_to_record_the_directory_owner_is_fatal_only_if_the_cluster_changes() {
     let dir = copy_of("a");
     fs::create_dir(dir.path().join("life.new")).expect("created");
     let mut state = StateDir::open(dir.path(), NodeId::from_name("a")).expect("opens");
@@ -444,7 +444,7 @@ fn full_disk_during_archiving_is_reported_with_remedy() {
 }
 
 #[test]
-fn only_the_slots_of_the_store_may_exceed_the_size_limit() {
+fn only_member_map_and_kv_files_may_exceed_the_size_limit() {
     let dir = tempfile::tempdir().expect("a directory");
     let state = StateDir::open(dir.path(), NodeId::from_name("a")).expect("opens");
     let content = vec![7; SLOT_BYTES_MAX + 1];

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batch_ends_at_short_datagram_other_destination_or_size_limit() {
+    fn a_batch_is_ended_by_a_short_datagram_or_a_new_destination_or_the_size_limit() {
         let [to, other] =
             ["10.0.0.1:7", "10.0.0.2:7"].map(|addr| addr.parse::<SocketAddr>().expect("an address"));
         let mut batch = GsoBatch::new(to, vec![0; 1_400].into());

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn main_socket_receives_multicast_only_on_wildcard_address_and_group_port() {
+    fn the_main_socket_receives_multicast_only_if_bound_to_the_group_port_on_all_addresses() {
         let addr = |text: &str| text.parse().expect("an address");
         assert!(
             receives_from_port(addr("0.0.0.0:7000"), 7000) && receives_from_port(addr("[::]:7000"), 7000)

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_reuse_the_port_and_other_sends_open_a_new_port() {
+    fn only_replies_reuse_the_temporary_port() {
         let node_socket = NodeSocket::bind("127.0.0.1:0".parse().expect("an address")).expect("bound");
         let seed = UdpSocket::bind("127.0.0.1:0").expect("bound");
         let to = seed.local_addr().expect("a local address");

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv4_socket_rejects_ipv6_and_detects_lost_address() {
+    fn an_ipv4_socket_rejects_ipv6_destinations() {
         let v4 = NodeSocket::bind(addr("127.0.0.1:0")).expect("bound");
         assert!(v4.reaches(addr("10.0.0.1:1")) && !v4.reaches(addr("[::1]:1")));
         assert_ne!(v4.local().port(), 0);
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn wildcard_socket_reaches_ipv4_with_or_without_group() {
+    fn a_wildcard_socket_reaches_ipv4_peers_with_or_without_a_multicast_group() {
         for group in [None, Some(addr("239.1.2.3:7000"))] {
             let socket = NodeSocket::bind_anywhere(0, group).expect("bound");
             assert!(socket.local().ip().is_unspecified() && socket.reaches(addr("10.0.0.1:1")), "{socket:?}");

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn availability_is_total_or_a_fraction() {
+    fn the_availability_option_accepts_the_word_total_or_a_fraction() {
         assert_eq!("total".parse(), Ok(Availability(1_000_000)));
         assert_eq!("1".parse(), Ok(Availability(1_000_000)));
         assert_eq!("0.95".parse(), Ok(Availability(950_000)));

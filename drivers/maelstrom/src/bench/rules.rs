@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn known_element_missing_from_final_read_is_lost() {
+    fn a_known_element_counts_as_lost_if_a_final_read_lacks_it() {
         let builder = HistoryBuilder::new().add(0).add(1).final_read(0, &[0, 1]).final_read(1, &[0]);
         assert_eq!(check(builder, &[Rule::FinalReads]).0, BTreeSet::from([1]));
         let seen_only =
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn element_read_before_its_broadcast_is_violation() {
+    fn reading_an_element_before_it_is_broadcast_is_a_violation() {
         check(
             with_final_reads(HistoryBuilder::new().add(0).read(1, &[0, 7]).add(7), &[0, 7]),
             &[Rule::NothingInvented],
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn counter_must_be_monotonic_and_end_at_acknowledged_sum() {
+    fn a_counter_must_grow_monotonically_to_the_acknowledged_sum() {
         let mut history = History::default();
         history.deltas =
             [(4, true), (1, true), (7, false)].map(|(number, is_ok)| Delta { number, is_ok }).into();

@@ -131,14 +131,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn element_in_all_later_reads_has_zero_stable_latency() {
+    fn an_element_has_zero_latency_if_all_later_reads_contain_it() {
         let result = check(&HistoryBuilder::new().add(0).read(0, &[0]).read(1, &[0]).history());
         assert_eq!((result.stable_count, result.stale_count), (1, 0));
         assert_eq!(result.stable_latencies, Quantiles::default());
     }
 
     #[test]
-    fn stable_latency_ends_at_last_read_without_element() {
+    fn the_latency_of_an_element_is_measured_to_the_last_read_that_lacks_it() {
         let builder =
             HistoryBuilder::new().add(0).wait(300).read(1, &[]).wait(50).read(0, &[0]).read(1, &[0]);
         let result = check(&builder.history());
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn checker_pools_reads_of_all_nodes() {
+    fn the_checker_combines_the_reads_of_all_nodes() {
         // Node 0 never returns the element. This checker accepts a later read at node 1 instead, although the
         // checks in `rules.rs` would not.
         let result = check(&HistoryBuilder::new().add(0).read(0, &[]).read(1, &[0]).history());
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_are_taken_by_index() {
+    fn quantiles_are_not_interpolated() {
         let quantiles = Quantiles::of((1..=100).rev().collect());
         assert_eq!(quantiles, Quantiles { min: 1, median: 51, p95: 96, p99: 100, max: 100 });
         assert_eq!(Quantiles::of(vec![]), Quantiles::default());

@@ -10,7 +10,7 @@ fn small_run(workload: Workload) -> Options {
 }
 
 #[test]
-fn echo_and_unique_ids_are_valid_and_do_not_wait_for_recovery() {
+fn workloads_without_reads_pass_without_a_recovery_period() {
     for workload in [Workload::Echo, Workload::UniqueIds] {
         let options = Options { availability: Some(Availability(1_000_000)), ..small_run(workload) };
         let report = run(&options).expect("the config is valid");

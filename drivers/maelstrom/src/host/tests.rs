@@ -60,7 +60,7 @@ impl Harness {
 }
 
 #[test]
-fn echo_topology_and_generate_are_served() {
+fn the_host_responds_to_echo_topology_and_generate_requests() {
     let mut harness = Harness::initialised(&["n0"]);
     assert_eq!(
         harness.response(r#""type":"echo","msg_id":2,"echo":{"a":[1,null]}"#),
@@ -77,7 +77,7 @@ fn echo_topology_and_generate_are_served() {
 }
 
 #[test]
-fn set_and_counter_workloads_support_add_and_read() {
+fn additions_to_a_set_or_a_counter_can_be_read_back() {
     let read = |harness: &mut Harness| harness.response(r#""type":"read","msg_id":9"#);
     let value = |value: &str| format!(r#"{{"type":"read_ok","in_reply_to":9,"value":{value}}}"#);
 
@@ -146,7 +146,7 @@ fn empty_node_reads_an_empty_list() {
 }
 
 #[test]
-fn value_is_acknowledged_and_read_before_the_node_has_joined() {
+fn a_broadcast_value_is_readable_before_the_node_has_joined() {
     let mut harness = Harness::initialised(&["n0", "n1"]);
     let output = harness.request(r#""type":"broadcast","msg_id":2,"message":7"#);
     assert!(output.last().is_some_and(|line| line.contains("broadcast_ok")), "{output:?}");
@@ -192,7 +192,7 @@ fn errors_have_maelstroms_codes() {
 }
 
 #[test]
-fn init_is_required_first_and_is_idempotent() {
+fn requests_are_served_only_after_init() {
     let mut harness = Harness::new();
     assert!(harness.response(r#""type":"read","msg_id":1"#).contains(r#""code":11"#));
     let mut harness = Harness::initialised(&["n0"]);
@@ -257,7 +257,7 @@ fn datagram_before_init_is_ignored() {
 }
 
 #[test]
-fn two_hosts_join_and_replicate_value() {
+fn a_value_is_replicated_between_two_hosts() {
     let names = ["n0", "n1"];
     let mut nodes = [Harness::initialised(&["n0", "n1"]), Harness::initialised(&["n1", "n0"])];
     let mut lines = nodes[1].request(r#""type":"broadcast","msg_id":2,"message":[true]"#);

@@ -63,7 +63,7 @@ fn with_broadcast(broadcast: BroadcastConfig) -> Options {
     Options { broadcast: Some(broadcast), ..Options::default() }
 }
 
-pub(crate) fn every_member_delivers_once_including_the_origin(kinds: [DriverKind; 3]) {
+pub(crate) fn every_member_including_the_sender_delivers_a_broadcast_once(kinds: [DriverKind; 3]) {
     let mut nodes = cluster_of_three(kinds);
     let mut sent = Vec::new();
     for (i, node) in (0_u8..).zip(&nodes) {
@@ -104,7 +104,7 @@ pub(crate) fn large_payload_arrives_intact(kinds: [DriverKind; 3]) {
     }
 }
 
-pub(crate) fn delivery_report_reaches_majority_then_all(kinds: [DriverKind; 3]) {
+pub(crate) fn delivery_is_reported_first_for_a_majority_then_for_all_members(kinds: [DriverKind; 3]) {
     let [mut a, _b, _c] = cluster_of_three(kinds);
     let id = a.submit(Broadcast::new("t", b"x").report(TIMEOUT)).expect("accepted");
     let is_report = |wanted: Reached| move |notice: &Notice<'_>| matches!(notice, Notice::Report { id: reported, reached } if *reported == id && *reached == wanted);
@@ -113,7 +113,7 @@ pub(crate) fn delivery_report_reaches_majority_then_all(kinds: [DriverKind; 3]) 
     assert_eq!(a.read(|node| node.report(id)), None, "the completed report is removed");
 }
 
-pub(crate) fn delivery_report_times_out_and_lists_missing_members(kinds: [DriverKind; 3]) {
+pub(crate) fn a_delivery_report_lists_the_missing_members_after_a_timeout(kinds: [DriverKind; 3]) {
     let [mut a, _b, c] = cluster_of_three(kinds);
     let c_id = c.id();
     drop(c);
@@ -150,7 +150,7 @@ pub(crate) fn invalid_or_untimely_broadcast_is_rejected(kinds: [DriverKind; 3]) 
     assert_eq!(send("t", 1), Err(Rejected::Stopped));
 }
 
-pub(crate) fn full_send_queue_rejects_broadcasts_and_loses_no_accepted_ones(kinds: [DriverKind; 3]) {
+pub(crate) fn no_accepted_broadcast_is_lost_when_the_send_queue_is_full(kinds: [DriverKind; 3]) {
     let settings =
         BroadcastConfig { rate_bytes_max: 1 << 18, pending_bytes_max: 1 << 15, ..config().broadcast };
     let [a, mut b, mut c] = cluster_of_three_with(kinds, &with_broadcast(settings));
@@ -202,7 +202,7 @@ pub(crate) fn lagging_reader_catches_up_from_recent_broadcasts(kinds: [DriverKin
     }
 }
 
-pub(crate) fn every_preset_reaches_every_member(kinds: [DriverKind; 3]) {
+pub(crate) fn a_broadcast_reaches_every_member_with_every_preset(kinds: [DriverKind; 3]) {
     let presets = [
         BroadcastConfig::relay(),
         BroadcastConfig::collected(),

@@ -4,7 +4,7 @@ use bruit_tokio::{Admission, ElectionMode, MemberState, NodeId, Rejected, Roster
 
 use crate::support::{DriverKind, Node, Options, TIMEOUT, cluster_of_three, on_either, until};
 
-pub(crate) fn first_member_starts_cluster_and_second_joins(kinds: [DriverKind; 3]) {
+pub(crate) fn a_second_member_joins_the_cluster_that_the_first_member_started(kinds: [DriverKind; 3]) {
     let [a, b, _] = kinds.map(|kind| kind.start("a member"));
     let early = a.set_tags([("role", "db")]).expect_err("the node has not started");
     assert_eq!(format!("{early:?}"), "NotStarted: the node has not started yet; join first");
@@ -47,7 +47,7 @@ pub(crate) fn member_maps_are_readable_by_key_prefix_and_snapshot(kinds: [Driver
     assert_eq!(on_either!(&c, bruit => bruit.latest("nobody has it")), None);
 }
 
-pub(crate) fn leader_resigns_and_is_reelected(kinds: [DriverKind; 3]) {
+pub(crate) fn a_leader_can_be_reelected_after_resigning(kinds: [DriverKind; 3]) {
     for kind in kinds {
         let a = kind.start_with("a", Options { election: Some(ElectionMode::Bully), ..Options::default() });
         let leads = || on_either!(&a, bruit => bruit.token()).is_some();
@@ -82,7 +82,7 @@ pub(crate) fn permanent_leave_removes_the_vote(kinds: [DriverKind; 3]) {
     assert_eq!(explanation, "c has given up its vote; restart it before making it a voter again");
 }
 
-pub(crate) fn handle_vetoes_explains_and_removes_members(kinds: [DriverKind; 3]) {
+pub(crate) fn a_member_can_be_vetoed_or_removed_through_the_handle(kinds: [DriverKind; 3]) {
     let [a, b, c] = cluster_of_three(kinds);
     let b_id = b.id();
     let c_id = c.id();

@@ -32,7 +32,9 @@ pub(crate) fn members_see_each_other_and_their_metadata(kinds: [DriverKind; 3]) 
     assert_eq!((status.members, status.addr), (3, a.local_addr()));
 }
 
-pub(crate) fn reentrant_call_in_read_panics_without_stopping_the_node(kinds: [DriverKind; 3]) {
+pub(crate) fn calling_the_handle_inside_a_read_closure_panics_without_stopping_the_node(
+    kinds: [DriverKind; 3],
+) {
     let [a, b, c] = cluster_of_three(kinds);
     let panic =
         catch_unwind(AssertUnwindSafe(|| a.read(|_| a.members()))).expect_err("the nested call panics");
@@ -44,7 +46,7 @@ pub(crate) fn reentrant_call_in_read_panics_without_stopping_the_node(kinds: [Dr
     assert_eq!((a.members().len(), c.members().len()), (3, 3), "the node keeps running");
 }
 
-pub(crate) fn views_yield_current_state_and_changes_until_the_node_stops(kinds: [DriverKind; 3]) {
+pub(crate) fn a_view_subscription_follows_the_membership_until_the_node_stops(kinds: [DriverKind; 3]) {
     let [a, b, c] = cluster_of_three(kinds);
     let b_id = b.id();
     let c_id = c.id();
@@ -89,7 +91,7 @@ pub(crate) fn views_yield_current_state_and_changes_until_the_node_stops(kinds: 
     assert_eq!(me.map(|me| me.state), Some(MemberState::Left), "the last view is read before the end");
 }
 
-pub(crate) fn leave_is_reported_as_left_and_crash_as_down(kinds: [DriverKind; 3]) {
+pub(crate) fn members_distinguish_a_leave_from_a_crash(kinds: [DriverKind; 3]) {
     let [a, mut b, mut c] = cluster_of_three(kinds);
     let a_id = a.id();
     let c_id = c.id();
@@ -136,7 +138,7 @@ pub(crate) fn idle_or_stopped_node_rejects_calls_without_blocking(kinds: [Driver
     assert!(started.elapsed() < TIMEOUT);
 }
 
-pub(crate) fn removed_member_stops_and_closes_its_subscriptions(kinds: [DriverKind; 3]) {
+pub(crate) fn a_member_stops_when_it_is_removed(kinds: [DriverKind; 3]) {
     let [a, mut b, _c] = cluster_of_three(kinds);
     a.command(Command::RemovePeer(b.id())).expect("a member");
     wait(&mut b, "the removal notice", |notice| matches!(notice, Notice::Removed));
@@ -167,7 +169,7 @@ pub(crate) fn stopped_node_releases_its_address(kinds: [DriverKind; 3]) {
     }
 }
 
-pub(crate) fn start_errors_name_their_cause(kinds: [DriverKind; 3]) {
+pub(crate) fn a_failed_start_reports_its_cause(kinds: [DriverKind; 3]) {
     let [kind, other, _] = kinds;
     let a = kind.start("a");
     let addr = a.local_addr().to_string();
@@ -216,7 +218,7 @@ pub(crate) fn restarted_member_rejoins_with_higher_epoch(kinds: [DriverKind; 3])
     assert!(epochs.is_sorted_by(|a, b| a < b), "{epochs:?}");
 }
 
-pub(crate) fn journal_of_real_run_replays(kinds: [DriverKind; 3]) {
+pub(crate) fn the_journal_of_a_real_run_can_be_replayed(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let settings =
         JournalSettings { segment_bytes: 64 * 1024, segments_max: 100, ..JournalSettings::new(dir.path()) };

@@ -90,7 +90,7 @@ pub(crate) fn named_voters_grant_a_lock_to_one_handle_at_a_time(kinds: [DriverKi
     assert!(first_token < remote_token && remote_token < local_token);
 }
 
-pub(crate) fn leave_keeps_lock_until_its_handle_is_dropped(kinds: [DriverKind; 3]) {
+pub(crate) fn a_leaving_member_keeps_a_lock_until_the_lock_handle_is_dropped(kinds: [DriverKind; 3]) {
     let [_a, b, c] = cluster(kinds, &["a"]);
     let held = request(&b);
     held.wait(TIMEOUT).expect("the lock is free");
@@ -141,7 +141,7 @@ pub(crate) fn each_local_lock_user_has_its_own_ttl(kinds: [DriverKind; 3]) {
     assert_eq!(ttl(), Some(LEASE * 2));
 }
 
-pub(crate) fn stop_sends_pending_lock_release(kinds: [DriverKind; 3]) {
+pub(crate) fn a_pending_lock_release_is_sent_when_the_node_stops(kinds: [DriverKind; 3]) {
     // The lease is so long that the reservation cannot expire before the test times out.
     let [a, b, c] = cluster_of_three_with(kinds, &new_cluster(&["a"], TIMEOUT));
     let held = request(&b);
@@ -156,7 +156,7 @@ pub(crate) fn stop_sends_pending_lock_release(kinds: [DriverKind; 3]) {
     next.wait(TIMEOUT).expect("the lock is released");
 }
 
-pub(crate) fn new_cluster_is_rejected_after_restart([kind, ..]: [DriverKind; 3]) {
+pub(crate) fn the_new_cluster_option_is_rejected_after_a_restart([kind, ..]: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let options = Options { state_dir: Some(dir.path().to_owned()), ..new_cluster(&["a"], TIMEOUT) };
     let node = kind.start_with("a", options.clone());
@@ -168,7 +168,7 @@ pub(crate) fn new_cluster_is_rejected_after_restart([kind, ..]: [DriverKind; 3])
     assert!(matches!(kind.start_at("127.0.0.1:0", "a", options), Err(StartError::NotNew)));
 }
 
-pub(crate) fn acquire_returns_held_lock_or_timeout_or_stop_error(kinds: [DriverKind; 3]) {
+pub(crate) fn acquire_returns_a_held_lock_unless_it_times_out_or_the_node_stops(kinds: [DriverKind; 3]) {
     let [a, b, _c] = cluster_of_three_with(kinds, &new_cluster(&["a"], TIMEOUT));
     let held = Lock::acquire(&a, TIMEOUT).expect("the lock is free");
     assert_eq!(Lock::acquire(&b, LEASE / 4).err(), Some(AcquireError::TimedOut));

@@ -13,7 +13,7 @@ use bruit_tokio::core::{Keyring, MemberChange, MemberState, NodeId, Notice, Phas
 
 use crate::support::{DriverKind, Options, TIMEOUT, cluster_of_three, skip, until, wait, wait_change};
 
-pub(crate) fn ping_measures_round_trip_and_appears_in_trace(kinds: [DriverKind; 3]) {
+pub(crate) fn a_ping_measures_the_round_trip_time(kinds: [DriverKind; 3]) {
     let [a, b, _c] = cluster_of_three(kinds);
     let a = &a;
     let b_addr = b.local_addr();
@@ -149,7 +149,7 @@ pub(crate) fn dual_stack_socket_reports_plain_ipv4_addresses(kinds: [DriverKind;
     assert!(b.joined(TIMEOUT));
 }
 
-pub(crate) fn members_join_and_ping_over_ipv6(kinds: [DriverKind; 3]) {
+pub(crate) fn members_communicate_over_ipv6(kinds: [DriverKind; 3]) {
     let start = |i: usize, name| kinds[i].start_at("[::1]:0", name, Options::default());
     let Ok(mut a) = start(0, "a") else {
         return skip("this host has no IPv6 loopback");
@@ -195,7 +195,7 @@ fn load_balancer(first: SocketAddr, target: SocketAddr) -> SocketAddr {
     addr
 }
 
-pub(crate) fn member_joins_through_load_balancer_that_routes_to_itself(kinds: [DriverKind; 3]) {
+pub(crate) fn a_member_joins_even_if_a_load_balancer_routes_its_datagrams_back_to_it(kinds: [DriverKind; 3]) {
     let [a, b, _] = kinds;
     let a = a.start("a");
     let b = b.start("b");

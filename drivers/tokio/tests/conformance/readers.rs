@@ -36,7 +36,7 @@ pub(crate) fn each_reader_of_notices_has_its_own_queue(kinds: [DriverKind; 3]) {
     }
 }
 
-pub(crate) fn message_subscription_filters_by_topic_and_counts_missed(kinds: [DriverKind; 3]) {
+pub(crate) fn a_message_subscription_receives_only_its_topic(kinds: [DriverKind; 3]) {
     let a = kinds[0].start("a");
     let b = kinds[1].start_with("b", Options { notices_max: Some(2), ..Options::default() });
     let mut jobs = b.messages("jobs");
@@ -113,7 +113,7 @@ pub(crate) fn direct_query_awaits_only_its_target(kinds: [DriverKind; 3]) {
     assert!(responses.end().is_some_and(|end| end.silent.is_empty()), "no other member is awaited");
 }
 
-pub(crate) fn live_views_share_unchanged_maps_and_hide_maps_of_previous_boots(kinds: [DriverKind; 3]) {
+pub(crate) fn a_live_view_contains_only_the_member_maps_of_current_boots(kinds: [DriverKind; 3]) {
     let [a, b, c] = cluster_of_three(kinds);
     let put = |node: &Node, key: &str| {
         on_either!(node, bruit => bruit.write_if_changed([Write::put(key, "yes")])).expect("written")

@@ -92,7 +92,9 @@ fn read_seen_set(dir: &Path) -> Option<Vec<u8>> {
 
 const DELIVERED_ONCE: [[&str; 2]; 3] = [["a1", "b1"], ["a2", "b2"], ["a3", "b3"]];
 
-pub(crate) fn periodically_persisted_seen_set_survives_crash(kinds: [DriverKind; 3]) {
+pub(crate) fn broadcasts_are_not_redelivered_after_a_crash_if_their_ids_were_persisted_periodically(
+    kinds: [DriverKind; 3],
+) {
     let dir = tempfile::tempdir().expect("a directory");
     let wait_persisted = |before| until("the seen set is persisted", || read_seen_set(dir.path()) != before);
     assert_eq!(
@@ -101,7 +103,7 @@ pub(crate) fn periodically_persisted_seen_set_survives_crash(kinds: [DriverKind;
     );
 }
 
-pub(crate) fn leave_flushes_the_seen_set(kinds: [DriverKind; 3]) {
+pub(crate) fn leaving_persists_the_ids_of_delivered_broadcasts(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let hourly = PersistSeen::Every(Duration::from_secs(3_600));
     assert_eq!(
@@ -110,13 +112,17 @@ pub(crate) fn leave_flushes_the_seen_set(kinds: [DriverKind; 3]) {
     );
 }
 
-pub(crate) fn seen_set_persisted_before_delivery_survives_crash(kinds: [DriverKind; 3]) {
+pub(crate) fn broadcasts_are_not_redelivered_after_a_crash_if_their_ids_were_persisted_before_delivery(
+    kinds: [DriverKind; 3],
+) {
     let dir = tempfile::tempdir().expect("a directory");
     let options = settings(PersistSeen::BeforeDelivery, dir.path());
     assert_eq!(deliveries_per_boot(kinds, &options, Exit::Crash, |_| {}), DELIVERED_ONCE);
 }
 
-pub(crate) fn restart_without_seen_set_redelivers_broadcasts(kinds: [DriverKind; 3]) {
+pub(crate) fn broadcasts_are_redelivered_after_a_restart_if_their_ids_were_not_persisted(
+    kinds: [DriverKind; 3],
+) {
     let dir = tempfile::tempdir().expect("a directory");
     let deliveries_per_boot =
         deliveries_per_boot(kinds, &settings(PersistSeen::Never, dir.path()), Exit::Crash, |_| {});
@@ -129,7 +135,7 @@ pub(crate) fn restart_without_seen_set_redelivers_broadcasts(kinds: [DriverKind;
     assert_eq!(sorted(&deliveries_per_boot[2]), ["a1", "a2", "a3", "b1", "b2", "b3"]);
 }
 
-pub(crate) fn persisted_seen_set_requires_state_directory(kinds: [DriverKind; 3]) {
+pub(crate) fn persisting_the_ids_of_delivered_broadcasts_requires_a_state_directory(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     for kind in kinds {
         let options = Options { state_dir: None, ..settings(PersistSeen::BeforeDelivery, dir.path()) };

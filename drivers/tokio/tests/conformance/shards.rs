@@ -135,7 +135,7 @@ pub(crate) fn shard_moves_only_after_its_owner_drops_it(kinds: [DriverKind; 3]) 
     assert!(on_a.gain().tokens().0.is_some());
 }
 
-pub(crate) fn leave_drains_shards_without_waiting_for_untaken_ones(kinds: [DriverKind; 3]) {
+pub(crate) fn a_leave_does_not_wait_for_shards_that_the_application_never_took(kinds: [DriverKind; 3]) {
     let [mut a, b, _c] = cluster(kinds, &MemoryNetwork::new());
     let mut on_a = open(&a, set(8));
     let taken = on_a.gain();
@@ -158,7 +158,7 @@ pub(crate) fn leave_drains_shards_without_waiting_for_untaken_ones(kinds: [Drive
     assert!(on_a.next().is_none() && on_a.state() == ShardsState::Closed);
 }
 
-pub(crate) fn shard_set_opens_once_and_closes_with_its_last_clone(kinds: [DriverKind; 3]) {
+pub(crate) fn a_shard_set_stays_open_until_its_last_handle_is_dropped(kinds: [DriverKind; 3]) {
     let [a, _b, _c] = cluster(kinds, &MemoryNetwork::new());
     let mut clone = open(&a, set(1)).clone();
     let rejection = Rejected::ShardsOpen { name: "orders".to_owned(), count: 1 };
@@ -181,7 +181,7 @@ pub(crate) fn shard_set_opens_once_and_closes_with_its_last_clone(kinds: [Driver
     assert!(shard.tokens() == (None, None) && last.next().is_none());
 }
 
-pub(crate) fn isolated_owner_loses_shard_and_old_handle_stays_invalid(kinds: [DriverKind; 3]) {
+pub(crate) fn the_handle_of_a_shard_lost_in_a_partition_stays_invalid(kinds: [DriverKind; 3]) {
     let network = MemoryNetwork::new();
     let [a, _b, _c] = cluster(kinds, &network);
     let mut on_a = open(&a, set(1).ttl(LEASE * 2));
@@ -209,7 +209,7 @@ pub(crate) fn all_views_choose_the_same_owners(kinds: [DriverKind; 3]) {
 
 #[test]
 #[ignore = "long"]
-fn largest_shard_set_is_yielded_once_and_drained() {
+fn each_shard_of_a_maximum_size_set_is_yielded_once() {
     let network = MemoryNetwork::new();
     let options = Options { voters: Some((vec!["a"], TIMEOUT / 6)), new_cluster: true, ..Options::default() };
     let node = start_on(DriverKind::Udp, "a", network.socket(), options);

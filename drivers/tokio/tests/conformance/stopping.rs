@@ -27,13 +27,13 @@ pub(crate) fn subscriptions_end_only_after_the_last_disk_write([kind, ..]: [Driv
     until("the restored key", || on_either!(&restarted, bruit => bruit.kv().get("checkpoint")).is_some());
 }
 
-pub(crate) fn stop_releases_port_while_a_handle_exists([kind, ..]: [DriverKind; 3]) {
+pub(crate) fn stopping_releases_the_port_even_if_a_handle_still_exists([kind, ..]: [DriverKind; 3]) {
     let node = kind.start("a");
     node.stop();
     until("a free port", || UdpSocket::bind(node.local_addr()).is_ok());
 }
 
-pub(crate) fn debug_output_is_short_and_has_no_values([kind, ..]: [DriverKind; 3]) {
+pub(crate) fn debug_output_omits_stored_values([kind, ..]: [DriverKind; 3]) {
     let node = kind.start("a");
     node.start().expect("the cluster starts");
     let text = on_either!(&node, bruit => {
@@ -45,7 +45,7 @@ pub(crate) fn debug_output_is_short_and_has_no_values([kind, ..]: [DriverKind; 3
     assert!(text.len() < 400, "{text}");
 }
 
-pub(crate) fn dropped_queries_are_evicted_but_unread_queries_are_kept(kinds: [DriverKind; 3]) {
+pub(crate) fn a_query_is_evicted_only_if_its_reader_was_dropped(kinds: [DriverKind; 3]) {
     let [a, b, _c] = cluster_of_three_with(kinds, &Options { notices_max: Some(4), ..Options::default() });
     let query = || Query::new("name", "").within(TIMEOUT);
     let mut unread = a.query_to(a.id(), query());

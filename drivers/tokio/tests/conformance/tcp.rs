@@ -64,7 +64,7 @@ fn silent_peer() -> (TcpListener, SocketAddr) {
 const GREETING: &[u8] = b"\0\x15bruit-tcp/1 0.0.0.0:7";
 
 #[test]
-fn tcp_cluster_broadcasts_replicates_and_survives_crash() {
+fn a_cluster_works_over_tcp() {
     let host = host();
     let start = |kind, name, socket| start_on(kind, name, socket, Options::default());
     let nodes = [(DriverKind::Udp, "a"), (DriverKind::TokioOne, "b"), (DriverKind::TokioMany, "c")]
@@ -104,7 +104,7 @@ fn tcp_cluster_broadcasts_replicates_and_survives_crash() {
 }
 
 #[test]
-fn transport_reports_listening_address_and_limits_connections() {
+fn the_transport_reports_the_listening_address_of_a_sender() {
     let (socket, _host) = start(Limits { connections: 1, ..no_timeouts() });
     let _first = connect(&*socket, &[GREETING, b"\0\x02hi"].concat());
     let from = SocketAddr::from(([127, 0, 0, 1], 7));
@@ -145,7 +145,7 @@ fn stalled_and_idle_connections_are_closed() {
 }
 
 #[test]
-fn stalled_peer_causes_drops_and_reconnect() {
+fn the_transport_reconnects_to_a_stalled_peer() {
     let (socket, _host) =
         start(Limits { queue: 4, frame_bytes: 60_000, stall: SHORT_TIMEOUT, ..no_timeouts() });
     let (peer, addr) = silent_peer();

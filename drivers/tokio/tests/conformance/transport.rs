@@ -35,7 +35,7 @@ pub(crate) fn has(node: &Node, key: &str, value: &str) -> bool {
     on_either!(node, bruit => bruit.kv().get(key)).is_some_and(|found| found == value.as_bytes())
 }
 
-pub(crate) fn memory_network_partitions_and_heals(kinds: [DriverKind; 3]) {
+pub(crate) fn a_cluster_recovers_from_a_partition_of_the_memory_network(kinds: [DriverKind; 3]) {
     let network = MemoryNetwork::new();
     let nodes =
         [0, 1, 2].map(|i| start_on(kinds[i], ["a", "b", "c"][i], network.socket(), Options::default()));
@@ -141,7 +141,7 @@ impl Socket for FaultySocket {
 }
 
 /// A node that has not joined has no timer, so only the socket can wake its loop.
-pub(crate) fn custom_socket_wakes_idle_node_and_its_failure_stops_the_node([kind, ..]: [DriverKind; 3]) {
+pub(crate) fn an_idle_node_stops_when_its_custom_socket_fails([kind, ..]: [DriverKind; 3]) {
     let network = MemoryNetwork::new();
     let socket = Arc::new(FaultySocket { socket: network.socket(), fail: Notify::new(), fails_reads: false });
     let node = start_on(kind, "a", socket.clone(), Options::default());

@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_experiment_error_lists_valid_names() {
+    fn error_for_an_unknown_experiment_contains_the_valid_names() {
         let error = run("nothing", &Options::default()).expect_err("the name is unknown");
         assert!(error.to_string().contains("lifeguard, rapid, detection"));
     }

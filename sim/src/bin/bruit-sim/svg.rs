@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn figure_is_well_formed_and_escapes_text() {
+    fn figure_with_special_characters_is_well_formed_svg() {
         let points = vec![(1.0, 1.0), (2.0, 0.0)];
         let series = Series { name: "s & t".into(), mark: Mark::Both, points, bands: vec![(0.1, 1.0)] };
         let x = axis(0.0, 2.0, Scale::Linear);

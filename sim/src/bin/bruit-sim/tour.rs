@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn violation_output_marks_failed_check_and_fits_terminal() {
+    fn failed_check_is_marked_in_the_tour_output() {
         let text = "a reason of many words ".repeat(10);
         let violation = Violation::new("CM7", bruit_core::Time::ZERO, text);
         let mut out = anstream::StripStream::new(Vec::new());

@@ -122,7 +122,7 @@ mod tests {
     use crate::checks::bounds::Bounds;
 
     #[test]
-    fn bounds_follow_the_configuration() {
+    fn time_bounds_depend_on_the_configuration() {
         let bounds = |broadcast: BroadcastConfig, members, loss| {
             let config = Config { broadcast, ..Config::lan("bounds") };
             Bounds::new(&config, members, Duration::from_millis(20), loss).broadcast

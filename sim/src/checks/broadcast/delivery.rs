@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_message_is_detected_after_the_bound() {
+    fn missing_message_is_detected_after_the_delivery_deadline() {
         let mut history = delivered_by_two();
         history.ends().assert_passes();
         history.after(bound()).ends().assert_violation("n1:1:1 was sent at 1.000s and n1 has it cached");
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn delivered_or_lost_message_is_not_missing() {
+    fn message_that_was_delivered_or_reported_lost_passes_the_check() {
         let mut history = delivered_by_two();
         history.delivers_message(2, message(1, 1, 1), b"a").after(bound()).ends().assert_passes();
         let mut history = delivered_by_two();
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn message_evicted_from_all_caches_is_not_required() {
+    fn message_evicted_from_all_caches_need_not_be_delivered() {
         let mut history = delivered_by_two();
         history.evicts(0, message(1, 1, 1)).evicts(1, message(1, 1, 1)).after(bound()).ends().assert_passes();
     }
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn joiner_must_deliver_cached_messages_only_with_history() {
+    fn joiner_must_deliver_cached_messages_only_if_history_is_enabled() {
         let mut config = config();
         config.broadcast.history = History::Cached;
         let mut history = Fixture::configured(3, "CB4", config.clone());

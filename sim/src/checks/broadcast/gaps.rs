@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn message_neither_delivered_lost_nor_requested_is_detected() {
+    fn silently_skipped_message_is_detected() {
         let mut history = sent(5, Order::Arrival);
         deliver_all(&mut history, &[1, 3]);
         history.has_mark(1, mark(1, (3, 3), &[])).ends().assert_violation("n1:1:2 counts as settled");
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn requested_gaps_and_numbers_before_the_first_delivery_are_accepted() {
+    fn gap_is_allowed_if_it_is_requested_or_precedes_the_first_delivery() {
         let mut history = sent(5, Order::Arrival);
         deliver_all(&mut history, &[2, 3, 5]);
         history.has_mark(1, mark(1, (3, 5), &[(4, 4)])).ends().assert_passes();

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn epoch_may_decrease_only_after_disk_loss_and_never_repeats() {
+    fn epoch_may_decrease_to_an_unused_value_only_after_disk_loss() {
         use crate::checks::fixture::{config, node};
         use crate::kernel::Memory;
 

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn delivery_may_be_late_after_a_disturbance() {
+    fn delivery_may_be_late_after_a_fault() {
         let bound = Fixture::new(3, "CB6").bounds().broadcast.everywhere;
         let mut history = after_broadcast(bound * 2);
         history.partitions(0, 1).heals().delivers_message(1, message(1, 1, 1), b"a").assert_passes();

@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn false_silence_and_duplicate_query_are_detected() {
+    fn responders_reported_as_silent_or_queries_received_twice_are_detected() {
         let mut history = open_query();
         responds(&mut history, 0, 2, &reply(NodeId(2), ID));
         ends(&mut history, &[2]);

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn broadcast_traffic_after_the_bound_is_detected() {
+    fn traffic_long_after_the_last_broadcast_is_detected() {
         let mut history = Fixture::new(2, "CB10");
         let bound = history.bounds().broadcast.quiet;
         history.all_members_up().broadcasts(0, 1, b"a").after(bound).sends(0, &fragment()).assert_passes();
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn new_broadcast_or_disturbance_restarts_the_bound() {
+    fn new_broadcast_or_fault_extends_the_deadline_for_traffic_to_stop() {
         let mut history = Fixture::new(2, "CB10");
         let bound = history.bounds().broadcast.quiet + Duration::from_secs(1);
         history

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn false_report_of_all_members_is_detected() {
+    fn false_report_of_delivery_to_all_members_is_detected() {
         let all = |without: &[u64]| Reached::All { without: without.iter().copied().map(NodeId).collect() };
         reports(&mut reported(), all(&[])).assert_violation("[NodeId(3)] of 3 have not received it");
         reports(&mut reported(), all(&[3])).assert_passes();

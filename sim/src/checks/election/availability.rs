@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_vacancy_beyond_the_bound_is_detected() {
+    fn excessive_time_without_a_leader_is_detected() {
         cluster(Duration::ZERO).after(SECOND * 12).handles(0).assert_violation("no leader for 12.0s");
         cluster(SECOND).after(SECOND * 12).handles(0).assert_passes();
         cluster(SECOND).after(SECOND * 16).crashes(1).handles(0).assert_violation("no leader");

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_token_and_spurious_lock_loss_are_detected() {
+    fn repeated_fencing_tokens_or_spurious_lock_losses_are_detected() {
         let notice = |state| Notice::Lock { name: "x".into(), state };
         let mut history = Fixture::configured(2, "CE5", lease_config());
         history.notices(0, &notice(LockState::Held { token: 7 })).assert_passes();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn concurrent_holders_are_excused_only_by_a_duplicate_voter() {
+    fn concurrent_lock_holders_are_allowed_only_if_a_voter_is_duplicated() {
         let overlap = |duplicate| {
             let (one, at) = holder(1, 30);
             let mut history = Fixture::configured(3, "CE4", lease_config());

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn unwritten_value_is_detected() {
+    fn value_that_no_member_wrote_is_detected() {
         let mut history = Fixture::new(1, "CK5");
         let mut node_state = node(1, 1, config());
         history.sets_node(0, node_state.clone()).notices(0, &Notice::KvChanged);

@@ -96,7 +96,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn false_down_is_detected() {
+    fn healthy_member_marked_down_is_detected() {
         let mut history = Fixture::new(3, "CM2");
         history.reports_member(0, MemberChange::Down, 2, 0).assert_violation("n2 is marked down");
     }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn false_down_long_after_a_disturbance_is_detected() {
+    fn false_down_verdict_long_after_a_fault_is_detected() {
         let down = |suspected: bool, late: bool| {
             let mut history = Fixture::new(3, "CM2");
             let doubt = history.bounds().doubt;
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn pause_of_a_third_member_excuses_a_down_only_if_hearsay_is_believed() {
+    fn paused_third_member_may_cause_a_false_down_only_if_gossiped_verdicts_are_trusted() {
         let down = |hearsay, late: bool| {
             let mut config = Config::lan("fixture");
             config.membership.hearsay = hearsay;
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn down_after_a_crash_partition_or_leave_is_accepted() {
+    fn member_may_be_marked_down_after_a_crash_or_partition_or_leave() {
         let mut history = Fixture::new(4, "CM2");
         history.after(Duration::from_secs(1)).crashes(3).reports_member(0, MemberChange::Down, 4, 0);
         history.partitions(0, 2).reports_member(0, MemberChange::Down, 3, 0).heals().reports_member(

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn views_may_differ_across_a_partition_and_within_the_bound() {
+    fn views_may_differ_until_they_have_had_a_chance_to_converge() {
         let mut history = Fixture::new(3, "CM7");
         let bound = history.bounds().agreement;
         history.all_members_up().partitions(0, 2).partitions(1, 2);

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn crash_is_not_checked_before_the_bound_or_after_a_restart() {
+    fn crash_may_go_unnoticed_if_it_is_recent_or_the_member_restarted() {
         let mut history = Fixture::new(3, "CM1");
         history.all_members_up();
         let bound = history.bounds().completeness;

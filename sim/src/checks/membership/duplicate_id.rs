@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn three_processes_may_use_twice_as_many_epochs_as_two() {
+    fn second_duplicate_process_doubles_the_allowed_number_of_epochs() {
         let mut history = Fixture::new(2, "CM13");
         history.cloned(1).cloned(1);
         for epoch in 0..16 {

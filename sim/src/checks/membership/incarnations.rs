@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn increase_after_a_join_is_accepted() {
+    fn incarnation_may_increase_after_a_join() {
         let mut history = Fixture::new(2, "CM4");
         history.sets_node(0, node(1, 1, config())).sets_node(0, node(1, 2, config()));
         history

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn seed_wrongly_reported_as_foreign_is_detected() {
+    fn seed_wrongly_reported_as_part_of_another_cluster_is_detected() {
         let notice = |id| Notice::SeedOfOtherCluster { addr: virtual_addr(id) };
         two_clusters().notices(0, &notice(3)).assert_passes();
         two_clusters().notices(0, &notice(2)).assert_violation("as part of a different cluster");
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn join_is_not_checked_before_the_bound_or_during_a_partition() {
+    fn join_may_be_incomplete_before_its_deadline_or_during_a_partition() {
         let mut history = Fixture::new(3, "CM10");
         history.ends().partitions(0, 1);
         let bound = history.bounds().join;

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn second_hand_downs_and_removals_commute() {
+    fn order_of_gossiped_down_verdicts_and_removals_does_not_matter() {
         let mut history = Fixture::new(2, "CM5");
         for id in 3..7 {
             let bytes = record(id, 0, &[]);

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn pause_of_a_third_member_excuses_a_suspicion_only_if_hearsay_is_believed() {
+    fn paused_third_member_may_prevent_a_refutation_only_if_gossiped_verdicts_are_trusted() {
         let marked_down = |hearsay, late: bool| {
             let mut config = Config::lan("fixture");
             config.membership.hearsay = hearsay;

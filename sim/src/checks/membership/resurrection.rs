@@ -67,7 +67,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn return_at_the_same_incarnation_is_detected() {
+    fn member_revived_at_the_same_incarnation_is_detected() {
         let mut history = Fixture::new(3, "CM3");
         history
             .reports_member(0, MemberChange::Down, 2, 4)
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn return_below_a_forgotten_verdict_is_detected() {
+    fn forgotten_member_revived_at_an_older_incarnation_is_detected() {
         let mut history = Fixture::new(3, "CM3");
         history.reports_member(0, MemberChange::Left, 2, 4).reports_member(0, MemberChange::Forgotten, 2, 4);
         history
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn return_is_accepted_if_the_verdict_is_superseded_expired_or_unknown() {
+    fn member_may_return_if_its_down_verdict_no_longer_applies() {
         let mut history = Fixture::new(3, "CM3");
         history
             .reports_member(0, MemberChange::Down, 2, 4)

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn stop_without_a_running_duplicate_is_detected() {
+    fn node_that_yields_to_a_duplicate_that_is_not_running_is_detected() {
         let mut history = Fixture::new(2, "CM14");
         history.handles(1).notices(1, &conflict(true)).assert_violation("none has run in the last 2s");
 
@@ -179,13 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn stop_without_a_notice_is_detected() {
+    fn node_that_stops_without_a_notice_is_detected() {
         let mut history = Fixture::new(2, "CM14");
         history.handles(1).stops(1).assert_violation("without notifying its application");
     }
 
     #[test]
-    fn stop_for_a_duplicate_or_a_leave_is_accepted() {
+    fn node_may_stop_because_of_a_duplicate_or_a_leave() {
         let mut history = Fixture::new(2, "CM14");
         history
             .handles(0)

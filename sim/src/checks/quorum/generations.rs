@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn two_generations_on_one_side_are_detected() {
+    fn connected_members_with_different_generations_are_detected() {
         let mut history = Fixture::new(2, "CQ3");
         let bound = history.bounds().agreement;
         history.sets_node(0, voter(1, 1, 1)).after(bound).ends().assert_violation("is in generation");

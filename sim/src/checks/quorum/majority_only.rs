@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn different_rosters_on_one_side_are_detected() {
+    fn connected_members_with_different_rosters_are_detected() {
         let mut history = Fixture::new(2, "CQ2");
         let bound = history.bounds().agreement;
         history.sets_node(0, voter(1, 1, 1)).after(bound).ends().assert_violation("has the roster");

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn overdue_backoff_is_detected() {
+    fn backoff_that_lasts_too_long_is_detected() {
         let history = |failures| {
             let notice = Notice::Shards { set: "s".into(), state: ShardsState::BackingOff { failures } };
             let mut history = Fixture::configured(1, "CH4", lease_config());

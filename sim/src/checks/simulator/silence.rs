@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn write_completion_during_a_pause_and_tick_on_resume_are_accepted() {
+    fn events_that_normally_accompany_a_pause_are_accepted() {
         let mut history = Fixture::new(2, "CS5");
         history.stores(1, 1).pauses(1).is_durable(1, 1).after(Duration::from_secs(1)).resumes(1).ticks(1);
         history.assert_passes();

@@ -58,7 +58,7 @@ fn restart_without_snapshot_leaves_process_crashed() -> TestResult {
 }
 
 #[test]
-fn copy_has_same_identity_and_new_address() -> TestResult {
+fn copied_process_keeps_its_identity_at_a_new_address() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     sim.apply(Op::Save { node: Index(1) })?;
     sim.apply(Op::Copy { node: Index(1) })?;
@@ -157,7 +157,7 @@ fn member_rejoins_without_restart() -> TestResult {
 }
 
 #[test]
-fn remove_peer_stops_member_and_ignores_unknown_id() -> TestResult {
+fn member_stops_when_a_peer_removes_it() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     sim.apply(Op::RemovePeer { node: Index(0), peer: Index(3) })?;
     sim.run_for(SECOND)?;

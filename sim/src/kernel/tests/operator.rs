@@ -45,7 +45,7 @@ fn failed_disk_confirms_writes_only_after_recovery() -> TestResult {
 }
 
 #[test]
-fn admission_policy_accepts_vetoes_or_times_out() -> TestResult {
+fn operator_policy_determines_whether_a_member_is_admitted() -> TestResult {
     let mut config = Config::lan("admission");
     config.membership.admission = AdmissionPolicy::Ask(Duration::from_secs(60));
     let mut sim = cluster(config)?;

@@ -17,12 +17,12 @@ fn two_nodes() -> Sim<Node> {
 }
 
 #[test]
-fn deterministic_nodes_pass() {
+fn unmodified_nodes_pass_the_determinism_check() {
     two_nodes().run_for(Duration::from_secs(10)).expect("CS6 passes");
 }
 
 #[test]
-fn diverging_clone_is_detected() {
+fn node_that_behaves_differently_from_its_clone_is_detected() {
     let mut sim = two_nodes();
     sim.engine.impure = true;
     let violation = sim.run_for(Duration::from_secs(10)).expect_err("CS6 fails");
@@ -30,7 +30,7 @@ fn diverging_clone_is_detected() {
 }
 
 #[test]
-fn comparison_covers_state_and_actions() {
+fn nodes_compare_as_different_if_their_state_or_actions_differ() {
     let sim = two_nodes();
     let node = sim.cluster().node(Index(0)).expect("the process is running");
     let mut other = node.clone();

@@ -29,7 +29,7 @@ fn link_drops_traffic_above_its_rate_in_each_direction() -> Result<(), Violation
 }
 
 #[test]
-fn slow_process_overflows_inbox_but_ticks_and_recovers() -> Result<(), Violation> {
+fn slow_process_keeps_ticking_while_its_inbox_overflows() -> Result<(), Violation> {
     let mut sim = toys(1, 4, 1);
     sim.set_event_cost(Index(0), 10 * MS)?;
     sim.set_inbox(Index(0), 6_400);

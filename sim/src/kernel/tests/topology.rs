@@ -91,7 +91,7 @@ impl Check<Cluster<Node>> for Forged {
 }
 
 #[test]
-fn spoofer_pings_peers_and_optionally_responds() {
+fn spoofer_responds_to_peers_only_when_configured_to() {
     let count = |answers| {
         let mut sim = members(&[]);
         assert!(converges(&mut sim));
@@ -125,7 +125,7 @@ impl Process for Listener {
 }
 
 #[test]
-fn send_anew_uses_new_source_port_that_receives_replies() {
+fn reply_to_a_newly_opened_source_port_is_received() {
     let mut sim = Sim::new(1, |_| Listener::default());
     sim.add_faces(&[Index(0)], 1, Family::Ipv4, false).expect("no check fails");
     for _ in 0..2 {

@@ -98,7 +98,7 @@ fn process_behind_a_nat_is_reachable_only_through_its_mapping() {
 }
 
 #[test]
-fn service_selects_a_backend_by_source_port() {
+fn load_balancer_selects_a_backend_by_source_port() {
     let (book, mut topology) = world(8);
     topology.add_service((0..8).map(Index).collect());
     let service = topology.service_of(Index(3)).expect("the process is a backend").to_string();
@@ -112,7 +112,7 @@ fn service_selects_a_backend_by_source_port() {
 }
 
 #[test]
-fn process_listens_on_its_default_and_latest_extra_socket() {
+fn only_the_default_socket_and_the_latest_extra_socket_are_open() {
     let (book, mut topology) = world(2);
     topology.open_socket(Index(0));
     let first = topology.latest_port(Index(0));

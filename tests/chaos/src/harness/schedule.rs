@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn only_storms_have_disks_that_are_too_slow_for_progress() {
+    fn steady_phases_never_make_disks_too_slow_for_progress() {
         let limits = Limits::new(Duration::from_secs(2));
         let write_time =
             |step: Step| if let Fault::SlowDisks(_, time) = step.fault { Some(time) } else { None };
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn two_storms_contain_every_fault() {
+    fn every_kind_of_fault_occurs_within_two_fault_storms() {
         let faults: Vec<_> = storms(1).iter().map(|step| step.fault).collect();
         for fault in PROCESS_FAULTS.into_iter().chain(NETWORK_FAULTS.map(Fault::Network)) {
             assert!(faults.contains(&fault), "{fault:?} is missing");

@@ -153,7 +153,7 @@ fn jobs_of_one_lock_must_not_overlap() {
 }
 
 #[test]
-fn overlap_is_excused_only_if_paused_job_has_smaller_token() {
+fn job_overlap_is_tolerated_only_if_the_paused_job_has_the_smaller_token() {
     let paused = |agent, scope| cluster().change(2, Change::Paused(agent, scope));
     paused(A, Scope::Host).overlap(9, 4).excuses(Excuse::PausedJob);
     paused(A, Scope::Host).overlap(9, 5).fails(Check::OverlappingJobs);
@@ -187,7 +187,7 @@ fn one_broken_link_must_not_cost_a_lock_or_a_query_response() {
 }
 
 #[test]
-fn every_task_has_a_time_limit_even_across_a_bridge() {
+fn time_limits_apply_even_to_indirectly_connected_agents() {
     for (task, check) in [
         (Task::Lock(A, SHARED_LOCKS[1].to_owned()), Check::LockProgress),
         (Task::Write(A), Check::AgentUnavailable),
@@ -222,7 +222,7 @@ fn agent_must_not_return_to_an_older_value() {
 }
 
 #[test]
-fn lost_write_is_excused_only_if_all_its_holders_lost_state() {
+fn lost_write_is_tolerated_only_if_every_agent_that_had_it_lost_its_state() {
     cluster().put(20).crash(21, A).finish(30, None).excuses(Excuse::UnreplicatedWrite);
     cluster().put(1).wipe(21, A).finish(30, None).excuses(Excuse::UnreplicatedWrite);
     cluster().put(20).crash(21, A).finish(30, Some(20)).holds();
@@ -245,7 +245,7 @@ fn value_must_come_from_a_write_to_its_key() {
 }
 
 #[test]
-fn final_tables_must_be_equal() {
+fn all_agents_must_end_with_the_same_kv_contents() {
     let mut history = cluster().put(1).list(2, A, Some(1)).list(2, B, None);
     history.0.finish(secs(3));
     history.fails(Check::TablesDiffer);
@@ -267,7 +267,7 @@ fn broadcast_must_be_delivered_exactly_once() {
 }
 
 #[test]
-fn mixed_release_run_reports_only_overlaps() {
+fn only_overlapping_jobs_are_reported_when_releases_are_mixed() {
     let mixed = || {
         let mut history = cluster();
         history.0.check_only_exclusion(&[C]);
@@ -288,7 +288,7 @@ fn sharded() -> History {
 }
 
 #[test]
-fn shard_overlap_is_excused_only_if_stale_owner_is_paused() {
+fn shard_overlap_is_tolerated_only_if_the_former_owner_is_paused() {
     let overlap = |token| Event::Overlap { job: shard(9, B, 0, token), holder: Some(shard(1, A, 0, 4)) };
     let paused = || sharded().change(2, Change::Paused(A, Scope::Agent));
     sharded().event(9, overlap(5)).assert(&[Check::OverlappingJobs], &[]);
@@ -303,7 +303,7 @@ fn tokens_of_a_shard_increase() {
 }
 
 #[test]
-fn all_shards_are_owned_and_balanced_at_the_end() {
+fn all_shards_must_be_evenly_assigned_at_the_end() {
     let finish = |mut history: History| {
         history.0.finish_shards(secs(99));
         history
@@ -325,7 +325,7 @@ fn shard_must_not_stay_without_an_owner() {
 }
 
 #[test]
-fn loss_is_excused_only_if_disk_delay_exceeds_tolerance() {
+fn slow_disk_explains_a_lost_lock_or_write_only_above_the_latency_limit() {
     let slow = |millis| cluster().change(0, Change::SlowDisks(Duration::from_millis(millis)));
     slow(400).lose_lock(36).fails(Check::LockLost);
     slow(401).lose_lock(36).holds();

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn each_batch_fits_into_one_write() {
+    fn each_import_batch_fits_into_one_kv_write() {
         let write = |len| WriteView {
             if_changed: false,
             key: "k".into(),

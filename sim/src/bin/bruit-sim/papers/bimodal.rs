@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn delivery_distribution_matches_recurrence() {
+    fn measured_delivery_distribution_matches_the_analytical_model() {
         for (number, case) in CASES.iter().enumerate() {
             let mut counts = Histogram::new(13);
             for seed in 0..25 {
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn recurrence_with_too_few_rounds_is_rejected() {
+    fn model_with_too_few_gossip_rounds_does_not_fit_the_measurements() {
         let mut counts = Histogram::new(13);
         for seed in 0..25 {
             counts.merge(&run_cluster(seed, 12, 12, &CASES[2]));

@@ -152,7 +152,9 @@ pub(super) fn run(options: &Options) -> Report {
     let numbers: Vec<_> = cells.iter().map(numbers).collect();
     let panels = [
         panel("received by healthy members", &cells, THROUGHPUT_AXIS, |throughput| throughput.share),
-        panel("variation over members and seconds", &cells, VARIATION_AXIS, |throughput| throughput.variation),
+        panel("variation over members and seconds", &cells, VARIATION_AXIS, |throughput| {
+            throughput.variation
+        }),
     ];
     Report {
         text: table(&sizes, seconds, &cells),
@@ -249,7 +251,8 @@ fn table(sizes: &[u32], seconds: usize, cells: &[Cell]) -> String {
     text
 }
 
-const THROUGHPUT_AXIS: Axis = Axis { label: "% of what is offered", from: 0.0, to: 110.0, scale: Scale::Linear };
+const THROUGHPUT_AXIS: Axis =
+    Axis { label: "% of what is offered", from: 0.0, to: 110.0, scale: Scale::Linear };
 const VARIATION_AXIS: Axis =
     Axis { label: "coefficient of variation, %", from: 0.1, to: 1_000.0, scale: Scale::Logarithmic };
 

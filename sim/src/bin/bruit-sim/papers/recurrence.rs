@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn distribution_sums_to_one_and_matches_small_cases() {
+    fn delivery_distribution_matches_known_values_for_small_clusters() {
         for multicast in [false, true] {
             let sum: f64 = Model { multicast, ..PAPER }.distribution().iter().sum();
             assert!((sum - 1.0).abs() < 1e-12, "{sum}");

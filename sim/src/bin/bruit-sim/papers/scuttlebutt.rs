@@ -72,7 +72,10 @@ impl Measurement {
 
     /// Returns the maximum staleness in the five seconds before the overload.
     fn baseline(&self) -> f64 {
-        self.staleness[OVERLOAD_SECONDS.start - 5..OVERLOAD_SECONDS.start].iter().map(|(age, _)| *age).fold(0.0, f64::max)
+        self.staleness[OVERLOAD_SECONDS.start - 5..OVERLOAD_SECONDS.start]
+            .iter()
+            .map(|(age, _)| *age)
+            .fold(0.0, f64::max)
     }
 
     /// Returns the seconds from the end of the overload until staleness stays within 1 s of the baseline.
@@ -333,7 +336,8 @@ fn table(members: usize, rows: &[(&str, &Measurement)]) -> String {
 }
 
 const STALENESS_AXIS: Axis = Axis { label: "seconds", from: 0.0, to: 70.0, scale: Scale::Linear };
-const STALE_COUNT_AXIS: Axis = Axis { label: "values", from: 10.0, to: 1_000_000.0, scale: Scale::Logarithmic };
+const STALE_COUNT_AXIS: Axis =
+    Axis { label: "values", from: 10.0, to: 1_000_000.0, scale: Scale::Logarithmic };
 
 fn panel(title: &str, y: Axis, rows: &[(&str, &Measurement)], value: impl Fn((f64, f64)) -> f64) -> Panel {
     let series = rows.iter().map(|(name, measurement)| {
@@ -355,7 +359,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn staleness_is_measured_from_next_write() {
+    fn staleness_of_a_value_is_measured_from_when_it_was_overwritten() {
         let mut written = WriteLog::new(1);
         written.0[0][3] = vec![(4, 1.0), (9, 5.0)];
         let age = |version| written.staleness(0, 3, version, 7.0);
@@ -364,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn depth_prefers_largest_backlog_and_breadth_shares_equally() {
+    fn gossip_order_determines_how_many_changes_of_each_owner_are_sent() {
         let mut local = Participant(vec![(0, vec![0; KEYS]); 4]);
         let other = local.clone();
         for (owner, count) in [(0, 60), (1, 50), (2, 10)] {

@@ -222,7 +222,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn blocked_probe_fails_when_gate_opens() {
+    fn overdue_probe_fails_when_a_stalled_node_resumes() {
         let mut config = Config::memberlist_lan("gate");
         config.membership.late_slack = Duration::from_secs(24 * 3_600);
         let delay = bruit_sim::Delay::Constant(Duration::from_micros(100));

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rare_check_and_unreached_limit_are_coverage_gaps() {
+    fn coverage_gaps_include_rarely_evaluated_checks_and_unreached_limits() {
         let mut reach = Reach::default();
         for (locks, ce8) in [(3, 9), (1, 0), (2, 0), (0, 4)] {
             let judged =

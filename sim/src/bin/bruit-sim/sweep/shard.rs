@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shards_cover_each_seed_exactly_once() {
+    fn each_seed_belongs_to_exactly_one_part_of_a_split_sweep() {
         for (seeds, count) in [(0..10, 3), (5..8, 8), (0..u64::MAX, 7), (7..8, 1)] {
             let parts = (1..=count).map(|number| Shard { number, count }.of(&seeds));
             let end = parts.fold(seeds.start, |start, part| {
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn shard_parses_from_k_slash_n() {
+    fn shard_option_is_parsed_as_part_number_and_part_count() {
         assert_eq!("2/3".parse(), Ok(Shard { number: 2, count: 3 }));
         for text in ["0/3", "4/3", "1/0", "1", "a/b", ""] {
             assert!(text.parse::<Shard>().is_err(), "{text}");

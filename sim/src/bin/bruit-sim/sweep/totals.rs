@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn summary_adds_evaluations_and_lists_unused_checks() {
+    fn sweep_totals_show_how_often_each_check_was_evaluated() {
         let totals = totals([1, 2, 3]);
         assert_eq!((totals.unevaluated(), totals.evaluations[0]), (vec!["CM2"], ("CM1", 6)));
 

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bar_has_constant_width() {
+    fn bar_has_the_same_width_at_every_fill_level() {
         for eighths in 0..=BAR_WIDTH * 8 {
             assert_eq!(bar(eighths).chars().count(), BAR_WIDTH, "{eighths}");
         }

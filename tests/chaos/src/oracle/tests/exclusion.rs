@@ -34,7 +34,7 @@ fn paused_holder_keeps_its_lock_for_its_ttl() {
 }
 
 #[test]
-fn ttl_of_an_isolated_holder_begins_before_its_pause() {
+fn lock_of_a_paused_holder_may_expire_sooner_if_the_holder_was_already_isolated() {
     let isolated = || cluster().isolate(94, A).change(100, Change::Paused(A, Scope::Host));
     isolated().collide(job(90, A, 1), job(102, B, 2)).excuses(Excuse::PausedJob);
     isolated().collide(job(90, A, 1), job(100, B, 2)).fails(Check::OverlappingJobs);
@@ -64,12 +64,12 @@ fn job_must_not_be_launched_on_a_grant_that_expired_in_a_pause() {
 }
 
 #[test]
-fn pause_does_not_excuse_jobs_that_began_after_it() {
+fn violation_by_a_job_that_started_after_a_pause_is_reported() {
     resumed().collide(job(114, A, 1), job(115, B, 2)).fails(Check::OverlappingJobs);
 }
 
 #[test]
-fn tokens_must_increase_after_wipes() {
+fn tokens_must_increase_even_after_disks_are_wiped() {
     let used = || cluster().start(50, A, 9);
     used().wipe(100, A).wipe(300, B).wipe(500, C).start(900, B, 1).fails(Check::TokenOrder);
     used().wipe(51, A).wipe(51, B).wipe(51, C).start(70, B, 1).fails(Check::TokenOrder);
@@ -88,6 +88,6 @@ fn failure_of_a_non_voter_must_not_cost_another_agent_its_lock() {
 }
 
 #[test]
-fn pause_does_not_excuse_stale_token() {
+fn stale_token_is_reported_even_after_a_pause() {
     resumed().event(112, Event::StaleToken { job: shard(99, A, 1, 1), recorded: 2 }).fails(Check::StaleToken);
 }
