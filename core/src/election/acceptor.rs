@@ -60,14 +60,16 @@ pub(crate) struct Grant {
 /// The state of a voter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Acceptor {
-    /// Prepares for rounds below this number are refused, because an earlier boot may have promised those
-    /// rounds. Renewals of such rounds are still granted, or a leader would lose every voter that restarts.
+    /// The lowest round in which a new election may start. An earlier boot of this voter may have promised
+    /// the lower rounds. Renewals are exempt, because a leader would otherwise lose the vote of every voter
+    /// that restarts.
     pub(crate) floor: u64,
     /// The highest promised round. Lower rounds are refused.
     pub(crate) promised: u64,
     /// The only process that may use the promised round.
     pub(crate) promised_to: Option<Owner>,
-    /// The time at which the promise lapses, because the promised election attempt has expired (rule E29).
+    /// The time at which the promise to refuse lower rounds ends. By then, the candidate's election attempt
+    /// has expired (rule E29).
     pub(crate) lapses_at: Time,
     /// The leases of all rounds below this number were released or replaced.
     pub(crate) ended_below: u64,
@@ -105,7 +107,8 @@ impl Acceptor {
     ) -> Option<Vote> {
         let VoteRequest { step, ticket, round, ended, .. } = vote_request;
         if step == Step::Release {
-            // A round can repeat after voters have lost their promises, so the owner must match (rule E28).
+            // Only the owner may release a lease. The round alone does not identify the lease, because a
+            // round can be reused after voters have lost their state (rule E28).
             if self.grant.is_none_or(|grant| grant.round != round || grant.owner == owner) {
                 self.release(round);
             }

@@ -29,11 +29,11 @@ pub(super) struct Ballot {
     serial: u64,
 }
 
-/// Returns how far the stored bound exceeds the round, so that a contested election needs only one write.
+/// Returns how many extra rounds each disk write reserves, so that a contested election needs only one write.
 ///
-/// Rounds are nanoseconds, and a restart skips to the stored bound. The margin is much shorter than the
-/// abstention after a restart, so tokens do not run ahead of the wall clock. Tokens therefore still increase
-/// if all disks are lost.
+/// Round numbers count nanoseconds, and a restarted voter skips all reserved rounds. The margin is much
+/// shorter than the time for which that voter abstains, so fencing tokens never run ahead of the wall clock.
+/// Tokens taken from the wall clock therefore still increase if all disks are lost.
 pub(super) fn margin(lease: Duration) -> u64 {
     nanos(lease / 2).min(4 * LOCK_TOKENS)
 }

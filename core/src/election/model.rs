@@ -150,7 +150,8 @@ impl State {
         vote_requests.sort_unstable();
         vote_requests.dedup();
 
-        // A closed request is equivalent to an open request with the same content whose vote is lost.
+        // Drop a finished request (ticket 0) if an identical request still awaits votes. Delivering the
+        // pending request and losing its vote has the same effect.
         let open: Vec<(usize, VoteRequest)> =
             vote_requests.iter().copied().filter(|(_, vote_request)| vote_request.ticket != 0).collect();
         vote_requests.retain(|closed| {
@@ -343,8 +344,8 @@ impl Model for World {
             }
 
             if node.stage == Stage::Idle {
-                // With short terms, the first node does not stand again. The models without short terms
-                // already cover that case, and releases.
+                // In the model with short renewals, the first node does not stand for election again. The
+                // other models already cover re-election and lease releases.
                 if self.has_terms && index == 0 {
                     continue;
                 }
@@ -356,8 +357,8 @@ impl Model for World {
                     highest_round.into_iter().map(|highest_round| Action::Stand(index, highest_round)),
                 );
             } else {
-                // The model can redeliver any request, so a retry reaches new states only if it comes from a
-                // leader.
+                // Only a leader retries, because its retry can be a new renewal. A candidate would just
+                // repeat a request, which the model can redeliver anyway.
                 actions.extend(node.leads(NOW).map(|_| Action::Retry(index, None)));
                 if self.has_terms {
                     actions.extend(node.leads(NOW).map(|_| Action::Retry(index, Some(TICK))));
@@ -472,8 +473,8 @@ fn worlds() -> Vec<World> {
     )
 }
 
-/// Parses a correct model from four numbers: the steps of each candidate, the restarts, and the lease in
-/// ticks.
+/// Builds a model with safe timing from four comma-separated numbers: the step limits of the two candidates,
+/// the number of restarts, and the lease duration in ticks.
 fn correct_world(size: &str) -> World {
     let mut size = size.split(',').map(|number| number.parse::<u8>().expect("a number"));
     let mut next = || size.next().expect("four numbers");

@@ -26,8 +26,8 @@ pub(super) struct OutgoingRequest {
     owner: Owner,
     /// In a Release request, the member that should become the next leader.
     successor: NodeId,
-    /// The id of each voter, with the cookie that the request must echo for that voter to store the lock
-    /// summary.
+    /// The id and the cookie of each voter. A voter stores the summary of held locks only if the request
+    /// echoes its cookie.
     voters: Vec<(NodeId, u64)>,
     majority: usize,
     digest: u64,
@@ -113,7 +113,8 @@ impl Election {
             self.publisher = SummaryPublisher::default();
         }
 
-        // If the vote was forwarded, the next request probably needs forwarding too.
+        // If the vote that triggered this request came through another member, the direct link is probably
+        // broken, so forward this request too.
         self.send(vote_request, Attempt::retry_if(cx.forwarded.is_some()), peers, cx);
     }
 
@@ -138,7 +139,8 @@ impl Election {
             return self.on_attempt_failed(peers, cx);
         };
 
-        // Voters that still have the previous roster respond only to the last renewal made under that roster.
+        // Also resend the last renewal that was made under the previous roster. Voters that lack the new
+        // roster ignore the newer renewals.
         let previous = self.outgoing.iter().rfind(|request| request.digest != self.electorate.digest);
         if let Some(previous) =
             previous.filter(|request| self.proposer.request(request.vote_request.ticket).is_some()).cloned()
@@ -237,8 +239,8 @@ impl Election {
         let has_granted = |id| open.is_some_and(|open| open.granted.contains(&id));
 
         for &(id, cookie) in &request.voters {
-            // Send a Release even to voters that are marked down, because the cause may be that this leader
-            // cannot receive.
+            // Send a Release even to voters that are marked down. They may be healthy, and appear down only
+            // because this leader receives no datagrams.
             let is_release =
                 request.vote_request.step == Step::Release && id != self.me && !peers.has_left(id);
             let addr = peers.receiver(id).or_else(|| if is_release { peers.addr(id) } else { None });
@@ -334,8 +336,8 @@ impl Election {
         self.publish(self.proposer.round, cx);
     }
 
-    /// Schedules the retry for the time at which a majority can grant the request, if the wait times in the
-    /// voters' refusals determine that time (rule E6).
+    /// Schedules the retry of a refused request for the time at which a majority can grant it. Each refusal
+    /// states how long to wait. Does nothing if too few voters have responded (rule E6).
     fn wait_for_voters(&mut self, ticket: u64, majority: usize, cx: &Ctx<'_>) {
         let wait = self.proposer.request(ticket).and_then(|request| request.time_until_majority(majority));
         let Some(wait) = wait.filter(|wait| !wait.is_zero()) else { return };

@@ -97,8 +97,9 @@ impl Election {
         let is_alone = self.is_sole_voter() && !self.summary_store.summary().is_empty();
         let patience = settings.patience / if is_alone { 16 } else { 1 };
 
-        // A leader in the view postpones this node's attempt by only one lease, because a failed leader stays
-        // in the view until its suspicion times out. A live leader's renewals postpone the attempt further.
+        // Even if the view shows a leader, stand for election after one lease, because a failed leader stays
+        // in the view until its suspicion times out. If the leader is alive, each of its renewals postpones
+        // the attempt.
         let wait = match other_candidates.leader {
             Some(_) => settings.grant(),
             None => patience + self.rng.jitter(patience / 4),
@@ -126,7 +127,8 @@ impl Election {
     pub(super) fn on_attempt_failed(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.release(NodeId::NOBODY, Attempt::Retry, peers, cx);
 
-        // The usual cause of a first failure is the higher round of a restarted voter, and not a rival.
+        // The first retry has no backoff, because a first failure is usually caused by a restarted voter that
+        // requires a higher round, and not by a rival candidate.
         let settings = &cx.config.election;
         let factor = (1 << self.schedule.failures.min(16)) - 1;
         let backoff = (settings.patience * factor).min(settings.lease) / 2;
@@ -154,18 +156,19 @@ impl Election {
             && (self.proposer.round, self.me) > (vote_request.round, owner.id);
 
         match vote_request.step {
-            // Yield to a pre-vote at most once per lease, because a candidate that cannot receive repeats its
-            // pre-vote forever.
+            // Give way to another candidate's pre-vote at most once per lease. A candidate that receives no
+            // responses repeats its pre-vote forever, and would otherwise block this node.
             Step::PreVote if is_granted && self.may_yield_to(owner.id, peers, cx.now) => {
                 self.schedule.yields_from = cx.now + settings.lease;
                 self.defer_until(self.schedule.defers_until.max(cx.now), peers, cx);
             }
-            // The candidate may have to wait for the disks of other voters.
+            // Give the candidate half a lease, because it may have to wait for other voters' disk writes.
             Step::Prepare if is_granted && !is_ahead && vote_request.round > self.schedule.deferred_round => {
                 self.schedule.deferred_round = vote_request.round;
                 self.defer_until(cx.now + settings.lease / 2, peers, cx);
             }
-            // The other voters probably grant this lease, even if this one cannot.
+            // Treat the sender as the leader even if this voter refused, because the other voters probably
+            // grant the lease.
             Step::Propose if vote_request.round >= self.acceptor.ended_below => {
                 self.schedule.on_leader(owner, settings.lease, cx.now);
                 self.defer_until(cx.now + settings.grant_for(vote_request.term), peers, cx);
@@ -181,8 +184,8 @@ impl Election {
             && peers.candidate(id).is_some_and(|(_, _, candidacy)| self.rank(id, candidacy) > local_rank)
     }
 
-    /// Abandons an attempt that has not reached Propose, and reschedules it for `free_at` plus a delay for
-    /// each higher candidate.
+    /// Postpones this node's election attempt until `free_at`, plus a delay for each higher-ranked candidate.
+    /// An attempt that has already reached the Propose stage continues.
     pub(super) fn defer_until(&mut self, free_at: Time, peers: Peers<'_>, cx: &Ctx<'_>) {
         let free_at = free_at.max(self.acceptor.granted_until(cx.now).unwrap_or(free_at));
         self.schedule.defers_until = free_at;

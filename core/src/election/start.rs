@@ -19,9 +19,9 @@ use crate::wire::{LockSummary, Put as _, Reader};
 /// ignores a slot with this marker.
 const SAVED_SUMMARY_FORMAT: u64 = u64::MAX;
 
-/// How long a saved lock summary stays valid, in lease durations. Meanwhile another process could run without
-/// this disk and leave no trace, but it could not grant a lock yet. It would abstain for one lease, and then
-/// wait four leases for unknown locks to expire.
+/// How long a saved summary of held locks stays valid, in lease durations. A replacement process that runs
+/// without this disk cannot grant a lock within this time: it abstains for one lease, and then waits four
+/// leases for unknown locks to expire.
 const SAVED_SUMMARY_LEASES: u32 = 5;
 
 /// What a voter knows about the leases and locks that existed before it started. The voter uses this state
@@ -126,8 +126,8 @@ impl Election {
         self.prior_state = PriorState::Unknown;
     }
 
-    /// Drops the lock summary because the voters have changed. If the state from before this process started
-    /// is known and belongs to the new voters, the summary is restored from that state.
+    /// Drops the summary of held locks because the voters have changed. The summary is then initialised from
+    /// `prior_state`, if that state applies to the new voters.
     pub(super) fn reset_summary(&mut self, roster: RosterVersion, cx: &Ctx<'_>) {
         self.summary_store.reset();
 
@@ -178,7 +178,8 @@ impl Election {
             return;
         }
 
-        // If this process joins again, it must invalidate the slot with a greater ballot before it votes.
+        // Use up the rounds that the stored ballot covers. If this process rejoins, it must then store a
+        // greater ballot before it votes, which invalidates the saved summary.
         let ballot = self.ballot.written();
         self.proposer.observe_round(ballot);
         self.acceptor.promised = self.acceptor.promised.max(ballot);

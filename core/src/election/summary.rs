@@ -20,15 +20,18 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{LeaseTrailer, LockSummary, Step};
 
-/// The bit that marks the value of the cookie field as a cookie. If the bit is clear, the field holds the age
-/// of a lock summary in milliseconds.
+/// One wire field carries either a cookie or the age of a lock summary in milliseconds. This bit is set if
+/// the value is a cookie.
 const COOKIE_BIT: u64 = 1 << 63;
 
 /// Whether an exchange with the voters, which began at `sent`, has taken less than half a lease.
 ///
-/// This must hold for a renewal that acknowledges a summary, and for an election that inherits one. Otherwise
-/// a voter could report its summary to a candidate with a lower round and then grant the renewal, while
-/// another voter grants the renewal, restarts, and elects that candidate.
+/// A renewal or an election may transfer the summary of held locks only if it is this fast. Otherwise a
+/// candidate with a lower round could inherit an outdated summary:
+///
+/// 1. Voter A reports its summary to the candidate.
+/// 2. Voters A and B grant a renewal that carries a newer summary.
+/// 3. Voter B restarts, and elects the candidate.
 fn is_within_half_lease(sent: Time, lease: Duration, now: Time) -> bool {
     now.since(sent) < lease / 2
 }
@@ -175,8 +178,9 @@ impl Promises {
     pub(super) fn take(&mut self, lease: Duration, now: Time) -> Option<Inherited> {
         let summary = self.merged.take()?;
 
-        // The voters responded at different times, so use the age that all summaries had when the Prepare was
-        // sent. Only that age proves that the previous lease had ended (rule E30).
+        // Compute the age as of the time when the Prepare was sent, because the voters measured it at
+        // different times. Only an age that held on all voters at once proves that the previous lease had
+        // ended (rule E30).
         let age = self.age.saturating_sub(now.since(self.sent));
         is_within_half_lease(self.sent, lease, now).then_some(Inherited { summary, age })
     }

@@ -63,7 +63,7 @@ struct Leader {
     proposer: Proposer,
     promises: Promises,
     publisher: SummaryPublisher,
-    /// Whether the leader's summary counts the lock, or `None` if the leader has no summary.
+    /// Whether the leader's summary includes the model's only lock, or `None` if the leader has no summary.
     counts_lock: Option<bool>,
     /// The version of the summary.
     version: u64,
@@ -89,14 +89,15 @@ struct State {
     roster: usize,
     sent: Vec<Request>,
     is_held: bool,
-    /// Whether the summary inherited in the last step counts the lock, or `None` if nothing was inherited.
+    /// Whether the summary that a new leader has just inherited includes the lock, or `None` if none was
+    /// inherited.
     inherited: Option<bool>,
     budget: Budget,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// The leader renews its lease, with a summary that does or does not count the lock.
+    /// The leader renews its lease. `counts_lock` is whether the attached summary includes the lock.
     Renew {
         counts_lock: Option<bool>,
         to: NodeSet,
@@ -229,7 +230,7 @@ impl World {
         None
     }
 
-    /// Changes the leader's summary. A leader stops counting the lock only after the lock has ended.
+    /// Changes the leader's summary of held locks. The lock is removed from it only when no longer held.
     fn set_summary(&self, state: &mut State, counts_lock: Option<bool>) {
         let leader = &mut state.leader;
         let Some(is_counted) = counts_lock else { return };
@@ -298,7 +299,8 @@ impl World {
             actions.extend([None, Some(false)].map(|counts_lock| Action::Release { counts_lock, to }));
         }
 
-        // A renewal by a majority models the wait until earlier leases have expired.
+        // A real leader delays the next roster change until earlier leases have expired. The model instead
+        // requires a successful renewal under the current roster.
         let majority = self.majority(state.roster);
         let is_committed = state.voters[node].roster == state.roster
             && state.leader.renewed_under == state.roster

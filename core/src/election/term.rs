@@ -16,8 +16,8 @@ const TIMEOUTS_PER_TERM: u32 = 8;
 /// A renewal requests the lease for this multiple of the longest recent renewal delay.
 const DELAY_HEADROOM_FACTOR: u32 = 4;
 
-/// After a delay has lengthened the term, the term shrinks again by the time spent leading divided by this
-/// value.
+/// How slowly the requested lease duration shrinks after a delay has raised it. It shrinks by one second in
+/// this many seconds of leadership.
 const TERM_DECAY_DIVISOR: u32 = 200;
 
 /// The timing of a leader's renewals.
