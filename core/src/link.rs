@@ -121,8 +121,8 @@ impl Link {
         opened.ok().filter(|datagram| datagram.header.cluster != self.cluster)
     }
 
-    /// Returns `opened` unchanged, unless the datagram is marked as encrypted. Such a datagram is parsed
-    /// without a checksum.
+    /// Parses `bytes` again, without a checksum, if the first attempt (`opened`) failed because the header is
+    /// marked as encrypted. Otherwise returns `opened` unchanged.
     ///
     /// This is safe because a node with a [`Seal`] authenticates and decrypts each such datagram first.
     fn or_decrypted<'a>(

@@ -41,7 +41,7 @@ pub(crate) struct Seal {
     replay_filter: ReplayFilter,
     rotations: Rotations,
     notice_limiter: NoticeLimiter,
-    /// The inbound datagram that the current call is handling.
+    /// The received datagram that the node is currently handling.
     #[serde(skip)]
     inbound: Option<InboundDatagram>,
     /// A buffer that is reused for each opened datagram.

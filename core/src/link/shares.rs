@@ -54,8 +54,8 @@ impl Shares {
             }
         }
 
-        // Divide by at least two, so that a sole class builds up its deficit no faster than a competing
-        // class.
+        // Divide by at least two, so that a traffic class cannot save up bytes faster when it is alone than
+        // when it has a competitor.
         let share = room / waiting.count_ones().max(2) as usize;
         let mut remaining = room;
         while let Some(index) = self.next_class(waiting, room) {
@@ -65,7 +65,8 @@ impl Shares {
             let packed = pack(index, if waiting == 0 { remaining } else { granted.min(remaining) });
             remaining -= packed.bytes;
 
-            // A datagram with little room must not cap the deficit carried over from larger datagrams.
+            // A class keeps the unused bytes that it saved from larger datagrams, even if this datagram is
+            // small.
             let unused = granted.saturating_sub(packed.bytes).min(room.max(class.deficit));
             class.deficit = if packed.wants_more { unused } else { 0 };
             let was_skipped = packed.wants_more && packed.bytes == 0;

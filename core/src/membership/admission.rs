@@ -84,8 +84,8 @@ impl Members {
         }
     }
 
-    /// Announces the members that the application was not told about before the node stopped, or requests
-    /// their admission again. Also restarts flap damping (rule B12).
+    /// Resumes the work that was pending when the node stopped: announcing new members to the application,
+    /// requesting their admission, and flap damping (rule B12).
     pub(super) fn announce_new(&mut self, cx: &mut Ctx<'_>) {
         let is_new = |entry: &Entry<'_>| {
             let is_unannounced = matches!(entry.visibility(), Visibility::New | Visibility::Admitted);

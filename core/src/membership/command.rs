@@ -156,7 +156,8 @@ impl Membership {
         Ok(Answer::Done)
     }
 
-    /// Sets how long this node expects members whose addresses it does not know yet.
+    /// Records that other members are expected to appear within `within`, although their addresses are not
+    /// known yet.
     pub(crate) fn expect_members(&mut self, within: Duration, cx: &Ctx<'_>) {
         self.contacts.expected_until = cx.now + within;
     }

@@ -39,7 +39,7 @@ impl Forwarders {
 pub(crate) enum Attempt {
     First,
     Retry,
-    /// A retry near a deadline, which is forwarded even while acks arrive late.
+    /// A retry near a deadline. It is forwarded even while delayed acks throttle other retries.
     Urgent,
 }
 

@@ -33,8 +33,8 @@ use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameSt
 use identity::{Answer, CHALLENGE_TIMEOUT, Reaction, Route, SignedUpdate, Step};
 use waiting::{Next, WaitContext, Waiting};
 
-/// A process that is waiting for its id rejects epochs at or above this value, unless its own clock makes
-/// them plausible (rule A3).
+/// The exclusive upper bound for the epoch that members may report for this node's id before the node has
+/// claimed it. A higher epoch is accepted only if it is plausible by the local clock (rule A3).
 const WAITING_EPOCH_END: u64 = 1 << 62;
 
 /// The window in which at most [`RIVALS_TOLD_MAX`] duplicate processes are reported to the application.
@@ -270,9 +270,9 @@ impl Membership {
             self.id_claim.duplicates.note(holder_boot, cx.now);
         }
 
-        // A rejoining node takes a new boot number, because its leave may still be spreading, and ends the
-        // lease and the locks of the old boot (rule E28). Without a roster there are no leases or locks, and
-        // a new boot would needlessly look like a restart.
+        // A rejoining node takes a new boot number. Its earlier leave may still be spreading, and would
+        // cancel any lease or lock held under the old number (rule E28). Without a roster there are no leases
+        // or locks, so a new number would needlessly look like a restart.
         let was_replaced = ![0, self.members.local.boot()].contains(&holder_boot);
         if rejoins && (was_replaced || self.members.local.roster_ref != RosterRef::NONE) {
             self.members.local.identity.renew(boot_number);
@@ -301,8 +301,8 @@ impl Membership {
         self.advance_challenge(cx);
     }
 
-    /// Handles a datagram sent under this node's id, and every datagram while the node waits for its id. It
-    /// uses only messages about the id and responses from the addresses that it has asked.
+    /// Handles a datagram whose sender uses this node's id, or any datagram before this node has claimed its
+    /// id. Only messages about the id and responses to this node's requests are processed.
     pub(crate) fn on_id_datagram(
         &mut self,
         datagram: &Datagram<'_>,
@@ -555,8 +555,8 @@ impl Membership {
             return datagram.send_alone();
         }
 
-        // A claim that matches no open request may be a replay, so it must not trigger an overdue step (rule
-        // F5).
+        // Ignore a response that matches no pending challenge. It may be a replay, which must not advance the
+        // wait for the id (rule F5).
         match self.id_claim.waiting.as_mut().map(|waiting| waiting.on_claim(nonce)) {
             Some(true) => self.advance_id_wait(None, cx),
             Some(false) => {}

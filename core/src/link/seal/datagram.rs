@@ -16,8 +16,8 @@ use crate::wire::{self, CRC_BYTES, DecodeError, HEADER_BYTES, Protection};
 
 const BOOT_BYTES: usize = 8;
 
-/// Encrypts the header and messages in `arena[plain]` into a new datagram at the end of `arena`, and returns
-/// its range. The header is only authenticated.
+/// Appends an encrypted copy of the datagram `arena[plain]` to `arena`, and returns the copy's range. The
+/// header is authenticated, but not encrypted.
 pub(super) fn seal(key: &Key, arena: &mut Vec<u8>, plain: Range<usize>, boot: u64) -> Range<usize> {
     let start = arena.len();
     let messages = plain.start + HEADER_BYTES;

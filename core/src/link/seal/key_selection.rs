@@ -14,8 +14,8 @@ pub(crate) struct Receiver {
     pub(crate) boot: u64,
     /// The keys that the receiver accepts, or `None` if its record is unknown.
     pub(crate) accepted_keys: Option<KeyIds>,
-    /// Whether the receiver's current process is responding and published the stored record, so that the
-    /// record is reliable.
+    /// Whether `accepted_keys` is reliable: the receiver is responding, and its stored record comes from its
+    /// current process.
     pub(crate) is_responsive: bool,
 }
 

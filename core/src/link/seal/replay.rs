@@ -50,8 +50,8 @@ struct SenderState {
 pub(super) enum Seen {
     Never,
     Before,
-    /// The datagram has just arrived with a different key. A sender that does not know the receiver's keys
-    /// sends one copy per key.
+    /// A copy of the datagram, encrypted with a different key, has just arrived. A sender that does not know
+    /// the receiver's keys sends one copy per key.
     WithOtherKey,
 }
 

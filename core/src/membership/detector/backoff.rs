@@ -20,8 +20,8 @@ struct Overdue {
     target: NodeId,
     seq: u32,
     sent: Time,
-    /// The end of the retries. Retries reuse the sequence number, so the first ack before this time does not
-    /// prove a delay.
+    /// When the retries end. The first ack before this time does not count as delayed, because it may answer
+    /// a retry, which has the same sequence number.
     retries_until: Time,
 }
 
@@ -72,7 +72,8 @@ impl Backoff {
             return;
         }
 
-        // If a later ping was acknowledged promptly, only that one member was slow or paused.
+        // If a later ping was acknowledged promptly, the network is fine. Only this ping's target was slow or
+        // paused.
         if sent < self.prompt {
             return;
         }

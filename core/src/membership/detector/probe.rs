@@ -45,8 +45,7 @@ const PROBES_MAX: usize = 64;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::membership) struct Prober {
     seq: u32,
-    /// The number of times that the next member on the id ring was probed since a target was last taken from
-    /// the shuffled order.
+    /// The number of consecutive regular probes that have gone to this node's successor on the id ring.
     ring_probes_sent: u8,
     /// The probes of this period, usually exactly one.
     probes: Vec<Probe>,
@@ -58,8 +57,8 @@ pub(in crate::membership) struct Prober {
     failed: usize,
     /// The members to probe next, because they did not respond to another subsystem or to the last probe.
     urgent: VecDeque<NodeId>,
-    /// The bridge and its target. The bridge is a member that reached the target when this node could not
-    /// (rule B17).
+    /// The preferred helper for indirect probes (the bridge), and the member that it reached when this node
+    /// could not (rule B17).
     pub(in crate::membership) bridge: Option<(NodeId, NodeId)>,
     /// The earliest time of the next `NotReachedBy` notice.
     pub(in crate::membership) next_notice_at: Time,
@@ -85,7 +84,7 @@ struct Probe {
     /// The send time of the first ping, or `None` after a retry.
     sent: Option<Time>,
     acks: ProbeAcks,
-    /// The helper that has relayed an ack.
+    /// The member that relayed the target's ack in an indirect probe.
     helper: Option<NodeId>,
     helpers: u8,
     nacks: u8,
@@ -96,9 +95,11 @@ impl Probe {
         self.acks.record || self.acks.path || self.helper.is_some()
     }
 
-    /// Returns the probe's acks, given that the target now advertises `addr`. If `addr` was probed as the
-    /// target's path (its alternative address), that ack counts for the advertised address, because the
-    /// target may have a different path by now.
+    /// Returns which of the target's addresses have acknowledged the probe. `addr` is the address that the
+    /// target advertises now.
+    ///
+    /// If the probed alternative address has become the advertised one, its ack counts for the advertised
+    /// address. The target may have a new, untested alternative address by now.
     fn acks_for(self, addr: Option<SocketAddr>) -> ProbeAcks {
         let is_published = self.path.is_some() && self.path == addr;
         if self.acks.path && is_published { ProbeAcks { record: true, path: false } } else { self.acks }
@@ -262,9 +263,8 @@ impl Members {
         }
     }
 
-    /// Pings a member that may have failed. If the member is already marked Down, the ping tells it so. A
-    /// response to its ack might have no room for that, because the ack's size limits the response (rules B1
-    /// and F6).
+    /// Pings a member that may have failed. If the member is marked Down, the same datagram tells it so.
+    /// Telling it later, in response to its ack, could exceed the size limit for responses (rules B1 and F6).
     fn ping_again(&self, to: SocketAddr, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
         let down = self.table.get(id).filter(|entry| entry.state() == MemberState::Down);
         let Some(accused) = down.map(accusation_of) else { return self.ping_at(to, id, seq, cx) };
@@ -502,8 +502,9 @@ impl Detector {
                 members.invite_candidate(target, cx);
             }
 
-            // If the path is needed, retries alternate between both addresses. Otherwise only the last retry
-            // uses the path, because a previously reachable member may just be slow.
+            // If the target's alternative address is needed, retries alternate between both addresses.
+            // Otherwise only the last retry uses the alternative address, because a previously reachable
+            // member may just be slow.
             let tries_path = if reach.needs_path() {
                 self.prober.retries.is_multiple_of(2)
             } else {
@@ -579,7 +580,8 @@ impl Membership {
         self.detector.prober.probe_soon(id);
     }
 
-    /// Handles an ack with root hashes, which shows that the sender considers this node alive at its address.
+    /// Handles an ack that contains root hashes. A member includes them only if it considers this node alive
+    /// at this node's current address.
     pub(in crate::membership) fn on_ack_with_roots(&mut self, source: &Source, seq: u32, cx: &mut Ctx<'_>) {
         self.on_ack(source, seq, cx);
         self.members.local.observed_addr.on_advertised_addr_seen(source.sender);

@@ -68,7 +68,7 @@ pub(in crate::membership) struct Suspicion {
     pub(in crate::membership) incarnation: Incarnation,
     /// The time at which this node began to suspect the member.
     began: Time,
-    /// The start of the timeout: `began`, shifted by the delays of late wake-ups (rule B7).
+    /// The start of the timeout: `began`, plus any time for which this node has been paused since (rule B7).
     timeout_start: Time,
     /// The earliest time at which the suspect may be marked Down, regardless of confirmations (rule B6).
     not_before: Time,
@@ -132,7 +132,7 @@ impl Suspicion {
     }
 
     /// Switches to the minimum timeout, because another member has issued a Down verdict (rule B1). Returns
-    /// whether the timeout could have been longer before.
+    /// false if the timeout was already fixed at the minimum.
     fn use_min_timeout(&mut self) -> bool {
         core::mem::take(&mut self.confirmations) > 0
     }
@@ -174,7 +174,8 @@ impl Suspicion {
         self.authors.len() > usize::from(self.confirmations)
     }
 
-    /// Returns whether this suspicion has caused more than one confirmation ping or final ping.
+    /// Returns whether the suspect has been pinged repeatedly, either to confirm the suspicion or just before
+    /// the verdict.
     pub(in crate::membership) fn was_pinged_repeatedly(&self) -> bool {
         self.confirmation_pings > 1 || self.final_pings.is_some_and(|sent| sent > 1)
     }
@@ -189,9 +190,10 @@ impl Suspicion {
         last_heard <= self.began
     }
 
-    /// Returns the earliest time for a verdict if a datagram from the suspect arrived after the suspicion
-    /// began. That is the minimum timeout after `last_heard`, capped at the maximum timeout after the start:
-    /// a member that sends but cannot receive must eventually be marked Down.
+    /// Returns the extended deadline for a suspect that has sent a datagram during the suspicion.
+    ///
+    /// The suspect gets the minimum timeout again, counted from `last_heard`. The total never exceeds the
+    /// maximum timeout, because a member that sends but cannot receive must eventually be marked Down.
     fn grace_deadline(&self, last_heard: Time) -> Option<Time> {
         (last_heard > self.began).then(|| (last_heard + self.min).min(self.timeout_start + self.max))
     }
@@ -242,7 +244,8 @@ impl Members {
             && self.rng.below(self.table.live()) < CONFIRMING_MEMBERS
     }
 
-    /// Arms a suspicion's timer, for the first final ping or else for the verdict.
+    /// Sets a suspicion's timer to the start of the final pings before the verdict, or else to the verdict
+    /// itself.
     pub(in crate::membership) fn arm_suspicion(&mut self, id: NodeId, cx: &Ctx<'_>) {
         let Some(suspicion) = self.suspicions.get(&id) else { return };
         let settings = &cx.config.membership;

@@ -42,7 +42,7 @@ const CHALLENGE_ATTEMPTS: u8 = 3;
 const CHALLENGE_ROUNDS_MAX: u16 = 60;
 /// The placeholder boot number for an update that does not identify its process.
 const UNKNOWN_BOOT: u64 = 0;
-/// The number of duplicate processes for which epoch jumps are counted.
+/// The maximum number of duplicate processes that are remembered.
 const DUPLICATES_MAX: usize = 4;
 /// An epoch is plausible if it exceeds this process's first epoch by at most this margin: ten years in
 /// nanoseconds.
@@ -65,7 +65,7 @@ pub(in crate::membership) struct Route {
 pub(in crate::membership) struct SignedUpdate {
     pub(in crate::membership) boot: u64,
     pub(in crate::membership) incarnation: Incarnation,
-    /// The process's rank, if the update is a record.
+    /// The process's priority in an id conflict. Present only if the update is a record.
     pub(in crate::membership) rank: Option<Rank>,
     /// The process's state according to the update's sender.
     pub(in crate::membership) state: MemberState,
@@ -83,8 +83,8 @@ pub(in crate::membership) enum Reaction {
     Refute,
     /// The process moves to an epoch after the given incarnation's epoch.
     Jump(Incarnation),
-    /// A duplicate is running and will yield. If `above` is present, this process takes a higher incarnation
-    /// than `above`.
+    /// A duplicate process is running, but loses the id conflict. If `above` is present, this process raises
+    /// its incarnation beyond that value.
     Outrank { duplicate: u64, above: Option<Incarnation> },
     /// This process has a clone, or is no longer at its advertised address. It takes a new boot number and a
     /// rank that loses to `below`.
@@ -162,16 +162,18 @@ struct Duplicate {
 pub(in crate::membership) struct Identity {
     incarnation: Incarnation,
     rank: Rank,
-    /// Whether the seniority can still change, because no other process can know it yet.
+    /// Whether this process's priority in id conflicts (its rank) may still change. It is fixed once another
+    /// process could know it.
     is_provisional: bool,
-    /// The epoch in which the process started. It stays fixed when the epoch jumps, so that forged epochs
-    /// cannot raise the plausibility limit step by step (rule A3).
+    /// The epoch in which the process started, which determines the highest plausible epoch. It never
+    /// changes, so that forged epochs cannot raise that limit step by step (rule A3).
     first_epoch: u64,
     /// The first incarnation after the latest rejoin. Earlier incarnations had a different boot number.
     rejoined: Incarnation,
     challenge: Option<IdChallenge>,
     self_challenge: Option<SelfChallenge>,
-    /// The epoch jump counts for recent duplicates, oldest first.
+    /// The recent duplicate processes, oldest first, each with how often it made this process raise its
+    /// epoch.
     duplicates: SmallVec<[Duplicate; DUPLICATES_MAX]>,
 }
 
@@ -205,13 +207,15 @@ impl Identity {
             || epoch <= self.first_epoch.max(PLAUSIBLE_EPOCH_END).saturating_add(TEN_YEARS)
     }
 
-    /// Sets the seniority when the id is claimed: one less than the lowest reported seniority, or the current
-    /// epoch if none was reported.
+    /// Sets this process's seniority when it claims the id. The lower seniority wins an id conflict. The
+    /// value is one less than `lowest`, the lowest that members reported for the id, or else the current
+    /// epoch.
     pub(in crate::membership) fn init_seniority(&mut self, lowest: Option<u64>) {
         self.rank.seniority = lowest.map_or(self.incarnation.epoch, |lowest| lowest.saturating_sub(1));
     }
 
-    /// Fixes the rank at the first contact with another process, and returns whether it changed (rule A2b).
+    /// Finalises this process's priority in id conflicts (its rank) at its first contact with another
+    /// process. Returns whether the rank changed (rule A2b).
     ///
     /// The time spent `alone` earns no seniority. If the contact reports that a live process has the id,
     /// `holder` is that process's seniority. This process then loses to the holder, regardless of their
@@ -297,7 +301,8 @@ impl Identity {
     ) -> Reaction {
         let SignedUpdate { boot, incarnation, rank, state, differs, route } = update;
         if boot == self.rank.boot {
-            // A single process never publishes two different records with the same number.
+            // One process never publishes two different records with the same version, so such a pair reveals
+            // a clone.
             let is_conflicting = differs && incarnation.published() == self.incarnation.published();
             return if incarnation > self.incarnation || is_conflicting {
                 Reaction::Reseed { reported: incarnation, below: None, route }
@@ -318,8 +323,9 @@ impl Identity {
             return Reaction::Jump(incarnation);
         }
 
-        // A process with a greater rank yields. If it has this node's address, either it has exited or this
-        // process is a clone at a different address, so this process first challenges itself.
+        // A duplicate with a greater rank loses the conflict, so it needs no challenge. The exception is a
+        // duplicate at this node's own address: a challenge must show whether it has exited, or whether this
+        // process is a clone that runs elsewhere.
         if route.addr != Some(addr) && rank.is_some_and(|rank| self.rank < rank) {
             return Reaction::Jump(incarnation);
         }
@@ -339,8 +345,8 @@ impl Identity {
 
         let jumps =
             self.duplicates.iter().find(|known| known.boot == duplicate).map_or(0, |known| known.jumps);
-        // A duplicate that overtakes this process again has seen the last jump, so it is running but
-        // unreachable. Back off exponentially.
+        // A duplicate that keeps raising its epoch above this process's is running, although challenges do
+        // not reach it. Wait exponentially longer before raising the local epoch again.
         let repeats_left = 4_u16.saturating_pow(jumps.into()).min(CHALLENGE_ROUNDS_MAX) - 1;
         self.challenge = Some(IdChallenge {
             duplicate,
@@ -428,7 +434,8 @@ impl Identity {
 
     /// Decides how to respond to a challenge for this node's id. `addr` is the address of this process.
     pub(in crate::membership) fn on_ask(&mut self, nonce: u64, addr: SocketAddr, now: Time) -> Answer {
-        // The rank must not change from now on, because the response reveals it, if only to a clone.
+        // The response reveals this process's rank, possibly to a clone, so the rank must not change
+        // afterwards.
         self.is_provisional = false;
         if self.is_self_challenge(nonce, now) {
             return Answer::Own(Reaction::Nothing);
@@ -774,8 +781,8 @@ mod tests {
         let other = Rank { seniority: 9, draws: 3, boot: 8 };
         let local_route = Route { addr: Some(addr(1)), via: None };
 
-        // An update with this node's address is not attributed to a dead process until that address has been
-        // challenged.
+        // The record has this node's address. The node challenges that address before it assumes that the
+        // record's process has exited.
         let update = SignedUpdate { route: local_route, ..record(other, Incarnation::first(6)) };
         assert_eq!(identity.on_signed(update, addr(1), NOW), Reaction::Nothing);
 

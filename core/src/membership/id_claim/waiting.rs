@@ -27,7 +27,8 @@ pub(in crate::membership) struct Waiting {
     next_poll: Time,
     /// The newest report about the id's holder.
     holder: Option<Holder>,
-    /// The lowest seniority reported for the id, or `u64::MAX` if there is none.
+    /// The best (lowest) seniority that contacts have reported for a process with this id, or `u64::MAX` if
+    /// there is none.
     seniority: u64,
     /// The time of the last report about the holder.
     last_report: Time,
@@ -228,7 +229,7 @@ impl Waiting {
         if may_run && is_silent { MemberState::Down } else { holder.state }
     }
 
-    /// Returns the next step concerning a holder that may be running, if one is due.
+    /// Returns the next due step, if any, while another process may still be using the id.
     fn step_with_holder(
         &mut self,
         holder: Holder,

@@ -88,11 +88,11 @@ pub(in crate::membership) struct Contact {
     pub(in crate::membership) tries: u32,
     /// Whether a member of another cluster has responded from this address.
     pub(in crate::membership) is_other_cluster: bool,
-    /// The id and boot number of the process that responded for this contact from a different address (rule
-    /// B18).
+    /// The id and boot number of the process that answered a Join to this contact, if the answer came from a
+    /// different address (rule B18).
     pub(in crate::membership) responder: Option<(NodeId, u64)>,
-    /// Whether the responder advertises a different address, so that this address may lead to several
-    /// members.
+    /// Whether several members may share this address, as behind a load balancer. This is assumed if the
+    /// responding member advertises a different address.
     pub(in crate::membership) is_shared: bool,
     /// The total number of Joins sent to this address.
     joins_sent: u32,

@@ -81,7 +81,7 @@ struct Process {
     ranking: Ranking,
 }
 
-/// How a process gets its final rank.
+/// When a process's priority in id conflicts (its rank) becomes final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Ranking {
     /// The rank is fixed when the id is claimed, because the process had an earlier contact or runs release
@@ -173,7 +173,7 @@ impl World {
         world
     }
 
-    /// Gives a process its first contact, unless it has had one.
+    /// Simulates a process's first contact with another process. Later calls have no effect.
     fn on_first_contact(&mut self, index: usize) {
         let Process { identity, ranking, .. } = &mut self.processes[index];
         if let Ranking::AtContact { alone, holder } = core::mem::replace(ranking, Ranking::AtStart) {
@@ -372,7 +372,8 @@ impl World {
         {
             add("the copy is resumed".into(), &|world| {
                 let mut identity = saved.clone();
-                // The first event after a resume is always late.
+                // A process that resumes from a snapshot always detects a pause, and therefore restarts its
+                // challenges.
                 identity.restart_challenges();
                 world.processes[CLONE] = Process {
                     identity,
