@@ -35,7 +35,7 @@ impl Clock {
         Self { origin: nanos_of(read()), read }
     }
 
-    /// Creates a clock that returns the readings of `read` without an offset.
+    /// Creates a clock that returns the values of `read` unchanged, instead of starting at zero.
     pub(crate) const fn following(read: fn() -> Duration) -> Self {
         Self { origin: 0, read }
     }

@@ -44,7 +44,8 @@ use setup::Lookup;
 use shards::ShardUsers;
 use wall_clock::WallClockWatch;
 
-/// The maximum number of datagrams queued for [`Driver::take_sends_anew`].
+/// The maximum number of queued datagrams that must be sent from a fresh port. See
+/// [`Driver::take_sends_anew`].
 const SENDS_ANEW_MAX: usize = 64;
 /// The maximum number of addresses queued for [`Driver::take_batch_receivers`]. Datagrams to any further
 /// address are sent one by one.
@@ -63,7 +64,7 @@ pub struct SendAnew {
 }
 
 /// The result of a ping: its round-trip time, or `None` if no attempt got a response.
-type PingEnd = Option<Duration>;
+type PingResult = Option<Duration>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers stop after a leave"))]
@@ -84,13 +85,13 @@ pub struct Driver {
     wall_clock: WallClockWatch,
     recorder: Recorder,
     state: RunState,
-    /// Whether subscriptions stay open after a stop. The code that runs this driver then calls `end` once the
-    /// last disk write has completed.
+    /// Whether subscriptions stay open after the node stops. If so, the owner of this driver closes them by
+    /// calling `end` after the last disk write.
     pub(crate) defers_end: bool,
     readers: Readers,
     query_readers: QueryReaders,
     pub(crate) waiters: Waiters,
-    /// Whether the status has changed since the code that runs this driver last cleared this flag.
+    /// Set whenever the member's status changes. The owner of this driver clears it.
     pub(crate) has_changed: bool,
     /// The capacity of each reader's notice queue.
     notices_max: usize,
@@ -99,10 +100,10 @@ pub struct Driver {
     lookup: Lookup,
     departed: Option<bool>,
     sends_anew: Vec<SendAnew>,
-    /// The addresses that may be sent batches of datagrams, collected from [`Node::batch_receivers`] since
-    /// the last send.
+    /// The destinations to which several datagrams may be sent in one batch. They are collected from
+    /// [`Node::batch_receivers`] between sends.
     batch_receivers: Vec<SocketAddr>,
-    pings: BTreeMap<PingId, Option<PingEnd>>,
+    pings: BTreeMap<PingId, Option<PingResult>>,
     notices_sent: u64,
     notices_missed: u64,
     log: LogQueue,
@@ -333,7 +334,7 @@ impl Driver {
         self.push(DriverNotice::Node(notice));
     }
 
-    fn end_ping(&mut self, ping: PingId, end: PingEnd) {
+    fn end_ping(&mut self, ping: PingId, end: PingResult) {
         if let Some(waiting) = self.pings.get_mut(&ping) {
             *waiting = Some(end);
         }
@@ -345,8 +346,8 @@ impl Driver {
         std::mem::take(&mut self.sends_anew)
     }
 
-    /// Takes the addresses that may be sent batches of datagrams. The list applies to the datagrams produced
-    /// since the last call.
+    /// Takes the destinations to which several datagrams may be sent in one batch. The list is valid for the
+    /// datagrams produced since the last call.
     #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers call it"))]
     pub(crate) fn take_batch_receivers(&mut self) -> Vec<SocketAddr> {
         std::mem::take(&mut self.batch_receivers)
@@ -464,12 +465,12 @@ impl Driver {
     /// Returns the round-trip time of a ping. Returns `None` while the ping is in flight, and `Some(None)` if
     /// it got no response.
     #[must_use]
-    pub fn ping_end(&self, ping: PingId) -> Option<PingEnd> {
+    pub fn ping_end(&self, ping: PingId) -> Option<PingResult> {
         self.pings.get(&ping).copied().flatten()
     }
 
     /// Forgets the ping, and returns its result like [`ping_end`](Self::ping_end).
-    pub fn take_ping(&mut self, ping: PingId) -> Option<PingEnd> {
+    pub fn take_ping(&mut self, ping: PingId) -> Option<PingResult> {
         self.pings.remove(&ping).flatten()
     }
 

@@ -33,7 +33,7 @@ pub trait Follows {
     /// The type of update that the reader receives.
     type Update;
 
-    /// The topic on which a reader waits to be woken for these changes.
+    /// The kind of event that wakes a reader of this watch.
     const TOPIC: Topic = Topic::Status;
 
     /// Creates a watch that starts with the current values of the keys under `prefix`.
@@ -51,7 +51,7 @@ pub trait Follows {
 struct WatchCursor<C> {
     prefix: String,
     since: Option<Cursor>,
-    ready: VecDeque<C>,
+    unread_changes: VecDeque<C>,
 }
 
 /// Prints no payloads or values.
@@ -63,7 +63,7 @@ impl<C> std::fmt::Debug for WatchCursor<C> {
 
 impl<C> WatchCursor<C> {
     const fn new(prefix: String) -> Self {
-        Self { prefix, since: None, ready: VecDeque::new() }
+        Self { prefix, since: None, unread_changes: VecDeque::new() }
     }
 
     /// Returns the next change, or `Err` if the reader needs a new snapshot.
@@ -72,14 +72,14 @@ impl<C> WatchCursor<C> {
         end: Cursor,
         changes: impl FnOnce(&str, Cursor) -> Option<Vec<C>>,
     ) -> Result<Option<C>, &str> {
-        if self.ready.is_empty() && self.since != Some(end) {
+        if self.unread_changes.is_empty() && self.since != Some(end) {
             let since = self.since.replace(end);
             let Some(new) = since.and_then(|since| changes(&self.prefix, since)) else {
                 return Err(&self.prefix);
             };
-            self.ready.extend(new);
+            self.unread_changes.extend(new);
         }
-        Ok(self.ready.pop_front())
+        Ok(self.unread_changes.pop_front())
     }
 }
 

@@ -43,7 +43,7 @@ impl LiveView {
 #[doc(hidden)]
 pub struct LiveFollower {
     prefix: String,
-    /// The driver's view version and store version at the last read.
+    /// The driver's change counters for the view and for the member maps, as of the last read.
     seen_versions: Option<(u64, u64)>,
     last: Option<Arc<LiveView>>,
     /// The revision of each map in `last`.

@@ -71,9 +71,9 @@ impl LogQueue {
     }
 }
 
-/// Returns whether events of this level may be recorded. Without a subscriber, `tracing` may forward events
-/// to the `log` crate, whose filter is not available here. The infrequent levels (`INFO` and more severe)
-/// then count as enabled.
+/// Returns whether events of this level may be recorded. Without a subscriber, `INFO` and more severe levels
+/// count as enabled: they are infrequent, and `tracing` may forward them to the `log` crate, whose filter
+/// cannot be read here.
 fn is_enabled(level: Level) -> bool {
     let has_no_subscriber = || tracing::dispatcher::get_default(|dispatch| dispatch.is::<NoSubscriber>());
     LevelFilter::current() >= level || level <= Level::INFO && has_no_subscriber()

@@ -112,7 +112,8 @@ impl MemoryNetwork {
     /// Each call creates a further side. An address stays on its side until [`heal`](Self::heal) or a later
     /// call that names it, even if its member restarts. Datagrams that are already queued still arrive.
     pub fn partition(&self, side: impl IntoIterator<Item = SocketAddr>) {
-        // Collect the addresses before locking the network, because the iterator may call a member's handle.
+        // Collect the addresses before locking the network. The iterator may call a member's handle, which
+        // could deadlock under that lock.
         let side: Vec<_> = side.into_iter().collect();
         let mut state = self.lock();
         state.last_side += 1;

@@ -110,8 +110,8 @@ impl FromStr for Seed {
             return match (needs_zone(ip), zone) {
                 (false, _) => Ok(Self::Addr((ip, port).into())),
                 (true, "") => Err(bad("the network interface is missing after %")),
-                // Resolve the address repeatedly, like a DNS name, because its interface may appear later or
-                // change its index.
+                // Treat an address with an interface name like a DNS name, which is resolved repeatedly. The
+                // interface may appear later or change its index.
                 (true, _) => Ok(Self::Name(text.to_owned())),
             };
         }
@@ -119,8 +119,8 @@ impl FromStr for Seed {
         if host.contains(|c: char| c.is_whitespace() || matches!(c, ':' | '[' | ']')) {
             return Err(bad("the host is neither a name nor an address; an IPv6 address needs brackets"));
         }
-        // No domain ends in a number, and resolvers would interpret such a host as an unintended IPv4
-        // address.
+        // Reject a host name that ends in a number. No real domain does, and a resolver would misread the
+        // name as an IPv4 address.
         let is_number = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_digit());
         if host.rsplit_once('.').is_some_and(|(_, last)| is_number(last)) {
             return Err(bad("an IPv4 address has four numbers from 0 to 255, without leading zeros"));
@@ -153,8 +153,8 @@ const fn needs_zone(ip: Ipv6Addr) -> bool {
     ip.is_unicast_link_local() || ip.is_multicast()
 }
 
-/// Removes the IPv6 zone (scope id) from an address that needs none, so that the address equals the source
-/// address of its datagrams.
+/// Removes an unnecessary IPv6 zone (scope id) from a peer's address. Otherwise, the address would not match
+/// the source address of that peer's datagrams.
 fn strip_unneeded_zone(addr: SocketAddr) -> SocketAddr {
     match addr {
         SocketAddr::V6(v6) if !needs_zone(*v6.ip()) => SocketAddrV6::new(*v6.ip(), v6.port(), 0, 0).into(),
@@ -202,8 +202,8 @@ fn backoff(tries: u32) -> Duration {
     Duration::from_secs(1 << tries.min(6)).min(RESOLVE_INTERVAL)
 }
 
-/// Returns whether a lookup error means that the name has no address. Any other error means that DNS did not
-/// respond. The standard library exposes only the system's error text.
+/// Returns whether a lookup error means that the name has no address, as opposed to a DNS outage. It matches
+/// on the error text, because the standard library exposes nothing else.
 fn is_not_found(error: &str) -> bool {
     let texts = [
         "Name or service not known",           // glibc

@@ -125,7 +125,8 @@ fn merge(base: &mut Table, over: Table, path: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns whether the setting is a broadcast phase, which is an enum whose variants have settings.
+/// Returns whether `path` is one of the two enum settings that choose how a broadcast is first sent and how
+/// it is repaired. Their variants have nested settings.
 fn is_phase(path: &str) -> bool {
     matches!(path, "broadcast.first" | "broadcast.repair")
 }
@@ -195,7 +196,8 @@ fn convert(setting: &Value, value: Value, path: &str) -> Result<Value, String> {
         (Value::Table(table), value) if is_duration(table) && !value.as_table().is_some_and(is_duration) => {
             Err(format!("{path} is {value}, but must be a duration such as \"500ms\" or \"2s\""))
         }
-        // The setting is an enum whose default is a plain name; the value is a variant with a duration.
+        // An enum setting changes from a variant without data (a string) to a variant with a duration (a
+        // table).
         (Value::String(_), Value::Table(variant)) => {
             let fields = variant.into_iter().map(|(key, value)| {
                 let duration = value.as_str().map(|text| parse_duration(text, path)).transpose()?;

@@ -20,17 +20,17 @@ const FILE_BYTES_MAX: usize = 256 * 1024;
 pub(crate) struct PeersFile {
     path: PathBuf,
     last_content: Option<Vec<u8>>,
-    failing: bool,
+    last_read_failed: bool,
     pub(crate) peers: Vec<Seed>,
 }
 
 impl PeersFile {
     pub(crate) const fn new(path: PathBuf) -> Self {
-        Self { path, last_content: None, failing: false, peers: Vec::new() }
+        Self { path, last_content: None, last_read_failed: false, peers: Vec::new() }
     }
 
     /// Returns whether the last read succeeded.
-    pub(crate) const fn is_read(&self) -> bool {
+    pub(crate) const fn last_read_succeeded(&self) -> bool {
         self.last_content.is_some()
     }
 
@@ -39,7 +39,7 @@ impl PeersFile {
     pub(crate) fn refresh(&mut self) -> Vec<Trouble> {
         match self.read() {
             Ok(bytes) => {
-                self.failing = false;
+                self.last_read_failed = false;
                 if self.last_content.as_ref() == Some(&bytes) {
                     return Vec::new();
                 }
@@ -48,9 +48,9 @@ impl PeersFile {
                 self.last_content = Some(bytes);
                 troubles
             }
-            Err(_) if self.failing => Vec::new(),
+            Err(_) if self.last_read_failed => Vec::new(),
             Err(error) => {
-                self.failing = true;
+                self.last_read_failed = true;
                 self.last_content = None;
                 vec![self.trouble(error.to_string())]
             }

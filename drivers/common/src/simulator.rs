@@ -16,7 +16,8 @@ pub trait Simulator {
     /// Registers a node with the simulator once the node has started.
     fn attach(&self, node: Arc<dyn SimulatedNode>);
 
-    /// Receives each action of the node, with the driver locked. The simulator must perform the disk writes.
+    /// Passes an action of the node to the simulator, which must carry out any disk write. The driver is
+    /// locked during the call.
     fn on_action(&self, action: &Action<'_>);
 
     /// Waits until no disk write is pending.
@@ -25,8 +26,8 @@ pub trait Simulator {
 
 /// The simulator's access to a running driver.
 pub trait SimulatedNode: fmt::Debug + Send + Sync {
-    /// Moves the node out of the driver, so that checks can borrow it. Also returns the time of the next
-    /// tick.
+    /// Moves the node out of the driver, so that the simulator can inspect it. Also returns the time of the
+    /// node's next tick.
     fn lend(&self) -> (Box<Node>, Option<Time>);
 
     /// Returns the node to the driver. This must precede any other use of the driver.

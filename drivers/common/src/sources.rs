@@ -18,8 +18,9 @@ use crate::peers::PeersFile;
 use crate::trouble::Trouble;
 
 /// The interval at which the peers file is checked for changes.
-const FILE_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum sleep time, which bounds the delay until the thread notices that the host was suspended.
+const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest that the resolver thread sleeps. After the host resumes from suspension, the thread wakes
+/// within this time.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// The interval at which the thread checks whether the node is isolated and needs fresh addresses.
 const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -59,7 +60,7 @@ struct ResolverState {
     /// Whether the first attempt to resolve each name and to read the peers file has completed.
     looked_up: bool,
     /// Whether DNS answered the last lookup of every name, and the last read of the peers file succeeded.
-    answered: bool,
+    all_sources_answered: bool,
     stop: bool,
     shown: Vec<Source>,
 }
@@ -144,7 +145,7 @@ impl Sources {
     /// [`Feed::Peers`] is sent again when the return value changes.
     #[must_use]
     pub fn have_answered(&self) -> bool {
-        self.shared.lock().answered
+        self.shared.lock().all_sources_answered
     }
 
     /// Returns the sources in use, with their addresses.
@@ -238,11 +239,11 @@ impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
 
         let mut state = self.shared.lock();
         state.shown = shown;
-        let answered = self.names.have_answered() && self.file.as_ref().is_none_or(PeersFile::is_read);
-        // `Feed::LookedUp` already reports the result of the initial lookup.
-        let has_changed = state.looked_up && answered != state.answered;
+        let all_sources_answered = self.names.have_answered() && self.file.as_ref().is_none_or(PeersFile::last_read_succeeded);
+        // The initial lookup does not count as a change, because `Feed::LookedUp` reports it.
+        let has_changed = state.looked_up && all_sources_answered != state.all_sources_answered;
         let republish = std::mem::take(&mut state.republish) || has_changed;
-        state.answered = answered;
+        state.all_sources_answered = all_sources_answered;
         drop(state);
 
         if republish || addrs != self.published {
@@ -274,7 +275,7 @@ impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
 
     fn sleep(&self) {
         let until = self.names.next_due().map_or(SLEEP_MAX, |due: Time| due.since(self.clock.now()));
-        let file = if self.file.is_some() { FILE_INTERVAL } else { SLEEP_MAX };
+        let file = if self.file.is_some() { FILE_POLL_INTERVAL } else { SLEEP_MAX };
         let alone = if self.names.next_due().is_some() { ISOLATION_CHECK_INTERVAL } else { SLEEP_MAX };
         let idle = |state: &mut ResolverState| !state.changed && !state.republish && !state.stop;
         drop(self.shared.changed.wait_timeout_while(self.shared.lock(), until.min(file).min(alone), idle));

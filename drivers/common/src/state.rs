@@ -32,9 +32,8 @@ pub(crate) use rewrite::WrittenFiles;
 /// The maximum size of a slot in bytes. It does not apply to the member map and the KV store, which
 /// `store.quota_bytes` limits.
 pub const SLOT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The minimum lead of the wall clock over the stored epoch, in nanoseconds, for a member to start without
-/// writing its new epoch. The margin is needed because an epoch starts up to a millisecond ahead of the wall
-/// clock.
+/// A member that cannot write its new epoch may start only if the wall clock is this far past the stored
+/// epoch. The margin is needed because an epoch can be up to a millisecond ahead of the wall clock.
 const EPOCH_MARGIN_NANOS: u64 = 10_000_000;
 
 pub(crate) const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
@@ -188,7 +187,7 @@ pub struct StateDir {
     /// The writes that failed at startup, to be retried.
     unwritten: Vec<(Slot, Vec<u8>)>,
     /// The slots whose damaged files could not be renamed. They are treated as missing.
-    ignored: Vec<Slot>,
+    ignored_slots: Vec<Slot>,
     lock: DirLock,
 }
 
@@ -209,7 +208,7 @@ impl StateDir {
         for slot in Slot::ALL {
             file::remove_temp_file(&path.join(slot.file_name()));
         }
-        Ok(Self { path, owner, unwritten: Vec::new(), ignored: Vec::new(), lock })
+        Ok(Self { path, owner, unwritten: Vec::new(), ignored_slots: Vec::new(), lock })
     }
 
     /// Reads all stored slots.
@@ -219,7 +218,7 @@ impl StateDir {
     /// Fails if a file is damaged, belongs to another member, or cannot be read.
     pub fn restore(&self) -> Result<Vec<(Slot, Vec<u8>)>, StateError> {
         let mut restored = Vec::new();
-        for slot in Slot::ALL.iter().copied().filter(|slot| !self.ignored.contains(slot)) {
+        for slot in Slot::ALL.iter().copied().filter(|slot| !self.ignored_slots.contains(slot)) {
             let path = self.path.join(slot.file_name());
             match fs::read(&path) {
                 Ok(bytes) => restored.push((slot, self.decode(&path, slot, &bytes)?)),
@@ -298,10 +297,11 @@ fn stored_epoch(restored: &[(Slot, Vec<u8>)]) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.as_slice().try_into().ok()?))
 }
 
-/// Returns whether a member may start although its new epoch cannot be written. This is safe if the wall
-/// clock is ahead of the stored epoch, because the clock alone then gives this boot and the next boot new
-/// epochs. A member without a stored epoch must not start, because its directory has never worked.
-pub(crate) fn may_start_unwritten(restored: &[(Slot, Vec<u8>)], calendar: u64) -> bool {
+/// Returns whether a member may start although it cannot write its new epoch.
+///
+/// Epochs come from the wall clock. Once the clock is past the stored epoch, no epoch is reused even if the
+/// write is skipped. If no epoch is stored, the directory has never worked, so the member must not start.
+pub(crate) fn may_skip_epoch_write(restored: &[(Slot, Vec<u8>)], calendar: u64) -> bool {
     stored_epoch(restored).is_some_and(|stored| stored.saturating_add(EPOCH_MARGIN_NANOS) < calendar)
 }
 

@@ -25,14 +25,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The maximum retry delay. Only the member map and the KV store back off, because they are large and nothing
 /// waits for them.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
-/// The slots (state files) whose writes other members may be waiting for, in order of priority. These slots
-/// are small and rarely written.
+/// The state files that are written first, in this order, because other members may be waiting for the
+/// writes. These files are small and rarely written.
 const URGENT_SLOTS: [Slot; 4] = [Slot::Ballot, Slot::Life, Slot::Roster, Slot::Epoch];
 /// The number of writes that may overtake a non-urgent write or a retry.
 const OVERTAKES_MAX: u64 = 8;
 /// The interval between checks for deleted files.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The serial number of writes that the driver starts itself. They are not confirmed to the node.
+/// The serial number that marks a write as the driver's own. The node is not told when such a write
+/// completes.
 const INTERNAL_SERIAL: u64 = 0;
 /// The maximum time that a stopping driver waits for one disk write.
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(10);
@@ -49,7 +50,7 @@ struct PendingWrite {
 /// The retry state of a slot whose last write failed.
 #[derive(Clone, Copy, Debug)]
 struct Backoff {
-    at: Instant,
+    failed_at: Instant,
     delay: Duration,
     /// The size of the failed write.
     len: usize,
@@ -59,7 +60,7 @@ impl Backoff {
     /// Returns the earliest time at which a write of `len` bytes may be attempted.
     fn expiry(&self, len: usize) -> Instant {
         // A smaller write may fit on the disk, so it waits only for the initial delay.
-        self.at + if len < self.len { RETRY_DELAY } else { self.delay }
+        self.failed_at + if len < self.len { RETRY_DELAY } else { self.delay }
     }
 }
 
@@ -108,9 +109,10 @@ impl PendingWrites {
         self.slots.remove(&slot).map(|write| (slot, write.serial, write.bytes))
     }
 
-    /// Moves a failed write to the back of the queue. If a newer write of the slot is queued, moves that
-    /// write instead. After the queue is closed, each write gets one last attempt, so that a full disk cannot
-    /// prevent the process from exiting.
+    /// Queues a failed write for a retry, behind the other writes. A newer queued write of the same file is
+    /// retried in its place.
+    ///
+    /// Does nothing once the queue is closed, so that a full disk cannot prevent the process from exiting.
     fn requeue(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>, now: Instant) {
         if self.closed {
             return;
@@ -120,7 +122,7 @@ impl PendingWrites {
             Some(before) if matches!(slot, Slot::Map | Slot::Kv) => RETRY_DELAY_MAX.min(before.delay * 2),
             _ => RETRY_DELAY,
         };
-        self.failed.insert(slot, Backoff { at: now, delay, len: bytes.len() });
+        self.failed.insert(slot, Backoff { failed_at: now, delay, len: bytes.len() });
 
         let position = self.dequeued + OVERTAKES_MAX;
         let failed = PendingWrite { serial, bytes, position };
@@ -143,7 +145,7 @@ struct Failures {
     slots: BTreeSet<Slot>,
     /// Whether the whole directory has failed: another process has locked it, or deleted files cannot be
     /// rewritten. This is reported as a failed write of [`Slot::Life`].
-    directory: bool,
+    has_directory_failed: bool,
 }
 
 impl Unwritten {
@@ -153,7 +155,7 @@ impl Unwritten {
 
     pub(crate) fn slots(&self) -> BTreeSet<Slot> {
         let failures = self.lock();
-        failures.slots.iter().copied().chain(failures.directory.then_some(Slot::Life)).collect()
+        failures.slots.iter().copied().chain(failures.has_directory_failed.then_some(Slot::Life)).collect()
     }
 }
 
@@ -218,8 +220,7 @@ impl Files {
         Ok(())
     }
 
-    /// Rewrites deleted files. Returns an error only if it should be reported: a persistent failure is
-    /// returned once.
+    /// Rewrites deleted files. If the rewrite keeps failing, only the first call returns the error.
     fn repair(&mut self) -> Result<(), StateError> {
         match self.dir.ensure_locked().and_then(|()| self.dir.rewrite_missing(&mut self.written)) {
             Err(error) if !matches!(error, StateError::Removed { .. }) => {
@@ -268,7 +269,7 @@ impl Store {
                 let next = pending.next(check_at);
 
                 let result = files.repair();
-                failures.lock().directory = files.is_reported;
+                failures.lock().has_directory_failed = files.is_reported;
                 if let Err(error) = result {
                     on_result(Slot::Life, INTERNAL_SERIAL, Err(error));
                 }
@@ -331,15 +332,16 @@ impl Store {
         self.queue.changed.notify_one();
     }
 
-    /// Waits until the queued slots are written. Returns `false` if no write has completed for `stall_max`.
-    /// The writer thread then keeps the directory locked, so that its stalled write cannot overwrite the
-    /// files of the member's next boot.
+    /// Waits until the queued writes have completed. Gives up and returns `false` if one write takes longer
+    /// than `stall_max`. The directory then stays locked, because the stalled write could otherwise overwrite
+    /// the files of a restarted member.
     pub(crate) fn close(&mut self, stall_max: Duration) -> bool {
         let mut pending = self.queue.lock();
         pending.closed = true;
         self.queue.changed.notify_one();
 
-        // The writer thread gets here if its callback drops the last handle, and must not wait for itself.
+        // The writer thread must not wait for itself. It runs this code if its callback drops the last
+        // handle.
         if self.thread.take().is_none_or(|thread| thread.thread().id() == thread::current().id()) {
             return true;
         }

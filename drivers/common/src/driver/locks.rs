@@ -25,8 +25,8 @@ pub(super) struct LockUsers {
     /// the first user in the queue.
     queues: BTreeMap<String, VecDeque<User>>,
     /// For each lost lock, the end of the grace period in which its former holder must stop its work.
-    stopping: BTreeMap<String, Time>,
-    last_user: u64,
+    grace_deadlines: BTreeMap<String, Time>,
+    last_user_number: u64,
 }
 
 impl Driver {
@@ -51,8 +51,8 @@ impl Driver {
             return Err(Rejected::LockTtl { ttl, min: min.min(max), max });
         }
 
-        self.lock_users.last_user += 1;
-        let number = self.lock_users.last_user;
+        self.lock_users.last_user_number += 1;
+        let number = self.lock_users.last_user_number;
         self.enqueue(name, User { number, ttl }, out).map(|()| number)
     }
 
@@ -94,8 +94,8 @@ impl Driver {
         }
     }
 
-    /// Returns whether this user neither holds the lock nor waits for it, because it has lost the lock or
-    /// the node has rejected its request.
+    /// Returns whether this user must request the lock again, because it has lost the lock or the node has
+    /// rejected its request.
     pub(crate) fn needs_lock_request(&self, name: &str, user: u64) -> bool {
         if self.is_first_user(name, user) {
             let is_waiting = matches!(self.lock_state(name, user), Some(LockState::Waiting { .. }));
@@ -125,24 +125,24 @@ impl Driver {
         self.enqueue(name, User { number: user, ttl }, out)
     }
 
-    /// Starts the grace period in which a user that has lost a lock must stop its work: a third of the TTL.
+    /// Starts the grace period of a lost lock. The former holder has a third of the TTL to stop its work.
     pub(super) fn on_lock_lost(&mut self, name: &str) {
         if let Some(user) = self.first_user(name) {
-            self.lock_users.stopping.insert(name.to_owned(), self.clock.now() + stop_grace(user.ttl));
+            self.lock_users.grace_deadlines.insert(name.to_owned(), self.clock.now() + stop_grace(user.ttl));
         }
     }
 
-    /// Returns the time at which the next grace period expires.
+    /// Returns the earliest deadline by which the former holder of a lost lock must stop its work.
     pub(super) fn locks_due(&self) -> Option<Time> {
-        self.lock_users.stopping.values().copied().min()
+        self.lock_users.grace_deadlines.values().copied().min()
     }
 
-    /// Dequeues the users that have lost their lock and whose grace period for stopping work has expired.
+    /// Removes the former holder of each lost lock from the lock's queue, once its time to stop work is up.
     pub(super) fn end_stopped_locks(&mut self, out: &mut Outbox) {
         let now = self.clock.now();
-        let due = self.lock_users.stopping.iter().filter(|(_, deadline)| **deadline <= now);
+        let due = self.lock_users.grace_deadlines.iter().filter(|(_, deadline)| **deadline <= now);
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.lock_users.stopping.remove(&name);
+            self.lock_users.grace_deadlines.remove(&name);
             if let Some(user) = self.first_user(&name) {
                 self.end_lock(&name, user.number, out);
             }
@@ -160,9 +160,9 @@ impl Driver {
 
     fn run_lock_command(&mut self, command: Command, name: &str, out: &mut Outbox) -> Result<(), Rejected> {
         let answer = self.step(Event::Command(command), out);
-        // Clear the grace period after the command, because the command itself can report that the previous
-        // user has lost the lock.
-        self.lock_users.stopping.remove(name);
+        // The command can report that the previous user has lost the lock, which starts a grace period. So
+        // clear the grace period only after the command.
+        self.lock_users.grace_deadlines.remove(name);
         answer.expect("every command returns a result").map(drop)
     }
 

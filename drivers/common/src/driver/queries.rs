@@ -46,8 +46,8 @@ impl Driver {
             unreachable!("a query is answered with its id")
         };
 
-        // The reader misses nothing, because responses and completion come with later events. The queue needs
-        // no limit, because each member responds only once.
+        // It is not too late to create the reader, because responses and completion arrive only in later
+        // events. Its queue needs no limit, because each member responds only once.
         let (sender, notices) = notices(usize::MAX);
         self.query_readers.0.push((id, sender));
         Ok(Responses::new(notices, id))

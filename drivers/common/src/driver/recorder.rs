@@ -46,8 +46,8 @@ impl Recorder {
         }
     }
 
-    /// Prepares the record of an event that the node is about to handle. [`finish`](Self::finish) must
-    /// follow. Returns the path of the new segment if recording resumes with this event.
+    /// Prepares the record of an event that the node is about to handle. Call [`finish`](Self::finish)
+    /// afterwards. If a stopped journal resumes with this event, returns the path of its new file.
     pub(super) fn begin(&mut self, event: &Event<'_>, now: Time, node: &Node) -> Option<PathBuf> {
         let resumed = self.try_resume(now, node);
         if let Self::Writing(journal) = self {

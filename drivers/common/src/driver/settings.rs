@@ -13,7 +13,7 @@ use crate::error::StartError;
 use crate::journal::{self, JournalError, JournalSettings, PendingJournal};
 use crate::notices::{NOTICES_MAX, Notices};
 use crate::runtime::{Environment, Runtime};
-use crate::state::{Restored, StateDir, StateError, may_start_unwritten, next_epoch};
+use crate::state::{Restored, StateDir, StateError, may_skip_epoch_write, next_epoch};
 use crate::trouble::Trouble;
 
 /// Everything that a driver needs to start a node, except a socket.
@@ -95,8 +95,8 @@ impl Settings {
         let environment = Environment(runtime);
         self.config.validate()?;
 
-        // Without a state directory, writes are never confirmed, so deliveries that wait for them would
-        // stall.
+        // These settings make the node wait for disk writes. Without a state directory, it would wait
+        // forever.
         let needs_disk =
             self.config.broadcast.persist_seen != PersistSeen::Never || self.config.election.durable;
         if self.state_dir.is_none() && needs_disk {
@@ -136,7 +136,7 @@ impl Settings {
 
         let wall_nanos = environment.calendar_nanos();
         boot.epoch = next_epoch(&slots, wall_nanos).ok_or(StartError::EpochEnd(wall_nanos))?;
-        let may_start = may_start_unwritten(&slots, wall_nanos);
+        let may_start = may_skip_epoch_write(&slots, wall_nanos);
         if has_disk {
             let mut slots = slots;
             boot.restore(|slot| {

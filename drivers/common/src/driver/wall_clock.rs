@@ -7,20 +7,20 @@ use bruit_core::{Command, Event, Outbox, Time};
 use super::Driver;
 use crate::trouble::Trouble;
 
-/// The largest difference between the node's and the host's wall clock that is left uncorrected. Corrections
-/// for slewing and jitter would otherwise fill the journal.
+/// The node's wall clock is corrected only if it differs from the host's by more than this. Otherwise,
+/// corrections for slewing and jitter would fill the journal.
 const TOLERANCE: Duration = Duration::from_millis(100);
 /// The smallest jump of the wall clock that causes a warning.
-const LARGE_STEP: Duration = Duration::from_secs(10);
-/// The minimum time before a tick reads the wall clock again. A KV write always reads the wall clock.
-const TICK_INTERVAL: Duration = Duration::from_secs(1);
+const JUMP_WARNING_THRESHOLD: Duration = Duration::from_secs(10);
+/// The minimum interval between periodic readings of the wall clock. It is also read for every KV write.
+const CLOCK_READ_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Detects adjustments of the host's wall clock by tracking its offset: the wall clock minus the monotonic
 /// clock, in nanoseconds. The offset is constant unless the wall clock is adjusted.
 #[derive(Debug, Default)]
 pub(super) struct WallClockWatch {
-    /// The wall-clock offset that the node uses. Its initial value comes from the epoch, which a stored epoch
-    /// can push ahead of the host's wall clock.
+    /// The node's wall clock minus the monotonic clock. The node's wall clock starts at its epoch, which may
+    /// be ahead of the host's wall clock because it must exceed the previous boot's epoch.
     node_offset: i128,
     /// The host's wall clock minus its monotonic clock, at the latest reading.
     host_offset: i128,
@@ -38,7 +38,7 @@ impl Driver {
     pub(super) fn follow_wall_clock(&mut self, event: &Event<'_>, out: &mut Outbox) {
         let is_write = matches!(event, Event::Command(Command::Kv(_) | Command::KvIfChanged(_)));
         let is_due =
-            matches!(event, Event::Tick) && self.node.now() >= self.wall_clock.read_at + TICK_INTERVAL;
+            matches!(event, Event::Tick) && self.node.now() >= self.wall_clock.read_at + CLOCK_READ_INTERVAL;
         if !is_write && !is_due {
             return;
         }
@@ -55,7 +55,7 @@ impl Driver {
         let offset = offset(nanos, now);
         let previous = std::mem::replace(&mut self.wall_clock.host_offset, offset);
         let by = distance(offset, previous);
-        if by >= LARGE_STEP {
+        if by >= JUMP_WARNING_THRESHOLD {
             self.report_trouble(Trouble::WallClockStep { by, is_forward: offset > previous });
         }
 

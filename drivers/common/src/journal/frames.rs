@@ -6,8 +6,8 @@ use super::error::JournalError;
 use super::{FORMAT, FRAME_HEADER_BYTES, HASH_BYTES, MAGIC, PREAMBLE_BYTES};
 use crate::state::CRC;
 
-/// The reason in the error for a segment without events. Such a segment remains if the disk was full or the
-/// process died while the segment was being created.
+/// The error text for a segment without events. A full disk or a crash during its creation leaves such a
+/// segment behind.
 const NO_EVENTS_REASON: &str = "it ends before its first event";
 
 impl JournalError {
@@ -63,8 +63,8 @@ impl<'a> Frames<'a> {
         }
     }
 
-    /// Reads the next record: the time and the event, still serialised, and the running hash. Returns `None`
-    /// at the end.
+    /// Reads the next record, or returns `None` at the end. A record consists of a serialised event with its
+    /// time, and the hash of all the node's actions so far.
     pub(super) fn record(&mut self) -> Result<Option<(&'a [u8], u64)>, JournalError> {
         let payload = match next_frame(self.bytes, &mut self.at) {
             Frame::Payload(payload) => payload,

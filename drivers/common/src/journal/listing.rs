@@ -10,7 +10,7 @@ use super::error::JournalError;
 use super::frames::Frames;
 use super::record::EventRecord;
 
-/// The lowest serialised variant index that means a different command in journals of version 0.1.0.
+/// Commands with this variant index or a higher one were renumbered after version 0.1.0.
 const FIRST_RENUMBERED_COMMAND: u8 = 12;
 
 /// An event from a segment that another version wrote. It was read, but not replayed.
@@ -139,8 +139,8 @@ fn entry<'a>(segment: u32, number: u64, body: &'a [u8], version: &str) -> Entry<
     Entry { segment, number, now: Some(now), event: event(rest, version) }
 }
 
-/// Decodes an event that `version` wrote. In 0.1.0, the command indices from [`FIRST_RENUMBERED_COMMAND`] on
-/// are lower by one.
+/// Decodes an event that `version` wrote. If 0.1.0 wrote it, a command index of [`FIRST_RENUMBERED_COMMAND`]
+/// or more is one lower than in this version.
 fn event<'a>(bytes: &'a [u8], version: &str) -> Option<Event<'a>> {
     let (event, rest) = match bytes {
         // 2 and 6 are the indices of `EventRecord::Command` and `EventRecord::ScopedCommand`.

@@ -191,8 +191,8 @@ struct PreviousSegment {
     /// The number of the segment that continues from this state. `None` if the replay was incomplete.
     next: Option<u32>,
     hash: RunningHash,
-    /// The replayed node, kept only if it knows IPv6 addresses with scope ids. The serialised node at the
-    /// start of the next segment lacks those ids.
+    /// The replayed node, if it has IPv6 addresses with scope ids. The replay continues with this node,
+    /// because the checkpoint in the next segment lacks scope ids.
     node: Option<Node>,
 }
 
@@ -276,8 +276,8 @@ struct Segment<'a> {
 }
 
 impl<'a> Segment<'a> {
-    /// Returns whether this build can decode the header and the node of a segment. A different build of the
-    /// same version may have written them.
+    /// Returns whether the header and the serialised node of a segment can be decoded. This can fail even if
+    /// the version matches, because another build may have written the segment.
     #[inline]
     fn is_readable(path: PathBuf, bytes: &[u8]) -> Result<bool, JournalError> {
         let (mut frames, head) = open(path, bytes)?;

@@ -10,9 +10,11 @@ use bruit_core::{Action, Boot, Command, Config, Discovery, Event, Slot, Time};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
-/// The header, which is the first frame of a segment. The version must remain the first field, because other
-/// versions read only that field. The `ExtendedConfig` is part of the node in the next frame, which other
-/// versions skip, so a new setting leaves older journals readable.
+/// The header, which is the first frame of a segment.
+///
+/// The version must remain the first field, because other versions read only that field. The header omits the
+/// `ExtendedConfig`, so that adding a setting keeps older journals readable. That configuration is stored
+/// with the node in the next frame, which other versions skip.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Head {
     pub(super) crate_version: String,

@@ -183,7 +183,7 @@ impl PendingJournal {
         Self { settings, head, has_gap: false }
     }
 
-    /// Records that the node starts to handle events before the journal starts.
+    /// Marks the journal as starting late, so that it lacks the node's first events.
     pub(crate) fn delayed(mut self) -> Self {
         // Avoid the hash 0, or a replay would assume that the segment begins at the start of the boot.
         self.head.hash = self.head.hash.max(1);
@@ -191,8 +191,8 @@ impl PendingJournal {
         self
     }
 
-    /// Returns whether the disk has enough free space that a resumed journal would not stop again
-    /// immediately.
+    /// Returns whether the disk has space to resume the journal. The check includes a margin, so that the
+    /// journal does not stop again immediately.
     pub(crate) fn has_space(&self) -> bool {
         check_space(&self.settings.dir.join(file_name(1)), 0, SpaceBudget::KeepDoubleReserve).is_ok()
     }

@@ -186,7 +186,8 @@ impl KeyFile {
         (editing, lock_directory(&self.path))
     }
 
-    /// Fails if the file is full. One line stays free for a key that another operator creates concurrently.
+    /// Fails if the file has no room for a new key. One entry is reserved in case another operator creates a
+    /// key at the same time.
     fn check_capacity(&self, keyring: &Keyring) -> Result<(), KeyFileError> {
         let is_full = keyring.ids().count() + 1 >= Keyring::LINES_MAX;
         if is_full { Err(KeyFileError::Full(self.path.clone())) } else { Ok(()) }

@@ -32,7 +32,8 @@ pub(crate) enum KeyFileEvent {
 }
 
 impl KeyWatch {
-    /// Starts the thread. `pending_changes` returns the changes that the node requests.
+    /// Starts the thread that watches the key file. `pending_changes` returns the edits that the node wants
+    /// made to the file.
     ///
     /// # Errors
     /// The thread could not be started.

@@ -27,7 +27,7 @@ pub struct Known<F> {
 }
 
 impl<F: Fn(NodeId) -> String> Known<F> {
-    /// Builds the context from the node's local record.
+    /// Collects the facts about this member that log messages mention.
     pub(super) fn from_node(node: &Node, label: F) -> Self {
         let me = node.me();
         let name = me.as_ref().map_or("", |me| &me.name);
@@ -130,7 +130,8 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         Notice::ReachedAgain { id, addr } => format!("{} responds at {addr} again", label(*id)),
         Notice::NotReachedBy { id } => {
             let location = own_addr.map_or_else(String::new, |addr| format!(" at {addr}"));
-            // The node cannot tell whether the probes or their acks are lost.
+            // The message names both directions, because the node cannot tell whether the probes or their
+            // acks are lost.
             let peer = label(*id);
             format!(
                 "{peer} gets no response from this member{location}; check that UDP passes in both \
@@ -236,8 +237,8 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
                 1 => " and 1 key".to_owned(),
                 keys => format!(" and {keys} keys"),
             };
-            // The KV stores can merge only if no keys were archived. A member keeps its keys only if it was
-            // running with a verified roster.
+            // Warn that the two clusters' KV stores may merge, unless this member has archived its keys. It
+            // always archives them unless it was running with a verified roster.
             let merge = if *keys == 0 {
                 "; if both clusters were running, their KV stores merge (different cluster names or \
                  encryption keys prevent that)"

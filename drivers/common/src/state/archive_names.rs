@@ -22,7 +22,7 @@ pub(super) fn archive_path(dir: &Path, slot: Slot, tag: &str) -> PathBuf {
     dir.join(format!("{stem}.{tag}.slot"))
 }
 
-/// Reads the file that records which generations the other files belong to. Returns `None` if it is missing.
+/// Reads a file that records the cluster generation of each state file. Returns `None` if it is missing.
 pub(super) fn read_generations(path: &Path) -> Result<Option<(NodeId, Lives)>, StateError> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,

@@ -93,10 +93,10 @@ impl Aside {
     }
 }
 
-/// The archived KV entries, merged from the file with the full table and the files with later changes.
+/// The archived KV entries: the last snapshot of the whole store, with the later changes applied.
 #[derive(Default)]
 struct MergedKv {
-    /// The hash of the full KV table that was read. Only changes that refer to this hash are merged.
+    /// The hash of the KV snapshot. A file of changes is applied only if it is based on this snapshot.
     table: Option<u64>,
     /// The timestamp and the value of each key's latest write. The value is `None` if the key is deleted or
     /// may have expired.

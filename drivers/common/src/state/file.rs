@@ -101,8 +101,8 @@ pub(crate) fn flush_dir(path: &Path) -> io::Result<()> {
         .or_else(|error| if cannot_flush_dirs(&error) { Ok(()) } else { Err(error) })
 }
 
-/// Returns whether the error means that directories cannot be fsynced. Some network file systems lack that
-/// operation, and order directory updates themselves.
+/// Returns whether the error means that the file system cannot fsync directories. The error is harmless: it
+/// comes from network file systems that order directory updates themselves.
 #[cfg(unix)]
 fn cannot_flush_dirs(error: &io::Error) -> bool {
     use rustix::io::Errno;

@@ -32,7 +32,8 @@ pub(crate) struct Restored {
     pub(crate) archive_report: Option<Trouble>,
     /// The files that are damaged. The member starts without them.
     pub(crate) damaged: Vec<Trouble>,
-    /// The error from writing which cluster and member own the directory, if any. The write is retried later.
+    /// The error, if the directory's owner (its cluster and member) could not be recorded. The write is
+    /// retried later.
     pub(crate) write_error: Option<StateError>,
 }
 
@@ -82,12 +83,12 @@ impl StateDir {
             match (result, step) {
                 (Ok(()), step) => {
                     if matches!(step, MigrationStep::RecordOwner(_)) {
-                        self.ignored.retain(|slot| *slot != Slot::Life);
+                        self.ignored_slots.retain(|slot| *slot != Slot::Life);
                     }
                     changed = true;
                 }
-                // Fail the start. Otherwise, a new roster or map would later be attributed to the former
-                // cluster.
+                // The directory still names the former cluster, so the member must not start. Any roster or
+                // member map that it wrote would later be attributed to that cluster.
                 (Err(error), _) if former.is_some() => return Err(error),
                 (Err(error), MigrationStep::RecordOwner(generations)) => {
                     self.write_later(Slot::Life, &generations.bytes());
@@ -103,8 +104,8 @@ impl StateDir {
             slots = self.restore()?;
         }
         if let Some(generations) = unrecorded {
-            // Present the owner record to the node as already stored. The driver retries the write, so the
-            // node must neither request it nor wait for it.
+            // The directory's owner could not be recorded, and the driver will retry that write. Tell the
+            // node that the record is stored, so that the node neither requests the write nor waits for it.
             slots.retain(|(slot, _)| *slot != Slot::Life);
             slots.push((Slot::Life, generations.bytes()));
         }
@@ -161,7 +162,7 @@ impl StateDir {
 
     /// Reads the recorded owner and generations, if any.
     fn generations(&self) -> Result<Option<Lives>, StateError> {
-        if self.ignored.contains(&Slot::Life) {
+        if self.ignored_slots.contains(&Slot::Life) {
             return Ok(None);
         }
         Ok(read_generations(&self.file(Slot::Life))?.map(|(_, generations)| generations))

@@ -42,10 +42,10 @@ fn open_removes_temp_file_of_interrupted_write() {
 fn a_member_may_start_without_writing_its_epoch_only_if_the_clock_is_past_the_stored_epoch() {
     let stored = |epoch: u64| vec![(Slot::Epoch, epoch.to_le_bytes().to_vec())];
     let day = 86_400_000_000_000;
-    assert!(may_start_unwritten(&stored(day), 2 * day), "the clock is a day ahead");
-    assert!(!may_start_unwritten(&stored(2 * day), day), "the clock was set back");
-    assert!(!may_start_unwritten(&stored(day), day + 1), "the next boot could have the same epoch");
-    assert!(!may_start_unwritten(&[], day), "the directory has never worked");
+    assert!(may_skip_epoch_write(&stored(day), 2 * day), "the clock is a day ahead");
+    assert!(!may_skip_epoch_write(&stored(2 * day), day), "the clock was set back");
+    assert!(!may_skip_epoch_write(&stored(day), day + 1), "the next boot could have the same epoch");
+    assert!(!may_skip_epoch_write(&[], day), "the directory has never worked");
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn damaged_file_that_cannot_be_renamed_counts_as_missing() {
     let mut state = StateDir::open(dir.path(), NodeId::from_name("a")).expect("opens");
     for slot in [Slot::Map, Slot::Life] {
         fs::write(dir.path().join(slot.file_name()), b"").expect("written");
-        state.ignored.push(slot);
+        state.ignored_slots.push(slot);
     }
 
     let slots: Vec<Slot> =
@@ -218,7 +218,7 @@ fn start(dir: &Path, cluster: &str, name: &str) -> Result<Restored, StateError> 
     StateDir::open(dir, NodeId::from_name(name))?.take_over(cluster, name)
 }
 
-/// Returns the contents of all slots except the owner record.
+/// Returns the contents of all state files except the one that records the directory's owner.
 fn contents(restored: &Restored) -> Vec<(Slot, Vec<u8>)> {
     restored.slots.iter().filter(|(slot, _)| *slot != Slot::Life).cloned().collect()
 }
@@ -335,7 +335,8 @@ fn archive_includes_latest_kv_changes() {
     assert_eq!((archive.len(), keys), (1, vec!["b", "flag"]));
 }
 
-/// Returns an owner record with generations for the map and the roster.
+/// Returns sample content for `life.slot`: the directory's owner, and the generations that wrote the member
+/// map and the roster.
 fn generations(cluster: &str) -> Lives {
     let rosters = vec![(RosterVersion::of(9, b"roster"), Life(7 << 16 | 1))];
     Lives { map: Life(7 << 16), rosters, cluster: cluster.to_owned(), name: "a".to_owned() }
