@@ -73,7 +73,7 @@ pub(crate) struct Queries {
     latest: (u64, u64),
     incoming: Vec<IncomingQuery>,
     /// The number of direct queries that this process has started.
-    direct_started: u64,
+    direct_queries_started: u64,
     /// The latest direct queries of each requester.
     slot_tables: BTreeMap<NodeId, SlotTable>,
     deadlines: Deadlines<Timer>,
@@ -88,7 +88,7 @@ impl Queries {
             outgoing_max: QUERIES_MAX,
             latest: (0, 0),
             incoming: Vec::new(),
-            direct_started: 0,
+            direct_queries_started: 0,
             slot_tables: BTreeMap::new(),
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Queries),

@@ -121,8 +121,9 @@ impl Subsystems {
         self.membership.members.prefetch_records(&datagram.messages);
         let mut arrival = self.membership.on_header(&datagram.header, from, len, cx);
 
-        // Skip already known records in bulk, unless the sender is not at its validated address. Such a
-        // sender's record must be handled, so that its advertised address gets validated.
+        // Skip already known member records in bulk, but only if the sender uses its validated address.
+        // Otherwise the sender's own record must be handled, to start the validation of its advertised
+        // address.
         let trust = arrival.trust();
         let may_skip_repeats = trust >= Kind::Alive.standing() && trust != Trust::Member;
 
@@ -247,7 +248,8 @@ impl Subsystems {
     }
 
     pub(crate) fn on_command(&mut self, command: Command, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        // A driver may set the keys or the clock before its disk is ready, and those commands store nothing.
+        // Do not write the cluster name for these two commands. They store nothing, and a driver may issue
+        // them before its disk is ready.
         if !matches!(command, Command::SetKeyring(_) | Command::SetWallClock { .. }) {
             self.upper.get_mut().quorum.rosters.disk.write_cluster_name(cx);
         }
@@ -268,7 +270,8 @@ impl Subsystems {
         let leave = upper.leave;
         let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = upper;
         match command {
-            // A running node is exempt, because it notifies the other members before it becomes dormant.
+            // A node in an inactive domain defers the join. A running node still joins, because it notifies
+            // the other members before it becomes dormant.
             Command::Join { seeds }
                 if quorum.rosters.local.is_inactive() && membership.peers().phase() != Phase::Running =>
             {
@@ -371,8 +374,10 @@ impl Subsystems {
         }
     }
 
-    /// Notifies the subsystem that owns `slot` that its write is durable. No subsystem waits for the epoch:
-    /// if that write is lost, the next boot raises its epoch when a member reports the old epoch (rule A1).
+    /// Notifies the subsystem that owns `slot` that its write is durable.
+    ///
+    /// No subsystem waits for the write of the epoch. If that write is lost, the next boot learns the old
+    /// epoch from another member and raises its own (rule A1).
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
         self.unconfirmed.on_stored(slot, serial, cx.now);
         let upper = self.upper.get_mut();

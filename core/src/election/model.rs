@@ -37,10 +37,10 @@ struct World {
     /// The total number of voter restarts.
     restarts: u8,
     /// Whether the first node leads from the start, and may renew for a term of one tick (rule E26).
-    has_terms: bool,
+    has_short_renewals: bool,
     /// Whether promises expire and slow Prepares are repeated (rules E5 and E29). Each of these features
     /// multiplies the number of states.
-    has_lapses: bool,
+    has_expiring_promises: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -55,7 +55,7 @@ struct State {
     /// The most recently released round.
     ended: u64,
     /// The greatest token, and the node that has led with it.
-    latest: (u64, usize),
+    latest_leader: (u64, usize),
     have_led: [bool; 2],
     violations: BTreeSet<Violation>,
 }
@@ -217,7 +217,7 @@ impl World {
             }
         }
 
-        state.latest = (state.nodes[0].round, 0);
+        state.latest_leader = (state.nodes[0].round, 0);
         state.have_led[0] = true;
     }
 
@@ -296,13 +296,13 @@ impl World {
 
         for voter in &mut state.voters {
             voter.lapses_at = voter.lapses_at.max(NOW);
-            if !self.has_lapses {
+            if !self.has_expiring_promises {
                 voter.lapses_at = Time::MAX;
                 voter.ended_below = voter.promised;
             }
         }
         for node in &mut state.nodes {
-            node.may_prepare_again &= self.has_lapses;
+            node.may_prepare_again &= self.has_expiring_promises;
         }
 
         if state.restarts == self.restarts {
@@ -326,12 +326,12 @@ impl Model for World {
             steps: [0; 2],
             restarts: 0,
             ended: 0,
-            latest: (0, 0),
+            latest_leader: (0, 0),
             have_led: [false; 2],
             violations: BTreeSet::new(),
         };
 
-        if self.has_terms {
+        if self.has_short_renewals {
             self.elect_first_node(&mut state);
         }
         vec![state]
@@ -346,7 +346,7 @@ impl Model for World {
             if node.stage == Stage::Idle {
                 // In the model with short renewals, the first node does not stand for election again. The
                 // other models already cover re-election and lease releases.
-                if self.has_terms && index == 0 {
+                if self.has_short_renewals && index == 0 {
                     continue;
                 }
                 let highest_round = BTreeSet::from([
@@ -360,12 +360,12 @@ impl Model for World {
                 // Only a leader retries, because its retry can be a new renewal. A candidate would just
                 // repeat a request, which the model can redeliver anyway.
                 actions.extend(node.leads(NOW).map(|_| Action::Retry(index, None)));
-                if self.has_terms {
+                if self.has_short_renewals {
                     actions.extend(node.leads(NOW).map(|_| Action::Retry(index, Some(TICK))));
                 }
             }
 
-            if matches!(node.stage, Stage::Propose(_) | Stage::Lead(_)) && !self.has_terms {
+            if matches!(node.stage, Stage::Propose(_) | Stage::Lead(_)) && !self.has_short_renewals {
                 actions.push(Action::Release(index));
             }
         }
@@ -413,10 +413,10 @@ impl Model for World {
                     Progress::Send(vote_request) => Self::send(&mut state, node, Some(vote_request)),
                     Progress::Won { .. } => {
                         let lead = (state.nodes[node].round, node);
-                        if lead != state.latest && lead.0 <= state.latest.0 {
+                        if lead != state.latest_leader && lead.0 <= state.latest_leader.0 {
                             state.violations.insert(Violation::Token);
                         }
-                        state.latest = state.latest.max(lead);
+                        state.latest_leader = state.latest_leader.max(lead);
                         state.have_led[node] = true;
                     }
                     Progress::None => {}
@@ -465,7 +465,7 @@ fn explore(world: World) -> (usize, Vec<&'static str>) {
 /// Returns the models to check. They cover a voter restart, a lease renewal and a lapsing promise. The
 /// environment variable `BRUIT_MODEL` selects a different size.
 fn worlds() -> Vec<World> {
-    let with_lapses = World { has_lapses: true, ..correct_world("1,1,0,2") };
+    let with_lapses = World { has_expiring_promises: true, ..correct_world("1,1,0,2") };
     let custom_size = std::env::var("BRUIT_MODEL");
     custom_size.map_or_else(
         |_| std::vec![correct_world("1,1,1,1"), correct_world("2,1,0,2"), with_lapses],
@@ -481,7 +481,7 @@ fn correct_world(size: &str) -> World {
     let steps = [next(), next()];
     let restarts = next();
     let lease = next().into();
-    World { lease, grant: lease, abstention: lease, steps, restarts, has_terms: false, has_lapses: false }
+    World { lease, grant: lease, abstention: lease, steps, restarts, has_short_renewals: false, has_expiring_promises: false }
 }
 
 // Rules E1, E4 and E5.
@@ -499,7 +499,7 @@ fn two_leases_never_overlap() {
 #[test]
 #[ignore = "long"]
 fn leases_never_overlap_when_renewals_request_different_durations() {
-    let (states, found) = explore(World { has_terms: true, ..correct_world("2,1,0,2") });
+    let (states, found) = explore(World { has_short_renewals: true, ..correct_world("2,1,0,2") });
     std::eprintln!("{states} states");
     assert_eq!(found, ["both nodes lead in turn"]);
 }

@@ -30,7 +30,7 @@ pub(super) struct Schedule {
     /// The latest round whose Prepare has postponed this node's attempt.
     deferred_round: u64,
     /// Until this time, other candidates' pre-votes do not postpone this node's election attempt.
-    yields_from: Time,
+    ignores_pre_votes_until: Time,
     /// The number of election attempts that have failed since the cluster last had a leader.
     failures: u32,
     /// The recent leaders that have not handed over their lease, each with the time of its last request.
@@ -47,7 +47,7 @@ impl Schedule {
     /// Notes that a process has won or renewed the lease.
     pub(super) fn on_leader(&mut self, owner: Owner, lease: Duration, now: Time) {
         self.failures = 0;
-        self.yields_from = now;
+        self.ignores_pre_votes_until = now;
         self.defers_until = now;
         self.leaders.retain(|(leader, seen)| leader.id != owner.id && now < *seen + lease * DEMOTION_LEASES);
         self.leaders.push((owner, now));
@@ -134,7 +134,7 @@ impl Election {
         let backoff = (settings.patience * factor).min(settings.lease) / 2;
         self.schedule.failures = self.schedule.failures.saturating_add(1);
 
-        self.schedule.yields_from = cx.now;
+        self.schedule.ignores_pre_votes_until = cx.now;
         self.schedule.defers_until = cx.now + backoff + self.rng.jitter(backoff);
         self.deadlines.arm(Timer::Stand, self.schedule.defers_until, cx.now);
     }
@@ -159,7 +159,7 @@ impl Election {
             // Give way to another candidate's pre-vote at most once per lease. A candidate that receives no
             // responses repeats its pre-vote forever, and would otherwise block this node.
             Step::PreVote if is_granted && self.may_yield_to(owner.id, peers, cx.now) => {
-                self.schedule.yields_from = cx.now + settings.lease;
+                self.schedule.ignores_pre_votes_until = cx.now + settings.lease;
                 self.defer_until(self.schedule.defers_until.max(cx.now), peers, cx);
             }
             // Give the candidate half a lease, because it may have to wait for other voters' disk writes.
@@ -180,7 +180,7 @@ impl Election {
     fn may_yield_to(&self, id: NodeId, peers: Peers<'_>, now: Time) -> bool {
         let local_rank = self.rank(self.me, self.candidacy);
         matches!(self.proposer.stage, Stage::Idle | Stage::PreVote)
-            && now >= self.schedule.yields_from
+            && now >= self.schedule.ignores_pre_votes_until
             && peers.candidate(id).is_some_and(|(_, _, candidacy)| self.rank(id, candidacy) > local_rank)
     }
 

@@ -42,9 +42,9 @@ struct Budget {
 struct World {
     /// The voters of each version of the roster.
     rosters: &'static [NodeSet],
-    legacy: NodeSet,
+    legacy_nodes: NodeSet,
     /// The voters that have promised a later round to a losing candidate, and so refuse the first leader.
-    refusing: NodeSet,
+    refusing_voters: NodeSet,
     budget: Budget,
 }
 
@@ -68,7 +68,7 @@ struct Leader {
     /// The version of the summary.
     version: u64,
     /// The roster of the latest request that a majority has granted.
-    renewed_under: usize,
+    last_renewal_roster: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -149,7 +149,7 @@ impl Leader {
             publisher: SummaryPublisher::default(),
             counts_lock: None,
             version: 0,
-            renewed_under: 0,
+            last_renewal_roster: 0,
         }
     }
 }
@@ -160,7 +160,7 @@ impl World {
     }
 
     const fn is_legacy(&self, node: usize) -> bool {
-        self.legacy >> node & 1 == 1
+        self.legacy_nodes >> node & 1 == 1
     }
 
     /// Sends the leader's request to the leader itself and to the voters in `to`. Returns the follow-up
@@ -220,7 +220,7 @@ impl World {
             Progress::Send(vote_request) => return Some(vote_request),
             Progress::Won { .. } => {
                 leader.publisher.on_granted(vote.ticket, sent, LEASE, now);
-                leader.renewed_under = roster;
+                leader.last_renewal_roster = roster;
             }
             Progress::None => {}
         }
@@ -303,7 +303,7 @@ impl World {
         // requires a successful renewal under the current roster.
         let majority = self.majority(state.roster);
         let is_committed = state.voters[node].roster == state.roster
-            && state.leader.renewed_under == state.roster
+            && state.leader.last_renewal_roster == state.roster
             && nodes(self.rosters[state.roster])
                 .filter(|voter| state.voters[*voter].roster == state.roster)
                 .count()
@@ -345,7 +345,7 @@ impl Model for World {
             };
 
             let other_voters = self.rosters[0] & !1;
-            for node in nodes(self.refusing) {
+            for node in nodes(self.refusing_voters) {
                 state.voters[node].acceptor.promised = 2 * LOCK_TOKENS;
                 state.voters[node].acceptor.lapses_at = Time::ZERO + LEASE;
             }
@@ -487,12 +487,12 @@ impl State {
 }
 
 /// Checks a model that is limited to the given numbers of renewals, late requests, restarts and elections.
-fn check(rosters: &'static [NodeSet], legacy: NodeSet, budget: [u8; 4]) {
+fn check(rosters: &'static [NodeSet], legacy_nodes: NodeSet, budget: [u8; 4]) {
     let [renewals, late_deliveries, restarts, elections] = budget;
     search(World {
         rosters,
-        legacy,
-        refusing: 0,
+        legacy_nodes,
+        refusing_voters: 0,
         budget: Budget { renewals, late_deliveries, restarts, elections },
     });
 }
@@ -509,7 +509,7 @@ fn search(world: World) {
 fn new_leader_learns_of_a_held_lock_from_a_voter_that_refused_the_old_leader() {
     for (late_deliveries, restarts, elections) in [(1, 1, 1), (1, 0, 2)] {
         let budget = Budget { renewals: 2, late_deliveries, restarts, elections };
-        search(World { rosters: &[0b111], legacy: 0, refusing: 0b100, budget });
+        search(World { rosters: &[0b111], legacy_nodes: 0, refusing_voters: 0b100, budget });
     }
 }
 

@@ -24,11 +24,11 @@ const TERM_DECAY_DIVISOR: u32 = 200;
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Term {
     /// The send time of the latest request that a majority has granted.
-    renewed: Time,
+    renewed_at: Time,
     /// When the next renewal is due.
     due: Time,
     /// The duration that a renewal must request to tolerate the recently measured delays.
-    needed: Duration,
+    needed_duration: Duration,
 }
 
 impl Term {
@@ -36,14 +36,14 @@ impl Term {
     pub(super) fn next(&self, minimum: Duration, timeout: Duration, now: Time) -> Duration {
         let overdue = now.since(self.due);
         minimum
-            .max(self.needed)
+            .max(self.needed_duration)
             .max(overdue.saturating_mul(DELAY_HEADROOM_FACTOR))
             .max(timeout * TIMEOUTS_PER_TERM)
     }
 
     /// Records that a majority has granted the request sent at `sent`. Returns when the next renewal is due.
     pub(super) fn on_granted(&mut self, sent: Time, term: Option<Duration>, lease: Duration) -> Time {
-        self.renewed = sent;
+        self.renewed_at = sent;
         self.due = sent + term.map_or(lease / LEASE_RENEWALS, |term| term / TERM_RENEWALS);
         self.due
     }
@@ -51,8 +51,8 @@ impl Term {
     /// Measures the delay of a renewal that was sent at `sent` and has just been granted. If the renewal was
     /// sent late, the delay starts at its due time, so that a pause of this process counts too.
     pub(super) fn measure(&mut self, sent: Time, lease: Duration, now: Time) {
-        let decayed = self.needed.saturating_sub(sent.since(self.renewed) / TERM_DECAY_DIVISOR);
+        let decayed = self.needed_duration.saturating_sub(sent.since(self.renewed_at) / TERM_DECAY_DIVISOR);
         let delay = now.since(self.due.min(sent));
-        self.needed = decayed.max(delay.saturating_mul(DELAY_HEADROOM_FACTOR)).min(lease);
+        self.needed_duration = decayed.max(delay.saturating_mul(DELAY_HEADROOM_FACTOR)).min(lease);
     }
 }

@@ -39,8 +39,8 @@ struct World {
     budget: Budget,
     /// The delays after which a promise expires and a lock summary begins to age. In the correct protocol,
     /// both delays are one lease.
-    lapses_after: Duration,
-    ages_after: Duration,
+    promise_expires_after: Duration,
+    summary_ages_after: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -58,7 +58,7 @@ struct Candidate {
     publisher: SummaryPublisher,
     /// The next step of the election, which has not reached a voter yet.
     next: Option<VoteRequest>,
-    /// Whether the candidate's summary counts the lock.
+    /// Whether the candidate's summary of held locks includes the model's only lock.
     counts_lock: bool,
     /// The version of the summary.
     version: u64,
@@ -117,7 +117,8 @@ impl Node {
 }
 
 impl World {
-    /// Sends a request to its sender and to one other voter, or only to the sender if `to` is the sender.
+    /// Delivers a request to the candidate `from`, which votes too, and to the voter `to` if that is another
+    /// node.
     fn send(&self, state: &mut State, from: usize, vote_request: VoteRequest, to: usize) -> Option<()> {
         let publisher = &state.nodes[from].candidate.as_ref()?.publisher;
         let cookies = core::array::from_fn(|voter| publisher.cookie(owner(voter).id));
@@ -137,7 +138,7 @@ impl World {
         let now = state.now;
         let Node { acceptor, summary_store, .. } = &mut state.nodes[to];
 
-        let times = GrantTimes { term: vote_request.term.unwrap_or(LEASE), whole: self.lapses_after };
+        let times = GrantTimes { term: vote_request.term.unwrap_or(LEASE), whole: self.promise_expires_after };
         let vote = acceptor.on_request(owner(from), vote_request, times, now);
         let is_granted = vote.is_some_and(|vote| vote.granted);
         if is_granted && vote_request.round < acceptor.promised {
@@ -151,7 +152,7 @@ impl World {
             vote_request,
             is_granted || now < acceptor.abstains_until,
             trailer,
-            now + self.ages_after,
+            now + self.summary_ages_after,
         );
 
         let summary_store = summary_store.clone();
@@ -258,7 +259,7 @@ impl State {
         vote_request
     }
 
-    /// Creates a renewal. A leader stops counting the lock only after the lock has ended.
+    /// Creates a lease renewal. The lock is removed from the renewal's summary only when no longer held.
     fn renew(&mut self, node: usize, term: Option<Duration>, counts_lock: bool) -> Option<VoteRequest> {
         let leader = self.nodes[node].candidate.as_mut()?;
         let vote_request = leader.proposer.renew(term, self.now)?;
@@ -435,8 +436,8 @@ impl Model for World {
 const fn world([ticks, renewals, late_deliveries, restarts, elections]: [u8; 5]) -> World {
     World {
         budget: Budget { ticks, renewals, late_deliveries, restarts, elections },
-        lapses_after: LEASE,
-        ages_after: LEASE,
+        promise_expires_after: LEASE,
+        summary_ages_after: LEASE,
     }
 }
 
@@ -460,6 +461,6 @@ fn new_leader_inherits_a_held_lock_regardless_of_election_timing() {
 #[ignore = "long"]
 fn expiring_promises_or_ageing_lock_summaries_too_early_is_unsafe() {
     let correct = world([5, 1, 0, 0, 2]);
-    explore(World { ages_after: TICK, ..correct }).assert_any_discovery("age is not overstated");
-    explore(World { lapses_after: Duration::ZERO, ..correct }).assert_any_discovery("age is not overstated");
+    explore(World { summary_ages_after: TICK, ..correct }).assert_any_discovery("age is not overstated");
+    explore(World { promise_expires_after: Duration::ZERO, ..correct }).assert_any_discovery("age is not overstated");
 }

@@ -139,8 +139,8 @@ impl Election {
             .on_request(owner, vote_request, times, cx.now)
             .is_some_and(|vote| vote.granted);
         if would_grant || vote_request.step == Step::Propose {
-            // A sole voter stores no margin, because it has no rivals and can restart without abstaining
-            // (rule E25).
+            // A sole voter reserves no extra rounds on disk, because it has no rivals and can restart without
+            // abstaining (rule E25).
             let margin = if self.is_sole_voter() { 0 } else { ballot::margin(settings.lease) };
             self.ballot.cover(vote_request.round, margin, cx);
         }
@@ -185,8 +185,8 @@ impl Election {
         }
     }
 
-    /// Ends the lease of a process that has left. That process also sent a release, but a release that
-    /// arrives after the leave is ignored (rules E16 and E28).
+    /// Ends the lease of a leader that has left. The leader's own Release is not enough, because this voter
+    /// ignores a Release that arrives after the leave (rules E16 and E28).
     pub(crate) fn on_member_left(&mut self, id: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
         let Some(boot) = peers.left_process(id) else { return };
         if cx.now >= self.ignores_leaves_until && self.acceptor.on_left(Owner { id, boot }, cx.now) {

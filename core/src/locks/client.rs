@@ -27,17 +27,18 @@ pub(super) struct LockRequest {
     pub(super) last_sent: Option<Time>,
     /// The send time of the latest transmission that the leader has answered.
     pub(super) last_answered: Option<Time>,
-    /// A lock that the application has released, but that the leader must first confirm as held. Until then,
-    /// this request only sends a claim to hold that lock.
-    pub(super) released: Option<Released>,
+    /// A lock that the application has released. This request keeps reporting the lock as held until the
+    /// leader acknowledges that report.
+    pub(super) released: Option<ReleasedLock>,
 }
 
-/// A released lock that the process claims (reports to the leader as held) once more before it unlocks.
+/// A released lock that the process reports to the leader as held once more, before it sends the unlock.
 ///
-/// After a failover, only a claim lets the new leader decrement the inherited counter and free the name. An
-/// unlock cannot, because the previous leader may have counted it already (rule E24).
+/// A new leader inherits only counts of the held locks, and decrements a count when a holder reports its
+/// lock. It cannot do so for an unlock, because the previous leader may have subtracted that unlock already
+/// (rule E24).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Released {
+pub(super) struct ReleasedLock {
     requested_at: Time,
     ttl: Duration,
     token: u64,
@@ -86,10 +87,10 @@ impl LockRequest {
         }
     }
 
-    /// Returns the lock that must be confirmed if the application ends this request now.
-    pub(super) fn lock_to_confirm(self, now: Time) -> Option<Released> {
+    /// Returns the lock, if any, that must be reported to the leader as held before this request can end.
+    pub(super) fn lock_to_confirm(self, now: Time) -> Option<ReleasedLock> {
         let Self { requested_at, ttl, until, .. } = self;
-        self.token(now).map(|token| Released { requested_at, ttl, token, until }).or(self.released)
+        self.token(now).map(|token| ReleasedLock { requested_at, ttl, token, until }).or(self.released)
     }
 
     /// Turns the request into an unlock, which is retransmitted until `until`.
@@ -152,7 +153,7 @@ impl LockRequest {
 
     /// Returns the entry to send to the leader.
     pub(super) fn entry<'a>(&self, name: &'a str, now: Time) -> LockEntry<'a> {
-        if let Some(Released { requested_at, token, .. }) =
+        if let Some(ReleasedLock { requested_at, token, .. }) =
             self.released.filter(|released| now < released.until)
         {
             return LockEntry {
@@ -195,8 +196,8 @@ impl LockRequest {
         let is_first = self.last_answered.is_none();
         self.last_answered = self.last_answered.max(Some(sent));
 
-        // Never exceed the requested TTL. A leader of an earlier release ignores that TTL, but the next
-        // leader reserves the lock only for that long.
+        // Never hold the lock beyond the requested TTL. A leader that runs an older version may grant more
+        // time, but its successor would reserve the lock only for the requested TTL.
         let until = sent + granted_ttl.min(self.ttl);
         let token = entry.number;
         let state = match (self.state, entry.says) {

@@ -56,17 +56,18 @@ fn duration_of_leases(leases: u8, settings: &ElectionConfig) -> Duration {
 /// Locks that earlier leaders granted and whose holders have not contacted this leader yet. All of these
 /// locks expire by `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct Unclaimed {
+struct UnclaimedLocks {
     count: u8,
     until: Time,
 }
 
-/// The numbers of locks that may be held, as tracked by a leader during one lease.
+/// A leader's counts of the locks that may be held, grouped by the hash of the lock name. Each lease starts
+/// with new counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Counters {
     /// Until this time any lock may be held, because this leader has inherited no summary of the held locks.
-    unknown_until: Option<Time>,
-    unclaimed: BTreeMap<u16, Unclaimed>,
+    holders_unknown_until: Option<Time>,
+    unclaimed: BTreeMap<u16, UnclaimedLocks>,
     /// The number of locks for each (counter index, reservation in lease durations).
     counted: BTreeMap<(u16, u8), u32>,
     /// `counted` in the form that is sent to the voters. It is updated one counter at a time.
@@ -82,12 +83,12 @@ pub(super) struct Counters {
 impl Counters {
     pub(super) fn inherit(summary: Option<&LockSummary>, settings: &ElectionConfig, now: Time) -> Self {
         let unclaimed = |(index, Counter { count, leases })| {
-            (index, Unclaimed { count, until: now + duration_of_leases(leases, settings) })
+            (index, UnclaimedLocks { count, until: now + duration_of_leases(leases, settings) })
         };
         let mut counters = Self { has_changed: true, ..Self::default() };
         match summary {
             Some(summary) => counters.unclaimed.extend(summary.counters().map(unclaimed)),
-            None => counters.unknown_until = Some(now + duration_of_leases(RESERVATION_LEASES_MAX, settings)),
+            None => counters.holders_unknown_until = Some(now + duration_of_leases(RESERVATION_LEASES_MAX, settings)),
         }
         counters
     }
@@ -101,7 +102,7 @@ impl Counters {
     }
 
     fn is_unknown(&self, now: Time) -> bool {
-        self.unknown_until.is_some_and(|until| now < until)
+        self.holders_unknown_until.is_some_and(|until| now < until)
     }
 
     /// Whether a lock that hashes to this counter may still be held under an earlier leader's grant.
@@ -109,8 +110,8 @@ impl Counters {
         self.is_unknown(now) || self.unclaimed.get(&index).is_some_and(|locks| now < locks.until)
     }
 
-    /// Handles a holder's first claim to a lock. Returns whether this unblocks the other lock names that hash
-    /// to the same counter.
+    /// Handles a holder's first report that it holds a lock. Returns whether the leader may now grant the
+    /// other locks whose names hash to the counter `index`.
     pub(super) fn on_first_claim(&mut self, index: u16) -> bool {
         let Some(locks) = self.unclaimed.get_mut(&index).filter(|locks| locks.count < Counter::SATURATED)
         else {
@@ -134,15 +135,16 @@ impl Counters {
             return;
         }
 
-        // While the held locks are unknown, a grant need not wait for the voters. This leader has sent them
-        // no summary, so its successor would wait for all locks to expire.
+        // A leader that does not know all held locks can grant a lock without waiting for the voters. It has
+        // sent them no summary, so its successor would wait for all locks to expire anyway.
         if !self.is_unknown(now) {
             self.version += 1;
             self.pending.insert(name.to_owned(), self.version);
         }
     }
 
-    /// Moves one lock of a counter to another reservation, and updates that counter in the summary.
+    /// Changes one lock's reservation from `before` to `after` lease durations, and updates the counter
+    /// `index` in the summary of held locks.
     fn move_count(&mut self, index: u16, [before, after]: [u8; 2]) {
         if let Some(count) = self.counted.remove(&(index, before)).filter(|count| *count > 1) {
             self.counted.insert((index, before), count - 1);
@@ -175,7 +177,7 @@ impl Counters {
 
     /// Forgets expired inherited locks. The summary also changes as the remaining inherited locks age.
     pub(super) fn expire(&mut self, now: Time) {
-        let has_ended = self.unknown_until.take_if(|until| *until <= now).is_some();
+        let has_ended = self.holders_unknown_until.take_if(|until| *until <= now).is_some();
         self.has_changed |= has_ended || !self.unclaimed.is_empty();
         self.unclaimed.retain(|_, locks| now < locks.until);
     }
@@ -195,7 +197,7 @@ impl Counters {
         // only after a failover.
         let mut summary = self.summary.clone();
         let expiries = [1, 2, 3].map(|leases| now + duration_of_leases(leases, settings));
-        for (index, Unclaimed { count, until }) in
+        for (index, UnclaimedLocks { count, until }) in
             self.unclaimed.iter().filter(|(_, locks)| now < locks.until)
         {
             let leases = (1..).zip(expiries).find_map(|(leases, end)| (*until <= end).then_some(leases));

@@ -14,8 +14,8 @@ use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
 use crate::wire::{Lock, LockEntries, LockEntry, LockOp, LockSummary};
 
-/// The delay before the lock table is scanned, after a holder's claim has unblocked other locks. All claims
-/// within this delay share one scan.
+/// The delay before the lock table is scanned for locks that have become grantable. After a failover many
+/// holders report their locks, and all reports within this delay share one scan.
 const SWEEP_DELAY: Duration = Duration::from_millis(10);
 
 /// The responses to send, grouped by requesting process and send time.
@@ -80,7 +80,8 @@ impl Locks {
             if response.says == LockOp::Nothing || !self.table.counters.is_pending(entry.name) {
                 responses.entry(requester).or_insert_with(|| Batches::new(cx.config)).add(response);
             } else if cx.forwarded.is_some() {
-                // The deferred response must be forwarded too (rule B24).
+                // The request came through another member, so the deferred response must be forwarded too
+                // (rule B24).
                 self.forwarded.insert(requester.id);
             }
         }
@@ -162,7 +163,8 @@ impl Locks {
     }
 
     fn respond_all(&mut self, responses: Responses, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        // A response to this node can change the table, so the responses to other members are sent first.
+        // Respond to this leader's own requests last. Those responses are handled immediately and can change
+        // the lock table, which would make the unsent responses stale.
         let (local, remote): (Vec<_>, Vec<_>) =
             responses.into_iter().partition(|(requester, _)| requester.id == self.me);
         for (requester, batches) in remote.into_iter().chain(local) {
@@ -180,7 +182,8 @@ impl Locks {
         cx: &mut Ctx<'_>,
     ) {
         let Requester { id, boot, sent } = requester;
-        // The holder caps this value at the TTL of its request.
+        // Always respond with the default TTL. A holder that requested a shorter TTL applies that limit
+        // itself.
         let ttl = cx.config.election.lock_ttl();
         if id == self.me {
             self.on_responses(sent, ttl, entries, peers, cx);

@@ -36,7 +36,7 @@ static SETTINGS: LazyLock<ElectionConfig> =
 struct Member {
     name: &'static str,
     ttl: Duration,
-    holds: bool,
+    holds_initially: bool,
 }
 
 /// The remaining number of steps of each kind.
@@ -56,9 +56,9 @@ struct World {
     members: &'static [Member],
     budget: Budget,
     has_legacy_leaders: bool,
-    /// How often the leader repeats a grant that the requester has not acknowledged. With 0, the leader stops
-    /// at the first request that lacks the acknowledgement.
-    confirmations: u8,
+    /// How many times the leader repeats a grant that the requester has not acknowledged. With 0, it never
+    /// repeats a grant.
+    grant_repeats: u8,
 }
 
 /// A request to the leader of `lease`, or a response if `lease` is 0.
@@ -78,7 +78,7 @@ enum Observation {
     ShortReservation,
     /// A new leader has granted a lock without waiting for all earlier locks to expire.
     EarlyGrant,
-    /// A successor has confirmed a lock that was already unlocked.
+    /// A new leader has acknowledged a holder's report of a lock that the application had already released.
     Confirmation,
 }
 
@@ -336,7 +336,7 @@ impl Model for World {
 
     fn init_states(&self) -> Vec<State> {
         let mut table = LockTable::default();
-        table.limits.confirmations = self.confirmations;
+        table.limits.grant_repeats = self.grant_repeats;
         table.limits.counters = 1;
         table.begin(LOCK_TOKENS, Some(&LockSummary::default()), &SETTINGS, Time::ZERO);
 
@@ -360,7 +360,7 @@ impl Model for World {
 
         self.apply(&mut state, Step::Tick);
         self.apply(&mut state, Step::Acknowledge);
-        for member in (0..self.members.len()).filter(|member| self.members[*member].holds) {
+        for member in (0..self.members.len()).filter(|member| self.members[*member].holds_initially) {
             self.apply(&mut state, Step::Lock(member));
             self.apply(&mut state, Step::Acknowledge);
             assert_ne!(state.tokens[member], 0, "the member holds its lock at the beginning");
@@ -446,21 +446,21 @@ impl Model for World {
 }
 
 /// Checks a model that is limited to the given numbers of commands, repeats, delays, successors and ticks.
-fn check(members: &'static [Member], budget: [u8; 5], has_legacy_leaders: bool, confirmations: u8) {
+fn check(members: &'static [Member], budget: [u8; 5], has_legacy_leaders: bool, grant_repeats: u8) {
     let [commands, repeats, delays, successors, ticks] = budget;
     let budget = Budget { commands, repeats, delays, successors, ticks };
-    let checker = World { members, budget, has_legacy_leaders, confirmations }.checker();
+    let checker = World { members, budget, has_legacy_leaders, grant_repeats }.checker();
     let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     std::eprintln!("{budget:?}: {} states", checker.unique_state_count());
     checker.assert_properties();
 }
 
 const fn holder(name: &'static str, ttl: Duration) -> Member {
-    Member { name, ttl, holds: true }
+    Member { name, ttl, holds_initially: true }
 }
 
 const fn waiter(name: &'static str, ttl: Duration) -> Member {
-    Member { name, ttl, holds: false }
+    Member { name, ttl, holds_initially: false }
 }
 
 // Rules E19 to E23.

@@ -21,7 +21,8 @@ const WINDOW_SLOW: usize = 2;
 const WINDOW_FAST: usize = 4;
 const FAST_ROUND_TRIP: Duration = Duration::from_millis(20);
 
-/// A member with many locks may have one datagram in flight for each group of this many locks.
+/// For a member with many locks, the limit on datagrams in flight is its number of locks divided by this
+/// value.
 const LOCKS_PER_DATAGRAM: usize = 300;
 
 /// A datagram that the leader has not responded to.
@@ -111,7 +112,8 @@ impl Locks {
         self.send_queued(peers, cx);
     }
 
-    /// Whether all these requests fit into the datagram of a renewal that is sent immediately anyway.
+    /// Whether one of these requests is a lock renewal that bypasses the queue, and the rest fit into its
+    /// datagram.
     fn can_accompany_renewal(&self, names: &[impl AsRef<str>], cx: &Ctx<'_>) -> bool {
         let mut batches = Batches::new(cx.config);
         let mut has_renewal = false;

@@ -97,7 +97,7 @@ impl<'a> View<'a> {
     /// without a holder.
     #[must_use]
     pub fn failover_wait(self, now: Time) -> Duration {
-        self.locks.inherited_until.since(now)
+        self.locks.inherited_locks_expire_at.since(now)
     }
 
     /// Returns the locks that the application has released, and that the node is still confirming with the

@@ -40,11 +40,10 @@ pub(super) struct QueueEntry {
     protected_until: Time,
     /// How long the leader reserves the lock, as derived from the requested TTL.
     reservation: Reservation,
-    /// The number of requests in which the process reported that it was waiting, although it had been granted
-    /// the lock.
+    /// How many times the process has requested the lock again without acknowledging that it was granted.
     unacknowledged: u8,
     /// The number of grants that the process has missed (rule E23).
-    missed: u8,
+    missed_grants: u8,
     /// The process gets no further grant before this time.
     skipped_until: Time,
 }
@@ -59,13 +58,13 @@ pub(super) struct Limits {
     /// The number of lock tokens per lease.
     pub(super) tokens: u64,
     /// How many times the leader repeats a grant to a process that does not acknowledge it.
-    pub(super) confirmations: u8,
+    pub(super) grant_repeats: u8,
     /// The number of counters in the summary. It must be the same on all voters.
     pub(super) counters: u16,
 }
 
 impl Limits {
-    pub(super) const TINY: Self = Self { names: 3, entries: 6, tokens: 100, confirmations: 3, counters: 2 };
+    pub(super) const TINY: Self = Self { names: 3, entries: 6, tokens: 100, grant_repeats: 3, counters: 2 };
 
     /// Returns the index of the counter to which a name hashes.
     pub(super) fn counter(self, name: &str) -> u16 {
@@ -79,7 +78,7 @@ impl Default for Limits {
             names: LOCKS_MAX,
             entries: LOCK_PLACES_MAX,
             tokens: LOCK_TOKENS,
-            confirmations: 8,
+            grant_repeats: 8,
             counters: LockSummary::COUNTERS,
         }
     }
@@ -110,7 +109,8 @@ pub(super) struct LockTable {
     /// The latest lock token that was issued.
     token: u64,
     pub(super) counters: Counters,
-    /// Whether a holder's claim has unblocked other locks, so that all queues must be checked.
+    /// Whether all queues must be scanned, because a holder's report of an inherited lock has made other
+    /// locks grantable.
     pub(super) needs_sweep: bool,
     /// How long an unlock is remembered. Equal to the longest reservation.
     unlock_retention: Duration,
@@ -133,9 +133,10 @@ impl LockQueue {
         self.entries.iter().any(|entry| entry.token != 0) && self.entries.iter().all(is_current)
     }
 
-    /// Includes the lock in the lock summary if `is_used`, and removes it otherwise. Its reservation never
-    /// shrinks while it is included. Otherwise waiters that come and go could keep the holder's renewals
-    /// waiting for the voters.
+    /// Adds the lock to the summary of held locks if `is_used`, and removes it otherwise.
+    ///
+    /// The reservation time in the summary never shrinks. Each increase delays the holder's renewals until
+    /// the voters acknowledge it, so waiters that come and go must not cause repeated increases.
     fn count(&mut self, name: &str, is_used: bool, counters: &mut Counters, now: Time) {
         let longest = self.entries.iter().map(|queued| queued.reservation.leases).fold(self.leases, u8::max);
         let leases = if is_used { longest } else { 0 };
@@ -151,7 +152,7 @@ impl QueueEntry {
     /// Whether the process was granted the lock but does not seem to receive responses. The leader then stops
     /// confirming the grant, and lets the reservation expire.
     const fn is_unconfirmed(&self, limits: Limits) -> bool {
-        self.unacknowledged > limits.confirmations
+        self.unacknowledged > limits.grant_repeats
     }
 
     /// Handles a repeated request that was sent at `sent`. A non-zero `token` means that the process claims
@@ -160,13 +161,13 @@ impl QueueEntry {
         let duration = self.reservation.duration;
         if token != 0 {
             self.unacknowledged = 0;
-            self.missed = 0;
+            self.missed_grants = 0;
             self.skipped_until = Time::ZERO;
         } else if self.token != 0 && sent > self.requester.sent && !self.is_unconfirmed(limits) {
             self.unacknowledged += 1;
             if self.is_unconfirmed(limits) {
-                self.skipped_until = self.until + duration * (1 << self.missed);
-                self.missed = SKIP_DOUBLINGS_MAX.min(self.missed + 1);
+                self.skipped_until = self.until + duration * (1 << self.missed_grants);
+                self.missed_grants = SKIP_DOUBLINGS_MAX.min(self.missed_grants + 1);
             }
         }
 
@@ -277,7 +278,7 @@ impl LockTable {
                     protected_until: Time::ZERO,
                     reservation,
                     unacknowledged: 0,
-                    missed: 0,
+                    missed_grants: 0,
                     skipped_until: Time::ZERO,
                 });
                 if token != 0 && !core::mem::replace(&mut queue.is_claimed, true) {
@@ -323,9 +324,11 @@ impl LockTable {
         LockEntry { says: op, number, ..entry }
     }
 
-    /// Removes a lock's expired entries, and counts the lock in the summary if it is held or can be granted.
-    /// Once the voters have that count, grants a free lock to the running process that has waited longest
-    /// (rules E19 and E24).
+    /// Grants a free lock to the running process that has waited longest, after removing expired queue
+    /// entries.
+    ///
+    /// A lock that is held or grantable is first added to the summary of held locks. The grant waits until
+    /// the voters have that summary (rules E19 and E24).
     pub(super) fn grant(
         &mut self,
         name: &str,
@@ -349,8 +352,8 @@ impl LockTable {
         let next = next.map(|(index, _)| index);
         queue.count(name, is_held || next.is_some(), &mut self.counters, now);
 
-        // Keep an empty queue while its `is_claimed` flag is the only proof that no process holds the lock
-        // from an earlier leader.
+        // Keep an empty queue if its `is_claimed` flag is still needed. Without the flag, this leader would
+        // have to assume that an earlier leader's grant of this lock is still valid.
         if queue.entries.is_empty() && (has_no_inherited || !queue.is_claimed) {
             self.queues.remove(name);
             return None;
@@ -434,9 +437,9 @@ impl LockTable {
         page
     }
 
-    /// Keeps a leave from shortening a reservation whose latest request was forwarded. A forwarded message
-    /// has no incarnation, so the member may have sent it after a leave and a rejoin that this leader has not
-    /// seen yet (rule E28).
+    /// Keeps a lock reserved for its full time even if its holder appears to leave. This is needed after a
+    /// forwarded request, which carries no incarnation: the holder may have rejoined before it sent the
+    /// request (rule E28).
     pub(super) fn protect_from_leave(&mut self, name: &str, requester: Requester) {
         let Some(queue) = self.queues.get_mut(name) else { return };
         if let Some(entry) = queue.entries.iter_mut().find(|entry| entry.belongs_to(requester)) {

@@ -47,8 +47,8 @@ pub(super) struct SlotTable {
 }
 
 impl SlotTable {
-    /// Handles a query from the requester's current process. If the previous process was forgotten, its query
-    /// ids must not make the new queries look like duplicates (rule C15).
+    /// Records the requester's current process. If its previous process was dropped from the view, the old
+    /// query ids are discarded, so that new queries do not look like duplicates (rule C15).
     fn on_current_process(&mut self, epoch: u64, boot: u64) {
         if self.was_forgotten && self.boot != boot {
             for latest in self.latest.iter_mut().filter(|latest| latest.0 >= epoch) {
@@ -108,8 +108,8 @@ impl Queries {
 
     /// Returns a new query id that maps to a slot that no running query uses.
     fn next_direct_id(&mut self, peers: Peers<'_>) -> MessageId {
-        self.direct_started += 1;
-        let first = MessageId::DIRECT + self.direct_started * SLOTS as u64;
+        self.direct_queries_started += 1;
+        let first = MessageId::DIRECT + self.direct_queries_started * SLOTS as u64;
         let mut ids = (first..).map(|seq| MessageId { origin: self.me, epoch: peers.epoch(), seq });
         let is_used = |id| {
             self.outgoing.iter().any(|outgoing| outgoing.id.is_direct() && slot(outgoing.id) == slot(id))
@@ -119,7 +119,7 @@ impl Queries {
 
     /// Returns whether this node or a previous process can have started this direct query.
     pub(super) fn has_started(&self, id: MessageId, peers: Peers<'_>) -> bool {
-        (id.epoch, (id.seq - MessageId::DIRECT) / SLOTS as u64) <= (peers.epoch(), self.direct_started)
+        (id.epoch, (id.seq - MessageId::DIRECT) / SLOTS as u64) <= (peers.epoch(), self.direct_queries_started)
     }
 
     /// Sends each direct query whose transmission is due. Members that have already responded are skipped.
@@ -141,7 +141,8 @@ impl Queries {
 
                 let message = request.message(id, boot, within);
                 if peers.boot_of(member) != Some(boot) {
-                    // The previous process may have run the query, so the new process must not run it again.
+                    // The recipient has restarted. Do not resend the query, because its previous process may
+                    // have run it.
                     self.outgoing[index].on_gone(member, cx.now);
                 } else if member == self.me {
                     self.accept_direct(id, &message, peers, cx);

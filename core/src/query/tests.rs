@@ -145,7 +145,7 @@ fn retransmitted_response_is_delivered_exactly_once() {
     assert_eq!(responses(&lan, 1), [(1, std::vec![1].into())], "only the local response needs no datagram");
 
     lan.dropped_kinds.clear();
-    // The retry interval doubles, so the next retry comes before the elapsed time has doubled.
+    // The retry interval doubles, so the wait for the next retry is at most the time that has already passed.
     lan.run(4_000);
     assert_eq!(responses(&lan, 1).len(), 3);
     assert_eq!(ended(&lan, 1), [(Vec::new(), Vec::new())]);

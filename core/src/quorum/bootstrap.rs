@@ -20,12 +20,12 @@ use crate::membership::Peers;
 
 /// A node creates the roster after it has been the first running voter for this many probe intervals. The
 /// wait lets a node that has just started discover the other members.
-const STABLE_PERIODS: u32 = 3;
+const CREATION_DELAY_PROBE_INTERVALS: u32 = 3;
 
-/// Returns how long each voter waits for the previous voter before taking over. Even with a short
-/// `quorum.timeout`, the previous voter needs time to create and announce its roster.
+/// Returns how long a voter waits for the voter ahead of it to create the first roster. The wait has a
+/// minimum, because a short `quorum.timeout` may leave too little time to create and announce a roster.
 fn fallback_timeout(config: &Config) -> Duration {
-    config.quorum.timeout.max(config.membership.probe_interval * STABLE_PERIODS * 4)
+    config.quorum.timeout.max(config.membership.probe_interval * CREATION_DELAY_PROBE_INTERVALS * 4)
 }
 
 /// Which member should create the first roster, when all members are configured with the same list of voters.
@@ -106,8 +106,8 @@ enum Role {
     /// This node is the first running voter in its list.
     First,
     /// This node creates the roster if no other voter does. It waits one timeout, plus one timeout for each
-    /// running voter with a lower id. It cannot rely on those voters, because their release may lack this
-    /// fallback.
+    /// running voter with a lower id. The wait is limited because those voters may run an older version that
+    /// never takes over.
     Fallback { since: Time, lower_ids: u32 },
 }
 
@@ -163,7 +163,7 @@ impl Quorum {
 
     /// Returns when this node creates the roster if it keeps its role.
     fn creation_time(&self, bootstrap: &Bootstrap, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<Time> {
-        let stable = cx.now + cx.config.membership.probe_interval * STABLE_PERIODS;
+        let stable = cx.now + cx.config.membership.probe_interval * CREATION_DELAY_PROBE_INTERVALS;
         match bootstrap.role {
             Role::Passive => None,
             Role::First => {
@@ -207,7 +207,7 @@ impl Quorum {
             return Role::Passive;
         }
 
-        // A voter that comes and goes changes the order, but must not restart the wait.
+        // Keep the original start time, so that a flapping voter cannot restart this node's wait.
         let since = if let Role::Fallback { since, .. } = bootstrap.role { since } else { now };
         let lower_ids =
             u32::try_from(running().filter(|id| *id < me).count()).expect("roster size is bounded");

@@ -163,7 +163,8 @@ fn restored_roster_takes_effect_only_when_voters_of_its_generation_return() {
     );
 }
 
-/// The other members cannot verify their roster, because they need the voter with the stale disk.
+/// The voter with the stale disk is needed for a majority, so the other members' restored roster cannot take
+/// effect either.
 #[test]
 fn stale_map_is_archived_even_if_all_rosters_are_unverified() {
     let mut staging = cluster(2, &voters([1, 2]), 3);

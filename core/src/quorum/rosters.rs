@@ -78,11 +78,12 @@ pub(crate) struct Rosters {
     /// With leases, the time at which the roster reached a majority of the voters (rule E2).
     committed_at: Option<Time>,
     /// With leases, the fencing token under which this node last published a roster.
-    published_under: u64,
+    last_publish_token: u64,
     pub(crate) disk: Disk,
     /// Whether the member map restored from disk may be published, because it belongs to this generation.
     pub(crate) trusts_disk: bool,
-    /// The roster that a different generation has just replaced, and the member that has the new roster.
+    /// The previous local roster, if a roster of another generation has just replaced it. The id is the
+    /// member that supplied the new roster.
     archived: Option<(LocalRoster, NodeId)>,
     /// The foreign generation that was last reported with [`Notice::LivesMet`].
     reported_generation: Life,
@@ -114,7 +115,7 @@ impl Rosters {
             awaits_first_roster: false,
             response_limiter: ResponseLimiter::default(),
             committed_at: None,
-            published_under: 0,
+            last_publish_token: 0,
             disk: Disk::new(boot.name.clone(), local.roster_ref, slot(Slot::Life).is_some()),
             trusts_disk: false,
             archived: None,

@@ -11,7 +11,7 @@ use crate::base::time::Time;
 /// A member gives a shard up when the application has dropped it this many times in a row.
 const DROPS_MAX: u8 = 3;
 /// A shard's drop count resets after this many leases of uninterrupted work.
-const WORKING_LEASES: u32 = 2;
+const DROP_COUNT_RESET_LEASES: u32 = 2;
 /// The longest delay before a member requests a dropped shard again, in leases.
 const RETRY_LEASES_MAX: u32 = 2;
 /// The initial backoff of a member, in leases.
@@ -19,13 +19,13 @@ const BACKOFF_LEASES: u32 = 2;
 /// The maximum number of times that further failures double a backoff.
 const DOUBLINGS_MAX: u8 = 5;
 /// A member's failure count resets after this many leases of work.
-pub(super) const STABLE_LEASES: u32 = 12;
+pub(super) const FAILURE_COUNT_RESET_LEASES: u32 = 12;
 /// A drop or a crash is remembered for twice the longest backoff.
-pub(super) const MEMORY_LEASES: u32 = 2 * (BACKOFF_LEASES << DOUBLINGS_MAX);
+pub(super) const FAILURE_RETENTION_LEASES: u32 = 2 * (BACKOFF_LEASES << DOUBLINGS_MAX);
 
-/// The action to take when the application drops a shard that did not have to move.
+/// The action to take when the application releases a shard without being asked to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AfterDrop {
+pub(super) enum DropAction {
     /// The member keeps the lock until this time, and then requests it again.
     RetryAt(Time),
     /// The member releases the lock for another member.
@@ -77,26 +77,26 @@ impl Backoff {
         self.attempts.entry(shard).or_default().gained_at = now;
     }
 
-    pub(super) fn on_drop(&mut self, shard: u16, lease: Duration, now: Time) -> AfterDrop {
+    pub(super) fn on_drop(&mut self, shard: u16, lease: Duration, now: Time) -> DropAction {
         let attempts = self.attempts.entry(shard).or_default();
-        let has_worked = now.since(attempts.gained_at) >= lease * WORKING_LEASES;
-        if has_worked || now >= attempts.retry_at + lease * MEMORY_LEASES {
+        let has_worked = now.since(attempts.gained_at) >= lease * DROP_COUNT_RESET_LEASES;
+        if has_worked || now >= attempts.retry_at + lease * FAILURE_RETENTION_LEASES {
             attempts.drops = 0;
         }
 
         attempts.drops = attempts.drops.saturating_add(1);
         attempts.retry_at = now + doubled(first_retry(lease), attempts.drops).min(lease * RETRY_LEASES_MAX);
         if attempts.drops < DROPS_MAX {
-            return AfterDrop::RetryAt(attempts.retry_at);
+            return DropAction::RetryAt(attempts.retry_at);
         }
 
         // Shards that fail together count as one failure of the member.
         if !self.is_active(now) {
-            let was_stable = now.since(self.until) >= lease * STABLE_LEASES;
+            let was_stable = now.since(self.until) >= lease * FAILURE_COUNT_RESET_LEASES;
             self.failures = if was_stable { 1 } else { self.failures.saturating_add(1) };
             self.until = now + doubled(lease * BACKOFF_LEASES, self.failures);
         }
-        AfterDrop::GiveUp
+        DropAction::GiveUp
     }
 }
 
@@ -119,7 +119,7 @@ mod tests {
     /// Drops shard 0 until the member gives it up. Returns the length of the resulting backoff in seconds.
     fn fail(backoff: &mut Backoff, now: Time) -> u64 {
         backoff.on_gain(0, now);
-        while backoff.on_drop(0, LEASE, now) != AfterDrop::GiveUp {}
+        while backoff.on_drop(0, LEASE, now) != DropAction::GiveUp {}
         backoff.until.since(now).as_secs()
     }
 
@@ -131,19 +131,19 @@ mod tests {
             assert_eq!(fail(&mut backoff, now), seconds);
         }
 
-        let later = backoff.until + LEASE * STABLE_LEASES;
+        let later = backoff.until + LEASE * FAILURE_COUNT_RESET_LEASES;
         assert_eq!(fail(&mut backoff, later), 10);
     }
 
     #[test]
     fn shard_drops_are_forgotten_after_a_long_working_or_idle_period() {
-        for (idle, work) in [(1, WORKING_LEASES), (MEMORY_LEASES + 1, 0)] {
+        for (idle, work) in [(1, DROP_COUNT_RESET_LEASES), (FAILURE_RETENTION_LEASES + 1, 0)] {
             let mut backoff = Backoff::default();
             fail(&mut backoff, Time::ZERO);
 
             backoff.on_gain(0, Time::ZERO + LEASE * idle);
             let now = Time::ZERO + LEASE * (idle + work);
-            assert_eq!(backoff.on_drop(0, LEASE, now), AfterDrop::RetryAt(now + Duration::from_secs(1)));
+            assert_eq!(backoff.on_drop(0, LEASE, now), DropAction::RetryAt(now + Duration::from_secs(1)));
         }
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Census {
     /// The shards for which another participant is queued.
     pub(super) awaited: Vec<bool>,
     /// The shard count in use and a member that uses it, if this member's count differs.
-    pub(super) other_count: Option<(u16, NodeId)>,
+    pub(super) conflicting_shard_count: Option<(u16, NodeId)>,
 }
 
 impl Census {
@@ -46,7 +46,7 @@ impl Census {
         };
         let members: Vec<_> = live.iter().map(candidate).collect();
         let targets = assignment::targets(rules, &set.name, &members, &owners);
-        Self { members, me, owners, targets, awaited, other_count: None }
+        Self { members, me, owners, targets, awaited, conflicting_shard_count: None }
     }
 
     pub(super) fn is_backing_off(&self) -> bool {
@@ -68,7 +68,7 @@ impl Census {
     pub(super) fn routes(&self, down: &[Record]) -> Vec<NodeId> {
         let mut routes = vec![NodeId::NOBODY; self.owners.len()];
         // With a different shard count, this member would map keys to the wrong shards.
-        if self.other_count.is_some() {
+        if self.conflicting_shard_count.is_some() {
             return routes;
         }
 

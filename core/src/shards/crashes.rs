@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::backoff::{MEMORY_LEASES, STABLE_LEASES};
+use super::backoff::{FAILURE_RETENTION_LEASES, FAILURE_COUNT_RESET_LEASES};
 use super::extension::{CRASHES_MAX, Crash};
 use super::record::Record;
 use crate::base::id::NodeId;
@@ -30,7 +30,7 @@ impl Worker {
         let failures = match self.working_since {
             // The process crashed during its backoff, so no work was interrupted.
             None => self.failures,
-            Some(since) if now.since(since) >= lease * STABLE_LEASES => 1,
+            Some(since) if now.since(since) >= lease * FAILURE_COUNT_RESET_LEASES => 1,
             Some(_) => self.failures.saturating_add(1),
         };
         Crash { id: self.id, boot: self.boot, failures }
@@ -60,7 +60,7 @@ impl CrashLog {
         for worker in core::mem::replace(&mut self.workers, workers) {
             let has_ended = membership.members.live_boot(worker.id) != Some(worker.boot);
             if has_ended && !membership.peers().has_left(worker.id) {
-                self.remember(worker.crash(lease, now), now + lease * MEMORY_LEASES);
+                self.remember(worker.crash(lease, now), now + lease * FAILURE_RETENTION_LEASES);
             }
         }
 
@@ -71,8 +71,8 @@ impl CrashLog {
         });
     }
 
-    /// Removes and returns the crash whose failure count this process should take over. A crash under this
-    /// member's id takes precedence over the crash of a member that has not returned.
+    /// Removes and returns the crash of the process that this process replaces. Prefers a crash with this
+    /// member's id, and otherwise takes the crash of a member that has not returned.
     pub(super) fn take_predecessor(&mut self, others: &[Record], membership: &Membership) -> Option<Crash> {
         let members = &membership.members;
         let is_predecessor = |crash: &Crash| {
@@ -108,8 +108,8 @@ impl CrashLog {
     }
 
     fn remember(&mut self, mut crash: Crash, until: Time) {
-        // Merge with the member's previous crash, because the process may have crashed before it took over
-        // that failure count.
+        // Keep the failure count of the member's previous crash, because the new process may have crashed
+        // before it could inherit that count.
         if let Some(index) = self.crashes.iter().position(|(earlier, _)| earlier.id == crash.id) {
             let (earlier, _) = self.crashes.remove(index);
             crash.failures = crash.failures.max(earlier.failures);
@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn backoff_increases_only_if_a_process_crashes_soon_after_starting_work() {
         let lease = Duration::from_secs(5);
-        let now = Time::ZERO + lease * STABLE_LEASES;
+        let now = Time::ZERO + lease * FAILURE_COUNT_RESET_LEASES;
         for (working_since, failures) in [(Some(now), 4), (None, 3), (Some(Time::ZERO), 1)] {
             let worker = Worker { id: NodeId(1), boot: 1, failures: 3, working_since };
             assert_eq!(worker.crash(lease, now).failures, failures);

@@ -16,8 +16,8 @@ use crate::base::id::NodeId;
 /// The number of crashes that a member remembers for each set. It forgets the oldest first.
 pub(super) const CRASHES_MAX: usize = 8;
 
-const BACKING_OFF: u8 = 1;
-const HAS_INHERITED: u8 = 2;
+const BACKING_OFF_FLAG: u8 = 1;
+const HAS_INHERITED_FLAG: u8 = 2;
 
 /// A process that had a weight in the set, and ended without leaving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,9 +41,9 @@ pub(super) struct Extension {
 
 impl Extension {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![if self.is_backing_off { BACKING_OFF } else { 0 }, self.failures];
+        let mut bytes = vec![if self.is_backing_off { BACKING_OFF_FLAG } else { 0 }, self.failures];
         if let Some(boot) = self.inherited {
-            bytes[0] |= HAS_INHERITED;
+            bytes[0] |= HAS_INHERITED_FLAG;
             bytes.extend(boot.to_be_bytes());
         }
 
@@ -60,7 +60,7 @@ impl Extension {
     pub(super) fn decode(mut bytes: impl Iterator<Item = u8>) -> Option<Self> {
         let flags = bytes.next()?;
         let failures = bytes.next()?;
-        let inherited = if flags & HAS_INHERITED == 0 { None } else { Some(read_u64(&mut bytes)?) };
+        let inherited = if flags & HAS_INHERITED_FLAG == 0 { None } else { Some(read_u64(&mut bytes)?) };
 
         let mut crashes = Vec::new();
         for _ in 0..usize::from(bytes.next()?).min(CRASHES_MAX) {
@@ -68,7 +68,7 @@ impl Extension {
             let boot = read_u64(&mut bytes)?;
             crashes.push(Crash { id, boot, failures: bytes.next()? });
         }
-        Some(Self { is_backing_off: flags & BACKING_OFF != 0, failures, inherited, crashes })
+        Some(Self { is_backing_off: flags & BACKING_OFF_FLAG != 0, failures, inherited, crashes })
     }
 }
 

@@ -18,10 +18,10 @@ use crate::error::Rejected;
 use crate::locks::stop_grace;
 use crate::placement::mix;
 
-/// How long a new process may take over the failure count of a crashed process, in lease durations since it
-/// first knew a leader. A replacement with a new name needs this time, because it may start before the
-/// crashed process is marked down.
-const NEWCOMER_LEASES: u32 = 4;
+/// How many lease durations a new process has to inherit the failure count of a crashed process. The period
+/// starts when the new process first sees a leader. It is needed because a replacement with a new name may
+/// start before the crashed process is marked down.
+const CRASH_INHERITANCE_LEASES: u32 = 4;
 /// If a shard has no owner for more than this many lease durations, the cause is not a leader failover.
 const FAILOVER_LEASES: u64 = 6;
 
@@ -36,7 +36,7 @@ impl OpenSet {
         self.hand_over(&census, services, cx);
 
         let accepts_shards =
-            blocked_state.is_none() && self.options.weight > 0 && census.other_count.is_none();
+            blocked_state.is_none() && self.options.weight > 0 && census.conflicting_shard_count.is_none();
         let wanted = if accepts_shards && !services.locks.is_leaving() {
             self.wanted(&census, cx)
         } else {
@@ -54,7 +54,7 @@ impl OpenSet {
         let is_closed = self.is_closing && is_drained;
         let is_published = self.publish(is_closed, services, cx);
 
-        let state = match census.other_count {
+        let state = match census.conflicting_shard_count {
             _ if is_closed => ShardsState::Closed,
             Some((count, member)) if self.is_router => ShardsState::OtherCount { count, member },
             _ if self.options.weight == 0 && !is_drained => ShardsState::Draining,
@@ -152,15 +152,16 @@ impl OpenSet {
             records.partition_point(|record| record.participant.id < me),
             self.local_record(services, cx),
         );
-        let other_count = count_in_use(&records, services, cx).filter(|(used, _)| *used != count);
+        let conflicting_shard_count = count_in_use(&records, services, cx).filter(|(used, _)| *used != count);
         records.retain(|record| record.participant.count == count);
 
-        // Flap damping differs from member to member, so the current rules ignore it (rule H7).
+        // Members must agree on the assignment, but each applies flap damping differently. Only the legacy
+        // algorithm therefore takes damping into account (rule H7).
         let (live, down): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| match self.rules {
             AssignmentRules::Legacy => record.participant.state.is_live(),
             AssignmentRules::Current => record.is_live,
         });
-        let census = Census { other_count, ..Census::new(&self.options, self.rules, &live, me) };
+        let census = Census { conflicting_shard_count, ..Census::new(&self.options, self.rules, &live, me) };
         self.routes = census.routes(&down);
         census
     }
@@ -173,13 +174,14 @@ impl OpenSet {
             self.review_by(expiry, cx.now);
         }
 
-        let is_new = self.leader_since.is_none_or(|since| cx.now.since(since) < lease * NEWCOMER_LEASES);
+        let is_new = self.leader_since.is_none_or(|since| cx.now.since(since) < lease * CRASH_INHERITANCE_LEASES);
         if !is_new || self.options.weight == 0 || !self.backoff.may_inherit() {
             return;
         }
         let Some(crash) = self.crash_log.take_predecessor(others, services.membership) else { return };
 
-        // The backoff must not run out while the locks of the crashed process still block its shards.
+        // Start the backoff only when the crashed process's locks have expired. Until then, no member can
+        // gain its shards anyway.
         let served: usize =
             others.iter().filter(|record| record.is_live).map(|record| record.participant.owned.len()).sum();
         let is_recovered = served >= usize::from(self.options.count);
@@ -217,7 +219,7 @@ impl OpenSet {
     /// Asks the application to release the shards that must move, and enforces the deadlines.
     fn hand_over(&mut self, census: &Census, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
         let release_within = self.options.release_within.unwrap_or(cx.config.election.lease * 2);
-        let must_release_all = census.other_count.is_some() || self.is_drain_overdue(cx);
+        let must_release_all = census.conflicting_shard_count.is_some() || self.is_drain_overdue(cx);
         let mut stopped = Vec::new();
 
         for (number, shard) in self.shards.clone() {
@@ -329,8 +331,8 @@ impl OpenSet {
 }
 
 /// Returns the standby member for a shard that has had no owner for `unowned_leases` lease durations. The
-/// standby also requests the shard, in case the assigned member (`target`) cannot reach the leader. If
-/// `target` can, it gets the shard because it queued first (rule H4).
+/// standby also requests the shard, in case the assigned member (`target`) cannot reach the leader. A healthy
+/// `target` still gets the shard, because it queued first (rule H4).
 fn standby(
     weighted_members: &[usize],
     target: Option<usize>,
@@ -343,9 +345,10 @@ fn standby(
         .find(|member| unowned_leases > 0 && Some(*member) != target)
 }
 
-/// Returns the shard count in use and the member that determines it (rule H6). That member is the owner of
-/// the lowest shard or, without owners, the lowest id with a non-zero weight. A Down member counts while its
-/// locks may be valid.
+/// Returns the shard count that the cluster uses, and the member from which it is taken (rule H6).
+///
+/// That member is the owner of the lowest-numbered shard. If no shard has an owner, it is the member with the
+/// lowest id among those with a non-zero weight. A Down member is included while its locks may be valid.
 fn count_in_use(records: &[Record], services: &Services<'_>, cx: &Ctx<'_>) -> Option<(u16, NodeId)> {
     let may_hold = |id| {
         services

@@ -12,7 +12,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::assignment::AssignmentRules;
-use super::backoff::{self, AfterDrop, Backoff};
+use super::backoff::{self, DropAction, Backoff};
 use super::crashes::CrashLog;
 use super::{Services, ShardChange, ShardSet, ShardsState, record};
 use crate::api::action::Notice;
@@ -107,8 +107,8 @@ impl OpenSet {
     pub(super) fn change(&mut self, options: ShardSet, cx: &Ctx<'_>) {
         self.is_router = false;
 
-        // Keep callers from mistaking an old `Drained` state for the result of the new weight, which takes
-        // effect only at the next review of the assignment.
+        // Clear an old `Draining` or `Drained` state now. The new weight takes effect only when the
+        // assignment is recomputed, and callers could meanwhile mistake the old state for the result.
         if options.weight > 0 {
             self.draining_since = None;
             self.state =
@@ -153,10 +153,10 @@ impl OpenSet {
             // The application released the shard without being asked to, which means that its work has
             // failed.
             Some(Shard::Owned { token }) if token == released => match self.after_drop(number, cx) {
-                AfterDrop::RetryAt(until) => {
+                DropAction::RetryAt(until) => {
                     self.shards.insert(number, Shard::Stopping { token, until, is_held: true });
                 }
-                AfterDrop::GiveUp => self.unlock(&[number], services, cx),
+                DropAction::GiveUp => self.unlock(&[number], services, cx),
             },
             Some(Shard::Releasing { token, .. } | Shard::Stopping { token, .. }) if token == released => {
                 self.unlock(&[number], services, cx);
@@ -166,12 +166,12 @@ impl OpenSet {
         self.review_soon(cx);
     }
 
-    fn after_drop(&mut self, number: u16, cx: &Ctx<'_>) -> AfterDrop {
+    fn after_drop(&mut self, number: u16, cx: &Ctx<'_>) -> DropAction {
         let lease = cx.config.election.lease;
         match self.rules {
             // Under the legacy rules, giving up is useless: the other members would assign the shard to this
             // member again.
-            AssignmentRules::Legacy => AfterDrop::RetryAt(cx.now + backoff::first_retry(lease)),
+            AssignmentRules::Legacy => DropAction::RetryAt(cx.now + backoff::first_retry(lease)),
             AssignmentRules::Current => self.backoff.on_drop(number, lease, cx.now),
         }
     }

@@ -254,7 +254,8 @@ fn record_is_counted_as_reconciled_only_if_it_follows_a_member_table_delta() {
     }
 }
 
-/// Describes the deliveries, losses and seen set writes among these actions.
+/// Describes the actions that deliver a broadcast, report a lost broadcast, or persist the set of seen
+/// messages.
 fn describe_actions(actions: &[Action<'_>]) -> Vec<String> {
     let text = |action: &Action<'_>| match action {
         Action::Notify(Notice::Delivered { id, .. }) => Some(format!("{}:{}", id.epoch, id.seq)),

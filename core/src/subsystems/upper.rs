@@ -42,7 +42,7 @@ pub(crate) struct UpperLayers {
     /// Private, so that every change passes through [`UpperLayers::locks_mut`].
     locks: Locks,
     /// False if this node imitates a release without lock summaries and TTLs.
-    pub(super) has_summaries: bool,
+    pub(super) supports_lock_summaries: bool,
 }
 
 /// The subsystems above membership, with values that are cached while those subsystems are idle. Any mutable
@@ -78,7 +78,7 @@ impl CachedUpperLayers {
             shards: Shards::default(),
             leave: None,
             locks: Locks::new(boot),
-            has_summaries: true,
+            supports_lock_summaries: true,
         };
         Ok(Self { idle: None, layers })
     }
@@ -206,7 +206,7 @@ impl UpperLayers {
                 self.election.on_message(from, message, LeaseTrailer::default(), peers, cx)
             }
             Message::WithSummary(message, trailer) => {
-                let trailer = if self.has_summaries { *trailer } else { LeaseTrailer::default() };
+                let trailer = if self.supports_lock_summaries { *trailer } else { LeaseTrailer::default() };
                 self.election.on_message(from, message, trailer, peers, cx)
             }
             Message::Locks(message) => self.locks_mut(cx).on_message(from, message, peers, cx),
@@ -236,7 +236,7 @@ impl UpperLayers {
     }
 
     pub(crate) fn drop_summaries(&mut self) {
-        self.has_summaries = false;
+        self.supports_lock_summaries = false;
         self.election.forget_prior_state();
         self.locks.ignore_ttls();
     }
@@ -307,37 +307,38 @@ impl UpperLayers {
         // Loop, because a sole voter acknowledges the lock summary immediately, and the resulting grants can
         // change the summary again.
         while lease.is_some() {
-            self.pass_summary(cx);
+            self.pass_lock_summary_to_election(cx);
             let version =
-                if self.has_summaries { self.election.publish_summary(peers, cx) } else { u64::MAX };
+                if self.supports_lock_summaries { self.election.publish_summary(peers, cx) } else { u64::MAX };
             if !self.locks_mut(cx).on_acknowledged(version, peers, cx) {
                 break;
             }
         }
     }
 
-    fn pass_summary(&mut self, cx: &mut Ctx<'_>) {
-        if self.has_summaries
+    fn pass_lock_summary_to_election(&mut self, cx: &mut Ctx<'_>) {
+        if self.supports_lock_summaries
             && let Some((version, summary)) = self.locks_mut(cx).take_summary(cx)
         {
             self.election.set_summary(version, &summary);
         }
     }
 
-    /// Removes the locks without a holder from the lock summary before the lease is released, so that the
-    /// next leader does not block them.
+    /// Removes the locks without a holder from the summary of held locks before the lease is released. The
+    /// next leader can then grant these locks without waiting.
     pub(super) fn prepare_handover(&mut self, cx: &mut Ctx<'_>) {
         self.locks_mut(cx).cancel_pending_grants(cx.now);
-        self.pass_summary(cx);
+        self.pass_lock_summary_to_election(cx);
     }
 
-    /// Skips the waits that protect against earlier processes of this cluster (rule E25).
+    /// Declares that the cluster is new, so this node need not wait for earlier leases and locks to expire
+    /// (rule E25).
     pub(super) fn declare_new_cluster(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
         if peers.phase() != Phase::Idle || self.quorum.rosters.is_restored || self.election.has_ballot() {
             return Err(Rejected::NotNew);
         }
 
-        if self.has_summaries {
+        if self.supports_lock_summaries {
             self.election.declare_new_cluster(cx.now);
         }
         self.quorum.is_new_cluster = true;

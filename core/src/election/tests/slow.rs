@@ -173,7 +173,8 @@ fn leader_with_a_short_lease_term_keeps_leading_while_a_roster_spreads_slowly() 
     let mut lan = cluster(3, Some(TERM));
     let leaders = lan.leaders();
 
-    // The leader first republishes its roster. The first copy of its renewal is lost too.
+    // The attempted change makes the leader republish its roster and renew its lease. Drop the roster
+    // messages and the first transmission of that renewal.
     lan.dropped_kinds = vec![Kind::RosterPart, Kind::Forwarded, Kind::LeaseAsk];
     lan.refused(3, Command::ChangeRoster(voters(2..=3)));
     lan.dropped_kinds.pop();
@@ -233,7 +234,7 @@ fn lease_ends_when_the_leader_leaves_unless_its_renewal_was_forwarded() {
         }
         lan.run(3_000);
 
-        // The voters learn of the leave, but not of the release.
+        // The voters learn that the leader has left, but do not receive its release of the lease.
         lan.dropped_kinds = vec![Kind::LeaseAsk, Kind::Forward];
         lan.command(3, Command::Leave { within: TERM });
         lan.run(500);

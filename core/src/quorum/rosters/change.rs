@@ -131,14 +131,14 @@ impl Rosters {
             return Err(Rejected::VotersAtOnce);
         }
         if let Some(id) = roster.voters_not_in(current).find(|id| peers.gives_up_vote(*id)) {
-            // This leader or its successor would remove the vote again.
+            // The member has asked to give up its vote, so a leader would only remove the added vote again.
             return Err(Rejected::GaveUpVote(id));
         }
 
-        if self.published_under != token {
+        if self.last_publish_token != token {
             // Skip one version number, because a former leader may have used it for a change that reached no
             // majority.
-            self.published_under = token;
+            self.last_publish_token = token;
             let generation = self.local.generation();
             self.publish(current.clone(), generation, 2, cx)?;
         }

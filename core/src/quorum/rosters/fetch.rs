@@ -107,7 +107,8 @@ impl Rosters {
     pub(crate) fn on_roster_seen(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let local = self.local.roster_ref;
         let theirs = peers.roster_ref(id);
-        // The member may be one of the voters that an unverified roster is waiting for.
+        // Re-evaluate the quorum, because a roster restored from disk may be waiting for this voter to
+        // return.
         self.has_changed = true;
         if !theirs.supersedes(local) {
             return self.report_foreign_generation(id, theirs, cx);
@@ -238,7 +239,8 @@ impl Rosters {
             return cx.stats.count_misbehavior(Misbehavior::Roster);
         };
 
-        // The sender's record for this version may have arrived during the fetch.
+        // Prefer the roster details that the sender advertises now, because they may have been updated during
+        // the fetch.
         let theirs = Some(peers.roster_ref(from.id)).filter(|roster_ref| roster_ref.version == version);
         let (from, theirs) = latest_generation((from.id, theirs.unwrap_or(fetch.roster_ref)), peers);
         self.fetch = None;
@@ -252,9 +254,10 @@ impl Rosters {
     }
 }
 
-/// Returns the member with the latest generation among those that have the sender's roster version. The
-/// sender's release may predate generations. The other members' records must then be read now, because they
-/// may never change again.
+/// Returns the member that advertises the latest generation for the sender's roster version.
+///
+/// A sender that runs an older release advertises no generation. This node must then look it up in the other
+/// members' records now, because no later update of those records is guaranteed.
 fn latest_generation(sender: (NodeId, RosterRef), peers: Peers<'_>) -> (NodeId, RosterRef) {
     let same_version =
         peers.live_roster_refs().filter(|(_, roster_ref)| roster_ref.version == sender.1.version);

@@ -84,7 +84,8 @@ impl LocalRoster {
         }
     }
 
-    /// Rejects a roster without a working majority, because no leader could revert the change (rule E2).
+    /// Rejects a roster unless a majority of its voters is available. Otherwise no leader could be elected to
+    /// revert the change (rule E2).
     pub(super) fn require_majority(&self, roster: &Roster, peers: Peers<'_>) -> Result<(), Rejected> {
         let is_first = self.roster.is_none();
         // The first voters need not have started yet.
@@ -105,8 +106,8 @@ impl LocalRoster {
         Err(others.first().map_or(Rejected::TooFewVoters, |other| Rejected::OtherRoster(*other)))
     }
 
-    /// Returns the nodes of which a majority must reconnect before a roster from disk takes effect. These are
-    /// the active voters, or all nodes if no voter is active.
+    /// Returns the active voters, or all nodes if no voter is active. A roster restored from disk takes
+    /// effect only after a majority of these nodes has reconnected.
     pub(super) fn awaited_nodes(&self) -> impl Iterator<Item = (NodeId, &Seat)> {
         let roster = self.roster.as_ref();
         let has_voters = roster.is_some_and(|roster| roster.active_voters().next().is_some());
@@ -122,10 +123,11 @@ impl LocalRoster {
         Tally::of(self.awaited_nodes().map(|(id, seat)| !seat.removed && has_reconnected(id)))
     }
 
-    /// Returns a predicate for whether a node has reconnected, that is, is live and has the same generation.
+    /// Returns a predicate that tests whether a node has reconnected: it must be live and have this node's
+    /// generation.
     ///
-    /// A node without a roster has lost its disk. It counts too, unless some member has a roster of a
-    /// different origin, because the latest generation is then ambiguous.
+    /// A live node that has lost its disk has no generation. It counts only if no member has another
+    /// cluster's roster, because the latest generation would then be ambiguous.
     pub(super) fn has_reconnected(&self, peers: Peers<'_>) -> impl Fn(NodeId) -> bool {
         let is_same_generation =
             |roster_ref: RosterRef| !roster_ref.is_some() || roster_ref.has_same_origin(self.roster_ref);
@@ -138,8 +140,8 @@ impl LocalRoster {
         }
     }
 
-    /// Whether a non-voter has a verified roster of a different generation. A sole voter must then not verify
-    /// its own roster.
+    /// Whether a non-voter is using a roster of a different generation. If so, a sole voter must not put the
+    /// roster from its own disk into effect.
     pub(super) fn has_foreign_non_voter(&self, peers: Peers<'_>) -> bool {
         let is_awaited = |id| self.awaited_nodes().any(|(voter, _)| voter == id);
         peers.live_roster_refs().any(|(id, roster_ref)| {

@@ -48,8 +48,8 @@ impl Rosters {
         if knows_all_rosters && has_majority && !local.has_foreign_non_voter(peers) || has_verified_peer() {
             self.mark_verified(peers);
         } else if knows_all_rosters {
-            // Members of releases without generations do not wait for verification, and may have a newer
-            // roster.
+            // Look for a newer roster. Members whose release predates generations use their restored roster
+            // immediately, and may have a later version.
             self.fetch_newer(peers, cx);
         }
     }
@@ -78,8 +78,9 @@ impl Rosters {
         }
     }
 
-    /// Reports the voters that an unverified roster is still waiting for, and stops delaying writes to the
-    /// member map. The map from disk is archived if most members have a roster of a different origin.
+    /// Handles a restored roster that was not verified in time. Reports the missing voters, and stops
+    /// delaying writes to the member map. The restored map is archived if most members have another cluster's
+    /// roster.
     pub(super) fn on_verification_timeout(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if !self.trusts_disk && self.local.is_outnumbered(peers) {
             // Only the map is archived. The roster remains unverified.
@@ -118,8 +119,8 @@ impl Rosters {
         }
     }
 
-    /// Reports the archived roster to the application, and returns whether that roster was unverified. If it
-    /// was, the notice also reports `keys` discarded member map keys.
+    /// Notifies the application that the local roster was archived. Returns true if that roster was never
+    /// verified, in which case the notice includes `keys`, the number of discarded keys.
     pub(crate) fn report_archived(&mut self, keys: usize, cx: &mut Ctx<'_>) -> bool {
         let Some((LocalRoster { roster: Some(roster), roster_ref, .. }, to)) = self.archived.take() else {
             return false;

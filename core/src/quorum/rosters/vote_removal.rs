@@ -37,7 +37,7 @@ impl Rosters {
             // The leader would reject a removal that leaves no working majority.
             self.local.require_majority(&roster.without_vote(self.local.me), peers)?;
         } else if !self.local.voters().any(|(id, _)| id != self.local.me && peers.live_addr(id).is_some()) {
-            // No other voter would learn of the change.
+            // No other voter is live, so none would learn that this node has removed its vote.
             return Err(Rejected::TooFewVoters);
         }
 
