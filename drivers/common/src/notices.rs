@@ -62,7 +62,7 @@ struct Queue {
     bytes: usize,
     missed: u64,
     ended: bool,
-    is_reader_dropped: bool,
+    abandoned: bool,
     /// Wakes the reading task, if the reader is asynchronous and waits.
     waker: Option<Waker>,
     /// Whether the reading thread is blocked on the condition variable. If not, the sender skips the system
@@ -93,7 +93,7 @@ impl Queue {
 #[derive(Debug)]
 struct Shared {
     queue: Mutex<Queue>,
-    notice_arrived: Condvar,
+    arrived: Condvar,
     max: usize,
 }
 
@@ -150,7 +150,7 @@ impl std::error::Error for RecvError {}
 /// one per subscriber.
 #[must_use]
 pub fn notices(max: usize) -> (NoticeSender, Notices) {
-    let shared = Arc::new(Shared { queue: Mutex::default(), notice_arrived: Condvar::new(), max: max.max(1) });
+    let shared = Arc::new(Shared { queue: Mutex::default(), arrived: Condvar::new(), max: max.max(1) });
     (NoticeSender { shared: Arc::clone(&shared) }, Notices { shared })
 }
 
@@ -158,7 +158,7 @@ impl NoticeSender {
     /// Queues a notice, and returns how many older notices were dropped to make room.
     pub fn push(&self, notice: DriverNotice) -> u64 {
         let mut queue = self.shared.lock();
-        if queue.is_reader_dropped {
+        if queue.abandoned {
             return 0;
         }
 
@@ -175,7 +175,7 @@ impl NoticeSender {
         let is_reader_blocked = std::mem::take(&mut queue.is_reader_blocked);
         drop(queue);
         if is_reader_blocked {
-            self.shared.notice_arrived.notify_one();
+            self.shared.arrived.notify_one();
         }
         if let Some(waker) = waker {
             waker.wake();
@@ -186,7 +186,7 @@ impl NoticeSender {
     /// Returns whether the reader has been dropped.
     #[must_use]
     pub fn is_abandoned(&self) -> bool {
-        self.shared.lock().is_reader_dropped
+        self.shared.lock().abandoned
     }
 }
 
@@ -197,7 +197,7 @@ impl Drop for NoticeSender {
         let waker = queue.waker.take();
         drop(queue);
 
-        self.shared.notice_arrived.notify_all();
+        self.shared.arrived.notify_all();
         if let Some(waker) = waker {
             waker.wake();
         }
@@ -216,7 +216,7 @@ impl Notices {
                 return None;
             }
             queue.is_reader_blocked = true;
-            queue = self.shared.notice_arrived.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            queue = self.shared.arrived.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
     }
 
@@ -238,7 +238,7 @@ impl Notices {
 
             let remaining = timeout.checked_sub(started.elapsed()).ok_or(RecvError::Timeout)?;
             queue.is_reader_blocked = true;
-            let waited = self.shared.notice_arrived.wait_timeout(queue, remaining);
+            let waited = self.shared.arrived.wait_timeout(queue, remaining);
             queue = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -275,7 +275,7 @@ impl Iterator for Notices {
 impl Drop for Notices {
     fn drop(&mut self) {
         let mut queue = self.shared.lock();
-        queue.is_reader_dropped = true;
+        queue.abandoned = true;
         queue.pending = VecDeque::new();
         queue.bytes = 0;
     }

@@ -60,7 +60,7 @@ struct ResolverState {
     /// Whether the first attempt to resolve each name and to read the peers file has completed.
     looked_up: bool,
     /// Whether DNS answered the last lookup of every name, and the last read of the peers file succeeded.
-    all_sources_answered: bool,
+    answered: bool,
     stop: bool,
     shown: Vec<Source>,
 }
@@ -145,7 +145,7 @@ impl Sources {
     /// [`Feed::Peers`] is sent again when the return value changes.
     #[must_use]
     pub fn have_answered(&self) -> bool {
-        self.shared.lock().all_sources_answered
+        self.shared.lock().answered
     }
 
     /// Returns the sources in use, with their addresses.
@@ -239,11 +239,11 @@ impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
 
         let mut state = self.shared.lock();
         state.shown = shown;
-        let all_sources_answered = self.names.have_answered() && self.file.as_ref().is_none_or(PeersFile::last_read_succeeded);
+        let answered = self.names.have_answered() && self.file.as_ref().is_none_or(PeersFile::last_read_succeeded);
         // The initial lookup does not count as a change, because `Feed::LookedUp` reports it.
-        let has_changed = state.looked_up && all_sources_answered != state.all_sources_answered;
+        let has_changed = state.looked_up && answered != state.answered;
         let republish = std::mem::take(&mut state.republish) || has_changed;
-        state.all_sources_answered = all_sources_answered;
+        state.answered = answered;
         drop(state);
 
         if republish || addrs != self.published {

@@ -187,7 +187,7 @@ pub struct StateDir {
     /// The writes that failed at startup, to be retried.
     unwritten: Vec<(Slot, Vec<u8>)>,
     /// The slots whose damaged files could not be renamed. They are treated as missing.
-    ignored_slots: Vec<Slot>,
+    ignored: Vec<Slot>,
     lock: DirLock,
 }
 
@@ -208,7 +208,7 @@ impl StateDir {
         for slot in Slot::ALL {
             file::remove_temp_file(&path.join(slot.file_name()));
         }
-        Ok(Self { path, owner, unwritten: Vec::new(), ignored_slots: Vec::new(), lock })
+        Ok(Self { path, owner, unwritten: Vec::new(), ignored: Vec::new(), lock })
     }
 
     /// Reads all stored slots.
@@ -218,7 +218,7 @@ impl StateDir {
     /// Fails if a file is damaged, belongs to another member, or cannot be read.
     pub fn restore(&self) -> Result<Vec<(Slot, Vec<u8>)>, StateError> {
         let mut restored = Vec::new();
-        for slot in Slot::ALL.iter().copied().filter(|slot| !self.ignored_slots.contains(slot)) {
+        for slot in Slot::ALL.iter().copied().filter(|slot| !self.ignored.contains(slot)) {
             let path = self.path.join(slot.file_name());
             match fs::read(&path) {
                 Ok(bytes) => restored.push((slot, self.decode(&path, slot, &bytes)?)),

@@ -50,7 +50,7 @@ struct PendingWrite {
 /// The retry state of a slot whose last write failed.
 #[derive(Clone, Copy, Debug)]
 struct Backoff {
-    failed_at: Instant,
+    at: Instant,
     delay: Duration,
     /// The size of the failed write.
     len: usize,
@@ -60,7 +60,7 @@ impl Backoff {
     /// Returns the earliest time at which a write of `len` bytes may be attempted.
     fn expiry(&self, len: usize) -> Instant {
         // A smaller write may fit on the disk, so it waits only for the initial delay.
-        self.failed_at + if len < self.len { RETRY_DELAY } else { self.delay }
+        self.at + if len < self.len { RETRY_DELAY } else { self.delay }
     }
 }
 
@@ -122,7 +122,7 @@ impl PendingWrites {
             Some(before) if matches!(slot, Slot::Map | Slot::Kv) => RETRY_DELAY_MAX.min(before.delay * 2),
             _ => RETRY_DELAY,
         };
-        self.failed.insert(slot, Backoff { failed_at: now, delay, len: bytes.len() });
+        self.failed.insert(slot, Backoff { at: now, delay, len: bytes.len() });
 
         let position = self.dequeued + OVERTAKES_MAX;
         let failed = PendingWrite { serial, bytes, position };
@@ -145,7 +145,7 @@ struct Failures {
     slots: BTreeSet<Slot>,
     /// Whether the whole directory has failed: another process has locked it, or deleted files cannot be
     /// rewritten. This is reported as a failed write of [`Slot::Life`].
-    has_directory_failed: bool,
+    directory: bool,
 }
 
 impl Unwritten {
@@ -155,7 +155,7 @@ impl Unwritten {
 
     pub(crate) fn slots(&self) -> BTreeSet<Slot> {
         let failures = self.lock();
-        failures.slots.iter().copied().chain(failures.has_directory_failed.then_some(Slot::Life)).collect()
+        failures.slots.iter().copied().chain(failures.directory.then_some(Slot::Life)).collect()
     }
 }
 
@@ -269,7 +269,7 @@ impl Store {
                 let next = pending.next(check_at);
 
                 let result = files.repair();
-                failures.lock().has_directory_failed = files.is_reported;
+                failures.lock().directory = files.is_reported;
                 if let Err(error) = result {
                     on_result(Slot::Life, INTERNAL_SERIAL, Err(error));
                 }

@@ -43,9 +43,10 @@ impl Directory {
         self.names.contains_key(&address(name))
     }
 
-    /// Returns this node's seeds. With all nodes in a ring ordered by address, the seeds are the half that
-    /// follows this node. The other half uses this node as a seed, so every pair of nodes makes contact,
-    /// usually only once. This matters because Maelstrom counts messages, and a join takes four messages.
+    /// Returns this node's seeds: the half of the nodes that follow it in a ring ordered by address.
+    ///
+    /// In each pair of nodes, usually just one then contacts the other. This saves messages, which Maelstrom
+    /// counts: each join takes four.
     pub(crate) fn seeds(&self) -> Vec<SocketAddr> {
         let successors = self.names.range((Excluded(self.local), Unbounded));
         let ring = successors.chain(self.names.range(..self.local)).map(|(addr, _)| *addr);

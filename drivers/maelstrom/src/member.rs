@@ -21,10 +21,12 @@ const WAITING_VALUES_MAX: usize = 65_536;
 /// The maximum total size of the queued values. Further broadcasts are rejected.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 
-/// How long values are held back while the node discovers its peers, which takes about four network delays.
-/// Undiscovered nodes would have to fetch a value through repair, which takes up to 2 s instead of 0.6 s at a
-/// latency of 100 ms. The wait is bounded, because during a partition a held value would reach no node at
-/// all.
+/// The longest that a node delays its broadcasts while it discovers its peers. Discovery takes about four
+/// network delays.
+///
+/// A peer that is still unknown misses the broadcast and must fetch it later. At a latency of 100 ms, that
+/// takes up to 2 s instead of 0.6 s. The delay is limited because a partition can keep discovery from
+/// completing.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The topic of every broadcast value.
@@ -109,9 +111,10 @@ impl Member {
         self.directory.has(name)
     }
 
-    /// Joins the cluster on the first call. The host calls this at the first message after `init`: Maelstrom
-    /// starts its nodes one by one, and one Maelstrom version permanently ignores a node that sends to a peer
-    /// too early.
+    /// Joins the cluster, unless the join has already started.
+    ///
+    /// The node waits for the first message after `init` before it joins, because Maelstrom starts its nodes
+    /// one by one. One Maelstrom version permanently ignores a node that contacts a peer too early.
     pub(crate) fn start(&mut self, now: Time, out: &mut Output) {
         if self.discovery == Discovery::NotStarted {
             self.discovery = Discovery::Until(now + DISCOVERY_TIMEOUT);

@@ -125,9 +125,10 @@ const fn collected() -> BroadcastConfig {
     BroadcastConfig { first: FirstPhase::Collect { every: ms(160) }, ack_timeout: ms(400), ..tuned_base() }
 }
 
-/// The base of the three presets that are tuned for Maelstrom. Every second, a node pulls missed values from
-/// one peer. After a heal, a value then spreads from one node to all within the ten seconds before the final
-/// reads. A period of two seconds is too slow for that. Cached payloads do not expire.
+/// The settings that the `latency`, `bandwidth` and `collected` presets share. Cached payloads do not expire.
+///
+/// Every second, a node pulls missed values from one peer. Maelstrom's final reads come ten seconds after a
+/// partition heals, and pulling every two seconds would not spread a value to all nodes by then.
 const fn tuned_base() -> BroadcastConfig {
     BroadcastConfig {
         first: FirstPhase::Multicast { group: None },
@@ -140,8 +141,8 @@ const fn tuned_base() -> BroadcastConfig {
         }),
         request_delay: ms(400),
         request_timeout: ms(500),
-        // Under load, a node is never idle for this long. The reconciliation of high-water marks, which
-        // starts after this idle time, therefore repairs only the values that the periodic pulls miss.
+        // After this idle time, nodes compare which broadcasts they have received. Under load, no node is
+        // idle for so long, so the comparison repairs only what the periodic pulls have missed.
         quiet_after: ms(5_000),
         ..BroadcastConfig::relay()
     }

@@ -48,7 +48,7 @@ fn serve(host: &mut Host, lines: &Receiver<io::Result<Vec<u8>>>, mut stdout: imp
             next = wait(lines, Some(Duration::ZERO));
         }
 
-        // A full batch leaves one line that has been received but not handled.
+        // If the loop above reached its limit, it has read one more line than it handled.
         if let Ok(line) = next {
             host.on_line(&line?, clock.now(), &mut out);
         }

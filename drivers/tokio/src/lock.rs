@@ -98,7 +98,7 @@ impl Lock {
         }
     }
 
-    /// Waits for `done`, for at most one check interval.
+    /// Waits until `done` returns true, or until it is time to check the lock again.
     async fn wait_one_interval(&self, done: impl Fn(&Driver) -> bool) -> bool {
         wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), done).await
     }

@@ -58,8 +58,8 @@ impl WakeUp for TaskWakeUp {
     }
 }
 
-/// Returns the value of `read`. If `read` returns `None`, registers the task to be woken at the next change,
-/// or returns `Ready(None)` if the node has ended.
+/// Polls `read` for a value. If there is none, the task is woken at the next change. If there is none and the
+/// node has ended, returns `Ready(None)`.
 pub(crate) fn poll<T>(
     shared: &Shared<TaskWakeUp>,
     waiter: &Waiter,

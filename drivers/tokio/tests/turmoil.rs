@@ -29,7 +29,7 @@ fn crash(sim: &mut turmoil::Sim<'_>, host: &str) {
 
 /// A [`Runtime`] that is backed by turmoil.
 #[derive(Debug)]
-struct Simulated {
+struct TurmoilRuntime {
     /// A counter from which each starting node derives its random bytes.
     seed: AtomicU64,
 }
@@ -37,7 +37,7 @@ struct Simulated {
 #[derive(Debug)]
 struct SimulatedSocket(turmoil::net::UdpSocket);
 
-impl Runtime for Simulated {
+impl Runtime for TurmoilRuntime {
     fn clock(&self) -> fn() -> Duration {
         || turmoil::sim_elapsed().unwrap_or_default()
     }
@@ -105,7 +105,7 @@ async fn application(name: &'static str, log: Log) -> turmoil::Result {
 
 /// Runs four members for two minutes. One member is partitioned from the others for half a minute.
 fn run(seed: u64) -> Vec<(Time, &'static str, String)> {
-    let _guard = use_runtime(Arc::new(Simulated { seed: AtomicU64::new(seed << 32) }));
+    let _guard = use_runtime(Arc::new(TurmoilRuntime { seed: AtomicU64::new(seed << 32) }));
     let log = Log::default();
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
@@ -160,7 +160,7 @@ fn an_application_runs_deterministically_through_a_partition() {
 
 #[test]
 fn a_node_with_a_custom_socket_still_uses_the_clock_of_its_runtime() -> turmoil::Result {
-    let _runtime = use_runtime(Arc::new(Simulated { seed: AtomicU64::new(1) }));
+    let _runtime = use_runtime(Arc::new(TurmoilRuntime { seed: AtomicU64::new(1) }));
     let mut sim = turmoil::Builder::new().simulation_duration(Duration::from_secs(60)).build();
     sim.client("host", async {
         let socket = MemoryNetwork::new().socket();
@@ -177,7 +177,7 @@ fn a_node_with_a_custom_socket_still_uses_the_clock_of_its_runtime() -> turmoil:
 
 /// Acquires a lock, records this host in `held_by`, and never releases the lock. The first host, which is the
 /// voter, delays its request until the second host holds the lock.
-async fn holder(name: &'static str, held_by: Rc<Cell<&'static str>>) -> turmoil::Result {
+async fn hold_lock_forever(name: &'static str, held_by: Rc<Cell<&'static str>>) -> turmoil::Result {
     let builder = Bruit::builder(name, Config::local("simulated")).voters([HOSTS[0]]).new_cluster();
     let (bruit, _) = builder.start_on_port(PORT).await?;
     bruit.join([format!("{}:{PORT}", HOSTS[0])])?;
@@ -192,7 +192,7 @@ async fn holder(name: &'static str, held_by: Rc<Cell<&'static str>>) -> turmoil:
     // to release it before the node's task is dropped.
     let lock = Arc::new(Mutex::new(Some(lock)));
     for _ in 0..16 {
-        let release = Release(Arc::clone(&lock));
+        let release = ReleaseOnDrop(Arc::clone(&lock));
         tokio::spawn(async move {
             let _release = release;
             std::future::pending::<()>().await;
@@ -201,9 +201,9 @@ async fn holder(name: &'static str, held_by: Rc<Cell<&'static str>>) -> turmoil:
     std::future::pending().await
 }
 
-struct Release(Arc<Mutex<Option<Lock>>>);
+struct ReleaseOnDrop(Arc<Mutex<Option<Lock>>>);
 
-impl Drop for Release {
+impl Drop for ReleaseOnDrop {
     fn drop(&mut self) {
         drop(self.0.lock().expect("no task panics").take());
     }
@@ -211,12 +211,12 @@ impl Drop for Release {
 
 #[test]
 fn lock_of_crashed_host_is_released_only_by_expiry() -> turmoil::Result {
-    let _runtime = use_runtime(Arc::new(Simulated { seed: AtomicU64::new(1) }));
+    let _runtime = use_runtime(Arc::new(TurmoilRuntime { seed: AtomicU64::new(1) }));
     let mut sim = turmoil::Builder::new().rng_seed(1).tick_duration(Duration::from_millis(5)).build();
     let held_by = Rc::new(Cell::new(""));
     for name in [HOSTS[0], HOSTS[1]] {
         let held_by = Rc::clone(&held_by);
-        sim.host(name, move || holder(name, Rc::clone(&held_by)));
+        sim.host(name, move || hold_lock_forever(name, Rc::clone(&held_by)));
     }
 
     let await_holder = |sim: &mut turmoil::Sim<'_>, name| -> turmoil::Result<Duration> {

@@ -388,7 +388,8 @@ impl LoopThread {
     fn stop(&self) {
         self.shared.ask_to_stop();
 
-        // A tracing function may drop the last handle on the loop's own thread, which cannot wait for itself.
+        // The event loop's thread must not wait for itself. It runs this code if a tracing callback drops the
+        // last handle.
         if self.id == thread::current().id() {
             self.shared.halt();
         } else {

@@ -25,8 +25,8 @@ pub(super) struct LockUsers {
     /// the first user in the queue.
     queues: BTreeMap<String, VecDeque<User>>,
     /// For each lost lock, the end of the grace period in which its former holder must stop its work.
-    grace_deadlines: BTreeMap<String, Time>,
-    last_user_number: u64,
+    stopping: BTreeMap<String, Time>,
+    last_user: u64,
 }
 
 impl Driver {
@@ -51,8 +51,8 @@ impl Driver {
             return Err(Rejected::LockTtl { ttl, min: min.min(max), max });
         }
 
-        self.lock_users.last_user_number += 1;
-        let number = self.lock_users.last_user_number;
+        self.lock_users.last_user += 1;
+        let number = self.lock_users.last_user;
         self.enqueue(name, User { number, ttl }, out).map(|()| number)
     }
 
@@ -128,21 +128,21 @@ impl Driver {
     /// Starts the grace period of a lost lock. The former holder has a third of the TTL to stop its work.
     pub(super) fn on_lock_lost(&mut self, name: &str) {
         if let Some(user) = self.first_user(name) {
-            self.lock_users.grace_deadlines.insert(name.to_owned(), self.clock.now() + stop_grace(user.ttl));
+            self.lock_users.stopping.insert(name.to_owned(), self.clock.now() + stop_grace(user.ttl));
         }
     }
 
     /// Returns the earliest deadline by which the former holder of a lost lock must stop its work.
     pub(super) fn locks_due(&self) -> Option<Time> {
-        self.lock_users.grace_deadlines.values().copied().min()
+        self.lock_users.stopping.values().copied().min()
     }
 
     /// Removes the former holder of each lost lock from the lock's queue, once its time to stop work is up.
     pub(super) fn end_stopped_locks(&mut self, out: &mut Outbox) {
         let now = self.clock.now();
-        let due = self.lock_users.grace_deadlines.iter().filter(|(_, deadline)| **deadline <= now);
+        let due = self.lock_users.stopping.iter().filter(|(_, deadline)| **deadline <= now);
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.lock_users.grace_deadlines.remove(&name);
+            self.lock_users.stopping.remove(&name);
             if let Some(user) = self.first_user(&name) {
                 self.end_lock(&name, user.number, out);
             }
@@ -162,7 +162,7 @@ impl Driver {
         let answer = self.step(Event::Command(command), out);
         // The command can report that the previous user has lost the lock, which starts a grace period. So
         // clear the grace period only after the command.
-        self.lock_users.grace_deadlines.remove(name);
+        self.lock_users.stopping.remove(name);
         answer.expect("every command returns a result").map(drop)
     }
 

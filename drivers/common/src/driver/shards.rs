@@ -13,17 +13,17 @@ use bruit_core::{Command, Event, Outbox, Phase, Rejected};
 use super::Driver;
 
 #[derive(Debug, Default)]
-struct OpenShardSet {
+struct HandledSet {
     /// The number that identifies the application's handle to the shard set. It is `None` if the handle has
     /// been dropped and the set is closing.
     handle: Option<u64>,
     /// The fencing token of each shard that this member has gained but the application has not taken yet.
-    untaken_shards: BTreeMap<u16, u64>,
+    gained: BTreeMap<u16, u64>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ShardUsers {
-    sets: BTreeMap<String, OpenShardSet>,
+    sets: BTreeMap<String, HandledSet>,
     /// The release commands to run after the current event.
     releases: Vec<Command>,
     last_handle: u64,
@@ -33,8 +33,8 @@ impl ShardUsers {
     pub(super) fn on_change(&mut self, name: &str, shard: u16, change: ShardChange) {
         let Some(set) = self.sets.get_mut(name) else { return };
         if let ShardChange::Gained { token } = change {
-            set.untaken_shards.insert(shard, token);
-        } else if let Some(token) = set.untaken_shards.remove(&shard) {
+            set.gained.insert(shard, token);
+        } else if let Some(token) = set.gained.remove(&shard) {
             self.releases.push(Command::ReleaseShard { set: name.to_owned(), shard, token });
         }
     }
@@ -81,12 +81,12 @@ impl Driver {
     }
 
     pub(crate) fn has_gained_shard(&self, name: &str) -> bool {
-        self.shard_users.sets.get(name).is_some_and(|set| !set.untaken_shards.is_empty())
+        self.shard_users.sets.get(name).is_some_and(|set| !set.gained.is_empty())
     }
 
     /// Takes the number and the fencing token of a newly gained shard, for the application to work on.
     pub(crate) fn take_shard(&mut self, name: &str) -> Option<(u16, u64)> {
-        self.shard_users.sets.get_mut(name)?.untaken_shards.pop_first()
+        self.shard_users.sets.get_mut(name)?.gained.pop_first()
     }
 
     pub(super) fn release_untaken_shards(&mut self, out: &mut Outbox) {

@@ -39,7 +39,7 @@ impl StateDir {
         let reports = damaged.into_iter().map(|(slot, path, reason)| {
             let mut kept = quarantine_path(&path);
             if fs::rename(&path, &kept).is_err() {
-                self.ignored_slots.push(slot);
+                self.ignored.push(slot);
                 kept.clone_from(&path);
             }
             Trouble::Damaged { path, kept, reason }

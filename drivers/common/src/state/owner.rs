@@ -83,7 +83,7 @@ impl StateDir {
             match (result, step) {
                 (Ok(()), step) => {
                     if matches!(step, MigrationStep::RecordOwner(_)) {
-                        self.ignored_slots.retain(|slot| *slot != Slot::Life);
+                        self.ignored.retain(|slot| *slot != Slot::Life);
                     }
                     changed = true;
                 }
@@ -162,7 +162,7 @@ impl StateDir {
 
     /// Reads the recorded owner and generations, if any.
     fn generations(&self) -> Result<Option<Lives>, StateError> {
-        if self.ignored_slots.contains(&Slot::Life) {
+        if self.ignored.contains(&Slot::Life) {
             return Ok(None);
         }
         Ok(read_generations(&self.file(Slot::Life))?.map(|(_, generations)| generations))

@@ -126,7 +126,7 @@ fn damaged_file_that_cannot_be_renamed_counts_as_missing() {
     let mut state = StateDir::open(dir.path(), NodeId::from_name("a")).expect("opens");
     for slot in [Slot::Map, Slot::Life] {
         fs::write(dir.path().join(slot.file_name()), b"").expect("written");
-        state.ignored_slots.push(slot);
+        state.ignored.push(slot);
     }
 
     let slots: Vec<Slot> =

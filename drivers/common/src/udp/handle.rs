@@ -48,7 +48,7 @@ pub fn has_given_up_vote(driver: &Driver) -> bool {
     node.phase() != Phase::Running || !node.quorum().gives_up_vote()
 }
 
-/// Defines the non-blocking methods of a driver's handle: all of them, or those of one topic.
+/// Defines the non-blocking methods of a driver's handle. An optional argument selects one group of methods.
 ///
 /// The handle must have a field `shared: Arc<Shared<_>>`, and the types `Views`, `Follow`, `Kv` and `Lock`
 /// must be in scope. The crate root must re-export [`exports`](crate::udp::exports). `reader_methods!`

@@ -104,7 +104,7 @@ fn join_v4(
     }
 
     let any = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, group.port());
-    let socket = shared_socket(if BINDS_TO_GROUP { group } else { any }.into())?;
+    let socket = shared_socket(if CAN_BIND_GROUP_ADDRESS { group } else { any }.into())?;
     socket.join_multicast_v4(group.ip(), &interface)?;
     Ok(Some(socket.into()))
 }
@@ -123,7 +123,7 @@ fn join_v6(group: SocketAddrV6, interface: u32, node_socket: &NodeSocket) -> io:
     }
 
     // A link-local group cannot be bound without its interface.
-    let binds = BINDS_TO_GROUP && interface != 0;
+    let binds = CAN_BIND_GROUP_ADDRESS && interface != 0;
     let ip = if binds { *group.ip() } else { Ipv6Addr::UNSPECIFIED };
     let socket = shared_socket(SocketAddrV6::new(ip, group.port(), 0, interface).into())?;
     socket.join_multicast_v6(group.ip(), interface)?;
@@ -137,7 +137,7 @@ const fn receives_from_port(local: SocketAddr, port: u16) -> bool {
 
 /// Whether a socket can bind the group address, which filters out other traffic to the port. Windows does not
 /// allow that.
-const BINDS_TO_GROUP: bool = cfg!(unix);
+const CAN_BIND_GROUP_ADDRESS: bool = cfg!(unix);
 
 /// Binds a socket with address reuse. Every such socket receives a copy of each datagram to the group.
 fn shared_socket(addr: SocketAddr) -> io::Result<socket2::Socket> {

@@ -45,8 +45,8 @@ impl NewPort {
         state.has_ended = true;
     }
 
-    /// Sends replies from the current port, and all other datagrams from a new port. Returns the number of
-    /// failed sends, and whether the caller must start a reader thread.
+    /// Sends datagrams from a temporary port. Replies reuse the current temporary port, and other datagrams
+    /// get a new one. Returns the number of failed sends, and whether the caller must start a reader thread.
     pub(super) fn send(&self, sends: &[SendAnew], node_socket: &NodeSocket, deadline: Time) -> (usize, bool) {
         let mut state = self.lock();
         if state.has_ended {

@@ -83,7 +83,8 @@ macro_rules! builder_methods {
 
         $crate::builder_methods!(@settings);
     };
-    // For a builder with a `keys` field, which it passes to `Opened::with_keys`, and further `Option` fields.
+    // This form is for a builder with a `keys` field (see `Opened::with_keys`). Each `$other` names a further
+    // field that starts as `None`.
     (keys $(, $other:ident)*) => {
         /// Creates a builder for a node with this name and configuration.
         pub fn new(name: impl Into<String>, config: $crate::core::Config) -> Self {

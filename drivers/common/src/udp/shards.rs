@@ -78,8 +78,8 @@ impl<W: WakeUp> ShardsUse<W> {
     /// Returns whether a caller that waits for a shard can stop, because there is one or the set is closed.
     #[must_use]
     pub fn is_ready(&self, driver: &Driver) -> bool {
-        // A stopped driver is not ready, so that the caller keeps waiting until the last disk write
-        // completes.
+        // Return false once the node has stopped. The caller then keeps waiting until the driver has
+        // completed its last disk write.
         !driver.is_stopped() && (self.view(driver).is_none() || driver.has_gained_shard(&self.options.name))
     }
 
@@ -115,7 +115,7 @@ pub struct ShardUse<W: WakeUp> {
     shared: Arc<Shared<W>>,
     set: String,
     number: u16,
-    /// The fencing token, which distinguishes this ownership from a later one by the same member.
+    /// The fencing token. It differs if this member loses the shard and later gains it again.
     token: u64,
     ttl: Duration,
 }

@@ -44,8 +44,8 @@ use crate::udp::trace::{Direction, Traced, Tracer};
 use crate::waiters::{Topic, Waiter, Waiters};
 
 /// The maximum number of distinct errors that [`Shared::report_once`] reports.
-const REPORTED_MAX: usize = 256;
-/// The minimum interval between diagnoses of send errors.
+const REPORTED_ERRORS_MAX: usize = 256;
+/// The minimum interval between attempts to find the cause of send errors.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The runtime-specific way to wake a driver's event loop. No method may block.
@@ -69,12 +69,12 @@ pub struct Shared<W> {
     weak: Weak<Self>,
     driver: Mutex<Driver>,
     /// The thread that is inside [`read`](Self::read), recorded to detect re-entrant calls.
-    reader: Mutex<Option<ThreadId>>,
-    /// The socket's address information, used for address conversions. It does not keep the socket open.
+    reading_thread: Mutex<Option<ThreadId>>,
+    /// A copy of the socket that can only convert addresses, and so does not keep the port bound.
     socket: NodeSocket,
     /// The socket used for sending. It is closed when the node stops, so that a leftover handle does not keep
     /// the port bound.
-    sending: Mutex<Option<Arc<NodeSocket>>>,
+    send_socket: Mutex<Option<Arc<NodeSocket>>>,
     waiters: Waiters,
     new_port: NewPort,
     /// How long a temporary port stays open for replies.
@@ -86,10 +86,10 @@ pub struct Shared<W> {
     /// The thread that reads the key file, if there is one.
     key_watch: Mutex<Option<KeyWatch>>,
     /// The errors that [`Self::report_once`] has already reported.
-    reported: Mutex<BTreeSet<String>>,
+    reported_errors: Mutex<BTreeSet<String>>,
     /// The peer addresses most recently passed to the node.
     current_peers: Mutex<Option<Vec<SocketAddr>>>,
-    /// The earliest time of the next diagnosis of a send error.
+    /// The earliest time at which the cause of a send error is investigated again.
     next_diagnosis: Mutex<Time>,
     stop: AtomicBool,
     send_errors: AtomicU64,
@@ -99,8 +99,8 @@ pub struct Shared<W> {
     tracing: AtomicBool,
 }
 
-/// Locks a mutex, even if it is poisoned. The node is the only state that a panic can leave inconsistent, and
-/// such a panic stops the driver.
+/// Locks a mutex, even if it is poisoned. This is safe because a panic can corrupt only the node, and the
+/// driver stops if that happens.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -115,16 +115,16 @@ impl<W: WakeUp> Shared<W> {
             weak,
             waiters: driver.waiters.clone(),
             driver: Mutex::new(driver),
-            reader: Mutex::new(None),
+            reading_thread: Mutex::new(None),
             socket: socket.detached(),
-            sending: Mutex::new(Some(Arc::new(socket))),
+            send_socket: Mutex::new(Some(Arc::new(socket))),
             new_port: NewPort::default(),
             join_interval,
             wake_up,
             clock,
             sources: Mutex::new(None),
             key_watch: Mutex::new(None),
-            reported: Mutex::default(),
+            reported_errors: Mutex::default(),
             current_peers: Mutex::default(),
             next_diagnosis: Mutex::default(),
             stop: AtomicBool::new(false),
@@ -144,7 +144,7 @@ impl<W: WakeUp> Shared<W> {
             Ok(driver) => driver,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => {
-                let is_reader = *lock(&self.reader) == Some(thread::current().id());
+                let is_reader = *lock(&self.reading_thread) == Some(thread::current().id());
                 assert!(
                     !is_reader,
                     "the closure passed to `read` called a method of the same handle, which would \
@@ -167,7 +167,7 @@ impl<W: WakeUp> Shared<W> {
 
     /// Returns the socket, unless the node has stopped.
     pub(super) fn open_socket(&self) -> Option<Arc<NodeSocket>> {
-        lock(&self.sending).clone()
+        lock(&self.send_socket).clone()
     }
 
     /// Converts a source address to its canonical form.
@@ -200,8 +200,8 @@ impl<W: WakeUp> Shared<W> {
         }
 
         let driver = self.lock();
-        *lock(&self.reader) = Some(thread::current().id());
-        let _guard = ReadGuard(&self.reader);
+        *lock(&self.reading_thread) = Some(thread::current().id());
+        let _guard = ReadGuard(&self.reading_thread);
         read(driver.node())
     }
 
@@ -213,7 +213,7 @@ impl<W: WakeUp> Shared<W> {
         self.command_then(command, |_, _| {})
     }
 
-    /// Runs a command, and calls `then` with the result before another thread can step the node.
+    /// Runs a command, and passes its result to `then` while the driver is still locked.
     fn command_then(
         &self,
         command: Command,
@@ -248,8 +248,8 @@ impl<W: WakeUp> Shared<W> {
         Ok(ping)
     }
 
-    /// Handles one event and sends the resulting datagrams. Only the event loop may call this method, because
-    /// the method does not wake a sleeping loop when the next deadline moves earlier.
+    /// Handles one event and sends the resulting datagrams. Only the event loop may call this method. If
+    /// another thread called it, the loop could sleep past a new deadline.
     pub(crate) fn step(&self, event: Event<'_>, out: &mut Outbox) {
         let mut driver = self.lock();
         driver.step(event, out);
@@ -363,7 +363,7 @@ impl<W: WakeUp> Shared<W> {
         if socket.has_lost_address() {
             self.report_once(Trouble::AddressGone { bound: self.local_addr() });
         }
-        self.with_sources(Sources::tell_again);
+        self.with_resolver(Sources::tell_again);
     }
 
     /// Sends the datagrams that need a fresh source port. Usually there are none.
@@ -385,14 +385,14 @@ impl<W: WakeUp> Shared<W> {
         let until = self.clock.now() + self.join_interval;
         let (failed, needs_reader) = self.new_port.send(sends, socket, until);
         self.send_errors.fetch_add(u64::try_from(failed).unwrap_or(u64::MAX), Ordering::Relaxed);
-        if needs_reader && self.read_new_port().is_err() {
+        if needs_reader && self.start_temporary_port_reader().is_err() {
             self.new_port.on_reader_failed();
             self.count_receive_error();
         }
     }
 
     /// Starts the thread that reads the temporary socket. The thread does not keep the node alive.
-    fn read_new_port(&self) -> io::Result<()> {
+    fn start_temporary_port_reader(&self) -> io::Result<()> {
         let next = Weak::clone(&self.weak);
         let receiver = Weak::clone(&self.weak);
         let next =
@@ -455,12 +455,12 @@ impl<W: WakeUp> Shared<W> {
         self.change(|driver, _| driver.report_trouble(trouble));
     }
 
-    /// Reports an error unless it was reported before. The number of distinct errors depends on the peers, so
-    /// it is capped.
+    /// Reports an error unless it was reported before. Stops after `REPORTED_ERRORS_MAX` distinct errors,
+    /// because each peer can add another one to remember.
     pub(super) fn report_once(&self, trouble: Trouble) {
-        let mut reported = lock(&self.reported);
-        let is_new = reported.len() < REPORTED_MAX && reported.insert(trouble.to_string());
-        drop(reported);
+        let mut reported_errors = lock(&self.reported_errors);
+        let is_new = reported_errors.len() < REPORTED_ERRORS_MAX && reported_errors.insert(trouble.to_string());
+        drop(reported_errors);
         if is_new {
             self.report_trouble(trouble);
         }
@@ -487,8 +487,8 @@ impl<W: WakeUp> Shared<W> {
         for seed in parsed? {
             match (seed, &runtime) {
                 (Seed::Addr(addr), _) => addrs.push(addr),
-                // A custom runtime resolves without blocking, and must not be called from the resolver
-                // thread.
+                // Resolve the name here: a custom runtime does not block, and must not be called from the
+                // resolver thread.
                 (Seed::Name(name), Some(runtime)) => {
                     addrs.extend(look_up(&name, &**runtime).map_err(JoinError::Names)?);
                 }
@@ -497,7 +497,7 @@ impl<W: WakeUp> Shared<W> {
         }
 
         if !names.is_empty() {
-            self.start_sources(None).map_err(JoinError::Names)?;
+            self.start_resolver_thread(None).map_err(JoinError::Names)?;
         }
         let given: Vec<_> =
             addrs.iter().map(|addr| Source { text: addr.to_string(), addrs: vec![*addr] }).collect();
@@ -508,7 +508,7 @@ impl<W: WakeUp> Shared<W> {
             }
             let joined = Self::command_locked(driver, Command::Join { seeds: addrs }, out);
             if joined.is_ok() {
-                self.with_sources(|sources| sources.add_names(names));
+                self.with_resolver(|sources| sources.add_names(names));
             }
             self.finish_lookup(driver, out);
             joined
@@ -522,7 +522,7 @@ impl<W: WakeUp> Shared<W> {
     /// Starts to poll the peers file.
     pub(crate) fn read_peers_file(self: &Arc<Self>, path: PathBuf) -> io::Result<()> {
         self.lock().look_for_peers();
-        self.start_sources(Some(path))
+        self.start_resolver_thread(Some(path))
     }
 
     /// Starts to watch the key file, if any. `keyring` contains the keys that the node already has.
@@ -585,7 +585,7 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Starts the thread that resolves names and reads the peers file, unless it is already running.
-    fn start_sources(self: &Arc<Self>, peers_file: Option<PathBuf>) -> io::Result<()> {
+    fn start_resolver_thread(self: &Arc<Self>, peers_file: Option<PathBuf>) -> io::Result<()> {
         let mut sources = lock(&self.sources);
         if sources.is_none() {
             let weak = Arc::downgrade(self);
@@ -593,7 +593,7 @@ impl<W: WakeUp> Shared<W> {
             let is_alone = move || weak.upgrade().is_some_and(|shared| shared.is_alone());
             let started = Sources::start_with_isolation_check(peers_file, is_alone, move |feed| {
                 if let Some(shared) = for_feed.upgrade() {
-                    shared.on_feed(feed);
+                    shared.on_resolver_event(feed);
                 }
             })?;
             *sources = Some(started);
@@ -601,13 +601,13 @@ impl<W: WakeUp> Shared<W> {
         Ok(())
     }
 
-    fn with_sources<R>(&self, with: impl FnOnce(&Sources) -> R) -> Option<R> {
+    fn with_resolver<R>(&self, with: impl FnOnce(&Sources) -> R) -> Option<R> {
         lock(&self.sources).as_ref().map(with)
     }
 
     /// Returns the DNS names and peers file entries, with their resolved addresses.
     pub fn sources(&self) -> Vec<Source> {
-        self.with_sources(Sources::shown).unwrap_or_default()
+        self.with_resolver(Sources::shown).unwrap_or_default()
     }
 
     /// Returns whether the node has not joined yet, or has no live peer.
@@ -616,11 +616,11 @@ impl<W: WakeUp> Shared<W> {
         !driver.node().is_joined() || driver.node().member_count() <= 1
     }
 
-    fn on_feed(&self, feed: Feed) {
+    fn on_resolver_event(&self, feed: Feed) {
         match feed {
             Feed::Trouble(trouble) => self.report_trouble(trouble),
-            // The choice of address family depends on all addresses of a host, so select per source instead
-            // of using the merged set.
+            // Ignore the merged list of addresses. IPv4 or IPv6 is chosen for each host, which requires the
+            // addresses grouped by host.
             Feed::Peers(_) => {
                 let chosen =
                     self.sources().into_iter().flat_map(|source| self.socket.select_addrs(source.addrs));
@@ -639,14 +639,14 @@ impl<W: WakeUp> Shared<W> {
 
     /// Reports that the initial lookup has completed, unless some names are still unresolved.
     fn finish_lookup(&self, driver: &mut Driver, out: &mut Outbox) {
-        if self.with_sources(Sources::are_looked_up) == Some(true) {
+        if self.with_resolver(Sources::are_looked_up) == Some(true) {
             driver.peers_are_found(out);
             self.report_discovery_state(driver, out);
         }
     }
 
     fn report_discovery_state(&self, driver: &mut Driver, out: &mut Outbox) {
-        if let Some(have_answered) = self.with_sources(Sources::have_answered) {
+        if let Some(have_answered) = self.with_resolver(Sources::have_answered) {
             driver.set_answered(have_answered, out);
         }
     }

@@ -126,11 +126,13 @@ impl NodeSocket {
         matches!(self.socket, Transport::System(_))
     }
 
-    /// Binds the wildcard address. Port 0 selects a free port. Only Linux lets a dual-stack socket join an
-    /// IPv4 group, so on other platforms such a group implies an IPv4 socket.
+    /// Binds the wildcard address. Port 0 selects a free port.
     ///
-    /// The application has not chosen an address family, and IPv4-only members must be able to reach this
-    /// node. The node therefore joins over IPv4 where possible, so that it learns an IPv4 address.
+    /// A dual-stack socket prefers IPv4 when it contacts peers. The node then learns an IPv4 address for
+    /// itself, which IPv4-only members can reach.
+    ///
+    /// Only Linux lets a dual-stack socket join an IPv4 multicast group. On other platforms, the socket is
+    /// IPv4-only if `group` is IPv4.
     pub(crate) fn bind_anywhere(
         port: u16,
         group: Option<SocketAddr>,

@@ -18,14 +18,15 @@ use crate::udp::trace::Direction;
 /// The maximum number of reads from one socket before the timers run.
 const BATCH_READS_MAX: usize = 256;
 /// The maximum time spent reading from one socket before the timers run.
-const BATCH_TIME: Duration = Duration::from_millis(10);
+const BATCH_DURATION_MAX: Duration = Duration::from_millis(10);
 
 /// The time after which a socket that returns only errors counts as failed. Further reads would waste CPU
 /// time.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The lateness of a tick at which the loop warns of starvation, at most once per [`WARNING_INTERVAL`].
-const STARVED_AFTER: Duration = Duration::from_secs(1);
+/// If a tick is this late, the event loop warns that it is being starved. It warns at most once per
+/// [`WARNING_INTERVAL`].
+const STARVATION_THRESHOLD: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Whether all sockets were read until they were empty. Readiness is edge-triggered, so the operating system
@@ -127,7 +128,7 @@ impl<W: WakeUp> Turn<W> {
                 }
             }
 
-            if self.shared.clock().now().since(started) > BATCH_TIME {
+            if self.shared.clock().now().since(started) > BATCH_DURATION_MAX {
                 break;
             }
         }
@@ -157,7 +158,7 @@ impl<W: WakeUp> Turn<W> {
     }
 
     fn warn_if_starved(&mut self, late: Duration, now: Time) {
-        if late < STARVED_AFTER || now < self.next_warning {
+        if late < STARVATION_THRESHOLD || now < self.next_warning {
             return;
         }
 

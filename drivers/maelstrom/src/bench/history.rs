@@ -140,7 +140,7 @@ pub(super) struct Total {
 /// All operations of the clients.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
-    moments: usize,
+    last_moment_index: usize,
     /// The broadcasts, in the order of their invocation.
     pub(super) adds: Vec<Add>,
     /// The completed reads, in the order of their completion.
@@ -162,8 +162,8 @@ pub(super) struct History {
 impl History {
     /// Allocates the next position in the history.
     pub(super) const fn moment(&mut self, time: Time) -> Moment {
-        self.moments += 1;
-        Moment { index: self.moments, time }
+        self.last_moment_index += 1;
+        Moment { index: self.last_moment_index, time }
     }
 }
 

@@ -8,7 +8,7 @@ pub(super) struct DropMatrix(Vec<Vec<bool>>);
 
 /// The shape of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Target {
+pub(super) enum PartitionShape {
     /// Isolates one node.
     One,
     /// Separates less than a third of the nodes from the rest.
@@ -19,7 +19,7 @@ pub(super) enum Target {
     MajoritiesRing,
 }
 
-impl Target {
+impl PartitionShape {
     const ALL: [Self; 4] = [Self::One, Self::MinorityThird, Self::Majority, Self::MajoritiesRing];
 
     pub(super) fn random(random: &mut Random) -> Self {
@@ -86,7 +86,8 @@ impl DropMatrix {
         drop_matrix
     }
 
-    /// Links the nodes with the lowest degree until each node is connected to a majority.
+    /// Builds a partition in which each node reaches a majority. It starts without links, and repeatedly
+    /// links the nodes that have the fewest.
     fn majorities(count: usize, random: &mut Random) -> Self {
         let majority = count / 2 + 1;
         let mut drop_matrix = Self(vec![vec![true; count]; count]);
@@ -128,14 +129,14 @@ mod tests {
     #[test]
     fn partitions_have_expected_shapes() {
         let mut random = Random::new(1, 0, 0);
-        let mut degrees_of = |target: Target, count| in_degrees(&target.partition(count, &mut random));
-        assert_eq!(degrees_of(Target::One, 5), [1, 4, 4, 4, 4]);
-        assert_eq!(degrees_of(Target::Majority, 5), [2, 2, 3, 3, 3]);
-        assert_eq!(degrees_of(Target::MinorityThird, 25)[..9], [8, 8, 8, 8, 8, 8, 8, 8, 17]);
-        assert_eq!(degrees_of(Target::MajoritiesRing, 5), [3; 5]);
-        let ring = degrees_of(Target::MajoritiesRing, 25);
+        let mut degrees_of = |target: PartitionShape, count| in_degrees(&target.partition(count, &mut random));
+        assert_eq!(degrees_of(PartitionShape::One, 5), [1, 4, 4, 4, 4]);
+        assert_eq!(degrees_of(PartitionShape::Majority, 5), [2, 2, 3, 3, 3]);
+        assert_eq!(degrees_of(PartitionShape::MinorityThird, 25)[..9], [8, 8, 8, 8, 8, 8, 8, 8, 17]);
+        assert_eq!(degrees_of(PartitionShape::MajoritiesRing, 5), [3; 5]);
+        let ring = degrees_of(PartitionShape::MajoritiesRing, 25);
         assert!(ring.iter().all(|in_degrees| (13..=14).contains(in_degrees)), "{ring:?}");
-        assert_eq!(degrees_of(Target::MajoritiesRing, 1), [1]);
+        assert_eq!(degrees_of(PartitionShape::MajoritiesRing, 1), [1]);
     }
 
     #[test]
@@ -143,7 +144,7 @@ mod tests {
         for seed in 0..20 {
             let mut random = Random::new(seed, 0, 0);
             let count = 1 + random.position(12);
-            let drop_matrix = Target::random(&mut random).partition(count, &mut random);
+            let drop_matrix = PartitionShape::random(&mut random).partition(count, &mut random);
             assert!((0..count).all(|node| !drop_matrix.drops(node, node)));
         }
     }

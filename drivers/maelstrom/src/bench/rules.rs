@@ -47,10 +47,10 @@ fn violation(rule: Rule, text: String) -> Violation {
 
 /// The elements that were acknowledged or read, but are missing from the final read of at least one node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Missing(pub(super) BTreeSet<u64>);
+pub(super) struct MissingElements(pub(super) BTreeSet<u64>);
 
 /// Checks all reads in the history of a cluster whose size is `nodes`.
-pub(super) fn check_reads(history: &History, nodes: usize) -> (Vec<Violation>, Missing) {
+pub(super) fn check_reads(history: &History, nodes: usize) -> (Vec<Violation>, MissingElements) {
     let mut violations = Vec::new();
     check_read_contents(history, &mut violations);
     check_monotonic_reads(history, &mut violations);
@@ -59,7 +59,8 @@ pub(super) fn check_reads(history: &History, nodes: usize) -> (Vec<Violation>, M
 }
 
 fn check_read_contents(history: &History, violations: &mut Vec<Violation>) {
-    // Adds and reads are both in history order, so one pass collects the elements that precede each read.
+    // Broadcasts and reads are both sorted by time, so one pass finds the elements broadcast before each
+    // read.
     let mut attempted = Elements::default();
     let mut adds = history.adds.iter().peekable();
     for read in &history.reads {
@@ -93,8 +94,8 @@ fn check_monotonic_reads(history: &History, violations: &mut Vec<Violation>) {
     }
 }
 
-fn check_final_reads(history: &History, nodes: usize, violations: &mut Vec<Violation>) -> Missing {
-    let mut missing = Missing::default();
+fn check_final_reads(history: &History, nodes: usize, violations: &mut Vec<Violation>) -> MissingElements {
+    let mut missing = MissingElements::default();
     let known: Vec<_> = history
         .adds
         .iter()
@@ -163,7 +164,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(builder: HistoryBuilder, expected: &[Rule]) -> Missing {
+    fn check(builder: HistoryBuilder, expected: &[Rule]) -> MissingElements {
         let (violations, missing) = check_reads(&builder.history(), 2);
         let rules: Vec<Rule> = violations.iter().map(|violation| violation.rule).collect();
         assert_eq!(rules, expected, "{violations:?}");

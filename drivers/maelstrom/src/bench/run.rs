@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::history::{Add, Delta, History, Moment, Read, Total};
-use super::nemesis::{DropMatrix, Target};
+use super::nemesis::{DropMatrix, PartitionShape};
 use super::options::{LatencyDist, Nemesis, Options};
 use super::report::{Cut, Report};
 use super::world::World;
@@ -68,7 +68,7 @@ struct Run<'a> {
     options: &'a Options,
     world: World,
     history: History,
-    clients: Random,
+    client_random: Random,
     nemesis: Random,
     /// The client that sends the next request.
     next_client: usize,
@@ -92,7 +92,7 @@ pub fn run(options: &Options) -> Result<Report, String> {
         options,
         world: World::new(options)?,
         history: History::default(),
-        clients: random(options.seed, RandomStream::Clients),
+        client_random: random(options.seed, RandomStream::Clients),
         nemesis: random(options.seed, RandomStream::Nemesis),
         next_client: 0,
         next_element: 0,
@@ -109,8 +109,8 @@ pub fn run(options: &Options) -> Result<Report, String> {
 }
 
 impl Run<'_> {
-    /// Sends `init` to every node. Also sends `topology` in a broadcast workload, unless the starts are
-    /// staggered.
+    /// Sends `init` to every node. In a broadcast workload where all nodes join at once, also sends
+    /// `topology`, which makes them join.
     fn set_up(&mut self) {
         let count = self.options.node_count;
         let names: Vec<String> = (0..count).map(|node| format!("\"n{node}\"")).collect();
@@ -127,18 +127,18 @@ impl Run<'_> {
         }
     }
 
-    /// Sends `topology`, without the neighbours, because the nodes ignore them.
+    /// Sends a `topology` message. It lists no neighbours, because the node would ignore them.
     fn send_topology(&mut self, node: usize) {
         self.rpc(node, r#""type":"topology","topology":{}"#, "topology_ok");
     }
 
-    /// Returns whether the nodes receive `topology`, and therefore join, at different times.
+    /// Returns whether the nodes join at different times. A node joins when it receives `topology`.
     fn has_staggered_start(&self) -> bool {
         self.options.latency_dist != LatencyDist::Constant
     }
 
-    /// Returns the time at which each node receives `topology` and therefore joins, with the latest time
-    /// first.
+    /// Returns the time at which each node joins, latest first. The list is empty if the joins are not
+    /// staggered.
     fn staggered_starts(&self) -> Vec<(Time, usize)> {
         let Options { workload, latency, latency_dist, node_count, seed, .. } = *self.options;
         if workload != Workload::Broadcast || !self.has_staggered_start() {
@@ -198,7 +198,7 @@ impl Run<'_> {
     /// mean.
     fn client_pause(&mut self) -> Duration {
         let mean = 1_000_000_000 / u64::from(self.options.rate);
-        Duration::from_nanos(self.clients.below(2 * mean))
+        Duration::from_nanos(self.client_random.below(2 * mean))
     }
 
     /// Samples the delay before the first partition. It is short, because Jepsen starts its nemesis with the
@@ -218,7 +218,7 @@ impl Run<'_> {
             return self.heal();
         }
 
-        let target = Target::random(&mut self.nemesis);
+        let target = PartitionShape::random(&mut self.nemesis);
         self.world.set_partition(target.partition(self.options.node_count, &mut self.nemesis));
         self.cuts.push(Cut { target: target.name(), made: self.world.now(), healed: None });
     }
@@ -237,16 +237,16 @@ impl Run<'_> {
         self.next_client = (client + 1) % self.options.node_count;
 
         let call = match self.options.workload {
-            Workload::Broadcast | Workload::GSet if self.clients.below(2) == 0 => {
+            Workload::Broadcast | Workload::GSet if self.client_random.below(2) == 0 => {
                 self.next_element += 1;
                 Call::Element(self.next_element - 1)
             }
-            Workload::GCounter if self.clients.below(2) == 0 => Call::Delta(self.random_below(5)),
-            Workload::PnCounter if self.clients.below(2) == 0 => Call::Delta(self.random_below(10) - 5),
+            Workload::GCounter if self.client_random.below(2) == 0 => Call::Delta(self.random_below(5)),
+            Workload::PnCounter if self.client_random.below(2) == 0 => Call::Delta(self.random_below(10) - 5),
             Workload::Broadcast | Workload::GSet | Workload::GCounter | Workload::PnCounter => {
                 Call::Read { is_final: false }
             }
-            Workload::Echo => Call::Echo(self.clients.below(128)),
+            Workload::Echo => Call::Echo(self.client_random.below(128)),
             Workload::UniqueIds => Call::Generate,
         };
         self.call(client, call);
@@ -254,7 +254,7 @@ impl Run<'_> {
 
     /// Returns a random number below `bound`.
     fn random_below(&mut self, bound: u32) -> i64 {
-        i64::try_from(self.clients.below(bound.into())).expect("a small number")
+        i64::try_from(self.client_random.below(bound.into())).expect("a small number")
     }
 
     fn call(&mut self, node: usize, call: Call) {

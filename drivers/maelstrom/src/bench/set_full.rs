@@ -67,8 +67,8 @@ impl Quantiles {
 
 /// The result for one element.
 enum Outcome {
-    /// All reads eventually contain the element. The value is the time until they do (Jepsen's stable
-    /// latency), in milliseconds.
+    /// From some point on, every read contains the element. Holds the milliseconds until that point, which
+    /// Jepsen calls the stable latency.
     Stable(u64),
     Lost,
     NeverRead,
@@ -166,8 +166,8 @@ mod tests {
 
     #[test]
     fn the_checker_combines_the_reads_of_all_nodes() {
-        // Node 0 never returns the element. This checker accepts a later read at node 1 instead, although the
-        // checks in `rules.rs` would not.
+        // Only node 1 ever returns the element. That satisfies this checker, unlike the per-node checks in
+        // `rules.rs`.
         let result = check(&HistoryBuilder::new().add(0).read(0, &[]).read(1, &[0]).history());
         assert_eq!((result.stable_count, result.lost.len()), (1, 0));
     }

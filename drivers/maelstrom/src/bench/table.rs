@@ -17,8 +17,8 @@ use crate::preset::Preset;
 enum Condition {
     Healthy,
     Partitions,
-    /// Twice as many partitions, with variable latency and staggered joins, so that some nodes are isolated
-    /// before they have joined.
+    /// Isolates some nodes before they have joined. Partitions are twice as frequent as in `Partitions`,
+    /// latency varies, and the nodes join at different times.
     EarlyPartitions,
 }
 
@@ -77,7 +77,7 @@ impl Table {
         thread::scope(|scope| {
             for _ in 0..jobs.max(1) {
                 scope.spawn(|| {
-                    while let Some((index, options)) = claim(&rows, &next) {
+                    while let Some((index, options)) = claim_next_row(&rows, &next) {
                         let report = run(options);
                         reports.lock().expect("no other thread panicked").push((index, report));
                         done();
@@ -107,7 +107,7 @@ fn median(numbers: impl Iterator<Item = u64>) -> u64 {
     numbers.get(numbers.len().saturating_sub(1) / 2).copied().unwrap_or(0)
 }
 
-fn claim<'a>(rows: &'a [Options], next: &AtomicUsize) -> Option<(usize, &'a Options)> {
+fn claim_next_row<'a>(rows: &'a [Options], next: &AtomicUsize) -> Option<(usize, &'a Options)> {
     let index = next.fetch_add(1, Ordering::Relaxed);
     rows.get(index).map(|options| (index, options))
 }

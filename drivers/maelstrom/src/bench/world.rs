@@ -180,8 +180,8 @@ pub(super) struct World {
     router: Arc<Mutex<Router>>,
 }
 
-/// The `expect` message for simulator calls, which fail only if a node violates this contract.
-const TICK_CONTRACT: &str = "a node never requests two ticks at the same instant";
+/// The panic message for a failed simulator call. It states the rule that a node must have broken.
+const TICK_PANIC_MESSAGE: &str = "a node never requests two ticks at the same instant";
 
 impl World {
     pub(super) fn new(options: &Options) -> Result<Self, String> {
@@ -210,10 +210,10 @@ impl World {
             LatencyDist::Exponential => Delay::Exponential { floor: Duration::ZERO, mean },
         };
         let link = Link { mtu: u32::MAX, ..Link::with_delay(delay) };
-        sim.set_network(NetworkConfig::uniform(link)).expect(TICK_CONTRACT);
+        sim.set_network(NetworkConfig::uniform(link)).expect(TICK_PANIC_MESSAGE);
 
         for _ in 0..options.node_count {
-            let index = sim.spawn(Spawn::new().join(Join::Never)).expect(TICK_CONTRACT);
+            let index = sim.spawn(Spawn::new().join(Join::Never)).expect(TICK_PANIC_MESSAGE);
             lock(&router).addresses.push(sim.cluster().addr(index));
         }
         Ok(Self { sim, router })
@@ -234,7 +234,7 @@ impl World {
 
     /// Runs the nodes until the given time.
     pub(super) fn run_until(&mut self, until: Time) {
-        self.sim.run_for(until.since(self.now())).expect(TICK_CONTRACT);
+        self.sim.run_for(until.since(self.now())).expect(TICK_PANIC_MESSAGE);
     }
 
     /// Delivers a client request and returns the responses, which are immediate because clients have no
@@ -251,7 +251,7 @@ impl World {
             router.send(now, io);
             mem::take(&mut router.replies)
         });
-        handled.expect(TICK_CONTRACT)
+        handled.expect(TICK_PANIC_MESSAGE)
     }
 }
 

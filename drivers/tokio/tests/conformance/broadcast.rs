@@ -49,7 +49,7 @@ pub(crate) fn delivered_so_far(node: &mut Node) -> Vec<Delivery> {
     std::iter::from_fn(|| node.try_recv()).filter_map(delivery).collect()
 }
 
-/// Waits until all nodes have received the same broadcasts: their high-water marks match, without gaps.
+/// Waits until all nodes have received the same broadcasts from each sender, without gaps.
 #[track_caller]
 pub(crate) fn wait_for_convergence(nodes: &[&Node]) {
     let marks = |node: &Node| node.read(|node| node.marks().collect::<Vec<_>>());
@@ -220,7 +220,8 @@ pub(crate) fn a_broadcast_reaches_every_member_with_every_preset(kinds: [DriverK
     }
 }
 
-/// The driver joins the group because `broadcast.first` names it.
+/// The test does not join the multicast group explicitly. The driver joins the group set in
+/// `broadcast.first`.
 pub(crate) fn one_multicast_datagram_reaches_every_member(kinds: [DriverKind; 3]) {
     let group = SocketAddr::from((GROUP_V4, free_port()));
     if let Err(error) = probe_multicast(group, Interface::Addr(Ipv4Addr::LOCALHOST)) {

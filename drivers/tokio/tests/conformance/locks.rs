@@ -100,7 +100,8 @@ pub(crate) fn a_leaving_member_keeps_a_lock_until_the_lock_handle_is_dropped(kin
     thread::scope(|scope| {
         scope.spawn(|| b.leave(TIMEOUT).expect("the node is running"));
         held.lost();
-        // On a busy host, the grace period may already have expired.
+        // `c` must not get the lock while `b` has time left to stop its work. On a busy host, that time may
+        // already be up.
         assert!(next.wait(LEASE / 3).is_none() || started.elapsed() >= LEASE, "the work has not stopped");
         drop(held);
     });
@@ -142,13 +143,13 @@ pub(crate) fn each_local_lock_user_has_its_own_ttl(kinds: [DriverKind; 3]) {
 }
 
 pub(crate) fn a_pending_lock_release_is_sent_when_the_node_stops(kinds: [DriverKind; 3]) {
-    // The lease is so long that the reservation cannot expire before the test times out.
+    // With this long lease, the lock cannot expire during the test, so only a release can free it.
     let [a, b, c] = cluster_of_three_with(kinds, &new_cluster(&["a"], TIMEOUT));
     let held = request(&b);
     held.wait(TIMEOUT).expect("the lock is free");
     let next = request(&c);
 
-    // The leader cannot confirm the lock while this `read` blocks it.
+    // Block the leader, so that it cannot confirm `b`'s lock while `b` drops the lock and stops.
     a.read(|_| {
         drop(held);
         drop(b);

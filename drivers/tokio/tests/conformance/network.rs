@@ -111,7 +111,7 @@ pub(crate) fn members_join_by_dns_name_and_by_peers_file(kinds: [DriverKind; 3])
     assert!(error.contains("nonsense"), "{error}");
 }
 
-/// The check for a duplicate id waits for DNS (rule A2a).
+/// A starting member waits for its seeds to resolve before it decides that its id is unused (rule A2a).
 pub(crate) fn duplicate_id_is_detected_through_dns_seed(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, b, _c] = cluster_of_three(kinds);
@@ -218,6 +218,6 @@ pub(crate) fn reply_to_temporary_port_reaches_the_node(kinds: [DriverKind; 3]) {
 
     let b_addr = SocketAddr::from(([127, 0, 0, 1], b.local_addr().port()));
     b.join([load_balancer(b_addr, a.local_addr())]).expect("joins");
-    // `b` has no address to advertise yet, so the reply goes to the Join's source port.
+    // `b` does not know its own address yet, so `a` replies to the port that the join request came from.
     until("b learns its address from the reply", || b.status().addr == b_addr);
 }

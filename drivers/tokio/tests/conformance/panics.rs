@@ -15,7 +15,8 @@ use crate::support::{DriverKind, Node, Options, TIMEOUT, on_either, until};
 /// A lease so long that no fencing token expires during a test.
 const LEASE: Duration = Duration::from_secs(600);
 
-/// Starts a leader with a held lock, a waiter and readers, and checks that `trigger_panic` ends all of them.
+/// Checks that `trigger_panic` stops a member completely: its leadership, its lock, a waiting caller and its
+/// subscriptions must all end.
 fn assert_panic_stops_member(kind: DriverKind, trigger_panic: impl FnOnce(&Node)) {
     let dir = tempfile::tempdir().expect("a directory");
     let restart = Options { state_dir: Some(dir.path().to_owned()), ..Options::default() };

@@ -25,7 +25,7 @@ enum Exit {
 
 /// Settings with which a restarted member soon finds the broadcasts of earlier boots.
 fn fast_repair() -> BroadcastConfig {
-    // The member that keeps running serves its cached broadcasts from before the restart.
+    // `History::Cached` lets a restarted member fetch the broadcasts that were sent before its restart.
     BroadcastConfig { quiet_after: Duration::from_millis(50), history: History::Cached, ..config().broadcast }
 }
 
@@ -34,9 +34,11 @@ fn settings(persist_seen: PersistSeen, dir: &Path) -> Options {
     Options { broadcast: Some(broadcast), state_dir: Some(dir.to_owned()), ..Options::default() }
 }
 
-/// Returns the payloads that `b` delivers in each of three boots, while `a` keeps running. Both members
-/// broadcast once per boot. `wait_persisted` receives the previous seen set (the record of delivered
-/// broadcasts), and waits until a newer set is on disk.
+/// Runs member `b` three times while `a` keeps running, and returns the payloads that `b` delivers in each
+/// run. Both members broadcast once per run.
+///
+/// `wait_persisted` must wait until `b` has saved the ids of its delivered broadcasts. It receives the
+/// previously saved ids for comparison.
 fn deliveries_per_boot(
     kinds: [DriverKind; 3],
     options: &Options,

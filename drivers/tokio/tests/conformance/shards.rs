@@ -71,7 +71,7 @@ impl Shards {
 }
 
 impl Shard {
-    /// Returns the token and the final token.
+    /// Returns the results of the shard's `token` and `final_token` methods.
     fn tokens(&self) -> (Option<u64>, Option<u64>) {
         either!(Self, self, inner => (inner.token(), inner.final_token()))
     }
@@ -96,7 +96,7 @@ fn cluster(kinds: [DriverKind; 3], network: &MemoryNetwork) -> [Node; 3] {
     nodes
 }
 
-/// Returns a shard set whose release deadline is longer than the tests' timeout.
+/// Returns a shard set in which an owner's time to release a shard never runs out during a test.
 fn set(count: u16) -> ShardSet {
     ShardSet::new("orders", count).rebalance_after(Duration::ZERO).release_within(TIMEOUT * 4)
 }

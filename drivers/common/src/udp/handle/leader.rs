@@ -1,6 +1,7 @@
 //! The handle's methods for quorum, leader election and locks.
 
-/// Defines the quorum, leader and lock methods of a driver's handle: all of them, or those of one topic.
+/// Defines the quorum, leader and lock methods of a driver's handle. An optional argument selects one group
+/// of methods.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! leader_methods {

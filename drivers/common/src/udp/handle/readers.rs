@@ -1,6 +1,7 @@
 //! The handle's methods that create subscriptions, each with a separate queue.
 
-/// Defines the subscription and query methods of a driver's handle: all of them, or those of one topic.
+/// Defines the subscription and query methods of a driver's handle. An optional argument selects one group of
+/// methods.
 ///
 /// The types `Notices`, `Messages` and `Responses` must be in scope, and convertible from this crate's types.
 #[doc(hidden)]

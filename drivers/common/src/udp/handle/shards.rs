@@ -1,7 +1,10 @@
 //! The non-blocking methods of shard sets and shards.
 
-/// Defines the non-blocking methods of a driver's handle (`@open`), its `Shards` (`@set`) or its `Shard`
-/// (`@shard`). The last two must have a field `inner` with a `ShardsUse` or a `ShardUse`.
+/// Defines a driver's non-blocking shard methods. The argument selects the type that gets them:
+///
+/// - `@open`: the handle.
+/// - `@set`: `Shards`, whose field `inner` must hold a `ShardsUse`.
+/// - `@shard`: `Shard`, whose field `inner` must hold a `ShardUse`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! shard_methods {

@@ -61,7 +61,7 @@ impl<W: WakeUp> Shared<W> {
         self.halt();
         drop(lock(&self.sources).take());
         drop(lock(&self.key_watch).take());
-        drop(lock(&self.sending).take());
+        drop(lock(&self.send_socket).take());
         self.new_port.end();
         self.lock().stop()
     }
