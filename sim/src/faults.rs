@@ -325,22 +325,22 @@ impl Plan {
             nodes
         };
 
-        ops.extend(targets(paused).into_iter().map(|node| Op::Resume { node, release: Release::InboxFirst }));
-        ops.extend(targets(skewed).into_iter().map(|node| Op::ClockRate { node, ppm: 0 }));
-        ops.extend(targets(late).into_iter().map(|node| Op::LateTicks { node, by: Duration::ZERO }));
-        ops.extend(targets(with_disk).into_iter().map(|node| Op::Disk { node, fails: false }));
+        ops.extend(targets(paused_node).into_iter().map(|node| Op::Resume { node, release: Release::InboxFirst }));
+        ops.extend(targets(node_with_clock_drift).into_iter().map(|node| Op::ClockRate { node, ppm: 0 }));
+        ops.extend(targets(node_with_late_ticks).into_iter().map(|node| Op::LateTicks { node, by: Duration::ZERO }));
+        ops.extend(targets(node_with_disk_fault).into_iter().map(|node| Op::Disk { node, fails: false }));
         ops.extend(
-            targets(with_slow_disk).into_iter().map(|node| Op::DiskDelay { node, delay: Duration::ZERO }),
+            targets(node_with_slow_disk).into_iter().map(|node| Op::DiskDelay { node, delay: Duration::ZERO }),
         );
-        for node in targets(limited) {
+        for node in targets(node_with_resource_limit) {
             ops.push(Op::LinkRate { node, kbit: 0, queue_bytes: QUEUE_BYTES });
             ops.push(Op::EventCost { node, cost: Duration::ZERO });
         }
         let bytes = INBOX_BYTES;
-        ops.extend(targets(with_inbox).into_iter().map(|node| Op::Inbox { node, bytes }));
+        ops.extend(targets(node_with_inbox_limit).into_iter().map(|node| Op::Inbox { node, bytes }));
 
         ops.extend(self.admissions());
-        let restarted = targets(crashed).into_iter().filter(|node| !self.stay_down.contains(node));
+        let restarted = targets(crashed_node).into_iter().filter(|node| !self.stay_down.contains(node));
         ops.extend(restarted.map(|node| Op::Restart { node, memory: Memory::Disk }));
         ops.extend(self.introductions());
 
@@ -349,9 +349,10 @@ impl Plan {
         ops
     }
 
-    /// Gives the addresses of all initial members to each process that might not know any running peer:
+    /// Returns operations that give the initial members' addresses to each process that might know no running
+    /// peer:
     ///
-    /// - a process that started alone, and that its only peer forgot in a restart;
+    /// - a process that started alone, if its only peer has restarted and forgotten it;
     /// - a replacement or duplicate whose seeds have left or moved.
     fn introductions(&self) -> impl Iterator<Item = Op> {
         let mut spawned = self.nodes;
@@ -400,35 +401,35 @@ const fn broadcast(op: &Op) -> Option<(u32, u32)> {
     }
 }
 
-const fn paused(op: &Op) -> Option<Index> {
+const fn paused_node(op: &Op) -> Option<Index> {
     if let Op::Pause { node } = op { Some(*node) } else { None }
 }
 
-const fn skewed(op: &Op) -> Option<Index> {
+const fn node_with_clock_drift(op: &Op) -> Option<Index> {
     if let Op::ClockRate { node, .. } = op { Some(*node) } else { None }
 }
 
-const fn late(op: &Op) -> Option<Index> {
+const fn node_with_late_ticks(op: &Op) -> Option<Index> {
     if let Op::LateTicks { node, .. } = op { Some(*node) } else { None }
 }
 
-const fn with_disk(op: &Op) -> Option<Index> {
+const fn node_with_disk_fault(op: &Op) -> Option<Index> {
     if let Op::Disk { node, .. } = op { Some(*node) } else { None }
 }
 
-const fn with_slow_disk(op: &Op) -> Option<Index> {
+const fn node_with_slow_disk(op: &Op) -> Option<Index> {
     if let Op::DiskDelay { node, .. } = op { Some(*node) } else { None }
 }
 
-const fn limited(op: &Op) -> Option<Index> {
+const fn node_with_resource_limit(op: &Op) -> Option<Index> {
     if let Op::LinkRate { node, .. } | Op::EventCost { node, .. } = op { Some(*node) } else { None }
 }
 
-const fn with_inbox(op: &Op) -> Option<Index> {
+const fn node_with_inbox_limit(op: &Op) -> Option<Index> {
     if let Op::Inbox { node, .. } = op { Some(*node) } else { None }
 }
 
-const fn crashed(op: &Op) -> Option<Index> {
+const fn crashed_node(op: &Op) -> Option<Index> {
     if let Op::Crash { node } = op { Some(*node) } else { None }
 }
 

@@ -179,7 +179,7 @@ impl Bounds {
 
 const MILLION: u64 = 1_000_000;
 
-/// The length of a datagram with an Ask or a Claim message, which establish whether an id is in use.
+/// The size of a datagram with an Ask or a Claim message. Members use these to learn whether an id is in use.
 const ID_REQUEST_BYTES: u64 = 100;
 
 /// Returns the probability that an exchange of this many datagrams fails, in parts per million.
@@ -189,8 +189,8 @@ fn failure_ppm(loss_ppm: u32, datagrams: u32) -> u64 {
     MILLION - passes.min(MILLION)
 }
 
-/// Returns the number of attempts after which an exchange of this many datagrams has succeeded, except with a
-/// probability of at most one in a million.
+/// Returns how often an exchange of this many datagrams must be attempted, so that the probability that all
+/// attempts fail is at most one in a million.
 fn attempts(loss_ppm: u32, datagrams: u32) -> u32 {
     let fails = failure_ppm(loss_ppm, datagrams);
     let mut all_failed_ppm = fails;

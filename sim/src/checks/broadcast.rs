@@ -25,8 +25,8 @@ pub(super) use queries::Queries;
 pub(super) use quiet::Quiet;
 pub(super) use reports::Reports;
 
-/// Returns whether only broadcasts use this message kind. The root hashes in pings and the anti-entropy
-/// messages serve all tables, so they do not count.
+/// Returns whether only broadcasts use this message kind. Pings and anti-entropy messages do not count,
+/// because other features use them too.
 pub(super) const fn is_broadcast_traffic(kind: Kind) -> bool {
     matches!(kind, Kind::Publish | Kind::PublishAck | Kind::States | Kind::Request)
 }

@@ -13,7 +13,8 @@ use crate::kernel::Happening;
 /// A tick that is overdue by more than this counts as a fault of its process.
 const LATENESS_MAX: Duration = Duration::from_millis(50);
 
-/// The changes that interrupt progress, in addition to those that `World` records.
+/// Tracks events that may stall the cluster, such as disk faults, late ticks and roster changes. `World`
+/// itself tracks crashes, pauses and partitions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Changes {
     pub(super) latest: Time,

@@ -49,8 +49,9 @@ impl CheckContext<'_> {
         Violation::new(self.check, self.at, text)
     }
 
-    /// Like [`World::in_reach`]. With `Hearsay::Believe`, all other members must be undisturbed too, because
-    /// one wrong verdict removes a healthy member from every view.
+    /// Returns the time since which no fault has affected the two processes (see `World::in_reach`). With
+    /// `Hearsay::Believe`, faults of other members count too, because one member's wrong Down verdict then
+    /// removes a healthy member from every view.
     pub(super) fn in_reach(&self, observer: Index, subject: Index) -> Option<Time> {
         let reachable_since = self.world.in_reach(observer, subject)?;
         if self.config.membership.hearsay == Hearsay::Believe {
@@ -62,9 +63,9 @@ impl CheckContext<'_> {
         Some(reachable_since)
     }
 
-    /// Returns whether `from` knows the address of `to`, either from its record or because it has reached
-    /// `to` since the last move. After a silent address change, the address may be unknown although the link
-    /// works.
+    /// Returns whether `from` knows the current address of `to`. It does if its record of `to` is up to date,
+    /// or if it has reached `to` since the last address change. A working link is not enough, because an
+    /// address can change unannounced.
     pub(super) fn knows_address(&self, from: Index, to: Index) -> bool {
         let recorded_addr = || self.nodes.member(from, self.world.id(to)).map(|member| member.addr);
         self.world.has_reached(from, to)

@@ -412,7 +412,7 @@ impl Fixture {
         self.observes(&Happening::Sent { from: Index::new(from), to, port: BRUIT_PORT, bytes, fate })
     }
 
-    /// Makes a spoofer impersonate a process. The spoofer has the address to which `sends` sends datagrams.
+    /// Makes a spoofer impersonate a process. Datagrams from `Fixture::sends` go to the spoofer's address.
     pub(super) fn is_spoofed(&mut self, name: usize, bytes: &[u8]) -> &mut Self {
         let name = Index::new(name);
         let from = virtual_addr(1);

@@ -28,8 +28,8 @@ pub(crate) struct Sent {
     pub(crate) audience: Vec<Index>,
 }
 
-/// An application's deliveries and losses in the current boot, and the deliveries of earlier boots that it
-/// must remember.
+/// The broadcasts that one process has delivered or reported as lost in its current boot. Also includes the
+/// deliveries of earlier boots that the process must remember.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Receiver {
     /// The start of the current boot.
@@ -40,9 +40,10 @@ pub(crate) struct Receiver {
     delivered: BTreeMap<MessageId, (Time, u32)>,
     /// The deliveries since the disk was last empty, in order.
     log: Vec<MessageId>,
-    /// For each pending write of the seen set, its serial number and how many entries of `log` it contains.
+    /// The pending disk writes of delivered message ids. Each has a serial number, and the number of `log`
+    /// entries that it covers.
     pending_writes: VecDeque<(u64, usize)>,
-    /// How many entries of `log` are in the seen set on the disk.
+    /// How many entries of `log` are recorded on disk.
     durable: usize,
     /// The ranges that were reported as lost in the current boot.
     lost: BTreeMap<(NodeId, u64), Vec<RangeInclusive<u64>>>,
@@ -50,7 +51,7 @@ pub(crate) struct Receiver {
     latest: BTreeMap<NodeId, MessageId>,
     /// The latest message that this process has sent in any boot.
     last_sent: Option<MessageId>,
-    /// The start of the current boot, if that boot restored a seen set.
+    /// The start of the current boot, if that boot restored its record of deliveries from disk.
     restored_at: Option<Time>,
     /// Whether the process has booted with a missing or stale disk since it last sent a message.
     lost_disk: bool,
@@ -126,7 +127,7 @@ impl Receiver {
         self.since = at;
         self.boot += 1;
 
-        // A stale disk also contains a seen set, although its content is unknown.
+        // A stale disk also records deliveries, although the check does not know which ones.
         let restored_at = persist != PersistSeen::Never
             && matches!(memory, Memory::Disk | Memory::StaleDisk | Memory::SavedDisk);
         self.restored_at = restored_at.then_some(at);
@@ -164,7 +165,7 @@ impl Messages {
         self.sent.iter().map(|(id, sent)| (*id, sent))
     }
 
-    /// Returns the highest number that an origin has used in an epoch, or 0.
+    /// Returns the highest sequence number that a sender has used in an epoch, or 0.
     pub(crate) fn highest(&self, origin: NodeId, epoch: u64) -> u64 {
         let id = |seq| MessageId { origin, epoch, seq };
         let sent = self.sent.range(id(0)..=id(u64::MAX)).next_back().map(|(id, _)| id.seq);
@@ -284,7 +285,7 @@ impl Messages {
         }
     }
 
-    /// Records the rest of a trace event, after the checks have compared the event with the previous state.
+    /// Records the effects of a trace event that must stay hidden until the checks have run.
     pub(crate) fn after(&mut self, at: Time, event: &Happening<'_>, config: &Config) {
         match *event {
             Happening::Answered { node, answer } => {

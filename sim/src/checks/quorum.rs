@@ -13,9 +13,9 @@ pub(super) use votes::Votes;
 use bruit_core::Life;
 use bruit_core::quorum::RosterVersion;
 
-/// Returns whether two rosters belong to the same cluster. They do if they descend from the same first
-/// roster. They also do if they have the same version, and one of the generation numbers was derived from the
-/// roster itself. The highest bit of a derived generation is 0 (rule E17).
+/// Returns whether two rosters belong to the same cluster, which normally means that they descend from the
+/// same first roster. If either generation number was derived from the roster itself (its highest bit is 0),
+/// equal roster versions also suffice (rule E17).
 pub(super) const fn is_same_cluster(one: (Life, RosterVersion), other: (Life, RosterVersion)) -> bool {
     let is_derived = (one.0.0 & other.0.0) >> 63 == 0;
     one.0.origin() == other.0.origin() || is_derived && one.1.bits() == other.1.bits()

@@ -7,7 +7,7 @@ use super::changes::is_late;
 use super::context::CheckContext;
 use crate::base::Index;
 
-/// The maximum number of processes for the progress checks, whose precondition compares all pairs.
+/// The progress checks skip runs with more processes than this, because they must inspect every pair.
 const PROCESSES_MAX: usize = 64;
 
 /// A period without faults, in which the cluster must make progress.
@@ -19,7 +19,7 @@ pub(super) struct Steady {
 }
 
 impl CheckContext<'_> {
-    /// Returns the current steady period, if it began no later than `before`.
+    /// Returns the current fault-free period, if it began no later than `before`.
     pub(super) fn steady_since(&self, before: Time) -> Option<Steady> {
         let Self { world, nodes, .. } = self;
         let since = world.stable_since()?.max(world.changes.latest);

@@ -28,7 +28,7 @@ fn sources() -> Vec<(PathBuf, String)> {
 }
 
 /// Returns whether a file's tests mention this check id, and include a test named for detecting a violation.
-fn has_bad_history(source: &str, id: &str) -> bool {
+fn has_detection_test(source: &str, id: &str) -> bool {
     let tests = source.find("#[cfg(test)]\nmod tests").map_or(source, |start| &source[start..]);
     let found = ["_is_detected", "_are_detected"].iter().any(|marker| tests.contains(marker));
     found && tests.contains(&format!("\"{id}\""))
@@ -37,7 +37,7 @@ fn has_bad_history(source: &str, id: &str) -> bool {
 #[test]
 fn every_check_has_a_test_in_which_it_detects_a_violation() {
     let sources = sources();
-    let with_history = |id: &str| sources.iter().any(|(_, source)| has_bad_history(source, id));
+    let with_history = |id: &str| sources.iter().any(|(_, source)| has_detection_test(source, id));
     let ids = TABLE.iter().map(|(id, ..)| *id).chain(["CS6"]);
     let missing: Vec<&str> = ids.filter(|id| !with_history(id)).collect();
     assert!(missing.is_empty(), "no test feeds these checks a bad history: {missing:?}");

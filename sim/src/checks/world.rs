@@ -28,7 +28,7 @@ struct History {
     paused: bool,
     /// When the process last crashed, restarted, was paused, was resumed or moved.
     disturbed: Option<Time>,
-    /// When the process received a join command, in the current boot and since it last left.
+    /// When the process received its join command. A restart or a leave resets this field.
     join_requested: Option<Time>,
     /// The time at which the process claimed its id after the join command, and so became a member (rule
     /// A2a).
@@ -72,8 +72,9 @@ impl LossHistory {
     }
 }
 
-/// The loss rate up to which a running member must not be marked Down (checks CM2, CM6 and CM12). A higher
-/// declared loss rate takes precedence. All other checks apply only up to the declared rate.
+/// The loss rate that failure detection must tolerate without marking a running member Down (checks CM2, CM6
+/// and CM12). If a run declares a higher loss rate, that rate applies instead. All other checks tolerate only
+/// the declared rate.
 const TOLERATED_LOSS_PPM: u32 = 100_000;
 
 /// The histories of all processes, updated at every trace event.
@@ -110,7 +111,7 @@ pub(crate) struct World {
     any_loss: LossHistory,
     /// The processes with a bandwidth limit or a simulated processing time per event.
     limited: BTreeSet<Index>,
-    /// The round trip that the bounds assume.
+    /// The round-trip time that the checks' time limits assume.
     round_trip: Duration,
 }
 
@@ -154,8 +155,8 @@ impl World {
             Happening::Cloned { node, id } => {
                 self.add_process(at, node, nodes);
                 self.on_network_change(at, nodes);
-                // If the duplicate has already joined, it was resumed from a snapshot. Otherwise it is a new
-                // process.
+                // A duplicate process that starts as a member has resumed from a snapshot. Any other
+                // duplicate is a new process.
                 if nodes.has_begun(node) {
                     self.admissions.resume(node, id);
                 }
@@ -202,8 +203,8 @@ impl World {
             }
             Happening::Moved { node, .. } => {
                 self.disturb(node, at);
-                // Forget which peers the moved process has reached. It may merely have responded to their
-                // source addresses, which it does not store.
+                // The moved process may no longer reach its peers. It may have reached them only by replying
+                // to their datagrams, without storing their addresses.
                 for senders in self.reached.values_mut() {
                     senders.remove(&node);
                 }
@@ -280,8 +281,8 @@ impl World {
             }
             Command::RemovePeer(id) => {
                 self.removals.insert(*id, at);
-                // A process stops when it learns of its removal, unless its incarnation is above the removed
-                // incarnation.
+                // Treat the removal as a fault. A process stops when it learns of its removal, unless it
+                // already has a newer incarnation.
                 for node in self.processes(*id).to_vec() {
                     self.disturb(node, at);
                 }
@@ -357,7 +358,7 @@ impl World {
     /// Updates the partition and loss history after a network change.
     fn on_network_change(&mut self, at: Time, nodes: &dyn Nodes) {
         self.changed = at;
-        // A network with a finite queue is not lossless.
+        // A bandwidth or CPU limit counts as loss, because a full queue drops datagrams.
         self.any_loss.measure(at, if self.has_limits() { MILLION } else { nodes.loss_ppm() });
 
         // If every response takes longer than the bounds assume, the network counts as losing all datagrams.
@@ -452,8 +453,8 @@ impl World {
         if self.is_up(node) { history.joined } else { None }
     }
 
-    /// Returns the time from which a process must receive broadcasts: its first contact with a member since
-    /// it joined, or the join itself if it has reported no contact (rule C4).
+    /// Returns the time from which a process must receive broadcasts (rule C4). That is when it first reached
+    /// a peer after joining, or its join time if it has reached none.
     pub(crate) fn in_cluster_since(&self, node: Index) -> Option<Time> {
         let joined = self.joined(node)?;
         Some(self.histories[node.get()].contacted.map_or(joined, |contacted| contacted.max(joined)))
@@ -547,8 +548,8 @@ impl World {
     }
 
     /// Returns the time of the latest start, crash, partition, heal, join or leave. Returns `None` while a
-    /// process is paused or limited, or the loss exceeds the declared rate. A lasting partition is not a
-    /// disturbance.
+    /// process is paused or has a CPU or bandwidth limit, or the loss exceeds the declared rate. A cluster
+    /// can be stable during a lasting partition.
     pub(crate) fn stable_since(&self) -> Option<Time> {
         let disturbed = self.above_declared_loss.until == Some(Time::MAX)
             || self.histories.iter().any(|history| history.paused);

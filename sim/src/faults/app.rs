@@ -13,11 +13,11 @@ use crate::network::NetworkConfig;
 use crate::process::Epochs;
 
 /// The kinds of fault that need a third process.
-const NEEDS_THREE_NODES: [Kind; 6] =
+const THREE_NODE_KINDS: [Kind; 6] =
     [Kind::Split, Kind::Isolation, Kind::OneWay, Kind::Bridge, Kind::Flapping, Kind::Gray];
 
 /// The probability of each kind of fault, in parts per million.
-const KIND_PPM: u32 = 300_000;
+const FAULT_PROBABILITY_PPM: u32 = 300_000;
 
 /// Generates the plan of a seed, with a random subset of `faults`.
 pub(crate) fn generate(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_requests: bool) -> Plan {
@@ -27,12 +27,12 @@ pub(crate) fn generate(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], 
     let safety = Duration::from_secs(random.between(15, 40));
 
     let mut kinds: Vec<Kind> =
-        faults.iter().copied().filter(|kind| random.chance(likelihood(*kind, KIND_PPM))).collect();
+        faults.iter().copied().filter(|kind| random.chance(likelihood(*kind, FAULT_PROBABILITY_PPM))).collect();
     if kinds.contains(&Kind::Bursts) {
         kinds.retain(|kind| *kind != Kind::Loss);
     }
     if nodes < 3 {
-        kinds.retain(|kind| !NEEDS_THREE_NODES.contains(kind));
+        kinds.retain(|kind| !THREE_NODE_KINDS.contains(kind));
     }
 
     let stay_down = Vec::new();

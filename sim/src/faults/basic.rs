@@ -39,8 +39,8 @@ pub(super) fn generate(seed: u64) -> Plan {
     plan
 }
 
-/// Generates the basic plan of a seed, with only the fault kinds that `is_allowed` accepts. The acts are not
-/// yet sorted, and the returned builder can add more.
+/// Generates the basic fault plan of a seed, with only the fault kinds that `is_allowed` accepts. The
+/// operations are not yet sorted by time, and the returned builder can add more.
 pub(super) fn plan(seed: u64, mut is_allowed: impl FnMut(Kind) -> bool) -> (Plan, PlanBuilder) {
     let mut random = Random::of(seed, Purpose::Plan, 0);
     let preset = if random.chance(300_000) { Preset::Local } else { Preset::Lan };
@@ -270,8 +270,8 @@ impl PlanBuilder {
         }
     }
 
-    /// Crashes some members. Half restart with their disk, a quarter restart at the final heal, and a quarter
-    /// stay down.
+    /// Crashes some members. Half restart with their disk, a quarter restart when all faults end, and a
+    /// quarter stay down.
     fn crashes(&mut self) {
         let mut victims = self.random_group();
         victims.truncate(1 + self.nodes as usize / 3);

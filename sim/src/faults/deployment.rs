@@ -9,7 +9,7 @@ use crate::kernel::{LeaderFault, Memory, Op};
 use crate::process::WallClock;
 
 /// The time from a shutdown signal until the process is killed. It is the default of Kubernetes.
-const GRACE: Duration = Duration::from_secs(30);
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 impl PlanBuilder {
     /// Generates the operations of one kind for an application test.
@@ -32,7 +32,7 @@ impl PlanBuilder {
     }
 
     /// Schedules a fault and, some seconds later, its end.
-    fn temporarily(&mut self, fault: Op, repair: Op) {
+    fn add_temporary_fault(&mut self, fault: Op, repair: Op) {
         let lasts = self.random_duration().min(self.safety / 2);
         let at = self.random_start(lasts);
         self.act(at, fault);
@@ -46,7 +46,7 @@ impl PlanBuilder {
         let interval = self.millis(2_000, 8_000).min(self.safety * 3 / 4 / self.nodes);
         let start = self.random_start(interval * self.nodes);
         for (position, node) in (0..).zip(nodes) {
-            self.act(start + interval * position, Op::Leave { node, within: GRACE });
+            self.act(start + interval * position, Op::Leave { node, within: SHUTDOWN_GRACE_PERIOD });
         }
     }
 
@@ -69,10 +69,10 @@ impl PlanBuilder {
     fn bad_disks(&mut self) {
         for node in self.random_group() {
             if self.random.chance(500_000) {
-                self.temporarily(Op::Disk { node, fails: true }, Op::Disk { node, fails: false });
+                self.add_temporary_fault(Op::Disk { node, fails: true }, Op::Disk { node, fails: false });
             } else {
                 let delay = self.millis(50, 2_000);
-                self.temporarily(
+                self.add_temporary_fault(
                     Op::DiskDelay { node, delay },
                     Op::DiskDelay { node, delay: Duration::ZERO },
                 );
@@ -84,14 +84,14 @@ impl PlanBuilder {
         let node = self.node();
         let by = Duration::from_secs(self.random.between(1, 60));
         let clock = if self.random.chance(500_000) { WallClock::Ahead(by) } else { WallClock::Behind(by) };
-        self.temporarily(Op::WallClock { node, clock }, Op::WallClock { node, clock: WallClock::Right });
+        self.add_temporary_fault(Op::WallClock { node, clock }, Op::WallClock { node, clock: WallClock::Right });
     }
 
     fn limit_bandwidth(&mut self) {
         let node = self.node();
         let kbit = 64 << self.random.below(4);
         let queue_bytes = 2_048 << self.random.below(4);
-        self.temporarily(
+        self.add_temporary_fault(
             Op::LinkRate { node, kbit, queue_bytes },
             Op::LinkRate { node, kbit: 0, queue_bytes },
         );

@@ -8,17 +8,17 @@ use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
 /// The number of distinct keys. It is small, so that members write the same keys.
-const KEYS: u64 = 10;
+const KEY_COUNT: u64 = 10;
 
 /// Generates the writes. A third of the plans has none.
-pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
+pub(super) fn generate(seed: u64, nodes: u32, fault_period: Duration) -> Vec<Act> {
     let mut random = Random::of(seed, Purpose::Workload, 5);
     if random.chance(333_000) {
         return Vec::new();
     }
 
     let mut acts = Vec::new();
-    let end_ms = u64::try_from(safety.as_millis()).expect("a plan lasts minutes");
+    let end_ms = u64::try_from(fault_period.as_millis()).expect("a plan lasts minutes");
     // In some plans most writes come in bursts, so that members write one key at the same time.
     let gap_ms_max = if random.chance(500_000) { 40 } else { end_ms / 20 };
     let mut at = random.below(end_ms);
@@ -41,7 +41,7 @@ pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
 
         let op = Op::Kv {
             node: Index::new(random.position(nodes as usize)),
-            key: number(&mut random, 0, KEYS),
+            key: number(&mut random, 0, KEY_COUNT),
             count: number(&mut random, 1, 3),
             bytes,
             ttl: if bytes > 0 { ttl } else { None },

@@ -13,9 +13,9 @@ use crate::kernel::Op;
 const LOCK_COUNT: u64 = 3;
 
 /// Generates the lock and unlock commands.
-pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
+pub(super) fn generate(seed: u64, nodes: u32, fault_period: Duration) -> Vec<Act> {
     let mut random = Random::of(seed, Purpose::Workload, 7);
-    let end_ms = u64::try_from(safety.as_millis()).expect("a plan lasts minutes");
+    let end_ms = u64::try_from(fault_period.as_millis()).expect("a plan lasts minutes");
     let mut acts = Vec::new();
 
     for _ in 0..random.between(5, 60) {

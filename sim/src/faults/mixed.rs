@@ -27,14 +27,13 @@ const DUPLICATE_ID_KINDS: [Kind; 5] =
 /// The smallest cache that a member accepts with the default payload limit.
 const CACHE_BYTES: u64 = 256 << 10;
 
-/// The maximum number of operations in one load, multiplied by the number of members. It bounds a run's CPU
-/// time.
+/// Limits the CPU time of a run: a load's operation count times the member count must not exceed this value.
 const LOAD_BUDGET: u32 = 6_000;
 
-/// The first KV key number for the sustained load, and the first for the writes that exceed the quota. The
-/// writes of the underlying plan use lower numbers.
-const LOAD_KEYS: u32 = 20;
-const OVER_QUOTA_KEYS: u32 = 40;
+/// The sustained load writes KV keys numbered from `FIRST_LOAD_KEY`, and the writes that exceed the quota
+/// start at `FIRST_OVER_QUOTA_KEY`. All other writes use lower numbers.
+const FIRST_LOAD_KEY: u32 = 20;
+const FIRST_OVER_QUOTA_KEY: u32 = 40;
 
 pub(super) fn plan(seed: u64) -> Plan {
     let mut random = Random::of(seed, Purpose::Mixed, 0);
@@ -214,7 +213,7 @@ impl Builder {
         let at = self.duration(self.plan.safety / 2, self.plan.safety - Duration::from_millis(10));
         for number in 0..3 {
             let node = Index(number);
-            let key = OVER_QUOTA_KEYS + number * 4;
+            let key = FIRST_OVER_QUOTA_KEY + number * 4;
             self.act(at, Op::Kv { node, key, count: 4, bytes: quota / 9, ttl: None, if_absent: false });
         }
     }
@@ -248,8 +247,8 @@ impl Builder {
         self.plan.safety = at + isolated.unwrap_or(lasts) + lease;
     }
 
-    /// Makes each potential voter take a lock that its neighbour then requests, so that any voter fault
-    /// affects the holder of a contended lock.
+    /// Makes each potential voter take a lock, which its neighbour then requests. A fault of any voter thus
+    /// hits the holder of a contended lock.
     fn lock_ring(&mut self, prefix: &str, at: Duration) {
         let count = self.plan.nodes.min(7);
         for number in 0..count {
@@ -279,7 +278,8 @@ impl Builder {
         self.act(at, Op::BreakLink { from, to, one_way, until });
     }
 
-    /// Adds a KV load, a lock load if the plan has locks, and each other load with probability `ppm`.
+    /// Adds sustained KV writes, and lock requests if the plan has locks. Adds each other kind of load with
+    /// probability `ppm`.
     fn loads(&mut self, end: Duration, ppm: u32) {
         if self.plan.kinds.contains(&Kind::Locks) {
             self.lock_load(end);
@@ -342,7 +342,7 @@ impl Builder {
 
     fn kv_write(&mut self) -> Op {
         let node = self.node();
-        let key = LOAD_KEYS + self.number(0, 9);
+        let key = FIRST_LOAD_KEY + self.number(0, 9);
         let bytes = match self.random.below(10) {
             0 => 0,
             1 => self.number(1_000, 3_000),

@@ -7,13 +7,13 @@ use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
 /// Generates the queries. Half of the plans have none.
-pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
+pub(super) fn generate(seed: u64, nodes: u32, fault_period: Duration) -> Vec<Act> {
     let mut random = Random::of(seed, Purpose::Workload, 6);
     if random.chance(500_000) {
         return Vec::new();
     }
 
-    let end_ms = u64::try_from(safety.as_millis()).expect("a plan lasts minutes");
+    let end_ms = u64::try_from(fault_period.as_millis()).expect("a plan lasts minutes");
     let act = |random: &mut Random| {
         let node = Index::new(random.position(nodes as usize));
         let within = Duration::from_millis(random.between(20, 20_000));

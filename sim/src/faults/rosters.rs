@@ -15,7 +15,7 @@ pub(super) const fn first(voters: u32) -> Act {
 }
 
 /// Generates the roster changes. Half of the plans have none, to test the other features without a roster.
-pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
+pub(super) fn generate(seed: u64, nodes: u32, fault_period: Duration) -> Vec<Act> {
     let mut random = Random::of(seed, Purpose::Workload, 3);
     if random.chance(500_000) {
         return Vec::new();
@@ -24,13 +24,13 @@ pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
     let number = |random: &mut Random, low: u64, high: u64| {
         u32::try_from(random.between(low, high)).expect("the value is small")
     };
-    let safety = u64::try_from(safety.as_millis()).expect("a plan lasts minutes");
+    let fault_period = u64::try_from(fault_period.as_millis()).expect("a plan lasts minutes");
     let mut change = |at| {
         let node = Index::new(random.position(nodes as usize));
         let voters = number(&mut random, 1, nodes.into());
         let others = number(&mut random, 0, u64::from(nodes - voters));
         let domains = if random.chance(300_000) { number(&mut random, 1, DOMAINS_MAX) } else { 0 };
-        let next_at = random.chance(600_000).then(|| Duration::from_millis(random.below(safety)));
+        let next_at = random.chance(600_000).then(|| Duration::from_millis(random.below(fault_period)));
         (Act { at, op: Op::Roster { node, voters, others, domains } }, next_at)
     };
 

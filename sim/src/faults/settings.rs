@@ -113,7 +113,7 @@ fields! {
         |config, value| config.membership.join_interval = Duration::from_millis(value);
     ForgetAfter = "membership.forget_after", 60_000..=120_000 "ms",
         |config, value| config.membership.forget_after = Duration::from_millis(value);
-    // This range is the spare capacity. The generator adds the number of members that the plan needs.
+    // This range counts only spare entries in the member table. The generator adds the plan's member count.
     MembersMax = "membership.members_max", 0..=2 "",
         |config, value| config.membership.members_max = clamp_u32(value);
     TombstonesMax = "membership.tombstones_max", 1..=6 "",

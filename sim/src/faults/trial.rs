@@ -151,10 +151,9 @@ pub const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// How long a trial continues after all broadcast traffic should have stopped.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 
-/// One in this many trials waits until the time limits of all checks have passed, which exposes late traffic
-/// and the expiry of old entries. The other trials stop waiting once the cluster is quiescent, and take a
-/// third of the time.
-const FULL_WAIT_ONE_IN: u64 = 4;
+/// One in this many trials runs until the time limits of all checks have passed, to test late traffic and the
+/// expiry of old entries. The other trials end once the cluster is quiescent, which is three times as fast.
+const LONG_TRIAL_INTERVAL: u64 = 4;
 
 /// The number of members that broadcast at the end, and the payload sizes. The large payload is fragmented.
 const FINAL_SENDERS: usize = 3;
@@ -258,7 +257,7 @@ fn run_phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Durat
     // Broadcasts must reach all members, and then their traffic must end.
     let transfer = bounds.broadcast.transfer(plan.bytes(), members);
     let quiet = bounds.broadcast.quiet + transfer;
-    if plan.seed.is_multiple_of(FULL_WAIT_ONE_IN) {
+    if plan.seed.is_multiple_of(LONG_TRIAL_INTERVAL) {
         sim.run_for(quiet)?;
     } else {
         sim.run_until(quiet, |cluster| is_quiescent(cluster))?;

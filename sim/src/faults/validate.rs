@@ -54,7 +54,7 @@ impl Schedule<'_> {
         network::validate(self.network)
     }
 
-    /// Validates every scheduled operation with a rule. The error names the first operation that breaks it.
+    /// Applies a validation rule to every scheduled operation. The error names the first invalid operation.
     pub(crate) fn validate_each(
         &self,
         mut rule: impl FnMut(&Act) -> Result<(), String>,

@@ -25,11 +25,11 @@ use crate::kernel::Op;
 use crate::network::{Delay, Loss};
 use crate::process::{Epochs, WallClock};
 
-/// The period before the final heal during which the simulated operators admit every member.
+/// The simulated operators begin to admit every member this long before all faults end.
 const ADMIT_BEFORE_END: Duration = Duration::from_secs(6);
 
-/// The number of seeds, which are the first processes of a run. A plan removes a seed permanently only if all
-/// its processes are seeds.
+/// The number of seed members, which are the first processes of a run. A plan permanently removes a seed
+/// member only if there are no other members.
 const SEEDS: u32 = 3;
 
 /// The kinds of fault that start further processes.
@@ -37,7 +37,7 @@ const SPAWNING_KINDS: [Kind; 6] =
     [Kind::LateJoins, Kind::Peers, Kind::Replacements, Kind::Newcomers, Kind::SeveralTwins, Kind::Copies];
 
 /// The fault kinds that can leave members without a roster, or permanently without a majority of its voters.
-/// Only the cluster name then protects against a disk from another cluster (rule E17).
+/// Such members can recognise another cluster's disk only by its cluster name (rule E17).
 const ROSTER_LOSS_KINDS: [Kind; 11] = [
     Kind::NarrowLinks,
     Kind::Leaves,
@@ -87,27 +87,28 @@ enum FollowUp {
     Leave,
 }
 
-/// Generates a wide plan with several cluster generations.
+/// Generates a fault plan in which the cluster has several generations.
 pub(super) fn generations(seed: u64) -> Plan {
     plan(seed, &generations::kinds(&mut Random::of(seed, Purpose::Wide, 2)))
 }
 
-/// Generates a reduced wide plan with partial connectivity or changing addresses.
+/// Generates a fault plan with partial connectivity or changing addresses, and only compatible other faults.
 pub(super) fn topology(seed: u64) -> Plan {
-    plan(seed, &topology::kinds(&mut Random::of(seed, Purpose::Wide, topology::KINDS_STREAM)))
+    plan(seed, &topology::kinds(&mut Random::of(seed, Purpose::Wide, topology::FAULT_SELECTION_RNG_ID)))
 }
 
-/// Generates a reduced wide plan, and adds faults that put KV data at risk.
+/// Generates a fault plan that puts KV data at risk, with only compatible other faults.
 pub(super) fn store(seed: u64) -> Plan {
     plan(seed, &store::kinds(seed))
 }
 
-/// Generates a wide plan that has at least the fault kinds in `always`.
+/// Generates a fault plan that has at least the fault kinds in `always`.
 pub(super) fn plan(seed: u64, always: &[Kind]) -> Plan {
     plan_without(seed, always, &[])
 }
 
-/// Independently enables the generation, topology and store faults, which wide plans otherwise omit.
+/// Picks extra fault kinds from three groups: generations, topology and the KV store. Each group is included
+/// independently. `Plans::Wide` omits these groups.
 pub(super) fn optional_kinds(seed: u64, random: &mut Random) -> Vec<Kind> {
     let groups = [
         (150_000, generations::kinds(random)),
@@ -117,7 +118,7 @@ pub(super) fn optional_kinds(seed: u64, random: &mut Random) -> Vec<Kind> {
     groups.into_iter().filter(|(ppm, _)| random.chance(*ppm)).flat_map(|(_, kinds)| kinds).collect()
 }
 
-/// Generates a wide plan that has the kinds of fault in `always`, and none of those in `never`.
+/// Generates a fault plan that has the fault kinds in `always`, and none of those in `never`.
 pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     let mut random = Random::of(seed, Purpose::Wide, 0);
     // A third of the plans has no basic faults, which makes their failures easier to understand.
@@ -174,10 +175,11 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     generations.retain(|kind| wide.changes_plan(|wide| wide.add_generation_acts(*kind)));
     kinds.extend(generations);
 
-    wide.builder.random = Random::of(seed, Purpose::Wide, topology::ACTS_STREAM);
+    wide.builder.random = Random::of(seed, Purpose::Wide, topology::OPERATIONS_RNG_ID);
     kinds.extend(restricted.into_iter().filter(|kind| {
         match kind {
-            // `LateNames` was generated with the other spawns, and `Renewals` runs after the plan.
+            // Nothing to add: the processes for `LateNames` are already scheduled, and the rolling
+            // replacement (`Renewals`) runs after the plan.
             Kind::LateNames | Kind::Renewals => true,
             Kind::LastWrites => wide.changes_plan(WideBuilder::last_writes),
             kind => wide.changes_plan(|wide| wide.add_topology_acts(*kind)),
@@ -213,7 +215,7 @@ impl WideBuilder {
         Index(self.number(seeds, nodes - 1))
     }
 
-    /// Picks a removable process, and a time at least `lasts` before the final heal. Reserves the process
+    /// Picks a removable process, and a time at least `lasts` before all faults end. Reserves the process
     /// from that time on, so that no other fault targets it.
     fn reserve_victim(&mut self, lasts: Duration) -> Option<(Index, Duration)> {
         for _ in 0..8 {
@@ -368,8 +370,8 @@ impl WideBuilder {
         let mut rosters =
             if has_rosters { Vec::new() } else { rosters::generate(plan.seed, plan.nodes, plan.safety) };
         if !has_rosters && rosters.is_empty() && plan.kinds.iter().any(|kind| Kind::LIVES.contains(kind)) {
-            // Add a roster. Without one, only the cluster name would protect against a disk from another
-            // cluster.
+            // Add a roster. Without one, members could recognise another cluster's disk only by its cluster
+            // name.
             rosters.push(rosters::first(plan.nodes));
         }
 

@@ -12,7 +12,7 @@ use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
 /// The group address for plans that use multicast.
-const GROUP: core::net::SocketAddr =
+const MULTICAST_GROUP: core::net::SocketAddr =
     core::net::SocketAddr::new(core::net::IpAddr::V4(core::net::Ipv4Addr::new(239, 7, 5, 69)), 7_569);
 
 /// The time before the first broadcast, in which most of the cluster can form.
@@ -21,7 +21,7 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// The broadcasts of a plan.
 pub(super) struct Workload {
     pub(super) settings: BroadcastConfig,
-    /// The number of zones that the members belong to; 1 for none.
+    /// The number of zones. It is 1 if the plan does not use zones.
     pub(super) zones: u32,
     pub(super) acts: Vec<Act>,
 }
@@ -29,17 +29,18 @@ pub(super) struct Workload {
 struct WorkloadBuilder {
     random: Random,
     nodes: u32,
-    safety: Duration,
+    fault_period: Duration,
     acts: Vec<Act>,
 }
 
-pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Workload {
-    // The settings use a separate stream, so that a new setting does not change any plan's acts.
+pub(super) fn generate(seed: u64, nodes: u32, fault_period: Duration) -> Workload {
+    // The settings use a separate random stream, so that adding a setting does not change any plan's
+    // operations.
     let settings = settings(&mut Random::of(seed, Purpose::Workload, 1));
     let mut random = Random::of(seed, Purpose::Workload, 0);
     let zones = if settings.prefer_zone { random_u32(&mut random, 2, 3) } else { 1 };
 
-    let mut builder = WorkloadBuilder { random, nodes, safety, acts: Vec::new() };
+    let mut builder = WorkloadBuilder { random, nodes, fault_period, acts: Vec::new() };
     // Some plans have no broadcasts, so that membership is also tested alone.
     if !builder.random.chance(100_000) {
         builder.fill();
@@ -57,7 +58,7 @@ fn settings(random: &mut Random) -> BroadcastConfig {
     };
 
     match &mut settings.first {
-        FirstPhase::Multicast { group } => *group = random.chance(500_000).then_some(GROUP),
+        FirstPhase::Multicast { group } => *group = random.chance(500_000).then_some(MULTICAST_GROUP),
         // A low fan-out makes the relay take several hops even in a small cluster.
         FirstPhase::Relay { fanout } => *fanout = [2, 3, 12][random.position(3)],
         FirstPhase::None | FirstPhase::Push { .. } | FirstPhase::Collect { .. } => {}
@@ -109,7 +110,7 @@ fn random_u32(random: &mut Random, low: u64, high: u64) -> u32 {
 impl WorkloadBuilder {
     fn fill(&mut self) {
         let mut patterns =
-            [Self::trickle, Self::bursts, Self::large, Self::simultaneous, Self::last_broadcasts];
+            [Self::add_single_broadcasts, Self::bursts, Self::add_large_broadcasts, Self::add_simultaneous_broadcasts, Self::last_broadcasts];
         self.random.shuffle(&mut patterns);
         let count = 1 + self.random.position(patterns.len());
         for pattern in &patterns[..count] {
@@ -123,7 +124,7 @@ impl WorkloadBuilder {
 
     fn random_start(&mut self) -> Duration {
         let window =
-            u64::try_from(self.safety.saturating_sub(WARM_UP).as_millis()).expect("a plan lasts minutes");
+            u64::try_from(self.fault_period.saturating_sub(WARM_UP).as_millis()).expect("a plan lasts minutes");
         WARM_UP + Duration::from_millis(self.random.below(window))
     }
 
@@ -136,14 +137,14 @@ impl WorkloadBuilder {
     }
 
     /// Adds single broadcasts from random members, with pauses between them.
-    fn trickle(&mut self) {
+    fn add_single_broadcasts(&mut self) {
         let mut at = self.random_start();
         for _ in 0..self.random.between(5, 40) {
             let node = self.node();
             let bytes = random_u32(&mut self.random, 24, 400);
             self.broadcast(at, node, bytes, 1);
             at += millis(&mut self.random, 10, 2_000);
-            if at >= self.safety {
+            if at >= self.fault_period {
                 at = self.random_start();
             }
         }
@@ -161,7 +162,7 @@ impl WorkloadBuilder {
     }
 
     /// Adds payloads of about one datagram, of several datagrams, and of up to the maximum size.
-    fn large(&mut self) {
+    fn add_large_broadcasts(&mut self) {
         for _ in 0..self.random.between(1, 6) {
             let at = self.random_start();
             let node = self.node();
@@ -175,14 +176,14 @@ impl WorkloadBuilder {
     }
 
     /// Adds two simultaneous broadcasts from every member.
-    fn simultaneous(&mut self) {
+    fn add_simultaneous_broadcasts(&mut self) {
         let at = self.random_start();
         for node in (0..self.nodes).map(Index) {
             self.broadcast(at, node, 64, 2);
         }
     }
 
-    /// Adds broadcasts after which their origins stay silent, and one broadcast just before the final heal.
+    /// Adds broadcasts whose senders then send nothing more, and one broadcast just before all faults end.
     fn last_broadcasts(&mut self) {
         for _ in 0..self.random.between(1, 4) {
             let at = self.random_start();
@@ -194,6 +195,6 @@ impl WorkloadBuilder {
         }
 
         let node = self.node();
-        self.broadcast(self.safety - Duration::from_millis(50), node, 100, 1);
+        self.broadcast(self.fault_period - Duration::from_millis(50), node, 100, 1);
     }
 }

@@ -7,26 +7,26 @@ use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
 /// Each member's key space is small, so that keys are overwritten often.
-const KEYS: u64 = 12;
+const KEY_COUNT: u64 = 12;
 
 struct WritesBuilder {
     random: Random,
     nodes: u32,
-    safety: Duration,
+    fault_period: Duration,
     acts: Vec<Act>,
 }
 
 /// Generates the writes. A third of the plans has none.
-pub(super) fn generate(seed: u64, nodes: u32, safety: Duration) -> Vec<Act> {
+pub(super) fn generate(seed: u64, nodes: u32, fault_period: Duration) -> Vec<Act> {
     let mut builder =
-        WritesBuilder { random: Random::of(seed, Purpose::Workload, 2), nodes, safety, acts: Vec::new() };
+        WritesBuilder { random: Random::of(seed, Purpose::Workload, 2), nodes, fault_period, acts: Vec::new() };
     if !builder.random.chance(333_000) {
         let mut patterns = [
-            WritesBuilder::single,
+            WritesBuilder::add_single_writes,
             WritesBuilder::bursts,
             WritesBuilder::large_values,
-            WritesBuilder::before_join,
-            WritesBuilder::before_heal,
+            WritesBuilder::add_writes_before_join,
+            WritesBuilder::add_writes_before_heal,
         ];
         builder.random.shuffle(&mut patterns);
         let count = 1 + builder.random.position(patterns.len());
@@ -48,19 +48,19 @@ impl WritesBuilder {
 
     fn random_start(&mut self) -> Duration {
         Duration::from_millis(
-            self.random.below(u64::try_from(self.safety.as_millis()).expect("a plan lasts minutes")),
+            self.random.below(u64::try_from(self.fault_period.as_millis()).expect("a plan lasts minutes")),
         )
     }
 
     fn write(&mut self, at: Duration, node: Index, count: u32, bytes: u32) {
-        let key = self.number(0, KEYS);
+        let key = self.number(0, KEY_COUNT);
         let ttl = self.random.chance(100_000).then(|| Duration::from_millis(self.random.between(200, 9_000)));
         let bytes = if self.random.chance(250_000) { 0 } else { bytes };
         self.acts.push(Act { at, op: Op::Write { node, key, count, bytes, ttl } });
     }
 
     /// Adds single writes by random members.
-    fn single(&mut self) {
+    fn add_single_writes(&mut self) {
         for _ in 0..self.random.between(5, 60) {
             let at = self.random_start();
             let node = self.node();
@@ -94,17 +94,17 @@ impl WritesBuilder {
     }
 
     /// Adds a write by every member before it has joined.
-    fn before_join(&mut self) {
+    fn add_writes_before_join(&mut self) {
         for node in (0..self.nodes).map(Index) {
             self.write(Duration::ZERO, node, 3, 40);
         }
     }
 
-    /// Adds writes just before the final heal.
-    fn before_heal(&mut self) {
+    /// Adds writes just before all faults end.
+    fn add_writes_before_heal(&mut self) {
         for _ in 0..self.random.between(1, 4) {
             let node = self.node();
-            self.write(self.safety - Duration::from_millis(40), node, 2, 100);
+            self.write(self.fault_period - Duration::from_millis(40), node, 2, 100);
         }
     }
 }

@@ -60,8 +60,8 @@ impl BroadcastBounds {
             settings.request_delay + settings.batch + (settings.request_timeout + round_trip) * attempts;
         let compare = (membership.reconcile_interval + round_trip * 4) * attempts;
         let spread = Estimate::new(config, members).spread + membership.gossip_interval * 2;
-        // The first root hash mismatch only starts a timer. Reconciliation starts at the first mismatch after
-        // `spread` has passed.
+        // Members reconcile only after their root hashes have differed twice: once to start a timer, and
+        // again after the gossip time `spread`.
         let detect_mismatch = |period: Duration| (period + round_trip) * attempts * 2 + spread;
         let hop_at = |period: Duration| settings.quiet_after + detect_mismatch(period) + compare + ask;
         let healthy_period = membership.probe_interval;
@@ -88,8 +88,8 @@ impl BroadcastBounds {
             Repair::None => Duration::ZERO,
             Repair::Tell(rounds) | Repair::Ask(rounds) => rounds.period * (u32::from(rounds.rounds) + 1),
         };
-        // A message is reported as lost after all members have been polled for it. The members then compare
-        // the origin's high-water mark once more.
+        // A member asks its peers for a missing message before it reports the message as lost. After that,
+        // the members compare their highest sequence numbers for the sender once more.
         let poll =
             (settings.request_timeout + round_trip) * members.min(settings.lost_peers.into()) * attempts;
         let quiet = repair

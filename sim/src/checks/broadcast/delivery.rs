@@ -15,26 +15,27 @@ use crate::checks::messages::Sent;
 use crate::checks::nodes::is_quiescent;
 use crate::kernel::{Check, Violation};
 
-/// A member cannot tell whether a message that was sent this soon after its join predates the join (rule C4).
+/// If a message is sent within this time after a member joins, that member may mistake it for a message from
+/// before the join (rule C4).
 const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
-/// CB4: checked at the end, if the bound has passed since the last disturbance. Messages that are younger
-/// than the bound are skipped.
+/// Checks that broadcasts reach all members (CB4). The check runs at the end, if the members have had time to
+/// repair missing messages since the last fault. It skips messages that are too recent for a repair.
 ///
 /// A member that considered the origin alive at send time must deliver the message or report it as lost. With
-/// history, the same applies to a member that joined later, if all other members still cache the message.
+/// `History::Cached`, so must a member that joined later, if all other members still cache the message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Delivery;
 
 /// A message, one side of a partition, and the members of that side that cache the message.
-struct Case<'a> {
+struct CachedMessage<'a> {
     id: MessageId,
     sent: &'a Sent,
     side: &'a [Index],
     holders: BTreeSet<Index>,
 }
 
-impl Case<'_> {
+impl CachedMessage<'_> {
     fn check(&self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let receiver = cx.messages.receiver(node);
         if !self.must_deliver(node, cx) {
@@ -67,14 +68,15 @@ impl Case<'_> {
         let receiver = cx.messages.receiver(node);
         let cached = cx.config.broadcast.history == History::Cached;
 
-        // Such a message must arrive over working links, but its loss is not reported.
+        // A member does not report the loss of a message that was sent just after its join. Such a message is
+        // therefore required only if the member could have requested it.
         let is_near_join = |joined: Time| (joined..joined + JOIN_TOLERANCE).contains(&self.sent.at);
         if cx.world.in_cluster_since(node).is_some_and(is_near_join) && !self.could_request(node, cx) {
             return false;
         }
 
-        // A member that rejoined counts as new. Without history, it need not deliver messages that were sent
-        // before its first contact.
+        // A member that rejoined counts as new. Unless `History::Cached` is set, it need not deliver messages
+        // that were sent before it first reached a peer.
         let joined = if cached { cx.world.joined(node) } else { cx.world.in_cluster_since(node) };
         let joined = joined.is_some_and(|joined| joined <= self.sent.at);
         let present = self.sent.audience.contains(&node) && receiver.since <= self.sent.at && joined;
@@ -88,8 +90,8 @@ impl Case<'_> {
         !predates_boot && !hidden && (present || newcomer) && self.is_epoch_open(node, cx)
     }
 
-    /// Returns whether the member could request the message from a holder between its join and `lost_after`.
-    /// The loss of a message that predates the join is never reported.
+    /// Returns whether the member could have fetched the message from a peer within `lost_after` of joining.
+    /// This matters because a member never reports a message from before its join as lost.
     fn could_request(&self, node: Index, cx: &CheckContext<'_>) -> bool {
         let Some(joined) = cx.world.joined(node) else { return false };
         let deadline = joined + cx.config.broadcast.lost_after;
@@ -100,8 +102,9 @@ impl Case<'_> {
         })
     }
 
-    /// Returns whether the member still accepts messages of this epoch. The last two epochs of an origin are
-    /// open. With per-origin order, a delivery from the later epoch closes the earlier epoch.
+    /// Returns whether the member still accepts messages from this message's epoch. A member accepts a
+    /// sender's last two epochs. With per-origin order, it rejects the earlier epoch once it has delivered
+    /// from the later one.
     fn is_epoch_open(&self, node: Index, cx: &CheckContext<'_>) -> bool {
         let known = cx.nodes.epoch(node, self.id.origin);
         let behind = known.map_or(u64::MAX, |epoch| epoch.saturating_sub(self.id.epoch));
@@ -119,7 +122,7 @@ impl Check<CheckContext<'_>> for Delivery {
         };
         let bound = cx.bounds.broadcast.repair + cx.transfer();
 
-        // In a quiescent cluster no further message can arrive, so the bound need not pass.
+        // If the cluster is quiescent, no further message can arrive, so the check need not wait for repairs.
         let is_quiescent = is_quiescent(cx.nodes);
         let is_due = |since: Time| is_quiescent || since + bound <= cx.at;
         if !is_due(stable_since) {
@@ -141,7 +144,7 @@ impl Check<CheckContext<'_>> for Delivery {
                     cx.messages.receiver(*node).delivery_count(id) > 0 && cx.nodes.caches(*node, id)
                 };
                 let holders: BTreeSet<Index> = side.iter().copied().filter(is_holder).collect();
-                let case = Case { id, sent, side: &side, holders };
+                let case = CachedMessage { id, sent, side: &side, holders };
                 if !case.holders.is_empty() {
                     for node in &side {
                         case.check(*node, cx)?;
@@ -153,7 +156,7 @@ impl Check<CheckContext<'_>> for Delivery {
     }
 }
 
-/// Returns whether `node` considers this member alive. CM7 checks whether that view is correct.
+/// Returns whether `node` considers this member alive. The agreement check (CM7) verifies that view.
 fn shows_alive(node: Index, id: NodeId, cx: &CheckContext<'_>) -> bool {
     cx.world.id(node) == id
         || matches!(cx.nodes.view(node, id), Some(MemberState::Alive | MemberState::Suspect))
@@ -167,7 +170,7 @@ mod tests {
 
     use crate::checks::fixture::{Fixture, config, message, node};
 
-    /// Returns a time that exceeds the bound for clusters of up to four members.
+    /// Returns a duration that exceeds the delivery time limit in clusters of up to four members.
     fn bound() -> Duration {
         Fixture::new(4, "CB4").bounds().broadcast.repair + Duration::from_secs(1)
     }

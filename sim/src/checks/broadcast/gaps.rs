@@ -17,7 +17,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// A joiner cannot tell a message sent this soon after its join from one sent before it (rule C4).
+/// If a message is sent within this time after a member joins, that member may mistake it for a message from
+/// before the join (rule C4).
 const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// Checks that gaps are reported, and a message reported as lost is never delivered (CB3). The check inspects
@@ -91,13 +92,13 @@ impl Gaps {
     }
 
     /// Returns whether `other` could have served a message to `node` before `node` reported it as lost. The
-    /// result is false if `node` polls only some members, or if the message's epoch is closed.
+    /// result is false if `node` asks only some of its peers, or no longer accepts the message's epoch.
     fn could_serve(node: Index, other: Index, id: MessageId, cx: &CheckContext<'_>) -> bool {
         let polls_all = usize::from(cx.config.broadcast.lost_peers) >= cx.nodes.len();
         let latest = cx.messages.receiver(node).latest(id.origin);
         let has_later_epoch = latest.is_some_and(|latest| latest.epoch > id.epoch);
         let view = cx.nodes.view(node, cx.world.id(other));
-        // CM7 checks whether this view is correct.
+        // Trust the node's view here, because the agreement check (CM7) verifies it.
         let seen = matches!(view, Some(MemberState::Alive | MemberState::Suspect));
         let is_exempt =
             !seen || cx.world.has_duplicate(id.origin) || cx.world.has_hidden(node, cx.world.id(other));
@@ -107,7 +108,8 @@ impl Gaps {
 
         let is_later = |mark: &&Mark| mark.origin == id.origin && mark.epoch > id.epoch;
         let marks = cx.nodes.marks(node);
-        // With a stored seen set, per-origin order also applies to the deliveries of earlier boots.
+        // If the node restored its record of deliveries from disk, per-origin order also covers its earlier
+        // boots.
         let had_later_epoch = cx.config.broadcast.order == Order::Origin
             && cx.messages.receiver(node).restored_at().is_some()
             && marks.iter().filter(is_later).any(|mark| mark.contiguous > 0);
@@ -122,7 +124,8 @@ impl Gaps {
             && cx.world.undisturbed(node, other).is_some_and(is_old_enough)
     }
 
-    /// Compares a high-water mark and its gaps with the deliveries and losses that the application has seen.
+    /// Checks that the sequence numbers that a node has recorded for one sender match the deliveries and
+    /// losses that its application has seen.
     fn check_mark(node: Index, mark: &Mark, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Mark { origin, epoch, contiguous, highest, gaps } = mark;
         let receiver = cx.messages.receiver(node);
@@ -132,8 +135,8 @@ impl Gaps {
                 || lost.iter().any(|range| range.contains(&seq))
         };
 
-        // Sequence numbers below the node's starting point are not checked. That point is at most the first
-        // number that was delivered or lost.
+        // A node may begin in the middle of a sender's sequence, so start at the first number that it
+        // delivered or reported as lost.
         let base =
             receiver.delivered_seqs(*origin, *epoch, 1).chain(lost.iter().map(|range| *range.start())).min();
         let may_skip = |seq: u64| may_skip(node, MessageId { origin: *origin, epoch: *epoch, seq }, cx);

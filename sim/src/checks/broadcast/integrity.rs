@@ -81,7 +81,7 @@ impl Check<CheckContext<'_>> for Integrity {
             Happening::Notice { node, notice: Notice::Delivered { id, topic, payload, hops } } => {
                 Self::check_delivery(node, (*id, topic, payload, *hops), cx)
             }
-            // A direct query is not a broadcast. CB12 checks its id.
+            // A direct query is not a broadcast, so its id is left to the query check (CB12).
             Happening::Answered { answer: Ok(Answer::Querying(id)), .. } if id.is_direct() => Ok(()),
             Happening::Answered { node, answer: Ok(Answer::Sent(id) | Answer::Querying(id)) } => {
                 Self::check_message_id(node, *id, cx)

@@ -6,9 +6,9 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// Checks that broadcasts arrive in time (CB6). The check inspects the latency of each delivery, and at the
-/// end each undelivered message. The check does not apply if any member was disturbed since the message was
-/// sent, or is behind a NAT, whose mappings may expire.
+/// Checks that broadcasts arrive in time (CB6). The check inspects each delivery, and looks for undelivered
+/// messages at the end. It skips a message if any member has had a fault since the send. It also skips runs
+/// with a NAT, because NAT mappings may expire.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Latency;
 

@@ -5,7 +5,7 @@ use bruit_core::limits::{ERRANDS_MAX, QUEUE_MAX, RANGES_MAX, REASSEMBLIES_MAX};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The number of epochs per origin from which a member accepts messages (rule C1).
+/// A member accepts messages from this many epochs of each sender (rule C1).
 pub(super) const EPOCHS_OPEN: usize = 2;
 
 /// Checks that buffers stay within their limits (CB7). The check inspects a node's resource usage after each

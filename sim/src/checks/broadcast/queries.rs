@@ -172,7 +172,8 @@ impl Queries {
             return Ok(());
         }
 
-        // At least half of the timeout remained after every member's first attempt to respond.
+        // Every member had at least half of the timeout to retry its response, so no prompt response may be
+        // missing.
         cx.count_evaluation();
         let responded_promptly =
             |index: &Index| self.received.contains_key(&(*index, query)) && is_prompt(cx.world.id(*index));

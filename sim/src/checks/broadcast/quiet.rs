@@ -9,7 +9,7 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// CB10: checks that no datagram contains broadcast traffic after the bound.
+/// Checks that broadcast traffic stops within a time limit after the last broadcast or fault (CB10).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Quiet;
 

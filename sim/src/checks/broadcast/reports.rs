@@ -33,8 +33,9 @@ struct OpenReport {
 
 impl Reports {
     fn has_received(&self, id: MessageId, member: NodeId, cx: &CheckContext<'_>) -> bool {
-        // A message that waits for ordering or for the disk is cached, but not yet delivered. A member that
-        // restarted after the message was sent may have had it before.
+        // A cached message counts as received, because its delivery may be waiting for earlier messages or
+        // for the disk. A member that has restarted since the send may have received the message in its
+        // previous boot.
         let sent = cx.messages.get(id).map(|sent| sent.at);
         let since = |index: Index| {
             cx.messages.receiver(index).since.max(self.resumed.get(&index).copied().unwrap_or(Time::ZERO))

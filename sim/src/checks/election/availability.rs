@@ -82,12 +82,12 @@ impl Availability {
         Err(cx.violation(member, text))
     }
 
-    /// Returns how long there may be no leader, if `member` has been connected to a majority for that long.
-    /// The bound allows for two elections, because a candidate may fail or split the vote after it has won
-    /// some votes.
+    /// Returns the longest time that the cluster may be without a leader. Returns `None` unless `member` has
+    /// been connected to a majority for that whole time. The limit allows for two elections, because the
+    /// first may end with a failed candidate or a split vote.
     fn vacancy_bound(&self, member: Index, cx: &CheckContext<'_>) -> Option<Duration> {
-        // A higher bound covers a longer period. That period may include fewer healthy voters or longer
-        // delays, which raise the bound again.
+        // Iterate until the bound stops growing. A higher bound looks further into the past, where there may
+        // have been fewer healthy voters or longer delays.
         let mut bound = cx.config.election.grant();
         loop {
             let since = cx.at - bound;
@@ -112,7 +112,8 @@ impl Availability {
     fn on_lease_lost(&mut self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         self.health.sample(cx);
 
-        // Voters abstain after a restart. That abstention must have ended before the last successful renewal.
+        // Require two lease durations of health, because a restarted voter abstains at first. Every voter
+        // must have been voting again by the leader's last successful renewal.
         let since = cx.at - cx.config.election.grant() * 2;
         let term = cx.node(node).and_then(|node| node.extended_config().election.lease_term);
         let fits_term = |delays: Delays| term.is_none_or(|term| delays.exchange() < term / 2);
@@ -142,8 +143,8 @@ impl Availability {
         Err(cx.violation(node, text))
     }
 
-    /// Returns the longest time that a holder may have needed to renew a lock since `renewed`. There is such
-    /// a bound if the leader was healthy throughout, or if the only leader that failed did so by crashing.
+    /// Returns the longest time that a holder may have needed to renew a lock since `renewed`. Returns `None`
+    /// if more than one leader failed, or if a leader had a fault other than a crash.
     fn longest_outage(&self, holder: Index, renewed: Time, cx: &CheckContext<'_>) -> Option<Duration> {
         if has_tiny_limits(holder, cx) || is_snapshot_copy(holder, cx) {
             return None;

@@ -14,17 +14,17 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The number of lease durations after a change until all voters have the summary of held locks. It includes
-/// two for the election, and four in which the new leader waits before it grants locks.
+/// How many lease durations it takes after a cluster change until all voters know which locks are held. This
+/// includes two for the election, and four in which the new leader waits before it grants locks.
 const SETTLE_LEASES: u32 = 7;
-const GRANT_WITHIN: Duration = Duration::from_secs(1);
+const GRANT_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Checks that a hand-over delays no unused lock (CE9). The check runs after each event of a member that
-/// waits for an unused lock.
+/// Checks that after a leader resigns, its successor promptly grants locks that were never used (CE9). The
+/// check runs after each event of a member that waits for such a lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Handover {
-    /// The latest change in the cluster, as of the previous event.
-    changed: Time,
+    /// The time of the latest cluster change before the current event.
+    changed_at: Time,
     /// The time at which the leader resigned, and the fencing token of its lease.
     resigned: Option<(Time, u64)>,
     used: BTreeSet<String>,
@@ -39,7 +39,7 @@ impl Handover {
             let locks = cx.node(*index).map(Node::locks);
             locks.is_some_and(|locks| !locks.has_tiny_limits() && !locks.imitates_earlier_release())
         };
-        let is_steady = self.changed + cx.config.election.grant() * SETTLE_LEASES <= cx.at
+        let is_steady = self.changed_at + cx.config.election.grant() * SETTLE_LEASES <= cx.at
             && cx
                 .steady_since(cx.at)
                 .is_some_and(|steady| !steady.has_broken_link && steady.members.iter().all(uses_summaries));
@@ -57,9 +57,9 @@ impl Handover {
     }
 
     fn on_handled(&mut self, index: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        self.changed =
+        self.changed_at =
             cx.world.stable_since().map_or(cx.at, |stable_since| stable_since.max(cx.world.changes.latest));
-        self.resigned = self.resigned.filter(|(at, _)| self.changed <= *at);
+        self.resigned = self.resigned.filter(|(at, _)| self.changed_at <= *at);
         let (Some((_, former)), Some(node)) = (self.resigned, cx.node(index)) else { return Ok(()) };
 
         for ((_, name), since) in self.waiting.iter_mut().filter(|((waiter, _), _)| *waiter == index) {
@@ -70,7 +70,7 @@ impl Handover {
             if knows_successor && matches!(node.locks().state(name), Some(LockState::Waiting { .. })) {
                 cx.count_evaluation();
                 let waited = cx.at.since(*since.get_or_insert(cx.at));
-                if waited > GRANT_WITHIN {
+                if waited > GRANT_TIME_MAX {
                     let text = format!("unused lock {name} is not granted {waited:.1?} after a hand-over");
                     return Err(cx.violation(index, text));
                 }
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn delayed_grant_of_an_unused_lock_after_handover_is_detected() {
         let (former, at) = leader(1, Duration::from_secs(60));
-        // The new leader has just started, so it has no summary of the held locks.
+        // The new leader has just started, so it does not know which locks are held.
         let (mut successor, now) = leader_from(1, 1 << 40, at, at);
         let request = Command::Lock("x".to_owned());
         successor.handle(Event::Command(request.clone()), Time::ZERO + now);

@@ -38,7 +38,7 @@ fn node_with_latest_roster<'a>(cx: &'a CheckContext<'_>) -> Option<&'a Node> {
     members(cx).map(|(_, node)| node).max_by_key(|node| node.quorum().version())
 }
 
-/// Returns whether `from` sends its requests to `to`. A member also sends requests to a suspected member.
+/// Returns whether `from` is willing to send requests to `to`. Suspecting `to` does not stop the requests.
 fn sends_requests_to(from: Index, to: Index, cx: &CheckContext<'_>) -> bool {
     let state = cx.nodes.shown(from, cx.world.id(to));
     from == to
@@ -118,8 +118,8 @@ impl Health {
             && [(a, b), (b, a)].into_iter().all(is_healthy)
     }
 
-    /// Returns a majority that has existed since this time, and has been connected to `member`. The search is
-    /// greedy, so it may miss a majority if partitions overlap.
+    /// Returns a majority of healthy voters that has been connected to `member` from `since` until now. The
+    /// search is greedy, so it may miss a majority if partitions overlap.
     pub(super) fn majority_around(
         &self,
         member: Index,

@@ -17,7 +17,7 @@ pub(crate) struct Leaders {
     /// The latest leadership notice of each process.
     notified: BTreeMap<Index, Leadership>,
     /// When a candidacy or the roster last changed.
-    changed: Time,
+    changed_at: Time,
 }
 
 /// Returns whether a process may remove relinquished votes from the roster. The leader may do so, and so may
@@ -35,13 +35,13 @@ struct Candidate {
 impl Leaders {
     /// Returns whether enough time has passed since the last cluster change to require a stable leader.
     fn is_stable(&self, bound: Duration, cx: &CheckContext<'_>) -> bool {
-        let stable_since = cx.world.stable_since().map(|stable_since| stable_since.max(self.changed));
+        let stable_since = cx.world.stable_since().map(|stable_since| stable_since.max(self.changed_at));
         stable_since
             .is_some_and(|stable_since| stable_since + bound + cx.config.election.grant() * 3 <= cx.at)
     }
 
-    /// Returns the candidates of one side, highest rank first. In lease mode, a side without a majority of
-    /// the voters has no candidates.
+    /// Returns the leader candidates on one side of a partition, highest rank first. In lease mode, a side
+    /// without a majority of the voters has no candidates.
     fn candidates(side: &[Index], cx: &CheckContext<'_>) -> Vec<Candidate> {
         let nodes = || side.iter().filter_map(|index| Some((*index, cx.node(*index)?)));
         let is_leased = cx.config.election.mode == ElectionMode::Lease;
@@ -145,9 +145,9 @@ impl Check<CheckContext<'_>> for Leaders {
             Happening::Command {
                 command: Command::SetPriority(_) | Command::Resign | Command::Stand | Command::ChangeRoster(_),
                 ..
-            } => self.changed = cx.at,
+            } => self.changed_at = cx.at,
             Happening::Notice { node, notice: Notice::Roster { .. } } if may_remove_votes(node, cx) => {
-                self.changed = cx.at;
+                self.changed_at = cx.at;
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.notified.remove(&node);

@@ -63,7 +63,8 @@ impl Check<CheckContext<'_>> for Holders {
         let Some(node_state) = cx.node(node) else { return Ok(()) };
 
         for (name, _) in node_state.locks().own() {
-            // This cannot precede the loop: a process is unknown to the world during its first event.
+            // Keep this test inside the loop. During a process's first event it holds no locks, and
+            // `cx.world` does not know it yet.
             if is_snapshot_copy(node, cx) {
                 break;
             }
@@ -131,7 +132,7 @@ pub(crate) struct LockLiveness {
     /// When each process last requested each lock.
     requested_at: BTreeMap<(Index, String), Time>,
     /// When a member last left, or a candidacy or the roster last changed.
-    changed: Time,
+    changed_at: Time,
     /// The last time that a leader's lock table was full, which makes the leader reject new requests.
     table_full_at: Time,
 }
@@ -140,7 +141,7 @@ impl LockLiveness {
     /// Returns whether the cluster has a leader, and has been stable for so long that all locks of earlier
     /// leaders have expired.
     fn is_stable(&self, cx: &CheckContext<'_>) -> bool {
-        let stable_since = cx.world.stable_since().map(|stable_since| stable_since.max(self.changed));
+        let stable_since = cx.world.stable_since().map(|stable_since| stable_since.max(self.changed_at));
         let leads = || running(cx).any(|index| super::token(index, cx).is_some());
         stable_since.is_some_and(|stable_since| {
             stable_since + cx.bounds.agreement + cx.config.election.grant() * 8 <= cx.at
@@ -165,11 +166,11 @@ impl Check<CheckContext<'_>> for LockLiveness {
             }
             Happening::Command {
                 command: Command::Leave { .. } | Command::LeavePermanently { .. }, ..
-            } => self.changed = cx.at,
+            } => self.changed_at = cx.at,
             Happening::Command {
                 command: Command::SetPriority(_) | Command::Resign | Command::Stand | Command::ChangeRoster(_),
                 ..
-            } => self.changed = cx.at,
+            } => self.changed_at = cx.at,
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } }
                 if self.is_stable(cx) && !is_snapshot_copy(*node, cx) =>
             {
@@ -189,8 +190,8 @@ impl Check<CheckContext<'_>> for LockLiveness {
             return Ok(());
         }
 
-        // If the lock table is full, only the rejected requests may remain unserved, and only if all table
-        // entries are in use.
+        // A full lock table excuses only the requests that it rejected, and only if every entry in the table
+        // is still in use.
         let entries = full_table(cx).unwrap_or_default();
         let is_wanted = |(name, id): &(String, NodeId)| {
             cx.world

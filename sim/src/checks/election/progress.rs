@@ -15,7 +15,7 @@ use crate::checks::steady::Steady;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The number of lease durations for recovery from a fault: two to elect a leader, four in which that leader
-/// grants no unclaimed lock, and two for retries.
+/// reserves locks for their previous holders, and two for retries.
 const SETTLE_LEASES: u32 = 8;
 
 /// Checks that leases and locks work under load (CE8). The check runs twice per lease, and when a lock or a

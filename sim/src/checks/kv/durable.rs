@@ -11,11 +11,12 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
-/// The minimum time between two restores of one disk, because a restore costs as much as a process start.
-const INTERVAL: Duration = Duration::from_secs(4);
+/// The minimum time between two checks of one disk. Each check restores a node, which costs as much as a
+/// process start.
+const RESTORE_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Checks that KV writes reach the disk in time (CK7). The check marks a point in a member's change log, and
-/// restores its disk once `persist_after` has passed.
+/// Checks that KV writes reach the disk in time (CK7). The check notes a member's changes so far, waits for
+/// `persist_after`, and then looks for those changes in a node restored from the member's disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Durability(BTreeMap<Index, DiskState>);
 
@@ -27,7 +28,7 @@ struct DiskState {
     next_checkpoint: Time,
     /// The latest write of each slot that is not durable yet.
     pending_writes: Vec<(Slot, u64)>,
-    /// Whether the process is not checked, because it did not start from the current content of its disk.
+    /// Whether the check skips this process, because the process did not start from its current disk content.
     is_exempt: bool,
 }
 
@@ -45,7 +46,7 @@ impl DiskState {
                     && node.next_wake().is_none_or(|wake| wake > now) =>
             {
                 self.checkpoint = None;
-                self.next_checkpoint = now + INTERVAL;
+                self.next_checkpoint = now + RESTORE_INTERVAL;
                 return verify(index, node, cursor, cx);
             }
             _ => {}
@@ -55,7 +56,7 @@ impl DiskState {
 }
 
 /// Returns the values without a TTL. A restored node hides values with a TTL until a member confirms them.
-fn permanent(kv: Keys<'_>) -> BTreeMap<String, Version> {
+fn versions_without_ttl(kv: Keys<'_>) -> BTreeMap<String, Version> {
     kv.list("")
         .filter(|entry| entry.life.is_none())
         .map(|entry| (entry.key.into_owned(), entry.version))
@@ -79,8 +80,8 @@ fn verify(index: Index, node: &Node, cursor: Cursor, cx: &CheckContext<'_>) -> R
 
     cx.count_evaluation();
     let recent: BTreeSet<&str> = changes.iter().map(|change| &*change.key).collect();
-    let live = permanent(node.kv());
-    let stored = permanent(restored.kv());
+    let live = versions_without_ttl(node.kv());
+    let stored = versions_without_ttl(restored.kv());
     let differs = |key: &&String| !recent.contains(key.as_str()) && live.get(*key) != stored.get(*key);
     let Some(key) = live.keys().chain(stored.keys()).find(differs) else { return Ok(()) };
 

@@ -20,7 +20,7 @@ const SMALL_VALUE_BYTES: usize = 1_024;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WriteProgress {
     /// The key of the current command, if it is a small write.
-    candidate: Option<String>,
+    small_write_key: Option<String>,
     tracked: BTreeMap<Index, TrackedWrite>,
     /// When each key was last deleted or written with a TTL.
     removed: BTreeMap<String, Time>,
@@ -46,13 +46,13 @@ impl WriteProgress {
         let is_small = |write: &Write| {
             write.ttl.is_none() && write.value.as_ref().is_some_and(|value| value.len() <= SMALL_VALUE_BYTES)
         };
-        self.candidate =
+        self.small_write_key =
             if writes.iter().all(is_small) { writes.first().map(|write| write.key.clone()) } else { None };
     }
 
     /// Returns how long a write may take if it has to wait for anti-entropy across a broken link, or for
     /// other traffic under a configured rate limit.
-    fn further_delay(&self, has_broken_link: bool, cx: &CheckContext<'_>) -> Duration {
+    fn extra_replication_time(&self, has_broken_link: bool, cx: &CheckContext<'_>) -> Duration {
         let bounds = &cx.bounds.broadcast;
         let members = u32::try_from(cx.nodes.len()).unwrap_or(u32::MAX);
         let is_limited = cx.config.broadcast.rate_bytes_max < u32::MAX;
@@ -81,7 +81,7 @@ impl WriteProgress {
             return Ok(());
         };
 
-        let due = write.at + self.further_delay(steady.has_broken_link, cx);
+        let due = write.at + self.extra_replication_time(steady.has_broken_link, cx);
         if cx.at < due {
             self.tracked.insert(writer, TrackedWrite { due, ..write });
             return Ok(());
@@ -106,7 +106,7 @@ impl Check<CheckContext<'_>> for WriteProgress {
         match *event {
             Happening::Command { command: Command::Kv(writes), .. } => self.on_write(writes, cx.at),
             Happening::Answered { node, answer: Ok(Answer::Kv { version, .. }) } => {
-                if let Some(key) = self.candidate.take() {
+                if let Some(key) = self.small_write_key.take() {
                     let due = cx.at + REPLICATION_TIME + cx.bounds.broadcast.ask * 2;
                     self.tracked.entry(node).or_insert(TrackedWrite {
                         key,

@@ -14,8 +14,8 @@ const EXPIRY_MARGIN: Duration = Duration::from_millis(500);
 /// The time after a restart in which a member hides restored values with a TTL.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 
-/// Checks that KV replicas converge (CK4). The check runs at the end, if nothing has changed for the
-/// agreement bound or the members have converged.
+/// Checks that KV replicas converge (CK4). The check runs at the end, if the members have had time to agree
+/// since the last change, or already have equal KV fingerprints.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shared;
 
@@ -32,9 +32,9 @@ impl Check<CheckContext<'_>> for Shared {
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let is_stable =
             cx.world.stable_since().is_some_and(|stable_since| stable_since + cx.bounds.agreement <= cx.at);
-        // Members with equal fingerprints have converged, even if the last change was recent. This does not
-        // hold for a member with an unverified roster, whose fingerprint may omit its restored keys (rule
-        // E17).
+        // Members with equal KV fingerprints have converged, even if the last change was recent. The
+        // exception is a member whose roster from disk is not yet verified, because its fingerprint may omit
+        // its restored keys (rule E17).
         let has_converged = |side: &Vec<Index>| have_equal_kv(side.iter().filter_map(|node| cx.node(*node)));
         let is_due = |node| is_stable || cx.node(node).is_some_and(|node| !node.quorum().sleeps());
         let is_steady = cx.steady_since(cx.at).is_some_and(|steady| steady.since + SETTLE_TIME <= cx.at);

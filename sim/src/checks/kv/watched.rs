@@ -12,8 +12,8 @@ use crate::kernel::{Check, Happening, Violation};
 
 type Values = BTreeMap<String, Vec<u8>>;
 
-/// Checks that KV watchers miss no change (CK6). The check runs a watcher at every process, and compares it
-/// with the node at the end.
+/// Checks that KV watchers miss no change (CK6). The check runs a watcher at every process. At the end, the
+/// watcher's values must equal the node's values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KvWatched {
     watchers: BTreeMap<Index, (Cursor, Values)>,

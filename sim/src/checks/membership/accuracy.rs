@@ -14,8 +14,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// Checks that no healthy member is marked down (CM2). The check compares each Down notice with the faults of
 /// the observer, the subject, and the link between them.
 ///
-/// A suspicion that began during a disturbance may still end in Down shortly afterwards. CM6 covers a
-/// suspicion that began after the last disturbance, unless the pair was never disturbed.
+/// A suspicion that began during a fault may still end in Down shortly after the fault. A suspicion that
+/// began after a fault is left to the refutation check (CM6).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Accuracy {
     /// The time since which each observer suspects a member.

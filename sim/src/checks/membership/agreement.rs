@@ -7,8 +7,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Violation};
 
-/// Checks that connected members agree (CM7). The check runs at the end, if nothing has changed for the
-/// agreement bound.
+/// Checks that connected members have the same view (CM7). The check runs at the end, if the members have had
+/// time to converge since the last change.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Agreement;
 

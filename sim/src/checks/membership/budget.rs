@@ -31,8 +31,8 @@ pub(crate) struct Budget {
     latest: HashMap<Index, (u64, u64)>,
 }
 
-/// The accusations (verdicts other than Alive) in the datagram that a node is handling. The node responds to
-/// each accusation with a refutation, if it knows one (rule B1).
+/// The claims that a member is not alive, from the datagram that a node is handling. The node responds to
+/// each such accusation with a refutation, if it knows one (rule B1).
 #[derive(Clone, Debug, Default)]
 struct Accusations {
     receiver_and_sender: Option<(Index, NodeId)>,
@@ -96,8 +96,8 @@ impl Budget {
     fn check_gossip(&mut self, from: Index, bytes: &[u8], cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Ok(datagram) = open(bytes, cluster_tag(&cx.config.cluster)) else { return Ok(()) };
 
-        // Responses to a reconciliation, a join or an accusation do not count as gossip. Neither do verdicts
-        // sent to their subject, or a member's updates about itself.
+        // The gossip limit excludes responses to anti-entropy, joins and accusations. It also excludes
+        // updates about the datagram's sender, and verdicts about its receiver.
         let messages = || datagram.messages.map_while(Result::ok);
         if messages().any(|message| matches!(message.kind(), Kind::Delta | Kind::JoinAnswer)) {
             return Ok(());
@@ -125,8 +125,8 @@ impl Budget {
 
             let count = counts.entry(update).or_insert(0);
             *count += 1;
-            // A verdict may be sent twice as often as a record. The member's record may arrive later and
-            // restart the transmissions, and a refutation is sent again after the record.
+            // A verdict (a member's state without its record) gets twice the limit. If the record arrives
+            // later, the node starts its transmissions again, and also repeats any refutation.
             let is_record = update.4 != 0;
             let limit = cx.bounds.transmissions * if is_record { 1 } else { 2 };
             if *count > limit {
@@ -160,7 +160,7 @@ impl Budget {
         self.window = None;
     }
 
-    /// Records which processes have only silent seeds.
+    /// Records which processes have had no response from any seed.
     pub(super) fn track_joins(&mut self, event: &Happening<'_>) {
         match *event {
             Happening::Notice { node, notice: Notice::SeedSilent { .. } } => _ = self.joining.insert(node),
@@ -181,10 +181,10 @@ impl Budget {
             return Ok(());
         }
 
-        if is_contact(bytes, &cx.config.cluster) {
+        if is_contact_attempt(bytes, &cx.config.cluster) {
             *window.contacts.entry(from).or_insert(0) += 1;
         } else {
-            let counted = bytes.len() - summary_bytes(bytes, &cx.config.cluster);
+            let counted = bytes.len() - lock_summary_bytes(bytes, &cx.config.cluster);
             *window.bytes.entry(from).or_insert(0) += counted as u64;
         }
 
@@ -193,7 +193,7 @@ impl Budget {
             return Ok(());
         }
 
-        // Two rounds of partition healing are at least 90 % of the healing interval apart.
+        // Attempts to heal a partition are at least 90 % of the configured interval apart.
         let healing_rounds =
             length.as_millis() * 10 / (cx.config.membership.heal_interval.as_millis() * 9) + 1;
         let contacts = window.contacts.iter().max_by_key(|(node, count)| (**count, **node));
@@ -244,7 +244,7 @@ fn lease_bytes_per_second(voters: u64, cx: &CheckContext<'_>) -> u64 {
 
 /// Returns whether a datagram asks for a message to be forwarded. Direct queries do not count: they have no
 /// acknowledgement, so they are retried on all routes until the application responds (rule C15).
-fn assumes_broken_link(bytes: &[u8], cluster: &str) -> bool {
+fn requests_forwarding(bytes: &[u8], cluster: &str) -> bool {
     let Ok(datagram) = open(bytes, cluster_tag(cluster)) else { return false };
     datagram.messages.flatten().any(|message| {
         let Message::Forwarding(Forwarding::Forward(envelope)) = message else { return false };
@@ -252,14 +252,16 @@ fn assumes_broken_link(bytes: &[u8], cluster: &str) -> bool {
     })
 }
 
-/// Rejects a request to forward a message, if every direct link has long worked without loss (rule B24).
+/// Reports a forwarded message as a violation if forwarding was unnecessary, because all direct links have
+/// been lossless for long enough (rule B24).
 fn check_forwarding(from: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
     // A leader with a full lock table does not respond, which looks like a broken link to the requester.
     if cx.nodes.loss_ppm() > 0 || !cx.world.is_fully_connected() || has_tiny_limits(from, cx) {
         return Ok(());
     }
 
-    // A member uses a forwarder until its next probe of the receiver succeeds.
+    // Allow time after a link recovers, because a member keeps forwarding until its next direct probe
+    // succeeds.
     let Some(before) = cx.at.since(Time::ZERO).checked_sub(cx.bounds.agreement) else { return Ok(()) };
     if cx.steady_since(Time::ZERO + before).is_none_or(|steady| steady.has_broken_link) {
         return Ok(());
@@ -272,7 +274,7 @@ fn check_forwarding(from: Index, cx: &CheckContext<'_>) -> Result<(), Violation>
 
 /// Returns whether a datagram starts with a Join or the sender's own record. A node contacts silent seeds and
 /// Down members in this way.
-fn is_contact(bytes: &[u8], cluster: &str) -> bool {
+fn is_contact_attempt(bytes: &[u8], cluster: &str) -> bool {
     let Ok(mut datagram) = open(bytes, cluster_tag(cluster)) else { return false };
     match datagram.messages.next() {
         Some(Ok(Message::Swim(Swim::Join(_)))) => true,
@@ -281,8 +283,8 @@ fn is_contact(bytes: &[u8], cluster: &str) -> bool {
     }
 }
 
-/// Returns the size of the summaries of held locks in a datagram, which count as lock traffic.
-fn summary_bytes(bytes: &[u8], cluster: &str) -> usize {
+/// Returns how many bytes of a datagram summarise the held locks. These bytes count as lock traffic.
+fn lock_summary_bytes(bytes: &[u8], cluster: &str) -> usize {
     let Ok(mut datagram) = open(bytes, cluster_tag(cluster)) else { return 0 };
     let messages = core::iter::from_fn(|| datagram.messages.next_whole()?.ok());
     messages
@@ -345,7 +347,7 @@ impl Check<CheckContext<'_>> for Budget {
             matches!(kind, Kind::Lock | Kind::Forward | Kind::Forwarded) || pulls && kind == Kind::States
         };
         let is_counted = !describe(bytes).is_ok_and(|datagram| datagram.kinds().any(is_extra));
-        if !is_counted && assumes_broken_link(bytes, &cx.config.cluster) {
+        if !is_counted && requests_forwarding(bytes, &cx.config.cluster) {
             check_forwarding(from, cx)?;
         }
         if is_counted { self.check_steady_state(from, bytes, cx) } else { Ok(()) }

@@ -10,8 +10,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// Checks that every crash is detected in time (CM1). The check inspects each crash once the completeness
-/// bound has passed without a new disturbance.
+/// Checks that every crash is detected in time (CM1). Each crash is checked when the time limit for detection
+/// has passed. A new fault restarts that wait.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Completeness {
     /// The time of each crash that has not been checked yet.

@@ -8,8 +8,7 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// CM15: if an observer considers a member alive, one of its pings reaches that member within two probe
-/// rounds.
+/// Checks that within two probe rounds, a member's pings reach every peer that it considers alive (CM15).
 ///
 /// Acks do not count, because they go to the source address of a ping instead of the member's known address.
 #[derive(Clone, Debug, Default)]
@@ -21,8 +20,8 @@ pub(crate) struct Contact {
 impl Contact {
     fn on_datagram(&mut self, from: Index, to: Index, bytes: &[u8], cx: &CheckContext<'_>) {
         let pair = (from.0, to.0);
-        // Record at most one ping per period. That is precise enough for the bound, and avoids decoding most
-        // datagrams.
+        // Record at most one ping per probe period. This avoids decoding most datagrams, and is precise
+        // enough for the time limit.
         if self.last_ping.get(&pair).is_some_and(|last| cx.at < *last + cx.bounds.period) {
             return;
         }

@@ -9,13 +9,12 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The number of epochs that an id may use after a duplicate starts. The limit applies per duplicate, because
-/// each duplicate is a separate conflict. Refutations within an epoch do not count, because they respond to
-/// accusations (CM4).
+/// How many epochs two processes with the same id may use while they resolve their conflict. Each further
+/// duplicate is a separate conflict with its own allowance. Refutations within an epoch are left to the
+/// incarnation check (CM4).
 const EPOCHS_MAX: usize = 8;
 
-/// Checks that a duplicate id stops one process (CM13). The check tracks conflicts between processes with the
-/// same id.
+/// Checks that when two processes have the same id, one of them stops (CM13).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DuplicateId {
     conflicts: BTreeMap<NodeId, Conflict>,

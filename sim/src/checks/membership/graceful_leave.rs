@@ -18,9 +18,11 @@ pub(crate) struct GracefulLeave {
 }
 
 impl GracefulLeave {
-    /// Returns whether the observer should have learned of this leave. That is the case if the observer and
-    /// the subject have been connected to all members since before the leave. It is also the case if a
-    /// witness has been connected to the observer for that long, and has had time to gossip the leave.
+    /// Returns whether `observer` should have learned that `subject` left. One of these conditions suffices:
+    ///
+    /// - Both have been connected to all members since before the leave.
+    /// - A member that saw the leave has had time to gossip it, and has been connected to `observer` since
+    ///   before the leave.
     fn could_learn_of_leave(
         &self,
         observer: Index,
@@ -45,7 +47,7 @@ impl Check<CheckContext<'_>> for GracefulLeave {
         if let Happening::Handled { node: index } = *event {
             let Some(node) = cx.node(index) else { return Ok(()) };
             let state = cx.nodes.view(index, node.id());
-            // A node that rejoins first waits for its id, and still shows itself as Left during that wait.
+            // A rejoining node still shows itself as Left while it waits to claim its id.
             let is_inactive =
                 matches!(node.phase(), Phase::Waiting | Phase::Leaving | Phase::Left | Phase::Ended);
             let is_valid = matches!(state, None | Some(MemberState::Alive))

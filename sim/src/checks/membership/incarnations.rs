@@ -36,14 +36,15 @@ struct IncreaseBudget {
     accusations: BTreeSet<(Incarnation, MemberState)>,
     /// Whether the latest leadership notice was `Leading`.
     leads: bool,
-    /// Whether the roster was unverified after the latest event. Verification changes the member's record.
+    /// Whether the node's roster was unverified after its latest event. Verifying the roster changes the
+    /// member's record, and so justifies a new incarnation.
     is_unverified: bool,
     /// Whether the node was giving up its vote after the latest event. This flag is part of its record.
     gives_up_vote: bool,
     /// Whether the node had withdrawn its candidacy for lack of a quorum. The candidacy is part of its
     /// record.
     lacks_quorum: bool,
-    reasons: u64,
+    allowed_increases: u64,
     increases: u64,
 }
 
@@ -59,14 +60,14 @@ impl Incarnations {
 
         // Each of these state changes alters the member's record, and so justifies one increase.
         let was_unverified = core::mem::replace(&mut budget.is_unverified, node.quorum().sleeps());
-        budget.reasons += u64::from(was_unverified && !budget.is_unverified);
+        budget.allowed_increases += u64::from(was_unverified && !budget.is_unverified);
         let gave_up = core::mem::replace(&mut budget.gives_up_vote, node.quorum().gives_up_vote());
-        budget.reasons += u64::from(gave_up != budget.gives_up_vote);
+        budget.allowed_increases += u64::from(gave_up != budget.gives_up_vote);
         let election = &cx.config.election;
         let needs_quorum = election.mode == ElectionMode::Bully && election.needs_quorum;
         let lacks_quorum = needs_quorum && node.quorum().quorum_state() != QuorumState::Up;
         let lacked = core::mem::replace(&mut budget.lacks_quorum, lacks_quorum);
-        budget.reasons += u64::from(lacked != budget.lacks_quorum);
+        budget.allowed_increases += u64::from(lacked != budget.lacks_quorum);
 
         let before = self.current.insert(index, now);
         if before == Some(now) {
@@ -83,12 +84,12 @@ impl Incarnations {
 
         let budget = self.budgets.entry(index).or_default();
         budget.increases += increases(before, now);
-        let reasons = budget.reasons + budget.accusations.len() as u64;
-        // A node that resumed from a snapshot is exempt. It raises its incarnation when digests show that the
-        // original process kept running, and this check does not count that cause.
-        if budget.increases > reasons && !cx.world.has_resumed_snapshot(node.id()) {
+        let allowed_increases = budget.allowed_increases + budget.accusations.len() as u64;
+        // Skip a node that resumed from a snapshot. Such a node raises its incarnation when it learns that
+        // the original process kept running, and this check does not count that cause.
+        if budget.increases > allowed_increases && !cx.world.has_resumed_snapshot(node.id()) {
             let text =
-                format!("raised its incarnation {} times, but had only {reasons} reasons", budget.increases);
+                format!("raised its incarnation {} times, but had only {allowed_increases} reasons", budget.increases);
             return Err(cx.violation(index, text));
         }
         Ok(())
@@ -99,7 +100,7 @@ impl Incarnations {
         let local_id = cx.world.id(to);
         let budget = self.budgets.entry(to).or_default();
         if datagram.header.sender == local_id {
-            budget.reasons += 1;
+            budget.allowed_increases += 1;
         }
 
         for message in datagram.messages.map_while(Result::ok) {
@@ -111,13 +112,14 @@ impl Incarnations {
                 Swim::Accused(accused) => {
                     budget.accusations.insert((accused.incarnation, accused.state));
                 }
-                // A record with the local id may come from another boot or process, which justifies an
-                // increase.
+                // A record with the node's own id may come from another boot or process, so the node may
+                // raise its incarnation.
                 Swim::Alive(Alive(record)) if record.id() == local_id => {
                     budget.accusations.insert((record.incarnation(), MemberState::Alive));
                 }
-                // The response may contain the joiner's address, which changes the joiner's record (rule A6).
-                Swim::JoinAnswer(_) => budget.reasons += 1,
+                // A join response may tell the joiner its own address. That changes the joiner's record, and
+                // so justifies a new incarnation (rule A6).
+                Swim::JoinAnswer(_) => budget.allowed_increases += 1,
                 _ => {}
             }
         }
@@ -130,7 +132,8 @@ impl Incarnations {
         incarnation: Incarnation,
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        // A node that has not handled any event yet has issued the incarnation that it started with.
+        // Record the subject's current incarnation first. It is still unrecorded if that node has handled no
+        // event.
         for subject in cx.world.processes(id) {
             if let Some(node) = cx.node(*subject) {
                 self.issue(id, node.incarnation());
@@ -209,14 +212,15 @@ impl Check<CheckContext<'_>> for Incarnations {
                     | Notice::Roster { .. }
                     | Notice::LeftAside { .. },
             } => {
-                self.budgets.entry(node).or_default().reasons += 1;
+                self.budgets.entry(node).or_default().allowed_increases += 1;
                 Ok(())
             }
-            // A member's record shows whether it is the leader.
+            // A leadership change justifies a new incarnation, because a member's record shows whether it
+            // leads.
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
                 let budget = self.budgets.entry(node).or_default();
                 let leads = matches!(leadership, Leadership::Leading { .. });
-                budget.reasons += u64::from(leads || budget.leads);
+                budget.allowed_increases += u64::from(leads || budget.leads);
                 budget.leads = leads;
                 Ok(())
             }

@@ -11,8 +11,8 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// Checks that every join completes in time (CM10). The check inspects each join once the bound has passed
-/// without a new disturbance.
+/// Checks that every join completes in time (CM10). Each join is checked when its time limit has passed. A
+/// new fault restarts that wait.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Joining {
     /// The joins that have not been checked yet.
@@ -100,7 +100,7 @@ impl Joining {
         self.pending.keys().all(|joiner| cx.world.is_connected(*joiner, node))
     }
 
-    /// Checks one join. If two sides have only just met, returns the time at which to check it again.
+    /// Checks one join. Returns a time to check it again if two groups of members are still merging.
     fn check_join(&self, joiner: Index, cx: &CheckContext<'_>) -> Result<Option<Time>, Violation> {
         let (Some(_), Some(node)) = (cx.world.joined(joiner), cx.node(joiner)) else { return Ok(None) };
         let id = node.id();
@@ -108,7 +108,8 @@ impl Joining {
             return Ok(None);
         }
 
-        // A member that was isolated after its join forms a cluster of one. CM7 checks that it merges.
+        // Skip a member that was isolated after its join. The agreement check (CM7) verifies that it finds
+        // the cluster again.
         if node.is_joined() && cx.nodes.live(joiner).len() < 2 {
             return Ok(None);
         }
@@ -133,8 +134,8 @@ impl Joining {
                 continue;
             }
 
-            // If no member knows both processes, they are on two sides that have not merged yet, for example
-            // because one process started alone. CM7 checks that sides merge.
+            // If no member knows both processes, they are in two groups that have not merged yet, for example
+            // because one process started alone. The agreement check (CM7) covers such merges.
             let knows_both = |observer: Index| {
                 // A record of the member's previous process does not count.
                 let is_same_boot = |peer: &Node| {
@@ -150,8 +151,8 @@ impl Joining {
                 continue;
             }
 
-            // An observer that has known both members for the gossip time `spread` must have gossiped their
-            // records.
+            // Once any observer knows both members, gossip must introduce them to each other within
+            // `bounds.spread`.
             let since = |observer: Index| {
                 let reported_up = [id, theirs.id()].map(|id| self.reported_up.get(&(observer, id)).copied());
                 reported_up.into_iter().flatten().max().unwrap_or(Time::ZERO)

@@ -20,12 +20,12 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::forge;
 
-/// The number of updates that are kept.
+/// The maximum number of membership updates that the check records.
 const UPDATES_MAX: usize = 512;
 /// The number of random orders in which the updates are replayed.
 const SHUFFLE_COUNT: u64 = 4;
-/// The number of shuffled orders in the pass that waits for suspicions to expire. It is lower because each
-/// order needs a long run.
+/// The number of random orders for replays that also wait for suspicions to expire. It is below
+/// `SHUFFLE_COUNT` because these replays are slow.
 const EXPIRY_SHUFFLE_COUNT: u64 = 2;
 /// The id of the new nodes into which the updates are replayed. No member has this id.
 const FRESH_NODE_ID: NodeId = NodeId(u64::MAX);
@@ -69,10 +69,10 @@ impl Lattice {
         }
     }
 
-    /// Returns the verdict in an update, if it is a Down about a member that another update shows alive or
-    /// suspected at the same incarnation or a lower one. Whether such a Down is accepted depends on the order
-    /// and the times (rule B1).
-    fn second_hand_down(&self, update: &Update) -> Option<Verdict> {
+    /// Returns the update's Down verdict, if another update contradicts it by showing the member alive or
+    /// suspected at the same or a lower incarnation. Whether a node accepts such a verdict depends on arrival
+    /// order and timing (rule B1).
+    fn contradicted_down_verdict(&self, update: &Update) -> Option<Verdict> {
         let Update::Verdict(verdict) = update else { return None };
         let shows_alive = |other: &Update| {
             let (id, incarnation) = match other {
@@ -102,12 +102,12 @@ impl Lattice {
         config.membership.members_max += 2;
         // Disable elections, because a candidate would change its own record.
         config.election.mode = ElectionMode::Off;
-        // If verdicts about unknown members exceeded the limit, the first verdicts would win and order would
-        // matter.
+        // Make room for all verdicts about unknown members. Otherwise the node would keep only the first
+        // ones, and the order would matter.
         let updates = u32::try_from(UPDATES_MAX).expect("the limit fits in a u32");
         config.membership.tombstones_max = config.membership.tombstones_max.max(updates);
-        // Keep tombstones from ageing out of the root hash. Their timer starts with the verdict, whose time
-        // depends on the order of the updates.
+        // Keep the node from forgetting Down members. The time of forgetting depends on the order of the
+        // updates, and would change the root hash.
         config.membership.forget_after = Duration::from_secs(24 * 3_600);
 
         let mut node = Node::new(boot, config, Time::ZERO).expect("the cluster's configuration is valid");
@@ -138,8 +138,8 @@ impl Lattice {
         let ids: BTreeSet<NodeId> = self.updates.iter().map(Update::id).collect();
         let members = 3 + u32::try_from(ids.len()).unwrap_or(u32::MAX);
         let bounds = Bounds::new(cx.config, members, Duration::ZERO, 0);
-        // This node is the only prober, so allow time for it to reach every member with the probes that do
-        // not go to its ring neighbours.
+        // Allow time for this node to probe every member by itself. Only one in `ring_probes + 1` probes goes
+        // to a member other than its ring neighbours.
         let turns = 2 * members * (u32::from(cx.config.membership.ring_probes) + 1);
         let end = Time::ZERO + bounds.period * turns + bounds.completeness + bounds.freeze;
 
@@ -194,7 +194,7 @@ impl Check<CheckContext<'_>> for Lattice {
         self.check_orders(|order| self.roots_after_expiry(order, cx), EXPIRY_SHUFFLE_COUNT, cx)?;
 
         let second_hand: Vec<Verdict> =
-            self.updates.iter().filter_map(|update| self.second_hand_down(update)).collect();
+            self.updates.iter().filter_map(|update| self.contradicted_down_verdict(update)).collect();
         self.updates
             .retain(|update| !matches!(update, Update::Verdict(verdict) if second_hand.contains(verdict)));
         self.check_orders(|order| self.replay(order, cx).roots(), SHUFFLE_COUNT, cx)

@@ -8,9 +8,11 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// Checks that no member starts to suspect a running member that a third member can reach (CM16). This
-/// applies if indirect probes are enabled and nothing has changed for 20 probes. A new Up notice about the
-/// observer or the subject counts as a change. Receiving an earlier suspicion does not count as starting one.
+/// Checks that a running member is not suspected while indirect probes can reach it (CM16).
+///
+/// The check applies if indirect probes are enabled and the cluster has not changed for 20 probes. An Up
+/// notice about the suspecting or the suspected member counts as a change. Older suspicions that arrive by
+/// gossip are ignored.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoFalseSuspicion {
     /// When each member was first suspected at each incarnation. A refutation raises the incarnation.
@@ -20,7 +22,7 @@ pub(crate) struct NoFalseSuspicion {
 }
 
 /// Returns whether a third member can relay probes between `observer` and `subject`.
-fn has_helper(observer: Index, subject: Index, cx: &CheckContext<'_>) -> bool {
+fn has_probe_relay(observer: Index, subject: Index, cx: &CheckContext<'_>) -> bool {
     let is_linked = |a: Index, b: Index| cx.world.undisturbed(a, b).is_some();
     cx.world.indices().any(|helper| {
         ![observer, subject].contains(&helper)
@@ -56,7 +58,7 @@ impl Check<CheckContext<'_>> for NoFalseSuspicion {
             other == subject
                 || cx.world.joined(other).is_none()
                 || cx.world.undisturbed(other, subject).is_some()
-                || has_helper(other, subject, cx)
+                || has_probe_relay(other, subject, cx)
         };
         let probes_indirectly =
             cx.node(observer).is_some_and(|node| node.config().membership.indirect_probes > 0);
@@ -64,7 +66,7 @@ impl Check<CheckContext<'_>> for NoFalseSuspicion {
             || !is_stable
             || !runs
             || !cx.world.indices().all(reaches)
-            || !has_helper(observer, subject, cx)
+            || !has_probe_relay(observer, subject, cx)
         {
             return Ok(());
         }

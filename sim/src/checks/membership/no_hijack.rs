@@ -11,8 +11,8 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// Checks that a member never pings a spoofer's address (CM18). This applies once the member has received a
-/// datagram from the impersonated member, after the two members became mutually reachable.
+/// Checks that a member never pings a spoofer's address (CM18). The check applies only if the member has
+/// heard from the spoofer's victim since the last fault between the two.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoHijack {
     spoofers: BTreeMap<SocketAddr, Spoofer>,
@@ -31,7 +31,7 @@ struct Spoofer {
     since: Time,
     /// The processes that did not know the victim's address. After a silent address change, they cannot
     /// distinguish the victim from a spoofer that contacts them first.
-    uninformed: BTreeSet<Index>,
+    uninformed_observers: BTreeSet<Index>,
 }
 
 impl NoHijack {
@@ -45,13 +45,13 @@ impl NoHijack {
         Spoofer {
             victim,
             since: cx.at,
-            uninformed: cx.world.indices().filter(|observer| !knows(observer)).collect(),
+            uninformed_observers: cx.world.indices().filter(|observer| !knows(observer)).collect(),
         }
     }
 
     /// Returns whether a process must know that the victim is not at the spoofer's address.
     fn must_know_victim(&self, observer: Index, spoofer: &Spoofer, cx: &CheckContext<'_>) -> bool {
-        let Spoofer { victim, since, ref uninformed } = *spoofer;
+        let Spoofer { victim, since, ref uninformed_observers } = *spoofer;
         let Some(reachable_since) = cx.world.undisturbed(observer, victim) else { return false };
         // Until a datagram arrives from the victim's real address, a process may probe the spoofer's address.
         let is_recent = reachable_since > Time::ZERO && cx.at <= reachable_since + cx.bounds.doubt;
@@ -60,7 +60,7 @@ impl NoHijack {
             .get(&(victim.0, observer.0))
             .is_some_and(|last_received| *last_received >= reachable_since);
         let was_silent = self.moved.contains_key(&victim) && reachable_since > since;
-        !is_recent && has_received && !was_silent && !uninformed.contains(&observer)
+        !is_recent && has_received && !was_silent && !uninformed_observers.contains(&observer)
     }
 }
 

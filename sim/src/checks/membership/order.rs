@@ -36,7 +36,7 @@ pub(crate) struct Order {
     /// The members that each observer's application has vetoed. They are reported as Left although they are
     /// alive.
     vetoed: BTreeSet<(Index, NodeId)>,
-    /// For each id, the latest notices at the time of its latest snapshot.
+    /// For each observer's id, its latest notice about each member when its last snapshot was taken.
     saved: BTreeMap<NodeId, Vec<(NodeId, Told)>>,
 }
 
@@ -93,8 +93,8 @@ impl Check<CheckContext<'_>> for Order {
         }
         match *event {
             Happening::Saved { node } => self.save(node, cx),
-            // If the duplicate has already joined, it was resumed from a snapshot. Otherwise it is a new
-            // process.
+            // A duplicate process that starts as a member has resumed from a snapshot. Any other duplicate is
+            // a new process.
             Happening::Cloned { node, .. } if cx.nodes.has_begun(node) => {
                 self.resume(node, cx);
             }
@@ -148,7 +148,8 @@ impl Check<CheckContext<'_>> for Order {
             }
 
             let shown = cx.nodes.member(*observer, *id).map(|member| Told::of(&member));
-            // Record changes of a Down or Left member are not reported, so only its state must match.
+            // Compare only the state of a Down or Left member, because changes to its record are not
+            // reported.
             let agrees = |shown: Told| {
                 if reported.state.is_live() { shown == *reported } else { shown.state == reported.state }
             };

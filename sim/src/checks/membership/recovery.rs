@@ -14,7 +14,8 @@ use crate::checks::nodes::is_quiescent;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// How often the backlog is inspected. Each inspection visits all members.
+/// The time between two checks of whether the members have caught up after an overload. Each check visits all
+/// members.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Default)]
@@ -90,7 +91,7 @@ impl Check<CheckContext<'_>> for Recovery {
             return Ok(());
         }
 
-        // The budget includes neither locks nor the periodic message digests.
+        // The traffic budget excludes lock messages and periodic broadcast digests.
         let is_extra = |kind| matches!(kind, Kind::Lock | Kind::Forward | Kind::Forwarded | Kind::States);
         if describe(bytes).is_ok_and(|datagram| datagram.kinds().any(is_extra)) {
             return Ok(());

@@ -9,8 +9,8 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::Fate;
 
-/// CM17: a spoofed source address receives no more bytes than arrived from it. A datagram that the network
-/// duplicates counts twice.
+/// Checks that members send no more bytes to a spoofed address than they received from it (CM17). A datagram
+/// that the network duplicates counts twice.
 ///
 /// A Join from the address lifts the limit, because it proves that the sender receives traffic there.
 #[derive(Clone, Debug, Default)]

@@ -11,8 +11,7 @@ use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// Checks that false suspicions are refuted in time (CM6). The check tracks since when each observer has
-/// suspected each member.
+/// Checks that false suspicions are refuted in time (CM6). The check records when each suspicion began.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refutation {
     suspected: BTreeMap<(Index, NodeId), Time>,
@@ -32,8 +31,8 @@ impl Check<CheckContext<'_>> for Refutation {
             self.last_up = Some((key, cx.at));
         }
         if change == MemberChange::Suspected {
-            // A suspicion that is reported together with the member's admission began earlier, so it is not
-            // checked.
+            // Skip a suspicion that is reported together with the member's Up notice, because it began at an
+            // unknown earlier time.
             if self.last_up != Some((key, cx.at)) {
                 self.suspected.insert(key, cx.at);
             }
@@ -49,8 +48,8 @@ impl Check<CheckContext<'_>> for Refutation {
             return Ok(());
         };
 
-        // The observer may suspect a different process with this id, or a process whose new address it does
-        // not know.
+        // No refutation is required if the observer suspects another process with this id, or does not know
+        // the member's new address.
         let matches_record =
             |node: &bruit_core::Node| (node.boot(), node.addr()) == (member.boot, member.addr);
         if cx.node(subject).is_some_and(|node| !matches_record(node)) || !cx.knows_address(observer, subject)
@@ -80,7 +79,7 @@ impl Check<CheckContext<'_>> for Refutation {
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        // A node that receives nothing postpones its verdicts by `freeze`, but at most once per suspicion.
+        // Add `freeze`, because a node that receives no datagrams extends each suspicion once by that time.
         let bound = cx.bounds.suspicion.1 + cx.bounds.freeze + cx.bounds.period;
         let overdue = self.suspected.iter().filter(|(_, since)| **since + bound < cx.at);
         for ((observer, id), since) in overdue {

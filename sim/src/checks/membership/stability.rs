@@ -18,8 +18,8 @@ use crate::kernel::{Check, Happening, Violation};
 const RETURNS_MAX: usize = 6;
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Checks that member states do not flap (CM12). The check tracks the recent returns of each member at each
-/// observer, and the observers that consider it Down.
+/// Checks that member states do not flap (CM12). The check counts how often each member returns from Down,
+/// and tracks which observers consider it Down.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stability {
     returns: BTreeMap<(Index, NodeId), VecDeque<Time>>,
@@ -29,8 +29,8 @@ pub(crate) struct Stability {
     next_poll: Time,
 }
 
-/// The minimum time between two scans of the Down verdicts. An overdue verdict is assumed to last at least
-/// this long.
+/// The minimum time between two scans for members that have been considered Down for too long. A violation
+/// that is shorter than this may be missed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Stability {
@@ -51,9 +51,9 @@ impl Stability {
 
     /// Checks that no majority of the healthy observers considers a running member Down for too long.
     ///
-    /// An observer is healthy if no fault has affected it or the member for the `refutation` bound. The
-    /// observer may consider the member Down for the same time, or for the `reunion` bound if a fault caused
-    /// the verdict. A fault can cause a verdict until the `doubt` bound has passed since its end (check CM2).
+    /// An observer is healthy if neither it nor the member has had a fault for `bounds.refutation`. A false
+    /// Down verdict may last for `bounds.refutation`, or for `bounds.reunion` if a fault caused it. As in the
+    /// accuracy check (CM2), a fault explains verdicts up to `bounds.doubt` after its end.
     fn check_majorities(&self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let bound = cx.bounds.refutation;
         for (id, down) in &self.down {

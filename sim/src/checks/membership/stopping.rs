@@ -86,8 +86,8 @@ impl Stopping {
             self.ended.insert((cx.world.id(node), former), cx.at);
         }
 
-        // A node in an inactive domain needs no stop notice, because a quorum state notice has reported the
-        // cause.
+        // A node that stops because its roster domain is inactive needs no stop notice. A quorum state notice
+        // has already told the application.
         let is_domain_inactive =
             cx.node(node).is_some_and(|node_state| node_state.quorum().reason() == Reason::InactiveDomain);
         if boot.is_none() && former.is_some() && !is_domain_inactive && cx.world.joined(node).is_some() {

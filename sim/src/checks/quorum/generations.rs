@@ -10,18 +10,18 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
 /// Checks that a stale disk affects no other member (CQ3). The check runs when a process starts to follow a
-/// roster from its disk, or a roster with a different origin.
+/// roster from its disk, or a roster of a different cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lives {
-    /// The roster origin that each process follows. An origin is the random number that all rosters of one
-    /// cluster share.
+    /// The cluster whose roster each process follows. A cluster is identified by its origin, a random number
+    /// that all its rosters share.
     followed: BTreeMap<Index, u64>,
-    /// For each roster origin (a cluster's random id), the last time that any process followed such a roster.
+    /// The last time that any process followed each cluster's roster.
     last_followed: BTreeMap<u64, Time>,
-    /// The last time that each member had a roster, by roster origin (a cluster's random id). The unknown
-    /// origin stands for a lost disk.
+    /// The last time that each member had each cluster's roster. A member that lost its disk is listed under
+    /// the origin of `Life::UNKNOWN`.
     holders: BTreeMap<(u64, NodeId), Time>,
-    /// For each roster origin (a cluster's random id), the time at which a process first had such a roster.
+    /// The first time that any process had each cluster's roster.
     first_seen: BTreeMap<u64, Time>,
     /// The processes that received a roster from an operator, or resumed from a snapshot.
     authorized: BTreeSet<Index>,
@@ -42,7 +42,7 @@ impl Lives {
             return Ok(());
         }
 
-        // A named voter creates the first roster of a generation without a command.
+        // A voter that was named at startup may create the first roster without an operator's command.
         let is_created = self.may_create.remove(&index) && !self.first_seen.contains_key(&origin);
         let is_authorized = is_authorized || is_created;
         self.first_seen.entry(origin).or_insert(cx.at);
@@ -78,7 +78,7 @@ impl Lives {
         };
 
         let holds = |origin, id| is_recent(self.holders.get(&(origin, id)), cx);
-        let counts_lost_disks = !self.is_disputed(index, cx);
+        let counts_lost_disks = !self.must_know_of_other_cluster(index, cx);
         let unknown_origin = Life::UNKNOWN.origin();
         let present = awaited
             .iter()
@@ -88,7 +88,7 @@ impl Lives {
 
     /// Returns whether a process must know that another member has a roster from a different cluster. If so,
     /// voters without a roster do not count towards the majority.
-    fn is_disputed(&self, index: Index, cx: &CheckContext<'_>) -> bool {
+    fn must_know_of_other_cluster(&self, index: Index, cx: &CheckContext<'_>) -> bool {
         let own_origin = generation_of(index, cx).origin();
         let bound = cx.bounds.agreement;
         let is_old = |at: Option<&Time>| at.is_some_and(|at| *at + bound <= cx.at);
@@ -134,7 +134,7 @@ impl Check<CheckContext<'_>> for Lives {
         Ok(())
     }
 
-    /// Checks that all members of a side have the same generation, if any of them follows a roster.
+    /// Checks that connected members have the same generation, if any of them follows a roster.
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(stable_since) = cx.world.stable_since() else { return Ok(()) };
         if stable_since + cx.bounds.agreement > cx.at {

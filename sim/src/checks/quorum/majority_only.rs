@@ -13,8 +13,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// The time between two evaluations.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Checks that only a majority has a quorum (CQ2). The check runs once per second after the time bound, and
-/// at the end of the run.
+/// Checks that only a majority has a quorum (CQ2). Once the members have had time to notice the last change,
+/// the check runs every second and at the end.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MajorityOnly {
     next_poll: Time,
@@ -46,8 +46,7 @@ impl MajorityOnly {
     ) -> Result<(), Violation> {
         let version =
             |node: &Index| cx.node(*node).map_or(RosterVersion::NONE, |node| node.quorum().version());
-        // Unverified rosters need not agree, because they wait for their voters or for an operator (rule
-        // E17).
+        // Rosters restored from disk may differ until their voters or an operator verify them (rule E17).
         let follows = |node: &Index| {
             let quorum = cx.node(*node).map(bruit_core::Node::quorum);
             quorum.is_some_and(|quorum| quorum.roster().is_some() && !quorum.sleeps())
@@ -69,7 +68,7 @@ impl MajorityOnly {
         let has_lost_disk = |node: &Index| life(node).is_unknown();
         let is_undisputed =
             members.iter().all(|member| life(member) == quorum.life() || has_lost_disk(member));
-        // A voter counts towards an unverified roster only if it has the same generation or has lost its
+        // A voter helps to verify a restored roster only if the voter has the same generation or has lost its
         // disk.
         let counts = |member: &Index| {
             !quorum.sleeps() || life(member) == quorum.life() || is_undisputed && has_lost_disk(member)

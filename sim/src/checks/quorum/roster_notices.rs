@@ -11,8 +11,9 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// Checks that archived state is reported (CQ4). The check runs when a process adopts a roster of another
-/// generation, and on each tick while its roster is unverified.
+/// Checks that a member notifies its application when it archives an old generation's state (CQ4). The check
+/// runs when a process adopts a roster of another generation, and on each tick while its roster is
+/// unverified.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RosterNotices {
     processes: BTreeMap<Index, Reported>,

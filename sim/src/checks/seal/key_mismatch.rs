@@ -19,7 +19,7 @@ pub(crate) struct KeyMismatch {
     /// The processes that have reported a silent seed.
     silent_seed_reporters: BTreeSet<Index>,
     /// When each process received its current keys.
-    changed: BTreeMap<Index, Time>,
+    keys_changed_at: BTreeMap<Index, Time>,
 }
 
 impl KeyMismatch {
@@ -31,8 +31,8 @@ impl KeyMismatch {
     /// Returns the time since which two members could have noticed that their keys differ.
     fn since(&self, cx: &CheckContext<'_>, a: Index, b: Index) -> Option<Time> {
         let joined = cx.world.joined(a)?.max(cx.world.joined(b)?);
-        let changed = [a, b].map(|index| self.changed.get(&index).copied().unwrap_or_default());
-        Some(cx.world.undisturbed(a, b)?.max(joined).max(changed[0]).max(changed[1]))
+        let keys_changed_at = [a, b].map(|index| self.keys_changed_at.get(&index).copied().unwrap_or_default());
+        Some(cx.world.undisturbed(a, b)?.max(joined).max(keys_changed_at[0]).max(keys_changed_at[1]))
     }
 }
 
@@ -47,7 +47,7 @@ impl Check<CheckContext<'_>> for KeyMismatch {
                 _ => {}
             },
             Happening::Command { node, command: Command::SetKeyring(_) } => {
-                self.changed.insert(node, cx.at);
+                self.keys_changed_at.insert(node, cx.at);
             }
             _ => {}
         }

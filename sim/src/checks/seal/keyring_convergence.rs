@@ -10,10 +10,10 @@ use crate::kernel::{Check, Happening, Violation, unix_secs};
 
 /// The time for a new key to reach all members of an undisturbed cluster. The number of members with the key
 /// doubles every two seconds.
-const SPREADS_WITHIN: Duration = Duration::from_secs(60);
+const KEY_SPREAD_TIME: Duration = Duration::from_secs(60);
 /// The time for a replaced key to be retired. It includes a margin, because members check for expired keys
 /// every ten seconds.
-const RETIRES_WITHIN: Duration = Duration::from_secs(ENDS_KEYS_AFTER.as_secs() + 30);
+const KEY_RETIREMENT_TIME: Duration = Duration::from_secs(ENDS_KEYS_AFTER.as_secs() + 30);
 
 /// Checks that a new key reaches all members (CF3). The check runs at the end of the run, for members that
 /// have been undisturbed for a minute.
@@ -32,7 +32,7 @@ impl Check<CheckContext<'_>> for KeyringConvergence {
         let Some(stable_since) = cx.world.stable_since() else { return Ok(()) };
 
         let since = |index: Index| cx.world.joined(index).map(|joined| joined.max(stable_since));
-        let is_stable = |index: &Index| since(*index).is_some_and(|since| since + SPREADS_WITHIN < cx.at);
+        let is_stable = |index: &Index| since(*index).is_some_and(|since| since + KEY_SPREAD_TIME < cx.at);
         let members: Vec<Index> = cx.world.indices().filter(is_stable).collect();
 
         for index in &members {
@@ -44,10 +44,10 @@ impl Check<CheckContext<'_>> for KeyringConvergence {
                 }
 
                 let age = Duration::from_secs(unix_secs(cx.at).saturating_sub(rotation.since));
-                let must_be_retired = age > cx.config.membership.forget_after + RETIRES_WITHIN
+                let must_be_retired = age > cx.config.membership.forget_after + KEY_RETIREMENT_TIME
                     && members.len() > 1
                     && members.iter().all(|member| {
-                        since(*member).is_some_and(|since| since + SPREADS_WITHIN + RETIRES_WITHIN < cx.at)
+                        since(*member).is_some_and(|since| since + KEY_SPREAD_TIME + KEY_RETIREMENT_TIME < cx.at)
                     });
                 let is_overdue = |old: &KeyId| must_be_retired && can_decrypt(cx, *index, *old) == Some(true);
                 if let Some(old) = rotation.replaces.iter().find(is_overdue) {
@@ -85,16 +85,16 @@ mod tests {
         Key::new([byte; 32]).expect("the key is valid")
     }
 
-    /// Runs a history in which the first of two members has rotated its key. `has_both` selects whether the
+    /// Runs a history in which the first of two members has rotated its key. `both_have_new_key` selects whether the
     /// second member also has the new key.
-    fn after_rotation(has_both: bool, after: Duration) -> Fixture {
+    fn after_rotation(both_have_new_key: bool, after: Duration) -> Fixture {
         let old = key(1).reveal();
         let replaces = KeyIds::new([key(1).id()]);
         let new = KeyChange::Add { key: key(2), replaces, age: Duration::ZERO }
             .apply_to(&old, unix_secs(Time::ZERO));
 
         let mut fixture = Fixture::new(2, "CF3");
-        for (index, text) in [&new, if has_both { &new } else { &old }].into_iter().enumerate() {
+        for (index, text) in [&new, if both_have_new_key { &new } else { &old }].into_iter().enumerate() {
             let mut node_state = node(index as u64 + 1, 1, config());
             let keyring: Keyring = text.parse().expect("the key file is valid");
             node_state.handle(Event::Command(Command::SetKeyring(keyring)), Time::ZERO);

@@ -47,8 +47,8 @@ impl Check<CheckContext<'_>> for ReplaySafety {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
             Happening::Replayed { to, bytes } => {
-                // A datagram without a receiver id is not a replay for a process that started after the
-                // original was sent.
+                // A process that started after the original datagram was sent may accept the copy as new,
+                // unless the datagram names a receiver.
                 let header = describe(bytes).ok().map(|datagram| datagram.header);
                 let header = header.filter(|header| header.receiver != NodeId::NOBODY);
                 // A process that resumed from a snapshot has forgotten the datagrams that it received after
@@ -62,9 +62,9 @@ impl Check<CheckContext<'_>> for ReplaySafety {
             }
             Happening::Handled { node } if self.is_replaying_at(node) => {
                 let Some((_, mut baseline, sender)) = self.before.take() else { return Ok(()) };
-                // If a tick is overdue, any event applies timeouts such as the loss of quorum. The copy of
-                // the node from before the replay therefore handles an empty datagram, to apply the same
-                // timeouts.
+                // Any datagram also triggers overdue timeouts, such as the loss of quorum. Give the saved
+                // copy of the node an empty datagram, so that these timeouts do not look like effects of the
+                // replay.
                 let now = cx.node(node).map_or(Time::ZERO, Node::now);
                 baseline.handle(Event::Datagram { from: baseline.addr(), bytes: &[] }, now);
                 let before = View::of(&baseline, sender);

@@ -5,7 +5,8 @@ use bruit_core::wire::{Kind, describe};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CF2: no aligned 8 bytes of a key appear in any datagram or in a serialised node.
+/// Checks that encryption keys never leak (CF2). No datagram or serialised node may contain an aligned 8-byte
+/// chunk of a key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Secret {
     /// The aligned 8-byte chunks of all keys.
@@ -82,7 +83,7 @@ mod tests {
     use crate::kernel::Happening;
     use crate::network::forge;
 
-    /// A process sends a datagram with these bytes of the key `10, 11, …, 41`.
+    /// Returns a history in which a process sends part of its key. The key consists of the bytes 10 to 41.
     fn sends(part: core::ops::Range<u8>) -> Fixture {
         let keys = [core::array::from_fn(|byte| 10 + u8::try_from(byte).expect("a key has 32 bytes"))];
         let bytes = forge::raw(&forge::header("fixture", NodeId(1), NodeId(2)), &part.collect::<Vec<u8>>());

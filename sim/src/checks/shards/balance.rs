@@ -15,12 +15,12 @@ use crate::kernel::{Check, Happening, Violation};
 /// The number of lease durations after a change until a set is balanced: eight until locks are granted, two
 /// until a member takes shards from healthy owners, and two for the moves.
 const SETTLE_LEASES: u32 = 12;
-/// The number of lease durations after a backoff until each member owns exactly its quota. These are the last
-/// four lease durations of `SETTLE_LEASES`.
+/// How many lease durations the shards may take to rebalance once a failing member ends its backoff. These
+/// correspond to the last four of `SETTLE_LEASES`.
 const REBALANCE_LEASES: u32 = 4;
 
-/// Returns the participants of a shard set, if the cluster has had no fault since `since` and can serve the
-/// set. It cannot with the tiny limits for tests, because the leader then has no room for all shards.
+/// Returns the participants of a shard set. Returns `None` if the cluster has had a fault since `since` or
+/// cannot serve the set. For example, tiny test limits leave the leader no room for all shards.
 fn participants<'a>(set: &str, since: Time, cx: &'a CheckContext<'_>) -> Option<Vec<(Index, View<'a>)>> {
     if !lease_guarantees_apply(cx) {
         return None;
@@ -106,8 +106,8 @@ fn has_backoff(views: &[(Index, View<'_>)]) -> bool {
     views.iter().any(|(_, view)| matches!(view.state(), ShardsState::BackingOff { .. }))
 }
 
-/// Returns the maximum length of a backoff in lease durations (rule H8): four until the locks of a crashed
-/// process expire, the backoff itself, and one until the next review.
+/// Returns for how many lease durations a failing member may refuse shards (rule H8). The sum is four until a
+/// crashed process's locks expire, the exponential backoff, and one until the member next reviews its shards.
 fn backoff_leases(failures: u8) -> u32 {
     4 + (1 << failures.clamp(1, 6)) + 1
 }
@@ -117,7 +117,7 @@ fn backoff_leases(failures: u8) -> u32 {
 pub(crate) struct Balance {
     sets: BTreeSet<String>,
     /// When a member last opened a set or changed its weight.
-    changed: Time,
+    changed_at: Time,
     /// The start time and failure count of each backoff, by process and shard set.
     backoffs: BTreeMap<(Index, String), (Time, u8)>,
     /// The deadline for the shard moves that follow the end of a backoff.
@@ -140,7 +140,7 @@ impl Check<CheckContext<'_>> for Balance {
         match *event {
             Happening::Command { command: Command::OpenShards(set), .. } => {
                 self.sets.insert(set.name.clone());
-                self.changed = cx.at;
+                self.changed_at = cx.at;
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.backoffs.retain(|(process, _), _| *process != node);
@@ -161,15 +161,15 @@ impl Check<CheckContext<'_>> for Balance {
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let before = cx.at.since(Time::ZERO).checked_sub(cx.config.election.grant() * SETTLE_LEASES);
         let since = before.map(|before| Time::ZERO + before);
-        let Some(since) = since.filter(|since| self.changed <= *since && self.rebalanced_by <= cx.at) else {
+        let Some(since) = since.filter(|since| self.changed_at <= *since && self.rebalanced_by <= cx.at) else {
             return Ok(());
         };
 
         for views in self.sets.iter().filter_map(|set| participants(set, since, cx)) {
             cx.count_evaluation();
 
-            // During a backoff, only the check of the shares is skipped, and only for the backoff's
-            // documented duration.
+            // Shards may be unbalanced while a failing member backs off. Routes must still be correct, and
+            // the backoff must end in time.
             let wrong_share = if has_backoff(&views) { None } else { wrong_share(&views, cx) };
             let fault = wrong_route(&views, cx).or(wrong_share).or_else(|| self.overdue_backoff(cx));
             if let Some((node, text)) = fault {
@@ -217,7 +217,7 @@ impl Check<CheckContext<'_>> for FewMoves {
                 let moves = Moves { since: cx.at, minimum: minimum(set, &shares), made: 0 };
                 self.0.insert(set.name.clone(), moves);
             }
-            // The quotas change at the start and at the end of a backoff.
+            // Stop counting moves when a member backs off. The quotas change now, and again afterwards.
             Happening::Notice {
                 notice: Notice::Shards { set, state: ShardsState::BackingOff { .. } },
                 ..
@@ -254,20 +254,20 @@ mod tests {
     use crate::checks::election::fixture::leader;
     use crate::checks::fixture::Fixture;
 
-    const LONG: Duration = Duration::from_secs(100);
+    const LONG_WAIT: Duration = Duration::from_secs(100);
 
     #[test]
     fn unowned_shard_in_a_steady_cluster_is_detected() {
         let history = |node| {
             let mut history = Fixture::configured(1, "CH4", lease_config());
-            history.receives_command(0, &open()).after(LONG).sets_node(0, node).ends();
+            history.receives_command(0, &open()).after(LONG_WAIT).sets_node(0, node).ends();
             history
         };
-        history(participant(1, LONG)).assert_passes();
+        history(participant(1, LONG_WAIT)).assert_passes();
 
-        let (mut unstarted, at) = leader(1, LONG - Duration::from_secs(1));
+        let (mut unstarted, at) = leader(1, LONG_WAIT - Duration::from_secs(1));
         unstarted.handle(Event::Command(open()), Time::ZERO + at);
-        while let Some(now) = unstarted.next_wake().filter(|now| *now <= Time::ZERO + LONG) {
+        while let Some(now) = unstarted.next_wake().filter(|now| *now <= Time::ZERO + LONG_WAIT) {
             unstarted.handle(Event::Tick, now);
         }
         history(unstarted).assert_violation("shard 0 of s has no owner");
@@ -279,7 +279,7 @@ mod tests {
             let notice = Notice::Shards { set: "s".into(), state: ShardsState::BackingOff { failures } };
             let mut history = Fixture::configured(1, "CH4", lease_config());
             history.receives_command(0, &open()).notices(0, &notice);
-            history.after(LONG).sets_node(0, participant(1, LONG)).ends();
+            history.after(LONG_WAIT).sets_node(0, participant(1, LONG_WAIT)).ends();
             history
         };
         history(4).assert_passes();
@@ -301,7 +301,7 @@ mod tests {
     #[test]
     fn unnecessary_shard_move_is_detected() {
         let mut history = Fixture::configured(1, "CH5", lease_config());
-        history.after(LONG).sets_node(0, participant(1, LONG)).receives_command(0, &open()).assert_passes();
+        history.after(LONG_WAIT).sets_node(0, participant(1, LONG_WAIT)).receives_command(0, &open()).assert_passes();
         history
             .notices(0, &notice(ShardChange::Gained { token: 9 }))
             .assert_violation("1 shards of s have moved, but 0 suffice");

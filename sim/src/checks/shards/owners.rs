@@ -161,17 +161,17 @@ mod tests {
     use super::*;
     use crate::checks::fixture::Fixture;
 
-    const AT: Duration = Duration::from_secs(40);
+    const GAINED_AT: Duration = Duration::from_secs(40);
 
     /// Returns a history in which the first process has gained shard 0, and its token.
     fn owned(check: &'static str) -> (Fixture, u64) {
-        let owner = participant(1, AT);
+        let owner = participant(1, GAINED_AT);
         let (_, token) = owner
             .shards("s")
             .and_then(|set| set.owned().next())
             .expect("the only participant owns both shards");
         let mut history = Fixture::configured(2, check, lease_config());
-        history.after(AT).sets_node(0, owner).sets_node(1, participant(2, AT));
+        history.after(GAINED_AT).sets_node(0, owner).sets_node(1, participant(2, GAINED_AT));
         history.notices(0, &notice(ShardChange::Gained { token }));
         (history, token)
     }

@@ -12,8 +12,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// The number of events between two invariant checks. Sampling suffices, because a broken invariant stays
 /// broken.
 const SAMPLE_INTERVAL: usize = 8;
-/// The number of members that adds one `SAMPLE_INTERVAL` to the interval between checks. A node with more
-/// members takes longer to check.
+/// The interval between checks grows by `SAMPLE_INTERVAL` for every this many members, because a larger node
+/// takes longer to check.
 const MEMBERS_PER_STEP: usize = 8;
 
 /// Checks that internal invariants hold (CS10). The check calls `Node::check`, which compares a node's

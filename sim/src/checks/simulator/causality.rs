@@ -9,8 +9,8 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::Fate;
 
-/// CS3: a datagram takes at least the minimum delay of its link, and is dropped if a partition blocks the
-/// link at send time.
+/// Checks that no datagram arrives faster than its link allows, or crosses a link that was partitioned at
+/// send time (CS3).
 ///
 /// The delay is not checked if the network settings changed after the send, because the link may have been
 /// faster before. Nor is it checked if the receiver got its address after the send, because the datagram used

@@ -6,7 +6,7 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// CS8: each datagram of a node can be decoded, and encoding the result gives the same bytes.
+/// Checks that every sent datagram can be decoded, and encodes to the same bytes again (CS8).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Codec {
     messages: Vec<u8>,

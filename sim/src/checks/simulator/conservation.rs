@@ -7,9 +7,11 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::Fate;
 
-/// CS2: after every input, `sent + fanned out + duplicated` equals `delivered + dropped + in flight`. A
-/// sender never has more copies delivered or lost than it had in flight. At the end, the counts of all
-/// senders add up to the datagrams that the network still carries.
+/// Checks that the simulated network accounts for every datagram (CS2):
+///
+/// - After every input, `sent + fanned out + duplicated` equals `delivered + dropped + in flight`.
+/// - Every delivered or lost datagram was in flight from its sender.
+/// - At the end, the senders' in-flight counts add up to the network's count.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Conservation {
     /// The number of copies in flight from each sender.

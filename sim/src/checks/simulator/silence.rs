@@ -10,8 +10,8 @@ use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 use crate::process::Status;
 
-/// CS5: checks that only running processes have inputs and outputs, that no tick is early, and that each
-/// confirmed write belongs to the current boot.
+/// Checks that only running processes have inputs and outputs (CS5). Also checks that no tick is early, and
+/// that each confirmed disk write belongs to the current boot.
 ///
 /// The tick at the end of a pause may be early, because the kernel always ticks a resumed process.
 #[derive(Clone, Debug, Default)]

@@ -9,8 +9,8 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
-/// Checks that member map replicas converge (CK1). The check runs whenever a map changes, and at the end if
-/// nothing has changed for the agreement bound.
+/// Checks that member map replicas converge (CK1). The check runs whenever a map changes. It also runs at the
+/// end, if the members have had time to converge.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Copies {
     /// The fingerprint of each version of each map, and the first process that had that version.

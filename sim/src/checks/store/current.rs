@@ -26,7 +26,8 @@ impl CurrentMaps {
         cx.count_evaluation();
         let belongs_to_other_boot =
             |epoch| self.boots.get(&(owner, epoch)).is_some_and(|boots| !boots.contains(&member.boot));
-        // A verdict can announce the epoch of a new process before the record with its boot number arrives.
+        // Check the member's epoch too, because gossip can announce a new process's epoch before its record
+        // arrives.
         if belongs_to_other_boot(value.version.epoch) || belongs_to_other_boot(member.incarnation.epoch) {
             return Err(cx.violation(reader, format!("shows {owner} with the map of a different process")));
         }

@@ -14,8 +14,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// causes no change (rule D4).
 type Values = BTreeMap<(NodeId, String), Vec<u8>>;
 
-/// Checks that map watchers miss no change (CK3). The check runs a watcher at every process, and compares it
-/// with the node at the end.
+/// Checks that map watchers miss no change (CK3). The check runs a watcher at every process. At the end, the
+/// watcher's values must equal the node's values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watched {
     watchers: BTreeMap<Index, Watcher>,

@@ -11,8 +11,8 @@ use crate::base::Index;
 struct Decisions {
     /// The members that the application has vetoed.
     vetoed: BTreeSet<NodeId>,
-    /// The members that were vetoed or awaited admission since the process started. Their broadcasts may have
-    /// been consumed without a delivery.
+    /// The members that were vetoed or awaited admission at any time since the process started. The node may
+    /// have discarded their broadcasts.
     hidden: BTreeSet<NodeId>,
 }
 

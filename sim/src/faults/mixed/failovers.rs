@@ -68,15 +68,15 @@ impl Builder {
         json!(format!("{}ms", self.duration(shortest, longest).as_millis()))
     }
 
-    /// Makes each leader fault wait until a leader exists, provided that the fault still ends before the
-    /// phases that are appended later.
+    /// Delays each fault that targets the leader until a leader exists. The delay is limited, so that the
+    /// fault ends before the plan's next phase.
     pub(super) fn await_leaders(&mut self) {
         let has_rejoins = self.plan.kinds.contains(&Kind::Rejoins);
         let end = self.plan.safety - Duration::from_millis(10);
 
         for act in &mut self.plan.acts {
-            // Only isolate the leader in plans with rejoins. Restarting a member between its leave and its
-            // join would turn the rejoin into an ordinary start.
+            // In plans with rejoins, isolate the leader instead of restarting the other members. A restart
+            // between a leave and a join would turn the rejoin into an ordinary start.
             if has_rejoins && let Op::Leader { fault: fault @ LeaderFault::RestartOthers, .. } = &mut act.op {
                 *fault = LeaderFault::Isolate;
             }
@@ -122,9 +122,9 @@ impl Builder {
         self.plan.safety = at + lasts + Duration::from_secs(1);
     }
 
-    /// Appends several failovers within the period for which a new leader reserves locks for their holders.
-    /// Meanwhile, one holder is isolated and cannot reclaim its lock from any new leader, and other members
-    /// request that lock.
+    /// Appends several failovers in quick succession, while the new leaders still reserve locks for their
+    /// previous holders. One holder is isolated throughout and cannot reclaim its lock, which other members
+    /// request.
     fn failovers(&mut self) {
         let lease = self.lease();
         // Give the leader time to publish its summary of the locks in use.
@@ -149,8 +149,8 @@ impl Builder {
         self.plan.safety = (at + lease * 3).max(start + isolated) + Duration::from_secs(1);
     }
 
-    /// Injects one disruption: the leader or the roster changes, a voter loses its summary of the locks in
-    /// use, or a voter receives old renewals.
+    /// Injects one fault: the leader or the roster changes, a voter forgets which locks are in use, or a
+    /// voter receives old lease renewals.
     fn disturb_voters(&mut self, at: Duration) {
         let lease = self.lease();
         let node = Index(self.number(0, self.plan.nodes.min(5) - 1));

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::{Builder, LOAD_KEYS, WARM_UP};
+use super::{Builder, FIRST_LOAD_KEY, WARM_UP};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
@@ -56,6 +56,6 @@ impl Builder {
             at,
             Op::Broadcast { node, topic: String::new(), text: None, bytes: 1_000, count, report: None },
         );
-        self.act(at, Op::Kv { node, key: LOAD_KEYS, count: 10, bytes: 1_000, ttl: None, if_absent: false });
+        self.act(at, Op::Kv { node, key: FIRST_LOAD_KEY, count: 10, bytes: 1_000, ttl: None, if_absent: false });
     }
 }

@@ -59,9 +59,9 @@ impl Builder {
         }
     }
 
-    /// Hides a member's leave and rejoin from the leader, and then isolates the member. The leader may then
-    /// learn of the old leave after it has granted the member a new lock, which the isolated member cannot
-    /// renew.
+    /// Hides a member's leave and rejoin from the leader, and then isolates the member. The leader may thus
+    /// grant the member a lock, and only afterwards learn of the outdated leave. The isolated member cannot
+    /// renew that lock.
     fn hide_rejoin(&mut self, node: Index, leave: Duration, join: Duration) {
         let at = leave - Duration::from_millis(1);
         self.act(at, Op::Leader { fault: LeaderFault::Isolate, lasts: join - at });

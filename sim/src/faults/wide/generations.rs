@@ -33,7 +33,7 @@ pub(super) fn kinds(random: &mut Random) -> Vec<Kind> {
 /// against them:
 ///
 /// - Members without generation support adopt the higher roster version, even from a stale disk.
-/// - Without a roster, only the cluster name protects against a disk from another cluster.
+/// - Members without a roster can recognise another cluster's disk only by its cluster name.
 fn are_compatible(one: Kind, other: Kind) -> bool {
     let has = |kind| one == kind || other == kind;
     let suits_old_versions = has(Kind::FullStops) || has(Kind::ForcedRosters);

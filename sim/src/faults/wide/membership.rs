@@ -94,8 +94,8 @@ impl WideBuilder {
         }
     }
 
-    /// Gives each member a random admission policy. Before the final heal, every policy changes to admit all
-    /// members.
+    /// Gives each member a random admission policy. Shortly before all faults end, every policy changes to
+    /// admit all members.
     pub(super) fn admission(&mut self) {
         let setting = Field::Admission.draw(self.random());
         self.plan.settings.push(setting);

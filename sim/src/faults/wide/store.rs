@@ -10,14 +10,14 @@ use crate::kernel::Op;
 use crate::network::{InFlight, Partition};
 
 /// The id of the random stream that selects the fault kinds.
-const KINDS_STREAM: u64 = 30;
+const FAULT_SELECTION_RNG_ID: u64 = 30;
 
 /// Spawns a process that expects other members but has no seed address.
 const SPAWN_WITHOUT_SEEDS: Op = Op::Spawn { count: 1, through: None, seeds: 0 };
 
 /// Picks one or two kinds of store fault.
 pub(super) fn kinds(seed: u64) -> Vec<Kind> {
-    let mut random = Random::of(seed, Purpose::Wide, KINDS_STREAM);
+    let mut random = Random::of(seed, Purpose::Wide, FAULT_SELECTION_RNG_ID);
     let mut kinds = vec![
         Kind::STORE[random.position(Kind::STORE.len())],
         Kind::STORE[random.position(Kind::STORE.len())],

@@ -11,11 +11,11 @@ use crate::faults::Kind;
 use crate::kernel::Op;
 use crate::network::{Family, Translation};
 
-/// The ids of the random streams. One selects the fault kinds, one generates their operations, and the
-/// remaining streams select the accompanying kinds.
-pub(super) const KINDS_STREAM: u64 = 3;
-pub(super) const ACTS_STREAM: u64 = 4;
-const FIRST_COMPATIBLE_STREAM: u64 = 5;
+/// The ids of independent random number streams. The first selects the topology faults, the second generates
+/// their operations, and the rest select the plan's other faults.
+pub(super) const FAULT_SELECTION_RNG_ID: u64 = 3;
+pub(super) const OPERATIONS_RNG_ID: u64 = 4;
+const FIRST_OTHER_FAULT_RNG_ID: u64 = 5;
 
 /// The member that has an address in every network of a plan. It is never removed permanently.
 const GATEWAY: Index = Index(0);
@@ -73,7 +73,7 @@ pub(super) fn kinds(random: &mut Random) -> Vec<Kind> {
 /// Returns whether `kind` may accompany this seed's topology faults. For a third of the seeds, the result is
 /// always false.
 pub(super) fn is_compatible(seed: u64, kind: Kind) -> bool {
-    let chance = |stream, ppm| Random::of(seed, Purpose::Wide, FIRST_COMPATIBLE_STREAM + stream).chance(ppm);
+    let chance = |stream, ppm| Random::of(seed, Purpose::Wide, FIRST_OTHER_FAULT_RNG_ID + stream).chance(ppm);
     let position = COMPATIBLE_KINDS.iter().position(|compatible| *compatible == kind);
     position.is_some_and(|position| !chance(0, 333_333) && chance(1 + position as u64, 700_000))
 }
@@ -131,8 +131,9 @@ impl WideBuilder {
         }
     }
 
-    /// Silently changes a member's address. A member that learns its address from peers can also learn the
-    /// new one. At most one moving member has a configured address, because two would never find each other.
+    /// Changes a member's address without telling the member. Every moved member after the first is set to
+    /// learn its address from peers, because two members with outdated configured addresses would never find
+    /// each other.
     fn move_silently(&mut self, at: Duration, node: Index) {
         let is_first = !self.builder.acts.iter().any(|act| matches!(act.op, Op::Slip { .. }));
         self.act(at, Op::Slip { node });
@@ -163,8 +164,8 @@ impl WideBuilder {
         }
     }
 
-    /// Makes a spoofer impersonate a member. In half of the plans, the member changes its address first,
-    /// because the first sender after such a change is indistinguishable from the member.
+    /// Makes a spoofer impersonate a member. In half of the plans, the member first changes its address.
+    /// Peers then cannot tell the member from a spoofer that contacts them first.
     fn spoofers(&mut self) {
         let lasts = self.millis(5_000, 15_000);
         let discovery_time = Duration::from_secs(12);
@@ -176,7 +177,7 @@ impl WideBuilder {
         self.act(at + discovery_time, Op::Thief { node, lasts, answers });
     }
 
-    /// Crashes most members within 100 ms. They stay down, or restart at the final heal.
+    /// Crashes most members within 100 ms. They stay down, or restart when all faults end.
     fn blackouts(&mut self) {
         let at = self.builder.random_start(Duration::from_secs(15));
         let survivors = self.number(1, (self.plan.nodes / 3).max(1));

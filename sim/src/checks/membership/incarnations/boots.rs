@@ -9,7 +9,7 @@ use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Memory, Violation};
 
-/// The incarnations of ended boots that other members have reported to their applications.
+/// Tracks which incarnations of a member's ended boots were seen by the applications of other members.
 ///
 /// An incarnation belongs to an ended boot if no running process with that id has issued it in its current
 /// boot. This is evaluated at each report and at each crash.
@@ -19,7 +19,7 @@ pub(super) struct BootHistory {
     restarted: BTreeSet<Index>,
     /// The restarted processes that can learn of their earlier boots only from other members. They resumed
     /// from a snapshot, or started without state after their clock was set back.
-    unaware: BTreeSet<Index>,
+    unaware_of_earlier_boots: BTreeSet<Index>,
     /// For each process, the highest counter of each epoch that its current boot has used.
     issued: BTreeMap<Index, BTreeMap<u64, u32>>,
     /// All incarnations that any observer has reported for each id.
@@ -42,7 +42,8 @@ impl BootHistory {
     fn is_current(&self, id: NodeId, incarnation: Incarnation, cx: &CheckContext<'_>) -> bool {
         cx.world.processes(id).iter().any(|process| {
             let used = self.issued.get(process).and_then(|epochs| epochs.get(&incarnation.epoch).copied());
-            // A node that has not handled any event yet has issued the incarnation that it started with.
+            // Also ask the node itself, because its first incarnation is not recorded until it handles an
+            // event.
             let now = cx.node(*process).map(bruit_core::Node::incarnation);
             let now = now.filter(|now| now.epoch == incarnation.epoch).map(|now| now.counter);
             used.max(now).is_some_and(|counter| incarnation.counter <= counter)
@@ -107,9 +108,9 @@ impl BootHistory {
     pub(super) fn restart(&mut self, node: Index, memory: Memory) {
         self.restarted.insert(node);
         if memory == Memory::AmnesiaClockBack {
-            self.unaware.insert(node);
+            self.unaware_of_earlier_boots.insert(node);
         } else {
-            self.unaware.remove(&node);
+            self.unaware_of_earlier_boots.remove(&node);
         }
     }
 
@@ -117,7 +118,7 @@ impl BootHistory {
     /// in the snapshot.
     pub(super) fn resume(&mut self, node: Index, cx: &CheckContext<'_>) {
         self.restarted.insert(node);
-        self.unaware.insert(node);
+        self.unaware_of_earlier_boots.insert(node);
         let Some(process) = cx.node(node) else { return };
         let id = process.id();
         let saved = process.incarnation();
@@ -130,9 +131,9 @@ impl BootHistory {
         self.highest_ended.retain(|(_, subject), highest| *subject != id || !is_resumed(highest));
     }
 
-    /// Checks the incarnation of each restarted process. It must exceed every ended incarnation that a
-    /// running observer knows. It must also differ from every ended incarnation ever reported, unless the
-    /// process is in `unaware`.
+    /// Checks that no restarted process reuses an incarnation of its earlier boots. Its incarnation must
+    /// exceed those that running observers remember. It must also differ from all that were ever reported,
+    /// unless the process cannot know its earlier boots.
     pub(super) fn check(&self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let is_member = |node: Index| cx.world.joined(node).is_some() && cx.nodes.is_member(node);
         for index in self.restarted.iter().copied().filter(|node| is_member(*node)) {
@@ -160,7 +161,7 @@ impl BootHistory {
                 }
             }
 
-            if ended.contains(&now) && !self.unaware.contains(&index) {
+            if ended.contains(&now) && !self.unaware_of_earlier_boots.contains(&index) {
                 let text = format!(
                     "restarted at incarnation {now}, but an earlier boot was known at the same \
                      incarnation"
