@@ -20,7 +20,7 @@ pub(crate) struct Ctx<'a> {
     pub(crate) now: Time,
     pub(crate) config: &'a Config,
     pub(crate) extended: &'a ExtendedConfig,
-    /// The root hashes of the reconciled tables at the start of the call.
+    /// The root hash of each table that anti-entropy compares, as of the start of the call.
     pub(crate) roots: [u64; TABLES],
     /// The root hash and sync state of the KV store, as advertised at the start of the call.
     pub(crate) kv: KvSummary,
@@ -48,8 +48,8 @@ impl Ctx<'_> {
         self.link.datagram(to, receiver, self.out)
     }
 
-    /// Sends a message in a datagram on which queued messages can be piggybacked. A response to a forwarded
-    /// message is also sent through its forwarder.
+    /// Sends a message, and allows queued messages to share its datagram. If the message responds to a
+    /// forwarded request, a copy also goes back through the member that forwarded the request.
     pub(crate) fn send(&mut self, to: SocketAddr, receiver: NodeId, message: &Message<'_>) {
         let mut datagram = self.datagram(to, receiver);
         datagram.push(message);
@@ -80,7 +80,7 @@ impl Ctx<'_> {
 pub(crate) enum Signal {
     /// The node has started.
     Started,
-    /// This node has received a member's first record, or the member's first record of a new epoch.
+    /// This node has received the record of a new member, or of a known member's new epoch.
     MemberKnown(NodeId),
     /// A member's epoch has changed.
     MemberEpoch(NodeId),
@@ -90,15 +90,15 @@ pub(crate) enum Signal {
     MemberLeft(NodeId),
     /// A member has failed, left, or been removed or hidden.
     MemberGone(NodeId),
-    /// A member's tombstone is no longer gossiped because it is older than half of `forget_after`, or the
-    /// member was forgotten (rule B3).
+    /// This node has forgotten a Down or Left member, or has stopped gossiping about it because half of
+    /// `forget_after` has passed (rule B3).
     MemberExpired(NodeId),
     /// A member is not responding, so the failure detector should probe it next.
     MemberSilent(NodeId),
     /// Another process uses this node's id, so this process may have been resumed from a snapshot (rule A2c).
     Duplicate,
-    /// Other members have messages that carry this node's id but were not sent by this process. The messages
-    /// belong to this node's current epoch or a later epoch (rule A1).
+    /// Another process has sent messages with this node's id in the given epoch, and other members hold those
+    /// messages. The epoch is not older than this node's current epoch (rule A1).
     EpochUsed(u64),
     /// This node has moved to a new epoch (rule A1).
     NewEpoch(u64),
@@ -106,9 +106,9 @@ pub(crate) enum Signal {
     RosterDiffers(NodeId),
     /// A roster of a different generation has replaced the local roster.
     GenerationReplaced,
-    /// The local record must show this election role.
+    /// This node's member record must advertise the given election role.
     Candidacy(Candidacy),
-    /// The local record must show whether this node is giving up its vote.
+    /// This node's member record must advertise whether the node is giving up its vote.
     GivesUpVote(bool),
     /// Membership should check whether the node `id` responds at `addr`.
     CheckLiveness { id: NodeId, addr: SocketAddr },

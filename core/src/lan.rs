@@ -24,7 +24,7 @@ use crate::link::{Link, Outbox};
 use crate::node::Node;
 use crate::wire::{Kind, describe};
 
-/// How the network determines the real address of a process that has not moved.
+/// How the test network assigns each process its initial address.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Addressing {
     /// The process is at the address that it advertises.
@@ -61,8 +61,8 @@ pub(crate) struct Lan {
     pub(crate) moved: BTreeMap<u64, SocketAddr>,
     /// The datagrams to addresses without a process, as (sender, destination, bytes).
     pub(crate) undeliverable: Vec<(u64, SocketAddr, Vec<u8>)>,
-    /// The processes that stopped because of an id conflict, although no other running process had their id.
-    /// Each entry is (key, time, id).
+    /// The processes that wrongly stopped for an id conflict while their id was unique, as (process key,
+    /// time, member id).
     pub(crate) false_stops: Vec<(u64, Time, u64)>,
     /// The times at which processes have completed a leave.
     pub(crate) departures: Vec<Time>,
@@ -136,7 +136,8 @@ impl Lan {
         lan
     }
 
-    /// Returns an empty network in which a process's key, id and advertised address are independent.
+    /// Returns an empty network that gives each process its own host, whatever id and address the process
+    /// advertises.
     pub(crate) fn with_hosts() -> Self {
         Self { addressing: Addressing::ByKey, now: Time::from_secs(1), ..Self::new(0) }
     }
@@ -145,7 +146,7 @@ impl Lan {
         self.start_with_seeds(boot.id.0, boot, config, &[1]);
     }
 
-    /// Starts a process under the key `id`, with the addresses of the nodes `seeds` as its seeds.
+    /// Starts a process at the index `id` of this network, and joins it through the nodes in `seeds`.
     pub(crate) fn start_with_seeds(&mut self, id: u64, boot: Boot, config: &Config, seeds: &[u64]) {
         self.insert(id, boot, config);
         self.command(id, Command::Join { seeds: seeds.iter().copied().map(addr).collect() });
@@ -194,7 +195,8 @@ impl Lan {
         self.broken = pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).collect();
     }
 
-    /// Returns the next boot of a node, with the latest content of its disk. The wall clock started at 1.
+    /// Returns the `Boot` for restarting a node from its latest disk contents. The simulated wall clock read
+    /// 1 at the start of the test.
     pub(crate) fn boot_from_disk(&self, id: u64) -> Boot {
         let mut boot = boot(id, 1 + self.now.as_nanos());
         let latest = |slot| self.stored.iter().rfind(|write| (write.0, write.1) == (id, slot));
@@ -303,7 +305,8 @@ impl Lan {
         let host = self.addr_of(sender);
         let from = self.nat.get(&sender).copied().unwrap_or(host);
 
-        // Local addresses reach the sender's own host, unless a test uses one as a NAT address.
+        // A datagram to a loopback or unspecified address stays on the sender's host. The exception is a
+        // loopback address that a test uses as an external NAT address.
         if self.addressing == Addressing::ByKey {
             if to.ip().is_unspecified() {
                 return (from, host);

@@ -27,7 +27,7 @@ use crate::base::id::{NodeId, hash64};
 pub struct Placement {
     candidates: Vec<Candidate>,
     zones: usize,
-    /// Whether the weights differ. With equal weights, the scores alone determine the order.
+    /// Whether the members have different weights. If not, ranking them needs only their hashes.
     is_weighted: bool,
 }
 
@@ -72,7 +72,7 @@ impl Placement {
             (if self.is_weighted { distance(score) } else { 0 }, score, *candidate)
         });
 
-        // The lowest distance per weight wins. Cross-multiplying compares the quotients exactly.
+        // Rank the members by `distance / weight`, lowest first. Cross-multiply to avoid rounding errors.
         let order = |a: &Scored, b: &Scored| {
             (a.0 * u64::from(b.2.weight)).cmp(&(b.0 * u64::from(a.2.weight))).then(b.1.cmp(&a.1))
         };
@@ -83,7 +83,8 @@ impl Placement {
         let mut ranked: Vec<Scored> = scored.collect();
         ranked.sort_unstable_by(order);
 
-        // Each round takes the best remaining member of every zone.
+        // Spread the owners over the zones: take the best member of every zone, then the second best, and so
+        // on.
         let mut chosen_in_zone = alloc::vec![0; self.zones];
         let mut rounds = Vec::with_capacity(ranked.len());
         for (rank, (_, _, Candidate { id, zone, .. })) in ranked.into_iter().enumerate() {
@@ -107,7 +108,8 @@ pub(crate) const fn mix(mut x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// `-log2(score / 2^64)` with 32 fractional bits, rounded up. It never increases with the score.
+/// Returns `-log2(score / 2^64)` with 32 fractional bits, rounded up. A higher score never gives a greater
+/// result.
 #[expect(clippy::cast_possible_truncation, reason = "the shifts leave at most 64 bits")]
 fn distance(score: u64) -> u64 {
     let zeros = (score | 1).leading_zeros();

@@ -127,11 +127,14 @@ impl Node {
         }
     }
 
-    /// Returns the members whose silence suggests that this member's network has failed.
+    /// Returns the members from which this node expects traffic. If they are all silent, this node may be
+    /// isolated.
     ///
-    /// After a scale-down, the last peer's leave explains the silence. A member is therefore omitted if it
-    /// went Down both before the latest leave and before the last received datagram. The second condition
-    /// keeps a forced removal on an isolated member from counting as such a leave.
+    /// Members that failed before the latest leave are omitted, so that the last member after a scale-down
+    /// does not count as isolated.
+    ///
+    /// A forced removal looks like a leave, but can also happen on an isolated node. A failed member is
+    /// therefore omitted only if a datagram has arrived since it went Down.
     fn expected_senders(&self) -> impl Iterator<Item = NodeId> {
         let left = self.members().filter(|member| member.state == MemberState::Left);
         let since_leave = left.filter_map(|member| self.gone_for(member.id)).min().unwrap_or(Duration::MAX);
@@ -151,8 +154,8 @@ impl Node {
             return Readiness::Abstaining;
         }
 
-        // Use the epoch, which every start writes, to test the disk: if that write fails, so would a ballot
-        // write.
+        // Every start writes the epoch to disk. If that write is still unconfirmed, assume that the voter
+        // could not persist a ballot either.
         let needs_disk = config.election.durable && election.is_voter(config);
         if needs_disk && self.subsystems.unconfirmed.contains(Slot::Epoch) {
             return Readiness::Unstored(Slot::Epoch);
@@ -188,7 +191,7 @@ mod tests {
         lan.nodes[&1].readiness(lan.now)
     }
 
-    // Rule D15.
+    // Rule D15: when a member is ready.
     #[test]
     fn last_member_after_scale_down_is_ready_despite_earlier_crash() {
         let leave = Command::Leave { within: Duration::from_secs(5) };

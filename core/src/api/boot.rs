@@ -111,7 +111,8 @@ impl Boot {
             Err(TagError::TooLong { len }) => check_length("boot.tags", len, 0, TAGS_BYTES_MAX)?,
         }
 
-        // Members would respond to a port other than the advertised port, so a join would never complete.
+        // Reject port 0: other members would not respond to the advertised port, so a join would never
+        // complete.
         if self.addr.port() == 0 && !self.addr.ip().is_unspecified() {
             let field = "the port of boot.addr";
             let max = u16::MAX.into();
@@ -178,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    // Rule A1.
+    // Rule A1: an epoch is never reused.
     #[test]
     fn initial_epoch_exceeds_stored_epoch_for_any_random_offset() {
         let mut boot = Boot::new(NodeId(1), "n1", SocketAddr::from(([10, 0, 0, 1], 7)), 5, [1; 32]);
@@ -192,7 +193,7 @@ mod tests {
         assert_eq!(boot.epoch(0), Ok(stored * 9), "the clock is ahead");
     }
 
-    // Rule A1.
+    // Rule A1: an epoch is never reused.
     #[test]
     fn boots_at_the_same_wall_clock_time_get_different_epochs() {
         let mut boot = Boot::new(NodeId(1), "n1", SocketAddr::from(([10, 0, 0, 1], 7)), 0, [1; 32]);

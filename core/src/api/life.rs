@@ -18,8 +18,8 @@ use crate::wire::{Put as _, Reader};
 /// The number of low bits that hold the force count: how often an operator has forced a roster.
 const FORCE_COUNT_BITS: u32 = 16;
 
-/// This bit is set if the origin (the part that identifies the cluster) was chosen randomly. It is clear if
-/// the origin was derived from a roster.
+/// The bit that is set if a generation's origin is random rather than derived from a roster. The origin is
+/// the part of a generation that identifies the cluster.
 const RANDOM_ORIGIN_BIT: u64 = 1 << 63;
 
 /// A cluster generation, which distinguishes current persisted state from state that is stale or belongs to
@@ -55,13 +55,13 @@ impl Life {
         self.0 == 0
     }
 
-    /// Creates the generation of a cluster's first roster, with a random origin. Its highest bit is 1.
+    /// Creates a random generation for a cluster's first roster. The highest bit of the result is 1.
     pub(crate) const fn from_random(random: u64) -> Self {
         Self((random | RANDOM_ORIGIN_BIT) >> FORCE_COUNT_BITS << FORCE_COUNT_BITS)
     }
 
-    /// Derives a generation for a roster whose generation is unknown. All members with that roster derive the
-    /// same value. Its highest bit is 0.
+    /// Computes a generation from the content of a roster that has no known generation. All members with that
+    /// roster get the same result, whose highest bit is 0.
     pub(crate) fn derived_from(version: RosterVersion, roster: &[u8]) -> Self {
         let hash = hash64(&[&version.bits().to_le_bytes(), roster].concat()) >> 1;
         Self((hash >> FORCE_COUNT_BITS).max(1) << FORCE_COUNT_BITS)
@@ -72,7 +72,8 @@ impl Life {
         self.0 & RANDOM_ORIGIN_BIT == 0
     }
 
-    /// Returns the generation that follows a forced roster, or `None` if the force count is exhausted.
+    /// Returns the next generation, which starts when an operator forces a new roster. Returns `None` if the
+    /// counter of forced rosters would overflow.
     pub(crate) fn forced(self) -> Option<Self> {
         self.0.checked_add(1).map(Self).filter(|next| next.turn() > 0)
     }

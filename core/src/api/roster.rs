@@ -155,7 +155,7 @@ impl RosterVersion {
     /// The version that means that there is no roster.
     pub const NONE: Self = Self(0);
 
-    /// The maximum change number of a version.
+    /// The maximum number of roster changes that a version can count.
     pub(crate) const NUMBER_MAX: u32 = u32::MAX >> HASH_BITS;
 
     /// Computes the version of a roster from its change number (at most 2²⁰ − 1) and its
@@ -212,8 +212,10 @@ impl Roster {
         self.nodes.get(&id).is_some_and(|seat| seat.voter)
     }
 
-    /// Returns this roster without a node's vote. The node stays listed if its entry still has an effect: a
-    /// closed roster hides unlisted nodes, and the node's domain may be inactive (rule E18).
+    /// Returns a copy of this roster in which the node `id` is not a voter.
+    ///
+    /// The node stays listed if its entry still matters: a closed roster hides unlisted nodes, and the entry
+    /// may place the node in an inactive domain (rule E18).
     pub(crate) fn without_vote(&self, id: NodeId) -> Self {
         let mut roster = self.clone();
         if roster.closed || roster.rule == Rule::ActiveDomains {

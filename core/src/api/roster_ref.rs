@@ -7,15 +7,15 @@ use crate::api::life::Life;
 use crate::api::roster::RosterVersion;
 use crate::wire::{HeldRoster, Profile};
 
-/// The maximum number of changes by which a correct member's roster can be ahead of the local roster. The
-/// limit applies only if the local roster is verified.
+/// Another member's roster is implausible if it is more than this many changes ahead of the local roster. The
+/// limit does not apply while the local roster is unverified.
 const CHANGES_AHEAD_MAX: u32 = 1 << 16;
 
 /// Identifies a member's roster by generation and version, and records whether it is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RosterRef {
-    /// The roster's generation, or `None` if the member's release predates generations. A member that adopts
-    /// such a roster keeps its own generation.
+    /// The roster's generation, or `None` if the member runs an old release without generations. A node that
+    /// adopts a roster from such a member keeps its own generation.
     pub(crate) generation: Option<Life>,
     pub(crate) version: RosterVersion,
     /// Whether the roster is in effect on the member. A roster loaded from disk is unverified at first.
@@ -27,7 +27,7 @@ impl RosterRef {
     pub(crate) const NONE: Self =
         Self { generation: Some(Life::UNKNOWN), version: RosterVersion::NONE, is_verified: false };
 
-    /// The value for a member that has no roster and runs a release that predates generations.
+    /// The value for a member that has no roster and runs an old release without generations.
     pub(crate) const NONE_WITHOUT_GENERATION: Self = Self { generation: None, ..Self::NONE };
 
     /// Returns the roster that a member's record advertises.
@@ -44,8 +44,8 @@ impl RosterRef {
         }
     }
 
-    /// Returns this reference as seen by a member whose roster is `local`. A member that predates generations
-    /// sees only the version, and only if the roster is verified.
+    /// Returns the part of this reference that is visible to a member with the roster `local`. An old release
+    /// without generations sees only the version of a verified roster, and nothing of an unverified roster.
     pub(crate) fn seen_by(self, local: Self) -> Self {
         match local.generation {
             Some(_) => self,
@@ -54,8 +54,8 @@ impl RosterRef {
         }
     }
 
-    /// Returns the reference that a member has after it replaces its roster `local` with this roster. If that
-    /// member's release predates generations, the result has no generation.
+    /// Returns this reference as a member stores it after adopting the roster. `local` is that member's
+    /// previous roster. An old release without generations stores no generation.
     pub(crate) fn adopted_by(self, local: Self) -> Self {
         if local.generation.is_some() { self } else { Self { generation: None, ..self } }
     }
@@ -84,7 +84,7 @@ impl RosterRef {
         self.is_some() && !self.is_verified
     }
 
-    /// Returns the generation, or `Life::UNKNOWN` if the member predates generations.
+    /// Returns the generation, or `Life::UNKNOWN` if the member runs an old release without generations.
     pub(crate) fn known_generation(self) -> Life {
         self.generation.unwrap_or(Life::UNKNOWN)
     }
@@ -102,15 +102,17 @@ impl RosterRef {
         is_same && self.is_some() && other.is_some()
     }
 
-    /// Returns whether a voter whose roster is `voter` counts towards this roster's majority. A voter that
-    /// predates generations counts unless its roster is newer, because the voter would adopt this roster.
+    /// Returns whether a voter with the roster `voter` counts towards this roster's majority.
+    ///
+    /// The generations must match, unless the voter runs an old release without generations. Such a voter
+    /// counts if its roster is not newer, because it would then adopt this roster.
     pub(crate) fn counts_voter(self, voter: Self) -> bool {
         let would_adopt = voter.is_some() && voter.generation.is_none() && voter.version <= self.version;
         self.is_same_generation(voter) || would_adopt
     }
 
-    /// Returns whether both rosters descend from the same first roster. If either generation is derived,
-    /// equal versions also count as a match.
+    /// Returns whether both rosters descend from the same first roster. Equal versions also count as a match
+    /// if one of the generations is unknown or was computed by `Life::derived_from`.
     pub(crate) fn has_same_origin(self, other: Self) -> bool {
         let ours = self.known_generation();
         let theirs = other.known_generation();
@@ -131,10 +133,10 @@ impl RosterRef {
         is_known && self.is_verified && other.is_verified && !self.has_same_origin(other)
     }
 
-    /// Returns whether this roster of another member takes precedence over the `local` roster.
+    /// Returns whether `self`, another member's roster, takes precedence over the `local` roster.
     ///
-    /// Within one origin, the newer roster wins even if it is unverified, because its member may be the only
-    /// member with the latest change. Across origins, only a verified roster can win.
+    /// Within one cluster, the newer roster wins even if it is unverified, because it may be the only copy of
+    /// the latest change. A roster from a different cluster can win only if it is verified.
     pub(crate) fn supersedes(self, local: Self) -> bool {
         if !self.is_some() || !local.is_some() {
             return self.is_some() && self.is_verified;
@@ -161,14 +163,15 @@ impl RosterRef {
 
     /// Returns whether this node should replace this roster with another member's roster.
     pub(crate) fn should_adopt(self, theirs: Self) -> bool {
-        // A member that predates generations does not wait for the local roster to be verified, so that
-        // member's version wins.
+        // An old release without generations does not wait for this node to verify its roster. The roster of
+        // such a member therefore replaces an unverified local roster.
         let legacy_wins =
             self.is_unverified() && theirs.generation.is_none() && theirs.version != self.version;
         self.is_plausible(theirs.version) && (legacy_wins || theirs.supersedes(self))
     }
 
-    /// Returns the local reference after this node adopts `theirs`, whose encoding is `roster`.
+    /// Returns this node's new reference after it adopts the roster `theirs`. `roster` contains the encoded
+    /// bytes of the adopted roster.
     pub(crate) fn replaced_by(self, theirs: Self, roster: &[u8]) -> Self {
         let is_verified = theirs.is_verified || self.is_verified && theirs.has_same_origin(self);
         let life =

@@ -55,7 +55,8 @@ impl<T> Changes<T> {
         self.reported != self.end().at
     }
 
-    /// Returns whether an unreported change matches. An evicted change is assumed to match.
+    /// Returns whether any change that the application has not been told about satisfies `matches`. Changes
+    /// that were evicted from the log cannot be tested, so they count as matches.
     pub(crate) fn may_have_unreported(&self, matches: impl FnMut(&T) -> bool) -> bool {
         self.since(Cursor { boot: self.boot, at: self.reported })
             .map_or(true, |mut unreported| unreported.any(matches))

@@ -68,7 +68,8 @@ impl Incarnation {
     /// The exclusive upper bound for counters. Larger values are protocol violations (rule A3).
     pub const COUNTER_END: u32 = 1 << 31;
 
-    /// The placeholder in the headers of a process that has not claimed its id, and so has no incarnation.
+    /// The placeholder that a process sends in datagram headers until it has claimed its id and has an
+    /// incarnation.
     pub(crate) const NONE: Self = Self { epoch: 0, counter: 0 };
 
     /// The bits of the counter that count refutations.
@@ -203,7 +204,7 @@ pub struct MessageId {
 }
 
 impl MessageId {
-    /// The lowest sequence number of a direct query.
+    /// The lowest sequence number of a query that is sent directly to named members.
     pub(crate) const DIRECT: u64 = 1 << 63;
 
     /// Returns whether this is the id of a query to named members, which is not a broadcast.

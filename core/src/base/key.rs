@@ -12,11 +12,13 @@ use core::num::NonZeroU8;
 use hashbrown::Equivalent;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The overhead, in bytes, that size limits add to the key and value of each entry or tombstone.
+/// The fixed overhead in bytes that each entry or tombstone counts towards size limits, in addition to its
+/// key and value.
 pub(crate) const ENTRY_BYTES: usize = 32;
 /// The maximum length of an inline key. With this limit, a `Key` takes 24 bytes.
 const INLINE_BYTES_MAX: usize = 23;
-/// The block size of UTF-8 validation. Shorter keys are validated with their padding, as one block.
+/// The number of bytes that UTF-8 validation checks at once. A shorter key is padded to this length for
+/// validation.
 const UTF8_BLOCK_BYTES: usize = 16;
 
 /// A UTF-8 key, ordered by its bytes.
@@ -45,7 +47,7 @@ impl Inline {
         Some(Self { bytes, len_plus_one })
     }
 
-    /// Returns the same integers as [`words`] does for this string.
+    /// Packs this string into three integers, in the same way as the free function `words`.
     fn words(&self) -> [u64; 3] {
         let word = |from: usize| word(&self.bytes[from..from + 8]);
         [word(0), word(8), word(INLINE_BYTES_MAX - 8) << 8 | u64::from(self.len_plus_one.get())]
@@ -68,7 +70,8 @@ impl Inline {
 #[inline]
 fn words(text: &[u8]) -> Option<[u64; 3]> {
     let len = text.len();
-    // The last eight bytes can overlap the previous word, so the shift discards the overlap.
+    // Read the final, partial word from the last eight bytes, and shift out the bytes that belong to the
+    // previous word.
     let last = |word_end: usize| word(&text[len - 8..]) << (8 * (word_end - len));
     let len_plus_one = len as u64 + 1;
 

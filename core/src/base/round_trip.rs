@@ -32,8 +32,8 @@ impl RoundTrip {
         self.mean = self.mean - self.mean / 8 + sample / 8;
     }
 
-    /// Adds a sample to the estimate for a single network path. If the mean is high and the sample is far
-    /// below it, the estimate is reset. The mean would otherwise take dozens of samples to fall.
+    /// Adds a sample to the estimate for a single network path. A sample far below a high mean resets the
+    /// estimate, because smoothing would need dozens of samples to lower the mean.
     pub(crate) fn measure_path(&mut self, sample: Duration) {
         if self.mean > nanos(sample).saturating_mul(8).max(nanos(LONG_ROUND_TRIP)) {
             *self = Self::default();

@@ -392,13 +392,13 @@ impl BroadcastConfig {
         }
     }
 
-    /// Returns whether the cache is so small that the node must also reduce its other broadcast state (rule
-    /// C5).
+    /// Returns whether the broadcast cache is small. If so, the node also saves memory in its other broadcast
+    /// buffers and tables (rule C5).
     pub(crate) const fn is_compact(&self) -> bool {
         self.cache_bytes_max < 256 << 10
     }
 
-    /// Returns whether only congestion control limits the unicast rate.
+    /// Returns whether the rate limit is disabled. Congestion control still applies to unicast traffic.
     pub(crate) const fn has_no_rate_limit(&self) -> bool {
         self.rate_bytes_max == u32::MAX
     }

@@ -48,7 +48,8 @@ const EXCESSIVE_SIZES: Sizes = Sizes {
     time: Duration::MAX,
 };
 
-/// Varies one kind of argument at a time, because the rejection of one argument would mask the others.
+/// Returns test cases that each set one kind of argument to a boundary size. The other arguments stay valid,
+/// so that their rejection cannot hide a bug.
 fn all_sizes() -> Vec<Sizes> {
     let around = |limits: &'static [usize]| limits.iter().flat_map(|&limit| [limit, limit + 1]).chain([0]);
     let names = around(&[ZONE_BYTES_MAX, NAME_BYTES_MAX, TAG_BYTES_MAX, KEY_BYTES_MAX]);
@@ -242,7 +243,8 @@ fn run_all_commands(all_sizes: &[Sizes]) {
             for id in [1, 2] {
                 let mut lan = lan.clone();
                 lan.event(id, Event::Command(command.clone()));
-                // A leave needs longer, because its KV handover starts only after the locks are released.
+                // A leave needs longer, because the node hands over its KV data only after releasing its
+                // locks.
                 lan.run(if matches!(command, Command::Leave { .. } | Command::LeavePermanently { .. }) {
                     3_000
                 } else {

@@ -25,7 +25,7 @@ macro_rules! capabilities {
 capabilities! {
     /// The member has a KV store (rule D13).
     Kv = 4,
-    /// The member includes recently changed keys in KV comparisons (rule D12).
+    /// The member includes its recently changed keys when anti-entropy compares KV stores (rule D12).
     RecentKvKeys = 8,
     /// The member responds to direct queries (rule C15).
     DirectQuery = 16,
@@ -41,7 +41,7 @@ impl Capability {
 pub(crate) struct Capabilities(pub(super) u8);
 
 impl Capabilities {
-    /// Removes `first` and all newer capabilities, to emulate the release before `first`.
+    /// Removes the capability `first` and all newer capabilities, to emulate an older release.
     pub(crate) const fn remove_since(&mut self, first: Capability) {
         self.0 &= first as u8 - 1;
     }

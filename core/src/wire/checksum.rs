@@ -17,8 +17,8 @@ mod imp {
     static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 
     pub(super) fn extend(checksum: u32, bytes: &[u8]) -> u32 {
-        // To resume from a checksum, undo its final complement. Also reverse its bits, because the digest
-        // reflects its initial value.
+        // Recover the CRC's internal state by undoing the final bitwise NOT. Reverse the bits as well,
+        // because `digest_with_initial` reverses them again.
         let mut digest = CRC.digest_with_initial((!checksum).reverse_bits());
         digest.update(bytes);
         digest.finalize()
@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn checksum_matches_the_crc32c_check_value() {
-        // The check value of the CRC catalogue.
+        // The standard test vector for CRC-32C, from the CRC catalogue.
         assert_eq!(checksum(b"123456789"), 0xe306_9283);
         assert_eq!(extend(checksum(b"1234"), b"56789"), 0xe306_9283);
         assert_eq!(checksum(b""), 0);

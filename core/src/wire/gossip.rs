@@ -195,7 +195,7 @@ impl<'a> Body<'a> for Publish<'a> {
         let id = read_message_id(&mut body)?;
         let [hops, code] = body.array()?;
 
-        // Bits 0 and 1 of the code select the forward task, and bits 2 and 3 select the content.
+        // Bits 0 and 1 of `code` say how to forward the broadcast. Bits 2 and 3 give the kind of content.
         let task = match code & 3 {
             0 => ForwardTask::Keep { age: body.u32()? },
             1 => ForwardTask::Relay { tag: body.u32()?, arc: read_arc(&mut body)? },
@@ -270,12 +270,12 @@ fn read_arc(reader: &mut Reader<'_>) -> Result<RingArc, DecodeError> {
 }
 
 impl AckCount {
-    /// Returns the count for a single member, given the hash of its id.
+    /// Returns an `AckCount` for one member that has the broadcast. `hash` is the hash of the member's id.
     pub(crate) fn one(hash: u64) -> Self {
         Self { count: 1, sum: hash, missing: Vec::new() }
     }
 
-    /// Returns the count for a single member that did not respond.
+    /// Returns an `AckCount` for one member that did not respond.
     pub(crate) fn missing(id: NodeId) -> Self {
         Self { count: 0, sum: 0, missing: Vec::from([id]) }
     }
@@ -415,13 +415,13 @@ impl<'a> Body<'a> for PublishAck<'a> {
     }
 }
 
-/// This bit of a `State`'s gap count byte is set if the list of gaps is truncated.
+/// The flag that marks a `State`'s list of gaps as truncated. It shares a byte with the number of gaps.
 const HAS_MORE_GAPS: u8 = 0x80;
-/// This bit of a `State`'s gap count byte is set if the `from` field follows.
+/// The flag that marks a `State`'s `from` field as present. It shares a byte with the number of gaps.
 const HAS_FROM: u8 = 0x40;
 
 impl State {
-    /// Returns the state for an epoch of `origin` whose broadcasts are all unknown to this node.
+    /// Returns a `State` which says that this node knows of no broadcast that `origin` sent in `epoch`.
     pub(crate) fn unknown(origin: NodeId, epoch: u64) -> Self {
         Self {
             origin,
@@ -502,7 +502,8 @@ impl State {
             && !self.gaps.iter().any(contains_seq)
     }
 
-    /// Returns the highest sequence number that the state covers.
+    /// Returns the highest sequence number that this `State` describes. If its list of gaps is truncated,
+    /// that is the end of the last listed gap.
     pub(crate) fn highest_covered(&self) -> u64 {
         if self.more { self.gaps.last().map_or(0, |(_, last)| *last) } else { self.top }
     }

@@ -117,7 +117,7 @@ impl<'a> Body<'a> for Join<'a> {
     }
 }
 
-// The codes for an unknown id. All other codes are member states.
+// The response codes for a joiner whose id is unknown. Every other code encodes a `MemberState`.
 const NOT_JOINED: u8 = 0x41;
 const UNKNOWN: u8 = 0x40;
 

@@ -9,7 +9,7 @@ use super::error::DecodeError;
 use super::sizes::KEY_IDS_MAX;
 use crate::base::key_id::KeyId;
 
-/// The tag of the extension.
+/// The tag of the member record extension that lists key ids.
 const KEY_IDS_TAG: u8 = 3;
 
 /// The ids of the encryption keys that a member accepts, in key-file order. [`KeyId::UNSEALED`] represents
@@ -58,7 +58,8 @@ impl KeyIds {
         }
     }
 
-    /// Finds and decodes the extension. `reader` must be positioned after the record's tags.
+    /// Finds and decodes the key ids among a record's extensions. `reader` must be positioned after the
+    /// record's tags.
     pub(super) fn find(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let reserved = usize::from(reader.u8()?);
         reader.bytes(4 * reserved)?;

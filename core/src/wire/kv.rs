@@ -7,8 +7,8 @@ use super::error::DecodeError;
 use crate::base::id::hash64;
 use crate::base::limits::KEY_BYTES_MAX;
 
-/// The prefix of KV entries. No member map segment starts with it, so releases without a KV store reject it
-/// (rule D13).
+/// The bytes that start a batch of KV entries. They are invalid at the start of member map data, so releases
+/// without a KV store reject the batch (rule D13).
 const KV_PREFIX: [u8; 4] = [0; 4];
 // The bits of the flags byte, which follows the prefix.
 const IS_REPAIR: u8 = 1;
@@ -226,7 +226,7 @@ impl KvWriter {
         self.bytes.len() == KV_PREFIX.len() + 1
     }
 
-    /// Sets the flag that tells the receiver that more entries are missing.
+    /// Marks this batch as partial, which tells the receiver that it still lacks other entries.
     pub(crate) fn announce_more(&mut self) {
         self.bytes[KV_PREFIX.len()] |= HAS_MORE;
     }
@@ -277,7 +277,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    // Rule D13.
+    // Rule D13: compatibility with releases that have no KV store.
     #[test]
     fn kv_entries_match_golden_bytes() {
         let states = [

@@ -30,7 +30,7 @@ use crate::base::limits::KEYRING_LINES_MAX;
 #[derive(Clone, Eq)]
 pub struct Keyring {
     entries: Vec<KeyEntry>,
-    /// The id of each key that replaces older keys, with its rotation.
+    /// The key rotations, each paired with the id of its new key.
     rotations: Vec<(KeyId, Rotation)>,
     /// When the key file was read, in seconds since 1970, or 0 if unknown.
     read_at: u64,
@@ -103,7 +103,7 @@ impl Keyring {
         self.rotations.iter().copied()
     }
 
-    /// Returns the age of a rotation at the time when the key file was read.
+    /// Returns how old a key rotation was when the key file was read.
     pub(crate) const fn age(&self, rotation: &Rotation) -> Duration {
         Duration::from_secs(self.read_at.saturating_sub(rotation.since))
     }

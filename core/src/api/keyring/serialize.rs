@@ -51,8 +51,8 @@ impl From<EncodedKeyring> for Keyring {
 
         let mut rest = numbers[entry_count..].iter().copied();
         let mut rotations = Vec::new();
-        // A rotation is serialised with its age, not its time. Use the maximum age as the read time, so that
-        // subtracting an age cannot underflow.
+        // Each rotation stores only its age, and its start time is computed as `read_at - age`. Choose the
+        // largest possible age as `read_at`, so that the subtraction cannot underflow.
         let read_at = u32::MAX.into();
         while let (Some(id), Some(age), Some(count)) = (rest.next(), rest.next(), rest.next()) {
             let replaces = KeyIds::new(rest.by_ref().take(count as usize).map(KeyId));
