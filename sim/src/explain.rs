@@ -30,15 +30,15 @@ use locks::Locks;
 use maps::Maps;
 use messages::Messages;
 use network::LinkFaults;
-use silence::Silence;
+use silence::SilenceCauses;
 use verdicts::Views;
 
 /// The approximate maximum number of lines in a story (the explanation of a failure). A longer story is
 /// shortened.
 const LINES_MAX: usize = 60;
-/// The number of lines that a shortened story keeps before and after each key event.
+/// The number of lines that a shortened explanation keeps before and after each fault or lock change.
 const CONTEXT_LINES: usize = 4;
-/// The maximum number of key events (faults and lock changes) that a shortened story keeps.
+/// The maximum number of faults and lock changes that a shortened explanation keeps.
 const KEY_EVENTS_MAX: usize = 6;
 
 /// Individual datagram losses are listed only if there are at most this many.
@@ -57,7 +57,7 @@ pub struct Story(Rc<RefCell<Record>>);
 #[derive(Debug, Default)]
 struct Record {
     lines: Vec<Entry>,
-    silence: Silence,
+    silence: SilenceCauses,
     views: Views,
     messages: Messages,
     maps: Maps,
@@ -84,14 +84,14 @@ struct Entry {
 enum Relevance {
     /// The line is relevant to every failure.
     Always,
-    /// The failure concerns one of the line's processes.
+    /// Include the line if the failure involves a process that the line mentions.
     IfConcerned,
-    /// The run has only a few lines of this kind.
+    /// Include the line if the run has only a few lines of this kind.
     IfRare,
-    /// Like `IfConcerned`, but only for membership checks. For other checks, a suspected member still counts
-    /// as alive.
+    /// Like `IfConcerned`, but only if a membership check failed. This is used for suspicions, because all
+    /// other checks treat a suspected member as alive.
     IfMembership,
-    /// The failure concerns the quorum or the election.
+    /// Include the line if the failure involves the quorum or the election.
     IfQuorumOrElection,
 }
 
@@ -118,8 +118,8 @@ impl Record {
         self.now = cluster.now();
         self.silence.observe(event, cluster);
 
-        // Record the effects of an input before its first output, because a check may already fail at that
-        // output.
+        // Record map changes as soon as the node produces an output. A check may fail at that output, and the
+        // run then ends before the `Handled` event.
         if let Happening::Notice { node, .. }
         | Happening::Sent { from: node, .. }
         | Happening::Handled { node } = event
@@ -214,7 +214,7 @@ impl Record {
     }
 }
 
-/// Returns the relevance of a trace event that is described with the same text as in the timeline.
+/// Decides for which failures a trace event is worth including in the explanation.
 fn relevance(event: &Happening<'_>) -> Relevance {
     let Happening::Notice { notice, .. } = event else { return Relevance::Always };
     let concerns_voters = matches!(notice, Notice::Standing { .. } | Notice::Roster { overruled: false, .. })
@@ -310,8 +310,8 @@ fn concerned(violation: &Violation) -> BTreeSet<Index> {
     named.map(Index).chain(violation.node).collect()
 }
 
-/// Shortens a long story. Keeps the start, the end, and the lines around the latest faults and lock changes,
-/// because those events can cause a much later failure.
+/// Shortens a long explanation. Keeps the start, the end, and the lines around the latest faults and lock
+/// changes, because those events can cause a much later failure.
 fn shorten(lines: Vec<Line>) -> Vec<Line> {
     if lines.len() <= LINES_MAX {
         return lines;

@@ -44,7 +44,7 @@ pub(crate) use pool::{Datagram, DatagramId, Datagrams};
 pub(crate) use topology::{Destination, Recipient, Topology};
 
 use crate::base::{Index, Lookup, Purpose, Streams};
-use link::Profile;
+use link::LinkProfile;
 use loss::Bursts;
 use lost::LossLog;
 use partition::Partitions;
@@ -104,7 +104,7 @@ pub(crate) enum Verdict {
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     config: NetworkConfig,
-    profiles: Vec<Profile>,
+    profiles: Vec<LinkProfile>,
     /// The zone of each process, as a position in `zone_names`.
     zones: Vec<u32>,
     zone_names: Vec<String>,
@@ -112,7 +112,7 @@ pub(crate) struct Network {
     links: Lookup<(u32, u32), usize>,
     partitions: Partitions,
     bursts: Bursts,
-    /// The log of random losses. It exists only if losses are recorded or scripted.
+    /// The log of random losses. It exists only if losses are being recorded or are replaced by a fixed list.
     loss_log: Option<Box<LossLog>>,
     last_arrival: Lookup<(u32, u32), u64>,
     streams: StageStreams,
@@ -170,7 +170,7 @@ impl Network {
 
     /// Replaces the settings. Datagrams in flight are not affected.
     pub(crate) fn configure(&mut self, config: NetworkConfig) {
-        self.profiles = vec![Profile::new(&config.link)];
+        self.profiles = vec![LinkProfile::new(&config.link)];
         self.zone_links.clear();
         self.links.clear();
 
@@ -178,11 +178,11 @@ impl Network {
             let from = self.zone_number(&exception.from);
             let to = self.zone_number(&exception.to);
             self.zone_links.push((from, to, self.profiles.len()));
-            self.profiles.push(Profile::new(&exception.link));
+            self.profiles.push(LinkProfile::new(&exception.link));
         }
         for exception in &config.links {
             self.links.insert((exception.from.0, exception.to.0), self.profiles.len());
-            self.profiles.push(Profile::new(&exception.link));
+            self.profiles.push(LinkProfile::new(&exception.link));
         }
 
         self.config = config;
@@ -306,8 +306,8 @@ impl Network {
         let mut extra = 0;
         if self.partitions.any() {
             match self.partitions.passage(now, from, to, self.streams.partition.of(sender)) {
-                partition::Passage::Blocked => return Verdict::Drop(DropReason::Cut),
-                partition::Passage::Open { extra_delay } => extra = extra_delay,
+                partition::PartitionEffect::Blocked => return Verdict::Drop(DropReason::Cut),
+                partition::PartitionEffect::Open { extra_delay } => extra = extra_delay,
             }
         }
 
@@ -328,9 +328,9 @@ impl Network {
         Verdict::Carry { delay, duplicate_delay, damage }
     }
 
-    /// Returns whether a datagram is lost at random. A random number is drawn even if losses are scripted, so
-    /// that scripting does not change later random numbers.
-    fn is_lost(&mut self, now: Time, profile: &Profile, from: Index, to: Index) -> bool {
+    /// Returns whether a datagram is lost at random. Draws a random number even if a fixed list of losses
+    /// overrides the result, so that the list does not change later random numbers.
+    fn is_lost(&mut self, now: Time, profile: &LinkProfile, from: Index, to: Index) -> bool {
         let lost_by_chance = self.bursts.loses(profile, from, to, self.streams.loss.of(from.get()));
         self.loss_log
             .as_mut()
@@ -352,7 +352,7 @@ impl Network {
         self.loss_log.as_ref().map_or_else(Vec::new, |loss_log| loss_log.losses())
     }
 
-    fn delay(&mut self, now: Time, profile: &Profile, from: Index, to: Index) -> u64 {
+    fn delay(&mut self, now: Time, profile: &LinkProfile, from: Index, to: Index) -> u64 {
         let mut delay = delay::draw(profile, self.streams.delay.of(from.get()));
         if profile.pair_offset > 0 {
             delay += delay::pair_offset(self.seed, profile.pair_offset, from, to);

@@ -31,7 +31,7 @@ pub use address::{Address, Click};
 use frame::Frame;
 use member::Member;
 pub use run::Run;
-use run::{Action, UNTIL_MAX};
+use run::{Action, RUN_DURATION_MAX};
 
 /// The delay before a click takes effect. It is needed because all events up to the current time have already
 /// run.
@@ -111,8 +111,8 @@ impl Playground {
     }
 
     fn run(&mut self, until: Duration) -> Result<(), String> {
-        if until > UNTIL_MAX {
-            return Err(format!("a run is limited to {} minutes", UNTIL_MAX.as_secs() / 60));
+        if until > RUN_DURATION_MAX {
+            return Err(format!("a run is limited to {} minutes", RUN_DURATION_MAX.as_secs() / 60));
         }
 
         // Rewinding replays the run from the start.
@@ -136,9 +136,9 @@ impl Playground {
         run.validate()?;
         self.run = run;
 
-        // With shards, rerun from the start, so that the trace matches the one that the URL reproduces.
-        // Simultaneous operations are ordered by number, and a run from a URL numbers all user actions before
-        // the simulator's own shard releases.
+        // A run with shards must be rerun from the start, or its trace could differ from a replay of its URL.
+        // The reason is that the order of simultaneous operations depends on when they were scheduled. A
+        // replay schedules all user actions before the simulator schedules any shard release.
         if was_last && self.run.shards == 0 {
             self.sim.schedule(Time::ZERO + at, self.run.op(action));
         } else {

@@ -128,8 +128,8 @@ pub struct Scenario {
     pub expectations: Vec<Expectation>,
 }
 
-/// Formats a TOML error. The parser reports only the header line of a step, so this appends the number of the
-/// line with the offending word.
+/// Formats a TOML error, and appends the number of the line with the offending word. For an error inside a
+/// scenario step, the parser itself points only to the step's table header.
 #[cfg(feature = "toml")]
 fn format_toml_error(text: &str, error: &toml::de::Error) -> String {
     let message = bruit_core::text::abridged(&error.to_string());
@@ -296,7 +296,8 @@ impl Scenario {
         Ok(())
     }
 
-    /// Checks the settings, and the limits that they put on the steps.
+    /// Checks that the settings are valid, and that the scenario's steps stay within the limits of those
+    /// settings.
     pub(crate) fn validate_settings(&self) -> Result<(), String> {
         let (config, validity) = run::checked_config(self);
         validity?;
@@ -342,8 +343,8 @@ mod tests {
 
     #[test]
     fn members_that_simulate_an_older_version_do_not_know_their_generation() {
-        /// Asserts that every member has the roster. The flag states whether the members must know their
-        /// generation or must not know it.
+        /// Asserts that every member has the roster, and knows the cluster generation if and only if the flag
+        /// is true.
         struct KnowsGeneration(bool);
         impl Check<Cluster<Node>> for KnowsGeneration {
             fn conclude(&mut self, cluster: &Cluster<Node>) -> Result<(), Violation> {

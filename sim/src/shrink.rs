@@ -26,7 +26,7 @@ use crate::process::Process;
 use crate::scenario::{self, Scenario};
 
 pub use reason::Reason;
-pub(crate) use search::{Failed, Search, size};
+pub(crate) use search::{FailedRun, Search, size};
 pub use search::{Progress, Shrunk};
 pub use size::Size;
 pub(crate) use subject::Subject;
@@ -38,7 +38,7 @@ pub(crate) use subject::Subject;
 pub fn plan(plan: &Plan, limit: Duration, progress: &mut dyn FnMut(&Progress)) -> Option<Shrunk<Plan>> {
     let mut shrunk = Search::run(plan.clone(), limit, progress, &mut |plan, until| {
         let (outcome, lost) = trial::run_recording_losses(plan, vec![Box::new(Deadline(until))]);
-        Some(Failed { violation: violation_of(outcome.verdict)?, lost })
+        Some(FailedRun { violation: violation_of(outcome.verdict)?, lost })
     })?;
 
     // Remove the fault kinds and `stay_down` entries that no longer have an effect.
@@ -71,7 +71,7 @@ pub fn scenario(
 
         let checks: Vec<Box<dyn Check<Cluster<Node>>>> = vec![Box::new(Deadline(until))];
         let (outcome, lost) = scenario::run_recording_losses(scenario, scenario.seed, checks);
-        Some(Failed { violation: violation_of(outcome.verdict)?, lost })
+        Some(FailedRun { violation: violation_of(outcome.verdict)?, lost })
     })
 }
 

@@ -2,12 +2,13 @@
 //! `ln` differs between platforms.
 
 const STEPS: usize = 256;
-/// 2³² · ln 2.
+/// The constant ln 2 as a fixed-point number, scaled by 2³².
 const LN_2: u64 = 2_977_044_472;
-/// 2³² · −ln(x) at x = 1/2 + i/512.
+/// A lookup table of logarithms. Entry `i` is −ln(1/2 + i/512), scaled by 2³².
 const TABLE: [u64; STEPS + 1] = table();
 
-/// 2³² · −ln(x) for x = 1/2 + step/512, by repeated squaring: each squaring yields one bit of log₂(2x).
+/// Returns −ln(x) scaled by 2³², where x = 1/2 + step/512. Computes log₂(2x) by repeated squaring, which
+/// yields one bit at a time.
 const fn minus_ln(step: usize) -> u64 {
     if step == STEPS {
         return 0;

@@ -42,7 +42,8 @@ pub(crate) fn parse(text: &str) -> Option<Index> {
     number.checked_sub(1).map(Index)
 }
 
-/// The highest process number in a group, so that a typo in a range cannot exhaust memory.
+/// The highest process number that the parser accepts in a group such as `n1..n16`. Without this limit, a
+/// typo in a range could exhaust memory.
 const GROUP_MAX: u32 = 1 << 20;
 
 /// Parses a group such as `n1..n16, n20`. An empty string is an empty group.
@@ -108,7 +109,8 @@ pub(crate) mod group {
     }
 }
 
-/// Deserializes members from the set syntax, or from a list of names as in saved plans.
+/// Deserializes members from a string such as `n1..n16, n20`, or from a list of names. Saved plans use the
+/// list.
 pub(crate) fn set_or_list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Index>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "expected members, such as \"n2..n4, n7\" or [\"n2\", \"n7\"]")]

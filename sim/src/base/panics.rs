@@ -32,7 +32,8 @@ impl Hook {
             .take()
             .unwrap_or_else(|| format!("{}: {message}", location.as_deref().unwrap_or_default()));
 
-        // The process is about to abort, which discards everything that the test harness has captured.
+        // Write the first panic directly to stderr. The process is about to abort, so the test harness will
+        // never print the output that it has captured.
         if message == "panic in a destructor during cleanup" {
             let _ = writeln!(std::io::stderr(), "a destructor panicked after the panic at {first}");
         }
@@ -45,7 +46,8 @@ impl Hook {
     }
 }
 
-/// Runs when the application replaces the hook with its own, which would hide the panics of Tokio tasks.
+/// Marks the hook as uninstalled when the application replaces it, so that it is installed again. Without
+/// this hook, panics in Tokio tasks would go unnoticed.
 impl Drop for Hook {
     fn drop(&mut self) {
         IS_HOOK_INSTALLED.store(false, Ordering::Release);
@@ -65,7 +67,8 @@ fn install_hook() {
         let hook = Arc::new(Hook { previous: take_hook() });
         let installed = Arc::clone(&hook);
 
-        // `hook` outlives the store, so a concurrent replacement clears the flag only afterwards.
+        // The local `hook` keeps the `Hook` alive until the flag is set. Otherwise, if another thread
+        // replaced the hook right now, `Hook::drop` could clear the flag too early.
         set_hook(Box::new(move |info| installed.on_panic(info)));
         IS_HOOK_INSTALLED.store(true, Ordering::Release);
     }
@@ -92,14 +95,14 @@ pub(crate) fn first_in(f: impl FnOnce()) -> Option<String> {
 
 /// Calls `f` without printing panic messages, for example to repeat a run that is known to panic.
 pub(crate) fn quietly<R>(f: impl FnOnce() -> R) -> R {
-    struct Restore(bool);
-    impl Drop for Restore {
+    struct SuppressionGuard(bool);
+    impl Drop for SuppressionGuard {
         fn drop(&mut self) {
             IS_OUTPUT_SUPPRESSED.set(self.0);
         }
     }
 
-    let _restore = Restore(IS_OUTPUT_SUPPRESSED.replace(true));
+    let _restore = SuppressionGuard(IS_OUTPUT_SUPPRESSED.replace(true));
     f()
 }
 

@@ -115,7 +115,7 @@ pub(crate) const fn scale(bits: u64, bound: u64) -> u64 {
     ((bits as u128 * bound as u128) >> 64) as u64
 }
 
-/// One lazily created stream per node, all for the same purpose.
+/// One stream of random numbers per node, created on first use. All these streams have the same `Purpose`.
 #[derive(Clone, Debug)]
 pub(crate) struct Streams {
     seed: u64,

@@ -13,8 +13,8 @@ use bruit_core::{Broadcast, Discovery, Expect, NodeId, Query, Reply, Version, Wr
 use super::choices::Choices;
 use super::voters::{self, CONTENDED_LOCK};
 
-/// Lengths at and just above the limits of names, payloads and their length fields.
-const LENGTHS: [usize; 16] =
+/// Boundary values for lengths: at and just above the maximum size of a name, a payload or a length field.
+const BOUNDARY_LENGTHS: [usize; 16] =
     [0, 32, 33, 64, 65, 190, 191, 255, 256, 512, 513, 1_024, 1_025, 65_000, 65_536, 65_537];
 
 pub(super) struct Arguments<'a>(pub(super) Choices<'a>);
@@ -58,8 +58,8 @@ impl Arguments<'_> {
             0..=3 => CONTENDED_LOCK.to_owned(),
             4 => String::from_utf8_lossy(self.0.bytes(12)).into_owned(),
             // Use a multi-byte character, so that truncation can split it.
-            5 => "€".repeat(self.one_of(&LENGTHS).div_ceil(3)),
-            _ => "x".repeat(self.one_of(&LENGTHS)),
+            5 => "€".repeat(self.one_of(&BOUNDARY_LENGTHS).div_ceil(3)),
+            _ => "x".repeat(self.one_of(&BOUNDARY_LENGTHS)),
         }
     }
 

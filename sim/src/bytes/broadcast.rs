@@ -78,7 +78,7 @@ struct Harness {
     now: Time,
     delivered: BTreeSet<MessageId>,
     lost: Vec<(NodeId, u64, u64, u64)>,
-    /// The serial numbers of the unconfirmed writes.
+    /// The serial numbers of the node's disk writes that have not been confirmed yet.
     pending_writes: Vec<u64>,
     queries: Queries,
 }
@@ -327,7 +327,8 @@ impl Harness {
         assert!(usage.cached_bytes <= settings.cache_bytes_max as usize, "{usage:?}");
         assert!(pending.bytes <= settings.pending_bytes_max as usize, "{pending:?}");
         assert!(usage.reassemblies <= REASSEMBLIES_MAX && usage.queued <= QUEUE_MAX, "{usage:?}");
-        // The node may track two open epochs for each member, and none for an origin that is not a member.
+        // The node may track missing messages for at most two epochs per member. It must not track them for
+        // non-members.
         assert!(
             usage.gaps <= RANGES_MAX * 2 * usize::try_from(MEMBERS).expect("the cluster has three members"),
             "{usage:?}"
@@ -422,8 +423,8 @@ impl InitialEpochs {
             64 => self.put_publish(choices, &mut body),
             65 => {
                 for _ in 0..=choices.byte() % 3 {
-                    // These acks rarely match a pending forwarding task, because task ids are random. The
-                    // `cluster` fuzz target covers acks that match.
+                    // Acknowledge a request to forward a broadcast. Such requests have random ids, so this
+                    // ack rarely matches a real one. The `cluster` fuzz target covers matching acks.
                     body.extend(u32::from(choices.byte()).to_le_bytes());
                     body.push(choices.byte() % 8);
                 }
@@ -432,8 +433,8 @@ impl InitialEpochs {
                 body.push(choices.byte() % 4);
                 for _ in 0..choices.byte() % 3 {
                     self.put_id(choices, 2, &mut body);
-                    // Keep the origin and the epoch, and replace the range with the fields `before`, `low`,
-                    // `top` and `idle`.
+                    // `put_id` wrote an origin, an epoch and a range. Replace the range with the fields that
+                    // this message has instead: `before`, `low`, `top` and `idle`.
                     let low = number(choices, 40);
                     let top = number(choices, 60);
                     body.truncate(body.len() - 16);

@@ -48,8 +48,8 @@ impl<'a> Choices<'a> {
         taken
     }
 
-    /// Returns the tag of any message kind, or an unknown tag. A byte that is a known tag selects that tag,
-    /// so such inputs keep their meaning when a kind is added.
+    /// Chooses the tag of a message kind, which may be unknown. An input byte that equals a known tag is used
+    /// unchanged, so that stored fuzz inputs keep their meaning when a message kind is added.
     pub(super) fn tag(&mut self) -> u8 {
         let byte = self.byte();
         if Kind::ALL.iter().any(|kind| kind.tag() == Some(byte)) {
@@ -78,7 +78,8 @@ impl<'a> Choices<'a> {
         }
     }
 
-    /// Chooses a query reply of at most `max` bytes. Replacing invalid UTF-8 can make an error text longer.
+    /// Chooses a query reply from at most `max` input bytes. An error reply can exceed `max`, because invalid
+    /// UTF-8 in its text becomes replacement characters.
     pub(super) fn reply(&mut self, max: usize) -> Reply {
         match self.byte() {
             0..200 => Reply::This(self.bytes(max).to_vec()),

@@ -11,9 +11,9 @@ use super::keyring;
 use super::voters::{VOTERS, Voters};
 
 const STEPS_MAX: usize = 24;
-/// The number of codes for commands. Some are spare, so that stored inputs keep their meaning when a command
-/// is added.
-const CODES: u8 = 48;
+/// The number of byte values that select a command. Some values are unused, so that a new command can be
+/// added without changing the meaning of stored fuzz inputs.
+const COMMAND_CODE_COUNT: u8 = 48;
 
 /// Runs the fuzz target `commands`. In a cluster with a leader, KV keys and held locks, the members receive
 /// commands of every kind, with empty, ordinary, maximal and oversized arguments.
@@ -37,12 +37,13 @@ pub fn commands(bytes: &[u8]) {
     voters.run(Duration::from_millis(500));
 }
 
-/// Returns a command for `node`, or `None` for a spare code.
+/// Decodes a command for `node` from the fuzz input. Returns `None` if the input selects an unused command
+/// code.
 fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
     const STATUSES: [NodeStatus; 4] =
         [NodeStatus::Up, NodeStatus::Down, NodeStatus::SuspectDown, NodeStatus::NeverSeen];
 
-    Some(match arguments.0.byte() % CODES {
+    Some(match arguments.0.byte() % COMMAND_CODE_COUNT {
         0 => Command::Join { seeds: arguments.addrs() },
         1 => Command::Leave { within: arguments.duration() },
         2 => Command::SetMeta(arguments.text().into_bytes()),
@@ -89,8 +90,8 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
     })
 }
 
-/// Chooses a query id. All voters start in the same epoch, so an id with a small sequence number can match a
-/// real query.
+/// Chooses a query id that can match a real query of any voter. It uses this node's epoch, because all voters
+/// start in the same epoch.
 fn query_id(arguments: &mut Arguments<'_>, node: &Node) -> MessageId {
     let seq = if arguments.flag() { u64::MAX } else { u64::from(arguments.0.byte() % 16) };
     MessageId { origin: arguments.id(), epoch: node.incarnation().epoch, seq }
@@ -123,7 +124,7 @@ mod tests {
         let voters = Voters::small();
         let name = |command| format!("{command:?}").chars().take_while(char::is_ascii_alphanumeric).collect();
         let generated: Vec<String> =
-            (0..CODES).filter_map(|code| decode(&[code], &voters.nodes[0])).map(name).collect();
+            (0..COMMAND_CODE_COUNT).filter_map(|code| decode(&[code], &voters.nodes[0])).map(name).collect();
 
         // Read the variant names from serde's error message, because this crate cannot match `Command`
         // exhaustively.

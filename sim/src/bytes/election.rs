@@ -50,7 +50,8 @@ struct Voter {
     out: Outbox,
     /// The voter's latest lease request.
     last_request: Option<LeaseAsk>,
-    /// The votes that the peers have granted, by request ticket and peer.
+    /// The votes that the peers have granted. Each entry is the id (ticket) of a lease request and the peer
+    /// that voted.
     votes: BTreeSet<(u64, NodeId)>,
     /// The lease request that the voter is handling, with its sender.
     incoming: Option<(NodeId, LeaseAsk)>,
@@ -187,7 +188,8 @@ impl Voter {
         }
     }
 
-    /// Checks a granted Prepare or Propose. The voter must not have an unexpired grant to another process.
+    /// Asserts that the voter grants a Prepare or Propose request only if no other process still holds a
+    /// lease from it.
     fn on_vote(&mut self, vote: LeaseVote) {
         let Some((from, request)) = self.incoming else { return };
         assert_eq!(vote.ticket, request.ticket, "a vote has the ticket of its request");

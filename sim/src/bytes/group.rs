@@ -85,7 +85,7 @@ pub(super) fn record(header: &mut Header, roster: u32, candidacy: Candidacy) -> 
     record_with(header, roster, candidacy, None, false)
 }
 
-/// Like [`record`], with an optional roster extension and the `gives_up_vote` flag.
+/// Like [`record`], but can also announce which roster the member holds and that it gives up its vote.
 pub(super) fn record_with(
     header: &mut Header,
     roster: u32,

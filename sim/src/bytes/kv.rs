@@ -128,7 +128,8 @@ impl Harness {
     }
 }
 
-/// Returns a payload with a few entries, or with arbitrary bytes after the KV marker.
+/// Returns a KV payload. It contains a few valid entries, or arbitrary bytes after the prefix that marks KV
+/// payloads.
 fn entries(choices: &mut Choices<'_>) -> Vec<u8> {
     if choices.byte() < 30 {
         return [&[0; 4], choices.bytes(200)].concat();

@@ -57,7 +57,8 @@ fn corrupted_sample(voters: &Voters, choices: &mut Choices<'_>) -> (Route, Vec<u
     (route, message(kind.tag().expect("a node sends only known kinds"), &body))
 }
 
-/// Sends a message directly, through the third voter, or in an envelope that the third voter has forged.
+/// Sends a message between two of the three voters. The message goes directly, or the third voter forwards
+/// it, or the third voter only pretends to have forwarded it.
 fn send(voters: &mut Voters, route: Route, message: &[u8], choices: &mut Choices<'_>) {
     let Route { from, to } = route;
     let third = (0..VOTERS.into()).find(|index| ![from, to].contains(index)).expect("there are three voters");

@@ -65,7 +65,8 @@ fn roster(choices: &mut Choices<'_>) -> Roster {
     roster
 }
 
-/// Returns a record's roster extension, with one of a few generations.
+/// Returns the part of a member record that says which roster the member holds. The cluster generation is
+/// chosen from a small set.
 fn roster_extension(version: u32, choices: &mut Choices<'_>) -> HeldRoster {
     let origin = u64::from(choices.byte() % 4) << 61 | u64::from(choices.byte() % 2) << 16;
     HeldRoster { life: origin | u64::from(choices.byte() % 3), version, since: choices.byte().into() }

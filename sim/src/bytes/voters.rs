@@ -129,7 +129,8 @@ impl Voters {
         Ok(())
     }
 
-    /// Delivers encoded messages under the latest header of a route.
+    /// Delivers encoded messages from one voter to another, reusing the header of the latest datagram between
+    /// them.
     pub(super) fn inject(&mut self, route: Route, messages: &[u8]) {
         let Some(header) = self.headers.get(&route) else { return };
         let bytes = wire::compose(header, messages);

@@ -13,7 +13,7 @@ use crate::process::Process;
 /// The maximum number of keys that one line lists.
 const KEYS_MAX: usize = 6;
 
-/// For each member, the position up to which its KV changes have been described.
+/// A cursor into each member's KV changes. The explanation already describes the changes before the cursor.
 #[derive(Debug, Default)]
 pub(crate) struct Keys(BTreeMap<Index, Cursor>);
 

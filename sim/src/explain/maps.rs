@@ -54,7 +54,8 @@ impl Maps {
     }
 }
 
-/// Describes the missing or extra keys of a replica that has the same version as the owner's map.
+/// Describes the keys that are missing or extra in a replica of a member map, although the replica's version
+/// is up to date.
 fn difference(reader: &Node, owner_node: &Node, id: NodeId, owner: Index) -> String {
     if reader.store().version(id) != owner_node.store().version(id) {
         return String::new();

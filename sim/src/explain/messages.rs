@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bruit_core::{MessageId, Time};
 
-use super::silence::Silence;
+use super::silence::SilenceCauses;
 use crate::base::Index;
 use crate::checks::timeline::describe_payload;
 
@@ -30,7 +30,7 @@ impl Messages {
     }
 
     /// Returns a sentence for each running process and each message that it is missing.
-    pub(super) fn missing(&self, silence: &Silence) -> Vec<(Index, String)> {
+    pub(super) fn missing(&self, silence: &SilenceCauses) -> Vec<(Index, String)> {
         let mut sentences = Vec::new();
         for (id, message) in &self.0 {
             for (node, started) in silence.running() {

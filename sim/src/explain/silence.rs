@@ -25,7 +25,7 @@ struct Lost {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Silence {
+pub(super) struct SilenceCauses {
     stopped: BTreeMap<Index, Stopped>,
     /// The latest start of each process.
     started: BTreeMap<Index, Time>,
@@ -34,7 +34,7 @@ pub(super) struct Silence {
     last_received: BTreeMap<(Index, Index), Time>,
 }
 
-impl Silence {
+impl SilenceCauses {
     #[expect(clippy::wildcard_enum_match_arm, reason = "other trace events do not affect delivery")]
     pub(super) fn observe<P: Process>(&mut self, event: &Happening<'_>, cluster: &Cluster<P>) {
         let now = cluster.now();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{Incarnation, Member, MemberChange, MemberState, NodeId, wire};
 
 use super::Input;
-use super::silence::Silence;
+use super::silence::SilenceCauses;
 use crate::base::Index;
 use crate::kernel::Cluster;
 use crate::process::Process;
@@ -22,7 +22,7 @@ impl Views {
         (observer, subject, change): (Index, Index, MemberChange),
         member: &Member<'_>,
         input: &Input,
-        silence: &Silence,
+        silence: &SilenceCauses,
         cluster: &Cluster<P>,
     ) -> Option<String> {
         let before = self.0.insert((observer, subject), (member.state, member.incarnation));

@@ -229,7 +229,7 @@ impl<P: Process> Sim<P> {
     ) -> Result<(), Violation> {
         let Some(count) = count.checked_sub(1) else { return Ok(()) };
         let node = node.unwrap_or_else(|| self.target_leader());
-        // Another fault has crashed the process, and is responsible for restarting it.
+        // If the process is already down, another fault crashed it, and that fault will restart it.
         if self.cluster.node(node).is_none() {
             return Ok(());
         }

@@ -230,7 +230,8 @@ pub enum Happening<'a> {
         /// The duration of each write, or zero for the default.
         delay: Duration,
     },
-    /// A link rate or an event cost was set, or both were lifted and the process's queues have drained.
+    /// A process became subject to a bandwidth or CPU limit, or stopped being affected by such limits. A
+    /// lifted limit still affects the process until its queues have drained.
     Limited {
         /// The process.
         node: Index,

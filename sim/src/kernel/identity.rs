@@ -163,7 +163,7 @@ impl<P: Process> Sim<P> {
         self.notify_address(index)
     }
 
-    /// Installs a saved process. Its pending writes start again.
+    /// Restores a process and its disk from a snapshot, and resubmits the disk writes that were pending.
     fn restore(&mut self, index: Index, saved: &Snapshot) {
         let now = self.cluster.now;
         let mut process = P::resume(&saved.process).expect("a process resumes from what it saved");
@@ -175,7 +175,8 @@ impl<P: Process> Sim<P> {
         host.disk = saved.disk.clone();
         host.status = Status::Running;
         host.started = now;
-        // The disk ignores writes from earlier boots, so the boot count must exceed the original's.
+        // Use a higher boot count than the snapshot's. Otherwise the restored disk could ignore new writes as
+        // outdated.
         host.boots = host.boots.max(saved.boots) + 1;
         host.unschedule();
 

@@ -24,9 +24,9 @@ pub(super) struct Keys {
     pub(super) by_process: BTreeMap<Index, String>,
     /// The key file of all other processes, if there is one.
     pub(super) common: Option<String>,
-    /// Every key of the run, once there is a key file.
+    /// All encryption keys of the run, or `None` until the first key file is written.
     pub(super) all: Option<Keyring>,
-    /// The bytes of these keys.
+    /// The secret bytes of each key in `all`.
     pub(super) secrets: Vec<[u8; 32]>,
 }
 
@@ -51,7 +51,8 @@ impl Keys {
 
     /// Derives the next key from the seed.
     pub(super) fn generate(&mut self, seed: u64) -> Key {
-        // Rotated keys use higher stream numbers, because the plan generator uses stream 100.
+        // Each key comes from its own numbered random stream. Keys added by rotation use numbers above 1,000,
+        // to avoid the plan generator's stream 100.
         let number = self.secrets.len() as u64;
         let secret =
             Random::of(seed, Purpose::Keys, number + if number < INITIAL_KEYS { 0 } else { 1_000 }).seed();

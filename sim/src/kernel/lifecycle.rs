@@ -47,7 +47,7 @@ impl<P: Process> Sim<P> {
         let index = Index::new(self.cluster.entries.len());
         let id = spawn.id.unwrap_or(NodeId(u64::from(index.0) + 1));
         self.cluster.network.add_node(&spawn.zone);
-        let mut clock = Clock::TRUE;
+        let mut clock = Clock::EXACT;
         clock.set_rate(self.cluster.now, spawn.clock_ppm);
 
         let host = Host {
@@ -56,9 +56,9 @@ impl<P: Process> Sim<P> {
             requested_wake: Time::MAX,
             next_wake: Time::MAX,
             clock,
-            late_max: Duration::ZERO,
+            tick_delay_max: Duration::ZERO,
             address: self.cluster.addresses.assign(index),
-            pushed: 0,
+            scheduled_event_count: 0,
             boots: 0,
             started: self.cluster.now,
             shutdown: None,
@@ -175,8 +175,8 @@ impl<P: Process> Sim<P> {
         self.command(index, Command::NameVoters(Voters::with_ids(voters)))
     }
 
-    /// Gives a process the address of a peer. A process that waits for discovery receives it as a late DNS
-    /// result.
+    /// Gives a process the address of a peer. If the process is still waiting for seed addresses, the address
+    /// arrives as the result of a DNS lookup.
     pub(super) fn add_peer(&mut self, index: Index, peer: Index) -> Result<(), Violation> {
         let addr = self.cluster.addr_for(index, peer);
         let host = &mut self.cluster.entries[index.get()].host;
@@ -263,8 +263,8 @@ impl<P: Process> Sim<P> {
             Memory::Snapshot => return self.resume_snapshot(index),
             Memory::ForeignDisk => foreign::disk(host.id, host.entropy.seed()),
         };
-        // Drop the persisted lock state unless the disk is current, as an operator must when restoring a
-        // backup.
+        // Keep the persisted lock state only if the disk is up to date. A real operator must also delete this
+        // state when restoring a backup.
         restored.retain(|(slot, _)| *slot != Slot::Locks || memory == Memory::Disk);
 
         match memory {
@@ -339,7 +339,7 @@ impl<P: Process> Sim<P> {
         let timers_at = match release {
             Release::TimersFirst => 0,
             Release::InboxFirst => waiting.len(),
-            Release::Random => self.release.of(index.get()).position(waiting.len() + 1),
+            Release::Random => self.resume_order_random.of(index.get()).position(waiting.len() + 1),
         };
         for id in &waiting[..timers_at] {
             self.deliver(*id, index)?;
@@ -396,7 +396,7 @@ impl<P: Process> Sim<P> {
 
     /// Delays each tick of a process by a random time of up to `by`.
     pub fn set_late_ticks(&mut self, index: Index, by: Duration) {
-        self.cluster.entries[index.get()].host.late_max = by;
+        self.cluster.entries[index.get()].host.tick_delay_max = by;
     }
 
     /// Sets the capacity in bytes of the inbox that buffers datagrams while a process is paused or busy. The

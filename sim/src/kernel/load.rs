@@ -25,7 +25,8 @@ pub(crate) fn lock_command(name: String, ttl: Option<Duration>) -> Command {
 }
 
 impl<P: Process> Sim<P> {
-    /// Applies the first operation, and schedules the next one.
+    /// Runs one step of a repeating load: applies the first of `ops`, and schedules the next for one `period`
+    /// later.
     pub(super) fn repeat(
         &mut self,
         period: Duration,

@@ -105,7 +105,7 @@ pub enum Op {
         /// The process to clone.
         node: Index,
         /// The wall clock of the duplicate, which determines its epoch (see [`Epochs`](crate::Epochs)).
-        #[serde(default, skip_serializing_if = "is_right")]
+        #[serde(default, skip_serializing_if = "is_clock_correct")]
         clock: WallClock,
     },
     /// Moves a running process to the address of a crashed process. The crashed process gets a new address.
@@ -195,8 +195,8 @@ pub enum Op {
         /// The member that is removed.
         peer: Index,
     },
-    /// Sets how the simulated operator of a member responds when the node asks whether to admit another
-    /// member to its view. The setting `membership.admission` enables these requests.
+    /// Sets how a member's simulated operator answers admission requests. With the setting
+    /// `membership.admission`, a node asks its operator before it adds a member to its view.
     Answers {
         /// The member whose operator responds.
         node: Index,
@@ -550,15 +550,18 @@ pub enum Op {
         /// Whether the leader leaves and exits. Otherwise it resigns.
         #[serde(default)]
         leaves: bool,
-        /// The time after which it restarts with its disk, or stands for election again.
+        /// The time after which the former leader restarts with its disk (if it left) or stands for election
+        /// again (if it resigned).
         #[serde(with = "crate::base::span")]
         lasts: Duration,
     },
-    /// Makes about half of all process starts vote and lead like version 0.1.1, which has no lock summaries
-    /// and ignores the TTL of a lock. It applies to the whole run.
+    /// Simulates a mixed-version cluster for the whole run. In about half of all boots, the process votes and
+    /// leads like version 0.1.1, which ignores lock TTLs and does not exchange summaries of the granted
+    /// locks.
     Downgrades,
     /// Makes every process open a shard set, now and at each later start. The simulator acts as the
-    /// application: it releases a shard within 100 ms of a request, and a lost shard within the grace period.
+    /// application. It releases a shard within 100 ms when the node asks for it, or within the grace period
+    /// when the node has lost it.
     OpenShards {
         /// The name of the set.
         name: String,
@@ -603,12 +606,13 @@ pub enum Op {
         /// The maximum wait, after which the operation is applied even without a leader.
         #[serde(with = "crate::base::span")]
         within: Duration,
-        /// The operation: `leader`, `pause-leader`, `hand-over` or `crash-loop`.
+        /// The fault to inject once there is a leader: `leader`, `pause-leader`, `hand-over` or `crash-loop`.
         then: Box<Self>,
     },
     /// Crashes one process repeatedly, and restarts it with its disk each time.
     CrashLoop {
-        /// The process. The default is the leader at the first crash, or the first process if there is none.
+        /// The process to crash. Defaults to the current leader, or to the first process if there is no
+        /// leader. All crashes hit the same process.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         node: Option<Index>,
         /// The number of crashes.
@@ -648,7 +652,7 @@ const fn one() -> u32 {
     1
 }
 
-fn is_right(clock: &WallClock) -> bool {
+fn is_clock_correct(clock: &WallClock) -> bool {
     *clock == WallClock::Right
 }
 

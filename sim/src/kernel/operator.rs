@@ -73,7 +73,7 @@ impl<P: Process> Sim<P> {
         self.cluster.entries[index.get()].host.answers = Some((answers, after));
     }
 
-    /// Schedules the operator's responses to the admission requests of the current input.
+    /// Schedules the simulated operator's answers to the node's latest requests to admit a member.
     pub(super) fn schedule_admissions(&mut self, index: Index) {
         for id in core::mem::take(&mut self.engine.admission_requests) {
             self.applied.admissions_asked += 1;
@@ -83,7 +83,7 @@ impl<P: Process> Sim<P> {
                 Answers::Silence => None,
                 Answers::Accept => Some(Admission::Accept),
                 Answers::Veto => Some(Admission::Veto),
-                Answers::Mixed => match self.answers.of(index.get()).below(3) {
+                Answers::Mixed => match self.admission_random.of(index.get()).below(3) {
                     0 => Some(Admission::Accept),
                     1 => Some(Admission::Veto),
                     _ => None,

@@ -34,7 +34,7 @@ pub(crate) fn responds_after(id: NodeId, query: MessageId) -> Option<Duration> {
 }
 
 impl<P: Process> Sim<P> {
-    /// Schedules the responses to the queries that the current input delivered.
+    /// Schedules the simulated application's responses to the queries that the node has just received.
     pub(super) fn respond(&mut self, index: Index) {
         let id = self.cluster.id(index);
         for query in core::mem::take(&mut self.engine.delivered_queries) {

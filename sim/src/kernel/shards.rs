@@ -25,9 +25,9 @@ impl<P: Process> Sim<P> {
         sets.try_for_each(|set| self.command(index, Command::OpenShards(set.weight(weight))))
     }
 
-    /// Schedules the release of each shard for which the current input produced a release request or a loss
-    /// notice.
-    pub(super) fn finish_shards(&mut self, node: Index) {
+    /// Schedules the simulated application's release of each shard that the node has just asked back or
+    /// reported as lost.
+    pub(super) fn schedule_shard_releases(&mut self, node: Index) {
         for (set, shard, change) in core::mem::take(&mut self.engine.shard_changes) {
             let options = self.shard_sets.iter().find(|options| options.name == set);
             let Some((options, member)) = options.zip(self.cluster.node(node)) else { continue };

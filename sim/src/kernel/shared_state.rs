@@ -14,7 +14,8 @@ impl<S: Any + fmt::Debug + Send + Sync> State for S {}
 #[derive(Clone)]
 pub(crate) struct SharedState(Arc<dyn State>);
 
-// The state is only printed after a panic, so a broken invariant in it does no harm.
+// After a panic, the state is used only for printing, so it does not matter if the panic left it
+// inconsistent.
 impl UnwindSafe for SharedState {}
 impl RefUnwindSafe for SharedState {}
 

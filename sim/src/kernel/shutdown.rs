@@ -16,18 +16,19 @@ const SIGNAL_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const DOWNTIME_MS_MIN: u64 = 100;
 const DOWNTIME_MS_MAX: u64 = 3_000;
 
-/// The maximum wait for the last restarts. It exceeds the grace period and the duration of leader faults.
+/// How long a run waits for its remaining processes to restart. This is longer than the shutdown grace period
+/// and than any fault that targets the leader.
 const RESTARTS_TIMEOUT: Duration = Duration::from_secs(40);
 
 impl<P: Process> Sim<P> {
-    /// Applies an operation of an application test. An application decides itself how it leaves, so
-    /// [`Op::Leave`] is a shutdown signal with a grace period.
+    /// Applies an operation in a test of a user's application. The application controls its own node, so
+    /// [`Op::Leave`] sends it a shutdown signal with a grace period instead of a leave command.
     pub(crate) fn apply_managed(&mut self, op: Op) -> Result<(), Violation> {
         let Op::Leave { node, within } = op else { return self.apply(op) };
 
         // Postpone the signal until this process is running and the previous process has restarted, as a
         // rolling restart does.
-        if self.cluster.status(node) != Status::Running || self.cluster.has_shutdown() {
+        if self.cluster.status(node) != Status::Running || self.cluster.is_shutdown_in_progress() {
             self.schedule(self.cluster.now + SIGNAL_RETRY_INTERVAL, op);
             return Ok(());
         }
@@ -67,13 +68,13 @@ impl<P: Process> Sim<P> {
         self.applier = |sim, op| if matches!(op, Op::Leave { .. }) { Ok(()) } else { sim.apply(op) };
 
         let all_run =
-            |cluster: &Cluster<P>| cluster.running().count() == cluster.len() && !cluster.has_shutdown();
+            |cluster: &Cluster<P>| cluster.running().count() == cluster.len() && !cluster.is_shutdown_in_progress();
         self.run_until(RESTARTS_TIMEOUT, all_run).map(drop)
     }
 }
 
 impl<P> Cluster<P> {
-    fn has_shutdown(&self) -> bool {
+    fn is_shutdown_in_progress(&self) -> bool {
         self.entries.iter().any(|entry| entry.host.shutdown.is_some())
     }
 }

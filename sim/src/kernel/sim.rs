@@ -45,11 +45,11 @@ pub struct Sim<P> {
     pub(super) plan: Vec<Option<Op>>,
     /// The datagrams that a partition holds back until it heals.
     pub(super) held: Vec<(CutId, DatagramId)>,
-    pub(super) late: Streams,
-    pub(super) release: Streams,
-    pub(super) answers: Streams,
+    pub(super) tick_delay_random: Streams,
+    pub(super) resume_order_random: Streams,
+    pub(super) admission_random: Streams,
     pub(super) epochs: Epochs,
-    /// The number of named voters, which are the first processes of the run.
+    /// The number of initial voters. The processes with the lowest indices are the voters.
     pub(crate) voters: u32,
     /// Whether the processes that start at time zero receive `Command::NewCluster`. If the run names its
     /// voters, only the voters receive it.
@@ -99,9 +99,9 @@ impl<P: Process + Clone> Clone for Sim<P> {
             applier: self.applier,
             plan: self.plan.clone(),
             held: self.held.clone(),
-            late: self.late.clone(),
-            release: self.release.clone(),
-            answers: self.answers.clone(),
+            tick_delay_random: self.tick_delay_random.clone(),
+            resume_order_random: self.resume_order_random.clone(),
+            admission_random: self.admission_random.clone(),
             epochs: self.epochs,
             voters: self.voters,
             shard_sets: self.shard_sets.clone(),
@@ -128,19 +128,19 @@ impl<P: Process> Sim<P> {
     }
 
     pub(crate) fn with_applier(seed: u64, factory: Factory<P>, applier: Applier<P>) -> Self {
-        let tie_key = Random::of(seed, Purpose::Tie, 0).next_u64();
+        let tie_breaker_seed = Random::of(seed, Purpose::Tie, 0).next_u64();
         Self {
             seed,
             cluster: Cluster::new(seed),
-            engine: Engine::new(seed, tie_key),
+            engine: Engine::new(seed, tie_breaker_seed),
             checks: Vec::new(),
             factory,
             applier,
             plan: Vec::new(),
             held: Vec::new(),
-            late: Streams::new(seed, Purpose::Late),
-            release: Streams::new(seed, Purpose::Release),
-            answers: Streams::new(seed, Purpose::Answers),
+            tick_delay_random: Streams::new(seed, Purpose::Late),
+            resume_order_random: Streams::new(seed, Purpose::Release),
+            admission_random: Streams::new(seed, Purpose::Answers),
             epochs: Epochs::Boots,
             voters: 0,
             shard_sets: Vec::new(),
@@ -163,7 +163,7 @@ impl<P: Process> Sim<P> {
     /// Verifies that nodes are deterministic. One in `every` events is also passed to a clone of the node,
     /// and both results must be equal (check CS6). The default is 0, which disables the comparison.
     pub const fn check_purity(&mut self, every: u64) {
-        self.engine.purity_every = every;
+        self.engine.determinism_check_interval = every;
     }
 
     /// Sets a filter that removes messages from outgoing datagrams, or clears the filter if `None` is passed.
@@ -259,7 +259,7 @@ impl<P: Process> Sim<P> {
         self.plan.push(Some(op));
         self.engine.queue.push(
             at.max(self.cluster.now),
-            mix(self.engine.tie_key, number.into()),
+            mix(self.engine.tie_breaker_seed, number.into()),
             Due::Op(number),
         );
     }

@@ -57,8 +57,8 @@ impl<P: Process> Sim<P> {
             return Ok(());
         }
 
-        // Postpone the tick of a busy process until it is idle. The next inbox read is due at the same time,
-        // and their order is random, so neither ticks nor reads starve.
+        // Postpone the tick of a busy process until it is idle. The tick then competes with the next inbox
+        // read. Their order is random, so neither can starve the other.
         if let Some(idle_at) = busy_until {
             host.scheduled = idle_at;
             self.engine.push(idle_at, index, host, Due::Wake(index));
@@ -259,7 +259,7 @@ impl<P: Process> Sim<P> {
     }
 
     pub(super) fn after_input(&mut self, index: Index) -> Result<(), Violation> {
-        if core::mem::take(&mut self.engine.impure) {
+        if core::mem::take(&mut self.engine.found_nondeterminism) {
             let text = "nondeterminism: a clone of the node handled the same event differently";
             return Err(Violation::new("CS6", self.cluster.now, text).at_node(index));
         }
@@ -268,7 +268,7 @@ impl<P: Process> Sim<P> {
             self.schedule_admissions(index);
         }
         if !self.engine.shard_changes.is_empty() {
-            self.finish_shards(index);
+            self.schedule_shard_releases(index);
         }
         if !self.engine.delivered_queries.is_empty() {
             self.respond(index);
@@ -307,12 +307,12 @@ impl<P: Process> Sim<P> {
             return;
         }
 
-        let late = match host.late_max {
+        let late = match host.tick_delay_max {
             Duration::ZERO => Duration::ZERO,
             max => {
                 let max = u64::try_from(max.as_nanos()).unwrap_or(u64::MAX);
                 self.applied.late_ticks += 1;
-                Duration::from_nanos(self.late.of(index.get()).between(0, max))
+                Duration::from_nanos(self.tick_delay_random.of(index.get()).between(0, max))
             }
         };
 

@@ -12,7 +12,7 @@ pub struct Port(pub u16);
 /// The port of the node. An application may use any other port for its own datagrams.
 pub const BRUIT_PORT: Port = Port(0);
 
-/// The lower 24 bits of a simulated IP address, which identify it.
+/// The number that identifies a simulated IP address. It forms the lower 24 bits of the address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct AddressNumber(u32);
 

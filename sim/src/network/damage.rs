@@ -2,7 +2,8 @@
 
 use crate::base::{Random, scale};
 
-/// A kind of corruption, with a random number that is scaled once the datagram's length is known.
+/// A way to corrupt a datagram. Each variant holds a random number that selects the details, such as which
+/// bit to flip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
     Flip(u64),

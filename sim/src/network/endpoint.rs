@@ -49,12 +49,12 @@ impl Lan {
 
 /// The kind of host behind an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Side {
+pub(crate) enum EndpointKind {
     /// A process in this network.
     Inside(Lan),
     /// The external side of a process's NAT.
     Outside,
-    /// One of the processes of a service.
+    /// A load balancer, which forwards each datagram to one of its backend processes.
     Service,
     /// A spoofer that impersonates a process.
     Spoofer,
@@ -64,14 +64,14 @@ pub(crate) enum Side {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Endpoint {
     pub(crate) number: AddressNumber,
-    pub(crate) side: Side,
+    pub(crate) side: EndpointKind,
     pub(crate) port: u16,
 }
 
 impl Endpoint {
     /// Returns the address of a process in a network, with the default port.
     pub(crate) const fn inside(number: AddressNumber, lan: Lan) -> Self {
-        Self { number, side: Side::Inside(lan), port: SOCKET_PORT }
+        Self { number, side: EndpointKind::Inside(lan), port: SOCKET_PORT }
     }
 
     pub(crate) const fn in_default_lan(number: AddressNumber) -> Self {
@@ -80,28 +80,28 @@ impl Endpoint {
 
     /// Returns the address of the spoofer that impersonates a process.
     pub(crate) const fn spoofer(victim: AddressNumber) -> Self {
-        Self { number: victim, side: Side::Spoofer, port: SOCKET_PORT }
+        Self { number: victim, side: EndpointKind::Spoofer, port: SOCKET_PORT }
     }
 
     /// Returns the network in which the address can be reached.
     pub(crate) const fn lan(self) -> Lan {
         match self.side {
-            Side::Inside(lan) => lan,
-            Side::Outside | Side::Service | Side::Spoofer => Lan::DEFAULT,
+            EndpointKind::Inside(lan) => lan,
+            EndpointKind::Outside | EndpointKind::Service | EndpointKind::Spoofer => Lan::DEFAULT,
         }
     }
 
     pub(crate) const fn addr(self) -> SocketAddr {
         let first = match self.side {
-            Side::Inside(Lan { number, family: Family::Ipv4 }) => DEFAULT_OCTET + number,
-            Side::Inside(Lan { number, family: Family::Ipv6 }) => {
+            EndpointKind::Inside(Lan { number, family: Family::Ipv4 }) => DEFAULT_OCTET + number,
+            EndpointKind::Inside(Lan { number, family: Family::Ipv6 }) => {
                 let [high, low] = self.number.halves();
                 let ip = Ipv6Addr::new(IPV6_PREFIX, 0, 0, number as u16, 0, 0, high, low);
                 return SocketAddr::new(IpAddr::V6(ip), self.port);
             }
-            Side::Outside => NAT_OCTET,
-            Side::Service => SERVICE_OCTET,
-            Side::Spoofer => SPOOFER_OCTET,
+            EndpointKind::Outside => NAT_OCTET,
+            EndpointKind::Service => SERVICE_OCTET,
+            EndpointKind::Spoofer => SPOOFER_OCTET,
         };
         SocketAddr::new(IpAddr::V4(self.number.ip(first)), self.port)
     }
@@ -117,20 +117,20 @@ impl Endpoint {
                 let [IPV6_PREFIX, 0, 0, lan, 0, 0, high, low] = ip.segments() else { return None };
                 let number = u8::try_from(lan).ok().filter(|number| *number <= NETWORKS_MAX)?;
                 let lan = Lan { number, family: Family::Ipv6 };
-                (Side::Inside(lan), u32::from(high) << 16 | u32::from(low))
+                (EndpointKind::Inside(lan), u32::from(high) << 16 | u32::from(low))
             }
         };
         Some(Self { number: AddressNumber::new(number)?, side, port: addr.port() })
     }
 
-    fn side(first: u8) -> Option<Side> {
+    fn side(first: u8) -> Option<EndpointKind> {
         match first {
-            NAT_OCTET => Some(Side::Outside),
-            SERVICE_OCTET => Some(Side::Service),
-            SPOOFER_OCTET => Some(Side::Spoofer),
+            NAT_OCTET => Some(EndpointKind::Outside),
+            SERVICE_OCTET => Some(EndpointKind::Service),
+            SPOOFER_OCTET => Some(EndpointKind::Spoofer),
             _ => {
                 let number = first.checked_sub(DEFAULT_OCTET).filter(|number| *number <= NETWORKS_MAX)?;
-                Some(Side::Inside(Lan { number, family: Family::Ipv4 }))
+                Some(EndpointKind::Inside(Lan { number, family: Family::Ipv4 }))
             }
         }
     }
@@ -143,9 +143,9 @@ mod tests {
     #[test]
     fn endpoint_round_trips_through_its_socket_address() {
         let number = AddressNumber::new(0x01_0205).expect("the number is in range");
-        let sides = [Side::Outside, Side::Service, Side::Spoofer].into_iter();
+        let sides = [EndpointKind::Outside, EndpointKind::Service, EndpointKind::Spoofer].into_iter();
         let lans = [0, 1, NETWORKS_MAX].into_iter().flat_map(|number| {
-            [Family::Ipv4, Family::Ipv6].map(|family| Side::Inside(Lan { number, family }))
+            [Family::Ipv4, Family::Ipv6].map(|family| EndpointKind::Inside(Lan { number, family }))
         });
 
         for side in sides.chain(lans) {

@@ -146,7 +146,7 @@ pub struct Reorder {
 
 /// Precomputed link settings. Times are in nanoseconds, and probabilities are thresholds for a random `u64`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Profile {
+pub(super) struct LinkProfile {
     pub(super) delay_min: u64,
     pub(super) delay_spread: u64,
     pub(super) delay_mean: u64,
@@ -163,7 +163,7 @@ pub(super) struct Profile {
     pub(super) only_delays: bool,
 }
 
-/// The probabilities that a burst begins or ends before a datagram.
+/// The probabilities that a burst of losses begins or ends. They are applied once per datagram.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Burst {
     pub(super) begin: Threshold,
@@ -185,7 +185,7 @@ impl Threshold {
     }
 }
 
-impl Profile {
+impl LinkProfile {
     pub(super) fn new(link: &Link) -> Self {
         let (delay_min, delay_spread, delay_mean) = match link.delay {
             Delay::Constant(delay) => (nanos(delay), 0, 0),

@@ -1,6 +1,6 @@
 //! Random datagram loss, either independent or in bursts. Each link has its own burst state.
 
-use super::link::Profile;
+use super::link::LinkProfile;
 use crate::base::{Index, Lookup, Random};
 
 /// Whether each bursty link is currently in a burst.
@@ -10,7 +10,7 @@ pub(super) struct Bursts {
 }
 
 impl Bursts {
-    pub(super) fn loses(&mut self, profile: &Profile, from: Index, to: Index, random: &mut Random) -> bool {
+    pub(super) fn loses(&mut self, profile: &LinkProfile, from: Index, to: Index, random: &mut Random) -> bool {
         let Some(burst) = profile.burst else { return profile.loss.hits(random.next_u64()) };
 
         // The probability that a link starts in a burst equals its long-run loss rate.

@@ -22,7 +22,7 @@ pub struct Lost {
     pub to: Index,
 }
 
-/// Records random losses, and optionally replaces them with a script.
+/// Records which datagrams are lost at random. It can also replace the random losses with a fixed list.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LossLog {
     /// The datagrams to drop, or `None` if losses are random.
@@ -31,8 +31,8 @@ pub(super) struct LossLog {
 }
 
 impl LossLog {
-    /// Returns whether a datagram is lost, and records the loss. `lost_by_chance` applies unless losses are
-    /// scripted.
+    /// Returns whether a datagram is lost, and records the loss. If a fixed list of losses is set, the list
+    /// decides. Otherwise `lost_by_chance` does.
     pub(super) fn decide(&mut self, now: Time, from: Index, to: Index, lost_by_chance: bool) -> bool {
         let datagram = Lost { at: now.since(Time::ZERO), from, to };
         let is_lost = self.scripted.as_ref().map_or(lost_by_chance, |scripted| scripted.contains(&datagram));

@@ -36,7 +36,8 @@ pub enum Translation {
 #[derive(Clone, Debug)]
 pub(super) struct Nat {
     pub(super) kind: Translation,
-    /// The dynamic mappings by external port and peer, each with its last use and its internal port.
+    /// The dynamic port mappings. The key is the external port and the peer. The value is the time of last
+    /// use and the internal port.
     mappings: BTreeMap<(u16, SocketAddr), (Time, u16)>,
     /// The peers that have sent to the published port, with the time of their last traffic. Responses to
     /// these peers use the published port.

@@ -162,7 +162,7 @@ pub struct Gray {
 
 /// The combined effect of all partitions on one datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Passage {
+pub(super) enum PartitionEffect {
     Blocked,
     Open { extra_delay: u64 },
 }
@@ -263,8 +263,8 @@ impl Shape {
 }
 
 impl ActivePartition {
-    /// Returns the time since which the partition has been blocking, or `None` in the open phase of a
-    /// flapping partition.
+    /// Returns when the partition last started to block traffic. Returns `None` while a flapping partition
+    /// lets traffic through.
     fn blocking_since(&self, now: Time) -> Option<Time> {
         let Some(flap) = self.flap else { return Some(self.since) };
         let period = (flap.down + flap.up).as_nanos().max(1);
@@ -325,9 +325,9 @@ impl Partitions {
         (1..).zip(&self.hits).map(|(number, hits)| (CutId(number), *hits))
     }
 
-    /// Applies all partitions to a datagram. Each partition that affects the datagram counts a hit, so that
-    /// overlapping partitions all count as effective.
-    pub(super) fn passage(&mut self, now: Time, from: Index, to: Index, random: &mut Random) -> Passage {
+    /// Applies all partitions to a datagram. Every partition that affects the datagram records a hit.
+    /// Otherwise, a partition that overlaps another could be reported as having no effect.
+    pub(super) fn passage(&mut self, now: Time, from: Index, to: Index, random: &mut Random) -> PartitionEffect {
         let mut blocked = false;
         let mut extra_delay = 0;
         for partition in &self.active {
@@ -342,7 +342,7 @@ impl Partitions {
             }
         }
 
-        if blocked { Passage::Blocked } else { Passage::Open { extra_delay } }
+        if blocked { PartitionEffect::Blocked } else { PartitionEffect::Open { extra_delay } }
     }
 
     pub(super) fn arrival(&mut self, now: Time, sent: Time, from: Index, to: Index) -> Arrival {
@@ -369,8 +369,8 @@ impl Partitions {
         Arrival::Passes
     }
 
-    /// Returns whether this pair is free of all partitions, including those that drop only some datagrams and
-    /// flapping partitions that are currently open.
+    /// Returns whether no partition covers the link from `from` to `to`. A partition counts even if it drops
+    /// only some datagrams, or is flapping and currently lets traffic through.
     pub(super) fn untouched(&self, from: Index, to: Index) -> bool {
         !self.active.iter().any(|partition| partition.shape.affects(from, to))
     }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::Time;
 
 use super::address::{AddressBook, AddressNumber, SOCKET_PORT};
-use super::endpoint::{Endpoint, Lan, Side};
+use super::endpoint::{Endpoint, Lan, EndpointKind};
 use super::nat::{Nat, PUBLISHED_PORT, Translation};
 use crate::base::{Index, mix};
 
@@ -81,7 +81,7 @@ pub(crate) struct Topology {
     /// The backends of each load-balanced address. That address reuses the `AddressNumber` of its first
     /// backend.
     services: BTreeMap<AddressNumber, Vec<Index>>,
-    /// The processes whose spoofer responds to datagrams.
+    /// The processes that are impersonated by a spoofer that also answers datagrams.
     responding_spoofers: BTreeSet<Index>,
 }
 
@@ -107,7 +107,7 @@ impl Topology {
         };
     }
 
-    /// Creates a service address with these processes as backends. They join the cluster through that
+    /// Puts these processes behind a load balancer. They join the cluster through the load balancer's
     /// address.
     pub(crate) fn add_service(&mut self, nodes: Vec<Index>) {
         let number = nodes.first().and_then(|first| AddressNumber::new(first.0 + 1));
@@ -162,14 +162,14 @@ impl Topology {
         SOCKET_PORT + self.hosts.get(&node).map_or(0, |host| host.extra_sockets)
     }
 
-    /// Returns the address of the service that has this process as a backend, if the process can reach that
+    /// Returns the address of the load balancer in front of this process, if the process can reach that
     /// address.
     pub(crate) fn service_of(&self, node: Index) -> Option<SocketAddr> {
         if !self.hosts.get(&node).is_none_or(HostNetworks::reaches_default_lan) {
             return None;
         }
         let (number, _) = self.services.iter().find(|(_, nodes)| nodes.contains(&node))?;
-        Some(Endpoint { number: *number, side: Side::Service, port: SOCKET_PORT }.addr())
+        Some(Endpoint { number: *number, side: EndpointKind::Service, port: SOCKET_PORT }.addr())
     }
 
     /// Returns the address that a process advertises. An address that is reachable in the default network
@@ -177,7 +177,7 @@ impl Topology {
     pub(crate) fn addr(&self, node: Index, number: AddressNumber) -> SocketAddr {
         let Some(host) = self.hosts.get(&node) else { return number.addr() };
         if host.is_published() {
-            return Endpoint { number, side: Side::Outside, port: PUBLISHED_PORT }.addr();
+            return Endpoint { number, side: EndpointKind::Outside, port: PUBLISHED_PORT }.addr();
         }
         Endpoint::inside(number, host.lans.first().copied().unwrap_or_default()).addr()
     }
@@ -218,7 +218,8 @@ impl Topology {
         self.hosts.values().any(|host| host.nat.is_some())
     }
 
-    /// Returns whether all processes can reach each other. Processes without an entry in `hosts` always can.
+    /// Returns whether all processes can reach each other. Only those in `hosts` need checking, because the
+    /// rest are in the default network.
     pub(crate) fn is_fully_connected(&self) -> bool {
         let mut hosts = self.hosts.keys();
         hosts.all(|a| {
@@ -233,9 +234,9 @@ impl Topology {
         let owner = book.find(endpoint.number)?;
         let is_in_lan = |lan: Lan| self.lans(owner).contains(&lan);
         let is_owned = match endpoint.side {
-            Side::Inside(lan) => is_in_lan(lan) && endpoint.port == SOCKET_PORT,
-            Side::Outside => self.hosts.get(&owner).is_some_and(|host| host.nat.is_some()),
-            Side::Service | Side::Spoofer => false,
+            EndpointKind::Inside(lan) => is_in_lan(lan) && endpoint.port == SOCKET_PORT,
+            EndpointKind::Outside => self.hosts.get(&owner).is_some_and(|host| host.nat.is_some()),
+            EndpointKind::Service | EndpointKind::Spoofer => false,
         };
         is_owned.then_some(owner)
     }
@@ -258,7 +259,7 @@ impl Topology {
                     return None;
                 }
                 let nat = host.nat.as_mut()?;
-                Endpoint { number, side: Side::Outside, port: nat.map_outgoing(now, port, to) }
+                Endpoint { number, side: EndpointKind::Outside, port: nat.map_outgoing(now, port, to) }
             }
             None if lan != Lan::DEFAULT => return None,
             _ => Endpoint { port, ..Endpoint::inside(number, lan) },
@@ -286,11 +287,11 @@ impl Topology {
         target: Endpoint,
         book: &AddressBook,
     ) -> Option<Recipient> {
-        if target.side == Side::Service {
+        if target.side == EndpointKind::Service {
             let nodes = self.services.get(&target.number)?;
             let nodes: Vec<Index> =
                 nodes.iter().copied().filter(|node| self.is_in_default_lan(*node)).collect();
-            // The service selects a backend by a hash of the source address and port.
+            // The load balancer selects a backend by a hash of the source address and port.
             let port = u64::from(source.port) << 32;
             let choice = mix(port | u64::from(source.number.get()), target.number.get().into());
             let node = *nodes.get(usize::try_from(choice.checked_rem(nodes.len() as u64)?).ok()?)?;
@@ -298,21 +299,21 @@ impl Topology {
         }
 
         let owner = book.find(target.number)?;
-        if target.side == Side::Spoofer {
+        if target.side == EndpointKind::Spoofer {
             return Some(Recipient::Spoofer(owner));
         }
 
         let default_host = HostNetworks::default();
         let port = match (target.side, self.hosts.get_mut(&owner)) {
-            (Side::Outside, Some(host)) => {
+            (EndpointKind::Outside, Some(host)) => {
                 host.nat.as_mut()?.map_incoming(now, target.port, source.addr())?
             }
-            (Side::Outside, None) => return None,
+            (EndpointKind::Outside, None) => return None,
             _ => target.port,
         };
 
         let host = self.hosts.get(&owner).unwrap_or(&default_host);
-        let is_attached = target.side == Side::Outside || host.lans.contains(&target.lan());
+        let is_attached = target.side == EndpointKind::Outside || host.lans.contains(&target.lan());
         (is_attached && host.listens_on(port)).then_some(Recipient::Process(owner, target.number))
     }
 }

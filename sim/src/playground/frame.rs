@@ -151,7 +151,8 @@ fn describe_item(click: &Click) -> Option<(&'static str, String)> {
     }
 }
 
-/// Returns 1 if `node` has the click's item, 2 if it waits for the lock, and otherwise 0.
+/// Returns 1 if `node` has the message, key or lock that the click refers to, 2 if it waits for that lock,
+/// and otherwise 0.
 fn item_state(node: &Node, click: &Click) -> u8 {
     match click {
         Click::Say(_, text) => node.recent("").any(|(_, payload)| payload == text.as_bytes()).into(),

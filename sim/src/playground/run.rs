@@ -19,10 +19,10 @@ const NODES_MAX: u32 = 100;
 /// The maximum number of shards.
 const SHARDS_MAX: u16 = 256;
 /// The maximum length of a run.
-pub(super) const UNTIL_MAX: Duration = Duration::from_secs(3_600);
+pub(super) const RUN_DURATION_MAX: Duration = Duration::from_secs(3_600);
 /// How long a run continues after its last action, unless the URL sets `until`.
 const TAIL_DURATION: Duration = Duration::from_secs(30);
-/// How many of the first members are voters. They are also the seeds of a member that joins.
+/// The number of voters. The first members are the voters, and joining members use them as seeds.
 const VOTERS: u32 = 5;
 /// The time at which a run without shards creates its roster.
 const ROSTER_AT: Duration = Duration::from_secs(1);
@@ -120,7 +120,7 @@ impl FromStr for Run {
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             let invalid = |reason: &str| format!("`{pair}` in the URL: {reason}");
-            let time = |text| span::parse(text).filter(|at| *at <= UNTIL_MAX);
+            let time = |text| span::parse(text).filter(|at| *at <= RUN_DURATION_MAX);
             match key {
                 "nodes" => run.nodes = value.parse().map_err(|_| invalid("expected a number"))?,
                 "seed" => run.seed = value.parse().map_err(|_| invalid("expected a number below 2^64"))?,
@@ -221,7 +221,7 @@ impl Run {
         VOTERS.min(self.nodes)
     }
 
-    /// Returns the acts that create the roster and open the shard set.
+    /// Returns the scheduled operations that create the roster and open the shard set.
     fn setup_acts(&self) -> Vec<Act> {
         let voters = self.voters();
         if self.shards == 0 {

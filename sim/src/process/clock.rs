@@ -8,9 +8,9 @@ use crate::base::MILLION;
 /// The clock of one process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    /// The true time at which the rate was last set, in nanoseconds.
+    /// The simulator time at which the drift was last set, in nanoseconds.
     true_base: u64,
-    /// The local time at that moment.
+    /// The reading of this clock when the drift was last set.
     local_base: u64,
     /// Parts per million by which the clock runs fast, or slow if negative.
     ppm: i32,
@@ -18,7 +18,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     /// A clock without drift or offset.
-    pub(crate) const TRUE: Self = Self { true_base: 0, local_base: 0, ppm: 0 };
+    pub(crate) const EXACT: Self = Self { true_base: 0, local_base: 0, ppm: 0 };
 
     /// Resets the clock to zero at the true time `now`.
     pub(crate) const fn reset(&mut self, now: Time) {
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn drift_applies_to_local_time_and_deadlines() {
-        let mut clock = Clock::TRUE;
+        let mut clock = Clock::EXACT;
         clock.set_rate(Time::from_secs(10), 100_000);
         assert_eq!(clock.local(Time::from_secs(20)), Time::from_secs(21));
         assert_eq!(clock.true_at(Time::from_secs(21)), Time::from_secs(20));
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn local_deadline_converts_to_the_earliest_simulator_time_that_reaches_it() {
-        let mut clock = Clock::TRUE;
+        let mut clock = Clock::EXACT;
         for ppm in [-333_333, -7, 0, 1, 77_777] {
             clock.set_rate(Time::from_millis(3), ppm);
             for nanos in [5_000_000, 5_000_001, 123_456_789] {

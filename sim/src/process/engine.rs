@@ -20,7 +20,7 @@ use crate::network::{Fate, Filter, Port};
 pub(crate) struct Engine {
     pub(crate) queue: Queue,
     pub(crate) hash: TraceHash,
-    pub(crate) tie_key: u64,
+    pub(crate) tie_breaker_seed: u64,
     /// Events that nodes have handled so far.
     pub(crate) events: u64,
     pub(crate) writes: Writes,
@@ -32,10 +32,10 @@ pub(crate) struct Engine {
     pub(crate) outputs: Outputs,
     /// The sampling interval of the determinism check: every nth event is handled by both the node and a
     /// clone. 0 disables the check.
-    pub(crate) purity_every: u64,
+    pub(crate) determinism_check_interval: u64,
     /// Whether a node and its clone have handled the same event differently, which fails the determinism
     /// check (CS6).
-    pub(crate) impure: bool,
+    pub(crate) found_nondeterminism: bool,
     pub(crate) filter: Option<Filter>,
     /// Whether the node accepted the command of the current input.
     pub(crate) accepted: bool,
@@ -46,14 +46,14 @@ pub(crate) struct Engine {
     /// The queries that the node delivered during the current input.
     pub(crate) delivered_queries: Vec<MessageId>,
     /// The datagrams that were sent to spoofers during the current input.
-    pub(crate) intercepted: Vec<Intercepted>,
+    pub(crate) intercepted: Vec<InterceptedDatagram>,
     /// The outbox that all nodes share, or `None` while it is in use.
     pub(super) outbox: Option<Box<Outbox>>,
 }
 
 /// A datagram that is addressed to a spoofer.
 #[derive(Clone, Debug)]
-pub(crate) struct Intercepted {
+pub(crate) struct InterceptedDatagram {
     /// The impersonated process.
     pub(crate) victim: Index,
     /// The source address that the spoofer sees.
@@ -143,19 +143,19 @@ impl Outputs {
 }
 
 impl Engine {
-    pub(crate) fn new(seed: u64, tie_key: u64) -> Self {
+    pub(crate) fn new(seed: u64, tie_breaker_seed: u64) -> Self {
         Self {
             queue: Queue::default(),
             hash: TraceHash::new(seed),
-            tie_key,
+            tie_breaker_seed,
             events: 0,
             writes: Writes::default(),
             file_writes: Vec::new(),
             disk_delay: Duration::from_millis(1),
             resources: Resources::default(),
             outputs: Outputs::default(),
-            purity_every: 0,
-            impure: false,
+            determinism_check_interval: 0,
+            found_nondeterminism: false,
             filter: None,
             accepted: false,
             admission_requests: Vec::new(),
@@ -192,11 +192,11 @@ impl Engine {
         self.disk_delay.max(host.writer.delay)
     }
 
-    /// Schedules an event for `node`. The tie-breaker depends on this node's own event count, so that other
-    /// nodes do not affect it.
+    /// Schedules an event for `node`. Simultaneous events are ordered by a tie-breaker. It is derived from
+    /// this node's own event count, so that activity on other nodes does not change it.
     pub(crate) fn push(&mut self, time: Time, node: Index, host: &mut Host, due: Due) {
-        host.pushed += 1;
-        let tie = mix(self.tie_key ^ u64::from(node.0), host.pushed);
+        host.scheduled_event_count += 1;
+        let tie = mix(self.tie_breaker_seed ^ u64::from(node.0), host.scheduled_event_count);
         self.queue.push(time, tie, due);
     }
 }

@@ -8,8 +8,8 @@ use bruit_core::{
     Action, Boot, Command, Config, Event, Lives, Node, NodeId, Slot, Time, Write, virtual_addr,
 };
 
-/// The number of roster changes in the other cluster. It is high, so that this cluster's roster version never
-/// catches up.
+/// The number of roster changes in the foreign cluster that the disk comes from. It is high, so that the
+/// cluster under test never reaches the same roster version.
 const ROSTER_CHANGES: u64 = 40;
 
 /// Builds the disk that member `id` would have in another cluster. It contains a member map, a KV key, and a

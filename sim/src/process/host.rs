@@ -58,18 +58,18 @@ pub(crate) enum Shutdown {
 pub(crate) struct Host {
     /// The simulator time at which the queued wake-up fires.
     pub(crate) scheduled: Time,
-    /// The simulator time for which the queued wake-up was requested. It precedes `scheduled` if ticks are
-    /// late.
+    /// The simulator time at which the process asked to be woken. It is earlier than `scheduled` if the
+    /// simulator delays ticks.
     pub(crate) requested_wake: Time,
     /// The simulator time of the tick that the process requested after its latest input, or `Time::MAX`.
     pub(crate) next_wake: Time,
     /// The number of entries that this process has added to the queue.
-    pub(crate) pushed: u64,
+    pub(crate) scheduled_event_count: u64,
     pub(crate) clock: Clock,
     pub(crate) address: AddressNumber,
     pub(crate) status: Status,
     // The remaining fields are rarely accessed.
-    pub(crate) late_max: Duration,
+    pub(crate) tick_delay_max: Duration,
     /// How often the process was started; 1 in its first boot.
     pub(crate) boots: u32,
     /// The simulator time of the latest start.
@@ -81,7 +81,7 @@ pub(crate) struct Host {
     pub(crate) meta: Vec<u8>,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) join: Join,
-    /// The seed addresses that delayed discovery has found.
+    /// The seed addresses that the process was given after its start, as if by a slow DNS lookup.
     pub(crate) resolved: Vec<core::net::SocketAddr>,
     pub(crate) disk: Disk,
     pub(crate) writer: Writer,
@@ -100,7 +100,7 @@ pub(crate) struct Host {
     pub(crate) random: Option<Box<Random>>,
 }
 
-const _: () = assert!(core::mem::offset_of!(Host, late_max) <= 64);
+const _: () = assert!(core::mem::offset_of!(Host, tick_delay_max) <= 64);
 
 /// A snapshot of a process and its disk, like that of a virtual machine.
 #[derive(Clone, Debug)]
@@ -124,7 +124,7 @@ impl Host {
 /// The disk of a process.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
-    slots: Vec<Content>,
+    slots: Vec<SlotContent>,
     fails: bool,
     /// The latest failed write of each slot, with its serial number.
     refused: Vec<(Slot, u64, Vec<u8>)>,
@@ -132,7 +132,7 @@ pub(crate) struct Disk {
 
 /// The current and the previous content of a slot (a named piece of durable state).
 #[derive(Clone, Debug)]
-struct Content {
+struct SlotContent {
     slot: Slot,
     /// The boot and the serial number of the latest write.
     version: (u32, u64),
@@ -176,7 +176,7 @@ impl Disk {
                 content.previous = Some(core::mem::replace(&mut content.latest, bytes));
             }
             Some(_) => {}
-            None => self.slots.push(Content { slot, version, latest: bytes, previous: None }),
+            None => self.slots.push(SlotContent { slot, version, latest: bytes, previous: None }),
         }
     }
 

@@ -204,11 +204,11 @@ impl Io<'_> {
         wants_seed
     }
 
-    /// Passes an event to the node. A clone also handles a sample of the events, and must behave identically
-    /// (check CS6).
+    /// Passes an event to the node. To check determinism (CS6), some events are also passed to a clone of the
+    /// node, which must behave identically.
     fn handle(&mut self, node: &mut Node, event: Event<'_>, now: Time, out: &mut Outbox) {
         self.engine.events += 1;
-        if self.engine.purity_every > 0 && self.engine.events.is_multiple_of(self.engine.purity_every) {
+        if self.engine.determinism_check_interval > 0 && self.engine.events.is_multiple_of(self.engine.determinism_check_interval) {
             self.handle_twice(node, event, now, out);
         } else {
             node.handle_into(event, now, out);
@@ -221,7 +221,7 @@ impl Io<'_> {
         let mut copy_out = Outbox::new();
         copy.handle_into(event.clone(), now, &mut copy_out);
         node.handle_into(event, now, out);
-        self.engine.impure |= !is_same((node, out), (&copy, &copy_out));
+        self.engine.found_nondeterminism |= !is_same((node, out), (&copy, &copy_out));
     }
 
     fn on_answer(&mut self, answer: &Result<Answer, Rejected>) {
@@ -262,7 +262,8 @@ impl Io<'_> {
     }
 }
 
-/// Returns whether two nodes have produced the same actions and have the same state (check CS6).
+/// Returns whether two nodes have produced the same actions and have the same state. The determinism check
+/// (CS6) uses this comparison.
 pub(crate) fn is_same(one: (&Node, &Outbox), other: (&Node, &Outbox)) -> bool {
     one.1.iter().eq(other.1.iter()) && one.0.to_bytes() == other.0.to_bytes()
 }

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use bruit_core::Time;
 
-use super::engine::Intercepted;
+use super::engine::InterceptedDatagram;
 use super::io::Io;
 use super::queue::Due;
 use crate::base::{Index, hash_bytes, scale};
@@ -94,7 +94,7 @@ impl Io<'_> {
                 self.send_over_link(Outgoing { source, ..datagram }, Some(target), Some(owner))
             }
             Some(Destination { source, recipient: Recipient::Spoofer(victim) }) => {
-                self.engine.intercepted.push(Intercepted {
+                self.engine.intercepted.push(InterceptedDatagram {
                     victim,
                     source: source.addr(),
                     bytes: datagram.bytes.to_vec(),
@@ -127,7 +127,8 @@ impl Io<'_> {
         }
     }
 
-    /// Multicasts one copy to each other process, over that process's link. Every process is in every group.
+    /// Sends one copy of a multicast datagram to each other process. The simulator treats every process as
+    /// subscribed to every multicast group.
     fn multicast(&mut self, datagram: Outgoing<'_>) -> Fate {
         let addresses = self.addresses;
         let me = self.me;

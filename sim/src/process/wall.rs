@@ -54,8 +54,8 @@ const START_UNIX_NANOS: u64 = 1_790_000_000 * 1_000_000_000;
 const BOOT_NANOS: u64 = 20 * 1_000_000_000;
 
 impl WallClock {
-    /// The clock in nanoseconds since 1970, at least 1. `now` is the true time, and `boot` the number of the
-    /// boot.
+    /// Returns the wall-clock reading in nanoseconds since 1970, which is at least 1. `now` is the simulator
+    /// time, and `boot` counts the starts of the process.
     pub(crate) fn nanos(self, now: Time, boot: u32) -> u64 {
         let nanos = |span: Duration| u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         let correct = START_UNIX_NANOS.saturating_add(now.as_nanos());

@@ -5,7 +5,8 @@ use core::time::Duration;
 
 use bruit_core::Slot;
 
-/// The storage slots whose writes can keep other members waiting, most urgent first.
+/// The storage slots that are written first, because other members may be waiting for them. The most urgent
+/// slot comes first.
 const URGENT_SLOTS: [Slot; 4] = [Slot::Ballot, Slot::Life, Slot::Roster, Slot::Epoch];
 
 /// The maximum number of urgent writes that may overtake a waiting non-urgent write.
@@ -17,12 +18,12 @@ pub(crate) struct Writer {
     /// The duration of one write, or zero if the disk is not slow.
     pub(crate) delay: Duration,
     running: Option<u32>,
-    waiting: Vec<Waiting>,
+    waiting: Vec<QueuedWrite>,
     started: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Waiting {
+struct QueuedWrite {
     slot: Slot,
     number: u32,
     /// The write with the lowest position starts first.
@@ -36,14 +37,15 @@ impl Writer {
         !self.delay.is_zero() || self.running.is_some()
     }
 
-    /// Queues a write, and returns the waiting write that it replaces.
+    /// Queues a write. If an older write to the same slot is still waiting, replaces it and returns its
+    /// number.
     pub(crate) fn add(&mut self, slot: Slot, number: u32) -> Option<u32> {
         if let Some(older) = self.waiting.iter_mut().find(|write| write.slot == slot) {
             return Some(core::mem::replace(&mut older.number, number));
         }
 
         let overtakes = if URGENT_SLOTS.contains(&slot) { 0 } else { OVERTAKES_MAX };
-        self.waiting.push(Waiting { slot, number, position: self.started + overtakes });
+        self.waiting.push(QueuedWrite { slot, number, position: self.started + overtakes });
         None
     }
 

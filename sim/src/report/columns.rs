@@ -30,8 +30,8 @@ pub(super) struct Columns {
     text: Vec<u32>,
 }
 
-/// Returns the columns and their string table. If the table fills up, the oldest datagrams list only their
-/// message types.
+/// Converts the datagrams to columns, and returns them with a table of their descriptions. If that table
+/// grows too large, the oldest datagrams are described only by their message types.
 pub(super) fn columns(datagrams: &Datagrams) -> (Columns, Vec<String>) {
     let mut all: Vec<_> = datagrams.ended.iter().collect();
     all.sort_by_key(|datagram| datagram.sent);

@@ -52,7 +52,7 @@ const FAINT_TEXT_COLOUR: &str = "#a9b4c0";
 /// The number of accuracy levels that a cell can show.
 pub(super) const LEVELS: usize = 9;
 /// A special accuracy level for a member whose view contains exactly its own side of a partition.
-pub(super) const SEPARATED: usize = LEVELS;
+pub(super) const OWN_SIDE_ONLY_LEVEL: usize = LEVELS;
 /// The colour of each level, from an entirely wrong view to a correct view. Orange and blue remain
 /// distinguishable with colour blindness.
 const COLOURS: [&str; LEVELS] =
@@ -242,14 +242,14 @@ pub(super) fn levels(
     levels
 }
 
-/// Returns the accuracy of a member's view: the fraction of the other members whose state it knows, in
-/// eighths. Returns [`SEPARATED`] if it sees exactly its own side of a partition.
+/// Rates a member's view from 0 (entirely wrong) to 8 (correct), based on how many members it sees. Returns
+/// [`OWN_SIDE_ONLY_LEVEL`] if it sees exactly its own side of a partition.
 fn level(seen: usize, reachable: usize, running: usize) -> usize {
     if seen == reachable && reachable < running {
-        return SEPARATED;
+        return OWN_SIDE_ONLY_LEVEL;
     }
 
-    // Still seeing a crashed member counts as much as missing a running one.
+    // Seeing one member too many (after a crash) is rated the same as seeing one too few.
     let others = running.saturating_sub(1).max(1);
     let outdated = seen.abs_diff(running).min(seen.abs_diff(reachable)).min(others);
     (others - outdated) * (LEVELS - 1) / others

@@ -13,13 +13,14 @@ use crate::base::Index;
 use crate::kernel::{Cluster, Happening};
 use crate::process::Process;
 
-/// The page's byte budget for lock and shard grants. `ENDED_HOLDS_MAX` past grants are enough to fill it.
+/// The maximum number of bytes that lock and shard grants may take in the HTML report. More than
+/// `ENDED_HOLDS_MAX` past grants would not fit.
 const PAGE_BYTES_MAX: usize = 600_000;
 const ENDED_HOLDS_MAX: usize = 20_000;
-/// While at most this many locks and shards are held, all are polled after every input.
+/// The maximum number of held locks and shards for which the holders are polled after every input.
 const EAGER_POLL_RESOURCES_MAX: usize = 64;
-/// The increase of the polling interval for each held lock or shard beyond [`EAGER_POLL_RESOURCES_MAX`]. It
-/// bounds the work per second.
+/// Each held lock or shard beyond [`EAGER_POLL_RESOURCES_MAX`] lengthens the polling interval by this much.
+/// This bounds the polling work per simulated second.
 const INTERVAL_PER_RESOURCE: Duration = Duration::from_micros(50);
 
 /// A lock, or one shard of a set.
@@ -100,8 +101,8 @@ impl Holders {
                 let shard = Resource { name: set.to_string(), shard: Some(*shard) };
                 self.begin(shard, Hold { node, token: *token, from }, cluster);
             }
-            // Poll to find the grants that have ended, because no notice reports a release, or an expiry
-            // during a pause.
+            // Poll to find the grants that have ended. The node emits no notice when a grant is released, or
+            // when it expires while the holder is paused.
             Happening::Handled { .. } if from >= self.next_poll => self.poll(cluster),
             Happening::Crashed { .. } => self.poll(cluster),
             _ => {}

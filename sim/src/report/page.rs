@@ -6,7 +6,7 @@ use bruit_core::Time;
 use serde::Serialize;
 
 use super::columns::{Columns, columns, json_len, micros};
-use super::heat_map::{LEVELS, SEPARATED, draw_row, levels};
+use super::heat_map::{LEVELS, OWN_SIDE_ONLY_LEVEL, draw_row, levels};
 use super::holders::HoldersData;
 use super::opinions::Change;
 use super::svg::escaped;
@@ -57,7 +57,7 @@ struct Data<'a> {
     twins: &'a [u32],
     /// The members involved in the violation, a fault or a lease, most important first.
     concerned: Vec<u32>,
-    /// For each process, the alternating start and end times of its membership.
+    /// For each process, the periods in which it was a member, as a flat list of start and end times.
     present: Vec<Vec<u64>>,
     /// The number of members with an outdated view, sampled at regular intervals.
     wrong: Vec<usize>,
@@ -123,8 +123,8 @@ pub(super) fn page(recording: &Recording, about: &About) -> String {
     page + rest
 }
 
-/// Returns the SVG cells, and the number of members with an outdated view in every tenth column. Each row is
-/// a group of one-pixel cells, which the script scales.
+/// Draws the heat map as SVG, with one-pixel cells that the page's script scales up. Also returns how many
+/// members have an outdated view, sampled at every tenth column.
 fn cells(recording: &Recording, end: Time) -> (String, Vec<usize>) {
     let mut rows = recording.views.rows();
     rows.truncate(MEMBERS_MAX);
@@ -134,7 +134,7 @@ fn cells(recording: &Recording, end: Time) -> (String, Vec<usize>) {
         let levels = levels(&rows, &recording.reach, end, columns);
         let mut svg = format!("<g id=\"cells\" data-columns=\"{columns}\">\n");
         for row in &levels {
-            let mut paths = [const { String::new() }; SEPARATED + 1];
+            let mut paths = [const { String::new() }; OWN_SIDE_ONLY_LEVEL + 1];
             draw_row(row, (0, 0), 1, &mut paths);
             svg.push_str("<g>");
             for (level, path) in paths.iter().enumerate().filter(|(_, path)| !path.is_empty()) {
@@ -249,7 +249,7 @@ fn sides(recording: &Recording) -> Vec<(u64, &[usize])> {
     sides
 }
 
-/// Returns the alternating start and end times of a process's membership.
+/// Returns the periods in which a process was a member, as a flat list of start and end times.
 fn present(row: &[(Time, usize)]) -> Vec<u64> {
     let mut times = Vec::new();
     for (at, seen) in row {
@@ -319,8 +319,9 @@ fn opinions(recording: &Recording, concerned: &[Index], members: usize) -> Vec<O
     shown
 }
 
-/// Encodes each batch of simultaneous changes to the same state as: time since the previous batch, state,
-/// number of subjects, and the delta-encoded subjects.
+/// Encodes view changes compactly. Changes with the same time and new state form a batch. Each batch holds
+/// the time since the previous batch, the state, the number of changed members, and their delta-encoded
+/// indices.
 fn encode_changes(changes: &[Change]) -> Vec<u64> {
     let mut numbers = Vec::new();
     let mut last = 0;

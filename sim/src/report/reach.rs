@@ -53,8 +53,8 @@ impl Reach {
     }
 }
 
-/// Numbers the connected components of the network. A link with a one-way, gray (lossy) or flapping partition
-/// counts as broken, because it is a valid reason to mark a member down.
+/// Numbers the connected components of the network. A link counts as broken even if it is only one-way, lossy
+/// or flapping because of a partition, since any of these faults justifies marking a member down.
 fn find_sides<P: Process>(cluster: &Cluster<P>) -> Vec<usize> {
     let mut sides = vec![0; cluster.len()];
     let mut unvisited: Vec<Index> = cluster.alive().collect();

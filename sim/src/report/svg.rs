@@ -20,7 +20,7 @@ pub enum Scale {
 }
 
 /// The powers of ten that axes can show.
-const POWERS: core::ops::RangeInclusive<i32> = -40..=12;
+const AXIS_EXPONENTS: core::ops::RangeInclusive<i32> = -40..=12;
 
 impl Axis {
     /// Returns the position of a value on the axis, from 0 to 1.
@@ -50,7 +50,7 @@ impl Axis {
                     .collect()
             }
             Scale::Logarithmic => {
-                let powers = POWERS.map(|power| (power, 10_f64.powi(power)));
+                let powers = AXIS_EXPONENTS.map(|power| (power, 10_f64.powi(power)));
                 let within = |value: f64| value > self.from * 0.999 && value < self.to * 1.001;
                 let powers: Vec<(i32, f64)> = powers.filter(|(_, value)| within(*value)).collect();
                 let stride = (powers.len() / 8).max(1);
@@ -63,7 +63,7 @@ impl Axis {
 
 /// The smallest step of 1, 2 or 5 times a power of ten that is at least `min`.
 fn step(min: f64) -> f64 {
-    let power = POWERS.rev().map(|power| 10_f64.powi(power)).find(|power| *power <= min).unwrap_or(1.0);
+    let power = AXIS_EXPONENTS.rev().map(|power| 10_f64.powi(power)).find(|power| *power <= min).unwrap_or(1.0);
     let fitting = [1.0, 2.0, 5.0].iter().map(|factor| factor * power).find(|step| *step >= min);
     fitting.unwrap_or(10.0 * power)
 }

@@ -72,8 +72,8 @@ impl<P: Process> Check<Cluster<P>> for Rejections {
 
 impl Recording {
     fn add(&mut self, at: Time, node: Index, command: Command, reason: &Rejected) {
-        // Ignore this rejection, because no scenario step causes it. The simulated application deliberately
-        // responds to some queries too late.
+        // Ignore a rejected late response to a query. The simulated application sends such responses on
+        // purpose, so they are not a mistake in the scenario.
         if *reason == Rejected::NoQuery {
             return;
         }

@@ -73,7 +73,7 @@ fn run_in(
         sim.check(ExpectationCheck::new(expectation, &healed_in));
     }
     if let Some(limit) = scenario.false_downs_max {
-        sim.check(FalseDowns { harmed: scenario.harmed.clone(), limit, count: 0 });
+        sim.check(FalsePositiveCheck { harmed: scenario.harmed.clone(), limit, count: 0 });
     }
 
     let result = panics::catch(|| run_steps(sim, scenario));
@@ -141,7 +141,8 @@ impl Check<Cluster<Node>> for ExpectationCheck {
         }
 
         let late = since > self.expectation.after + self.expectation.within;
-        // Every view change emits a notice. Other events matter only for the first and last evaluation.
+        // Between the first evaluation and the deadline, evaluate the condition only at notices. This misses
+        // no view change, because each one emits a notice.
         if self.evaluated && !late && !matches!(happening, Happening::Notice { .. }) {
             return Ok(());
         }
@@ -247,13 +248,13 @@ fn holds(condition: &Condition, cluster: &Cluster<Node>) -> bool {
 
 /// Fails the run after more than `limit` false positives. A false positive marks down a member that has not
 /// crashed and is not listed in `harmed`.
-struct FalseDowns {
+struct FalsePositiveCheck {
     harmed: Vec<Index>,
     limit: u64,
     count: u64,
 }
 
-impl Check<Cluster<Node>> for FalseDowns {
+impl Check<Cluster<Node>> for FalsePositiveCheck {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
         let Happening::Notice { node, notice: Notice::Member { change: MemberChange::Down, member } } =
             happening

@@ -12,7 +12,8 @@ fn plan(scenario: &Scenario) -> Plan {
     Plan { nodes: scenario.nodes, acts: scenario.steps.clone(), stay_down: Vec::new(), ..Plan::draw(1) }
 }
 
-/// A step template, the last valid value for its `#` placeholder, and an invalid value.
+/// The test cases. Each has a scenario step with a `#` placeholder, a value at the limit, and a value beyond
+/// it.
 const LIMITS: &[(&str, i64, i64)] = &[
     ("op = 'spawn', count = #", 100_000, 100_001),
     ("op = 'heal', cut = #", 1, 0),

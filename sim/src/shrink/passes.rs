@@ -14,7 +14,8 @@ use crate::network::Lost;
 /// The number of additional seeds to try after removing members or operations.
 const EXTRA_SEEDS: u64 = 6;
 
-/// Removing an operation is retried with other seeds only if at most this many operations remain.
+/// If removing an operation makes the run pass, the shrinker retries with other seeds. It does so only for
+/// runs with at most this many operations.
 const RESEED_ACTS_MAX: usize = 12;
 
 /// The run duration at which the shrinker stops halving the times of operations.
@@ -57,7 +58,8 @@ impl<S: Subject> Search<'_, S> {
             self.try_until(shorter, end);
         }
 
-        // A violation after the final heal may also occur if the fault phase ends earlier.
+        // Also try ending the fault phase earlier. This can shorten a run that fails only after all faults
+        // have healed.
         let last = self.best.acts().last().map_or(Duration::ZERO, |act| act.at);
         for end in [last + Duration::from_secs(1), self.best.end() * 3 / 4] {
             if end < self.best.end() && end > Duration::from_millis(100) {
@@ -212,7 +214,7 @@ impl<S: Subject> Search<'_, S> {
 
                 let is_in_order = acts.is_sorted_by_key(|act| act.at);
                 let is_within = acts[position].at <= self.best.end();
-                // A time that is already rounded is not changed by the finer steps.
+                // Later iterations keep this rounding, because each `step` is a multiple of the next one.
                 if is_in_order && is_within {
                     self.try_candidate(replace_acts(&self.best, acts));
                 }

@@ -10,9 +10,9 @@ use crate::network::CutId;
 
 /// Maps the old index of each remaining process to its new index.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Map(BTreeMap<Index, Index>);
+pub(crate) struct IndexMapping(BTreeMap<Index, Index>);
 
-impl Map {
+impl IndexMapping {
     pub(crate) fn get(&self, node: Index) -> Option<Index> {
         self.0.get(&node).copied()
     }
@@ -25,8 +25,8 @@ pub(super) fn retain(
     acts: &[Act],
     keeps_member: impl Fn(Index) -> bool,
     keeps_act: impl Fn(usize) -> bool,
-) -> (u32, Map, Vec<Act>) {
-    let mut map = Map::default();
+) -> (u32, IndexMapping, Vec<Act>) {
+    let mut map = IndexMapping::default();
     let mut next = 0;
     let mut add = |old: u32| {
         map.0.insert(Index(old), Index(next));
@@ -73,7 +73,7 @@ fn partition_ids(acts: &[Act], keeps_act: &impl Fn(usize) -> bool) -> BTreeMap<C
 }
 
 /// Renumbers an operation. Returns `None` if it affects only removed processes.
-fn renumber(op: &Op, map: &Map, partition_ids: &BTreeMap<CutId, CutId>) -> Option<Op> {
+fn renumber(op: &Op, map: &IndexMapping, partition_ids: &BTreeMap<CutId, CutId>) -> Option<Op> {
     let mut op = op.clone();
     let has_members = op.retain_members(&mut |node| map.get(*node).map(|new| *node = new).is_some());
     (has_members && renumber_heals(&mut op, partition_ids)).then_some(op)
@@ -107,7 +107,7 @@ mod tests {
     fn spawned_processes_are_renumbered() {
         let spawn = Op::Spawn { count: 1, through: None, seeds: 1 };
         let crash = |node| Op::Crash { node: Index(node) };
-        // n1 to n3 start, and then n4 and n5.
+        // The run starts with n1 to n3. The two spawn operations add n4 and n5.
         let all = acts([spawn.clone(), spawn.clone(), crash(1), crash(3), crash(4)]);
         let (members, _, remaining) = retain(3, &all, |member| member != Index(1), |act| act != 0);
         assert_eq!((members, remaining), (2, acts([spawn, crash(2)])));

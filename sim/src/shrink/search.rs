@@ -47,18 +47,18 @@ pub struct Progress {
 }
 
 /// A run that has failed.
-pub(crate) struct Failed {
+pub(crate) struct FailedRun {
     pub(crate) violation: Violation,
     /// The datagrams that were lost at random.
     pub(crate) lost: Vec<Lost>,
 }
 
 /// Runs a candidate up to the given time. Returns `None` if it has not failed by then.
-pub(crate) type Test<'a, S> = &'a mut dyn FnMut(&S, Time) -> Option<Failed>;
+pub(crate) type Test<'a, S> = &'a mut dyn FnMut(&S, Time) -> Option<FailedRun>;
 
 pub(crate) struct Search<'a, S> {
     pub(super) best: S,
-    pub(super) failed: Failed,
+    pub(super) failed: FailedRun,
     reason: Reason,
     test: Test<'a, S>,
     progress: &'a mut dyn FnMut(&Progress),
@@ -146,8 +146,7 @@ impl<'a, S: Subject> Search<'a, S> {
     pub(super) fn try_with_seeds(&mut self, candidate: &S, tries: u64) -> bool {
         (0..=tries).any(|attempt| {
             let mut candidate = candidate.clone();
-            // Advance the seed in steps of four, because the seed modulo four determines how long a trial
-            // waits at its end.
+            // Keep `seed % 4` unchanged, because it determines how long the run waits at its end.
             candidate.set_seed(candidate.seed().wrapping_add(4 * attempt));
             self.try_candidate(candidate)
         })

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::renumber::Map;
+use super::renumber::IndexMapping;
 use super::simpler;
 use crate::base::Index;
 use crate::faults::{Act, Plan};
@@ -24,7 +24,7 @@ pub(crate) trait Subject: Clone + PartialEq {
     fn end(&self) -> Duration;
     fn set_end(&mut self, end: Duration);
     /// Removes the members that are not in `map` and renumbers the others. Does not change the operations.
-    fn renumber(&mut self, members: u32, map: &Map);
+    fn renumber(&mut self, members: u32, map: &IndexMapping);
     /// Returns one candidate for each non-default setting, with that setting reset. Excludes the network.
     fn with_fewer_settings(&self) -> Vec<Self>;
 
@@ -42,7 +42,7 @@ pub(crate) trait Subject: Clone + PartialEq {
     }
 }
 
-fn map_all(nodes: &mut Vec<Index>, map: &Map) {
+fn map_all(nodes: &mut Vec<Index>, map: &IndexMapping) {
     *nodes = nodes.iter().filter_map(|node| map.get(*node)).collect();
 }
 
@@ -83,7 +83,7 @@ impl Subject for Plan {
         self.safety = end;
     }
 
-    fn renumber(&mut self, members: u32, map: &Map) {
+    fn renumber(&mut self, members: u32, map: &IndexMapping) {
         self.nodes = members;
         map_all(&mut self.stay_down, map);
     }
@@ -131,7 +131,7 @@ impl Subject for Scenario {
         self.expectations.retain(|expectation| expectation.after + expectation.within <= end);
     }
 
-    fn renumber(&mut self, members: u32, map: &Map) {
+    fn renumber(&mut self, members: u32, map: &IndexMapping) {
         self.nodes = members;
         map_all(&mut self.harmed, map);
         self.expectations.retain_mut(|expectation| {

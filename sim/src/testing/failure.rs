@@ -15,7 +15,7 @@ use crate::faults::Plan;
 use crate::kernel::{Cluster, Violation};
 use crate::process::Process;
 use crate::report::{About, Report};
-use crate::shrink::{Deadline, Failed, Search, Shrunk};
+use crate::shrink::{Deadline, FailedRun, Search, Shrunk};
 
 /// The check name that is reported for a nondeterministic application.
 const DETERMINISM_CHECK: &str = "the same again";
@@ -55,7 +55,7 @@ impl<P: Process + 'static> Runner<'_, P> {
         }
 
         if let Some(seed) = self.first_nondeterministic_seed(seeds) {
-            warn(&format!("seed {seed}: {}", self.target.nondeterminism()));
+            warn(&format!("seed {seed}: {}", self.target.nondeterminism_message()));
         }
         Ok(())
     }
@@ -68,7 +68,7 @@ impl<P: Process + 'static> Runner<'_, P> {
             return self.explain(seed, shrunk);
         }
 
-        let text = format!("{}\n  The first run failed with: {violation}", self.target.nondeterminism());
+        let text = format!("{}\n  The first run failed with: {violation}", self.target.nondeterminism_message());
         Failure::unexplained(plan, Violation::new(DETERMINISM_CHECK, bruit_core::Time::ZERO, text))
     }
 
@@ -103,7 +103,7 @@ impl<P: Process + 'static> Runner<'_, P> {
 
             let (sim, result) = self.run(plan, vec![Box::new(Deadline(until))]);
             let violation = result.err().filter(|violation| violation.check != crate::shrink::DEADLINE)?;
-            Some(Failed { violation, lost: sim.losses() })
+            Some(FailedRun { violation, lost: sim.losses() })
         })
     }
 

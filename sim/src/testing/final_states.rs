@@ -19,7 +19,7 @@ pub(crate) struct FinalStates(Rc<RefCell<(Keys, Vec<AppState>)>>);
 struct AppState {
     /// The application's `Debug` text, which is empty before the start.
     app: String,
-    /// The last time at which the application's state changed together with its KV replica.
+    /// The last time at which the application reacted to a KV change by changing its own state.
     reacted_at: Option<Time>,
     /// A description of the first KV change after `reacted_at`.
     ignored_change: Option<String>,
@@ -32,8 +32,8 @@ impl FinalStates {
         (0..).zip(final_states).map(|(node, state)| (Index(node).to_string(), state.app.clone())).collect()
     }
 
-    /// Returns a line for each application that reacted to a KV change but ignored a later one, like a stale
-    /// cache.
+    /// Returns a line for each application that reacted to one KV change but ignored a later change. This
+    /// pattern suggests a stale cache.
     pub(super) fn stale(&self, at: Time) -> Vec<Line> {
         let final_states = &self.0.borrow().1;
         let line = |(node, state): (u32, &AppState)| {

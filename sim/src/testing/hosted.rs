@@ -30,7 +30,8 @@ pub struct Hosted<A> {
     outputs: NodeOutputs,
     /// The deadline of the application's timer.
     wake: Option<Time>,
-    /// The start of the current window, and the number of wake-ups in it.
+    /// The start of the current `WAKE_WINDOW`, and the number of wake-ups since then. They are used to detect
+    /// a busy loop.
     wake_count: (Time, u32),
     workload: Option<Workload<A>>,
 }
@@ -137,8 +138,8 @@ impl<A: App> Process for Hosted<A> {
     fn request(&mut self, number: u64, now: Time, io: &mut Io<'_>) {
         let Some(workload) = self.workload.clone() else { return };
 
-        // Each request has its own random stream, so that shrinking can remove other requests without
-        // changing it.
+        // Give each request its own random stream. The request then gets the same random numbers even if the
+        // shrinker removes other requests.
         let random = Random::of(io.seed, Purpose::Request, number);
         let before = io.host.random.replace(Box::new(random));
         self.call(now, io, |app, cx| workload(app, cx));

@@ -17,7 +17,8 @@ pub(super) type Condition<P> = Arc<dyn Fn(&Cluster<P>) -> bool + Send + Sync>;
 pub(super) struct Healing {
     /// The time at which all faults healed.
     pub(super) at: Rc<Cell<Option<Time>>>,
-    /// The number of triggers whose condition is not yet true.
+    /// The number of events that have triggered a `Whenever` check and still wait for its condition to become
+    /// true.
     pub(super) awaited: Rc<Cell<usize>>,
 }
 

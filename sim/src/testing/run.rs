@@ -25,7 +25,7 @@ const WARM_UP_LEASES: u32 = 6;
 const NODE_START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a liveness property must stay true.
-const STABLE_FOR: Duration = Duration::from_secs(2);
+const LIVENESS_HOLD_TIME: Duration = Duration::from_secs(2);
 
 /// After a test passes, this many of its seeds run twice more, to verify that the application is
 /// deterministic.
@@ -62,7 +62,7 @@ pub(crate) trait Target<P>: Sync {
     fn simulation(&self, plan: &Plan) -> Sim<P>;
 
     /// Returns the error message that is shown if two runs of the same seed differ.
-    fn nondeterminism(&self) -> String;
+    fn nondeterminism_message(&self) -> String;
 
     /// Returns the smallest cluster to which a failure may be shrunk.
     fn members_min(&self) -> u32 {
@@ -161,7 +161,7 @@ impl<P: Process + 'static> Runner<'_, P> {
         self.await_liveness(sim)?;
         // This loop ends, because each pending `Whenever` check fails the run when its time limit passes.
         while healing.awaited.get() > 0 {
-            sim.run_for(STABLE_FOR)?;
+            sim.run_for(LIVENESS_HOLD_TIME)?;
         }
         sim.conclude()
     }
@@ -209,7 +209,7 @@ impl<P: Process + 'static> Runner<'_, P> {
 
         let end = sim.now() + self.options.within;
         while sim.run_until(end.since(sim.now()), |cluster| first_false(cluster).is_none())?.is_some() {
-            sim.run_for(STABLE_FOR)?;
+            sim.run_for(LIVENESS_HOLD_TIME)?;
             if first_false(sim.cluster()).is_none() {
                 return Ok(());
             }
@@ -228,8 +228,8 @@ mod tests {
     #[test]
     fn nondeterminism_is_detected_in_passing_test() {
         #[derive(Debug)]
-        struct Counts(&'static AtomicU64, u64);
-        impl crate::App for Counts {
+        struct NondeterministicApp(&'static AtomicU64, u64);
+        impl crate::App for NondeterministicApp {
             fn start(&mut self, cx: &mut crate::Context<'_>) {
                 cx.note(self.0.fetch_add(self.1, Ordering::Relaxed).to_string());
             }
@@ -237,7 +237,7 @@ mod tests {
 
         static RUNS: AtomicU64 = AtomicU64::new(0);
         let changes = |step| {
-            crate::check(move || Counts(&RUNS, step)).nodes(1..=1).runner().first_nondeterministic_seed(5..9)
+            crate::check(move || NondeterministicApp(&RUNS, step)).nodes(1..=1).runner().first_nondeterministic_seed(5..9)
         };
         assert_eq!([changes(0), changes(1)], [None, Some(5)]);
     }

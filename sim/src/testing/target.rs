@@ -64,7 +64,7 @@ impl<A: App> Target<Hosted<A>> for Test<A> {
         sim
     }
 
-    fn nondeterminism(&self) -> String {
+    fn nondeterminism_message(&self) -> String {
         format!(
             "{} is not deterministic: two runs of this seed differ. Look for HashMap iteration order, the \
              wall clock, threads, or random numbers that do not come from `Context::random`",

@@ -52,8 +52,8 @@ impl Executor {
         let wake_ups = Arc::new(WakeUps { is_main_woken: true.into(), ..WakeUps::default() });
         let parked = Arc::clone(&wake_ups);
 
-        // The park hook signals that all tasks are idle. That wake-up also keeps Tokio from advancing its
-        // clock to the next timer.
+        // Tokio calls the park hook when all tasks are idle. The hook wakes `block_on`, which also keeps
+        // Tokio from automatically advancing its clock to the next timer.
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true).on_thread_park(move || parked.raise(&parked.are_tasks_idle));
         #[cfg(tokio_unstable)]

@@ -50,8 +50,8 @@ pub(super) enum Signal {
 #[derive(Debug)]
 pub(super) enum NodeState {
     NotStarted,
-    /// The node has just started. The process takes the driver after the current input, because keeping it
-    /// here would form a reference cycle with the machine.
+    /// The node has just started. Its driver moves to `Service` after the current input. The driver refers to
+    /// the machine, so keeping it here would form a reference cycle.
     Started(Arc<dyn SimulatedNode>),
     Taken,
 }
@@ -82,7 +82,7 @@ impl State {
         }
     }
 
-    /// Completes a flush if the node has written and the disk has become idle.
+    /// Wakes the task that waits for a flush, once the node has no disk write in progress.
     pub(super) fn update_disk(&mut self, is_writing: impl FnOnce() -> bool) {
         self.is_writing = self.is_writing && is_writing();
         if !self.is_writing

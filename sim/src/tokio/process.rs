@@ -169,8 +169,8 @@ impl Service {
         }
     }
 
-    /// Stops the node, and then drops all tasks. Tokio's own drop order is arbitrary, whereas this order is
-    /// reproducible and is the worst case.
+    /// Stops the node, and then drops all tasks. Tokio would use an arbitrary order. Stopping the node first
+    /// is reproducible, and is the worst case for the tasks' destructors.
     fn drop_tasks(&mut self) {
         if let Some(driver) = &self.driver {
             driver.stop();
@@ -262,8 +262,8 @@ impl Drop for Service {
     fn drop(&mut self) {
         self.enter(Self::drop_tasks);
 
-        // Break the reference cycle between the machine and the driver, which remains if the service panicked
-        // just after starting its node.
+        // If the service panicked just after starting its node, the machine and the driver still refer to
+        // each other. Break that cycle, so that both are freed.
         let unadopted = mem::replace(&mut self.machine.state().node, NodeState::Taken);
         drop(unadopted);
     }

@@ -83,7 +83,7 @@ impl Target<Service> for ServiceTest {
         sim
     }
 
-    fn nondeterminism(&self) -> String {
+    fn nondeterminism_message(&self) -> String {
         let tokio = if cfg!(tokio_unstable) {
             "Look"
         } else {

@@ -23,11 +23,11 @@ pub(super) struct Step {
     pub(super) seed: u64,
     pub(super) node: Index,
     pub(super) at: Time,
-    /// The real time for which the watchdog has seen this step.
+    /// The real time since the watchdog first saw this call.
     pub(super) age: Duration,
 }
 
-/// The current step of one run.
+/// The call into a service's code that one run is currently executing, if any.
 pub(super) type CurrentStep = Mutex<Option<Step>>;
 
 #[derive(Debug, Default)]
@@ -49,8 +49,8 @@ impl Watchdog {
         step
     }
 
-    /// Returns the result of `test`, or the first step that exceeds `limit`. The thread of that step is
-    /// leaked.
+    /// Runs `test` and returns its result. If a call into a service's code takes longer than `limit`, returns
+    /// that call instead, and leaks the stuck thread.
     pub(super) fn watch<R: Send + 'static>(
         &self,
         limit: Duration,
@@ -74,7 +74,8 @@ impl Watchdog {
         Ok(worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
-    /// Adds an interval to the age of each step, and returns one that exceeds the limit.
+    /// Adds `INTERVAL` to the age of each unfinished call into a service. Returns a call that is older than
+    /// `limit`, if any.
     fn age_steps(&self, limit: Duration) -> Option<Step> {
         let mut runs = lock(&self.runs);
         runs.retain(|run| run.strong_count() > 0);

@@ -75,7 +75,7 @@ pub(crate) struct Options {
     pub(crate) one_in: u32,
     /// Overrides the paper's number of members.
     pub(crate) members: Option<u32>,
-    /// Overrides the number of broadcasts that is derived from `one_in`.
+    /// The number of broadcasts. If `None`, the experiment's full number is divided by `one_in`.
     pub(crate) broadcasts: Option<u64>,
     /// The number of threads. The result does not depend on it.
     pub(crate) threads: usize,

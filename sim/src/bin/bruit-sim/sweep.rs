@@ -98,7 +98,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
 
         // Drop this sender, because the receiving loop ends only when no sender remains.
         drop(sender);
-        for result in InOrder::new(seeds.start, receiver) {
+        for result in ResultsInSeedOrder::new(seeds.start, receiver) {
             bar.inc(1);
             if arguments.json {
                 writeln!(out, "{}", result.line)?;
@@ -114,7 +114,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     bar.finish_and_clear();
     rejected.warn();
 
-    let rerun = Rerun { scenario: arguments.scenario.clone(), plans: arguments.plans };
+    let rerun = RerunCommand { scenario: arguments.scenario.clone(), plans: arguments.plans };
     total.print(arguments.json, &rerun, out)?;
     if !arguments.json && arguments.reached_failure_limit(total.violations.len()) {
         writeln!(out, "stopped after {} failing seeds", total.violations.len())?;
@@ -131,12 +131,12 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
 }
 
 /// Builds the command that reproduces one seed of a sweep.
-struct Rerun {
+struct RerunCommand {
     scenario: Option<PathBuf>,
     plans: Generator,
 }
 
-impl Rerun {
+impl RerunCommand {
     fn command(&self, seed: u64) -> String {
         match &self.scenario {
             Some(path) => format!("bruit-sim run {} --seed {seed}", path.display()),
@@ -157,19 +157,19 @@ fn progress(len: u64) -> ProgressBar {
 }
 
 /// An iterator over the results in the order of the seeds.
-struct InOrder {
+struct ResultsInSeedOrder {
     next: u64,
     buffered: Vec<SeedResult>,
     receiver: mpsc::Receiver<SeedResult>,
 }
 
-impl InOrder {
+impl ResultsInSeedOrder {
     const fn new(next: u64, receiver: mpsc::Receiver<SeedResult>) -> Self {
         Self { next, buffered: Vec::new(), receiver }
     }
 }
 
-impl Iterator for InOrder {
+impl Iterator for ResultsInSeedOrder {
     type Item = SeedResult;
 
     fn next(&mut self) -> Option<SeedResult> {

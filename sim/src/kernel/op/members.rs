@@ -20,8 +20,8 @@ impl Op {
         subjects
     }
 
-    /// Visits the processes that the operation names, and removes those that the visitor does not keep.
-    /// Returns false if the operation has no meaning without them.
+    /// Calls `visit` for each process that the operation names, and removes the process if `visit` returns
+    /// false. Returns whether the remaining operation is still meaningful.
     pub(crate) fn retain_members(&mut self, visit: &mut Visitor<'_>) -> bool {
         match self {
             Self::Crash { node }

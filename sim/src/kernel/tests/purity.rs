@@ -24,7 +24,7 @@ fn unmodified_nodes_pass_the_determinism_check() {
 #[test]
 fn node_that_behaves_differently_from_its_clone_is_detected() {
     let mut sim = two_nodes();
-    sim.engine.impure = true;
+    sim.engine.found_nondeterminism = true;
     let violation = sim.run_for(Duration::from_secs(10)).expect_err("CS6 fails");
     assert_eq!(violation.check, "CS6");
 }

@@ -78,9 +78,9 @@ fn member_behind_nat_adopts_its_public_address() {
 }
 
 /// Counts spoofed datagrams and the responses to them.
-struct Forged(std::rc::Rc<core::cell::Cell<u32>>);
+struct SpoofedDatagramCounter(std::rc::Rc<core::cell::Cell<u32>>);
 
-impl Check<Cluster<Node>> for Forged {
+impl Check<Cluster<Node>> for SpoofedDatagramCounter {
     fn observe(&mut self, happening: &Happening<'_>, _: &Cluster<Node>) -> Result<(), Violation> {
         if let Happening::Forged { .. } = happening {
             self.0.set(self.0.get() + 1);
@@ -96,7 +96,7 @@ fn spoofer_responds_to_peers_only_when_configured_to() {
         let mut sim = members(&[]);
         assert!(converges(&mut sim));
         let forged = std::rc::Rc::default();
-        sim.check(Forged(std::rc::Rc::clone(&forged)));
+        sim.check(SpoofedDatagramCounter(std::rc::Rc::clone(&forged)));
 
         sim.apply(Op::Thief { node: Index(1), lasts: 5 * SECOND, answers }).expect("no check fails");
         sim.run_for(10 * SECOND).expect("no check fails");

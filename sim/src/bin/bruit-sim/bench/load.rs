@@ -14,9 +14,9 @@ pub(crate) struct Measurement {
     pub(crate) nodes: u32,
     /// The simulated time.
     pub(crate) simulated: Duration,
-    /// The datagrams that were sent in that time.
+    /// The number of datagrams sent during the workload.
     pub(crate) datagrams: u64,
-    /// The CPU time of this thread, or the wall-clock time if the system does not provide it.
+    /// The CPU time of this thread. Falls back to wall-clock time on systems that do not report CPU time.
     pub(crate) cpu: Duration,
     /// The trace hash, as a checksum of the work.
     pub(crate) hash: u64,

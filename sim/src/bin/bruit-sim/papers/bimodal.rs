@@ -242,8 +242,8 @@ fn panel(case: &Case, members: u32, counts: &Histogram, expected: &[f64]) -> Pan
     ];
 
     let x = Axis { label: "members that deliver, %", from: 0.0, to: 100.0, scale: Scale::Linear };
-    // Omit probabilities so small that ten runs would see less than one such broadcast. One run cannot
-    // distinguish them from zero.
+    // Start the axis at a tenth of the smallest measurable share, which is one broadcast in `total`. The
+    // experiment cannot distinguish smaller probabilities from zero.
     let y = Axis {
         label: "share of the broadcasts",
         from: 0.1 / total.max(1.0),

@@ -20,8 +20,8 @@ use bruit_sim::{Delay, Link, NetworkConfig, ZoneLink};
 const MEMBERS: [u32; 2] = [1_000, 10_000];
 const ZONES: u64 = 5;
 const ZONE_LEN: u64 = 20;
-/// The result of foca 2.0 for the same workload.
-const FOCA: &str = "foca: 0.87 s, 1 001 B; at 25 % loss some never";
+/// For comparison, the result of the `foca` gossip library (version 2.0) on the same workload.
+const FOCA_RESULT: &str = "foca: 0.87 s, 1 001 B; at 25 % loss some never";
 
 /// One row of the table.
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ struct Row {
     members: u32,
     cells: String,
     numbers: serde_json::Value,
-    /// The goal, and whether it is met.
+    /// The performance goal of this row. The field `met` records whether the measurement meets it.
     goal: String,
     met: Option<bool>,
 }
@@ -257,7 +257,7 @@ fn large_push(options: &Options, members: u32) -> Vec<Row> {
 }
 
 fn report(rows: &[Row]) -> Report {
-    let mut text = format!("A broadcast of 64 B on links of 1 to 10 ms. {FOCA}.\n");
+    let mut text = format!("A broadcast of 64 B on links of 1 to 10 ms. {FOCA_RESULT}.\n");
     let _ = writeln!(
         text,
         "{:<29} {:>6} | {:>7} {:>7} {:>7} | {:>5} {:>3} | {:>7} {:>6} | {:>7} {:>5} | goal",

@@ -24,9 +24,8 @@ pub(super) struct CrashOutcome {
     pub(super) messages: usize,
     /// The number of missing deliveries, counting only messages that reached at least one survivor.
     pub(super) missing: usize,
-    /// The maximum time from a message's first delivery at a survivor (or from the crash, if that is later)
-    /// to its last delivery. Index 0 covers the messages sent before the crash, and index 1 those sent after
-    /// it.
+    /// The highest delivery latency of the messages sent before the crash (index 0) and after it (index 1).
+    /// Latency is measured from the crash or from the first delivery at a survivor, whichever is later.
     pub(super) slowest: [Duration; 2],
     /// The number of deliveries that exceeded the latency bound, measured like `slowest`.
     pub(super) late: usize,

@@ -121,8 +121,8 @@ fn chi_square_limit(degrees: usize) -> f64 {
     degrees * root * root * root
 }
 
-/// P(X ≤ x) and P(X ≥ x) of a binomial variable. Terms are summed relative to the mode and outwards from it,
-/// so that no relevant term underflows.
+/// Returns P(X ≤ x) and P(X ≥ x) for a binomial variable X. To avoid underflow, the sum starts at the most
+/// likely value and scales all terms relative to that value's probability.
 fn tails(trials: u64, probability: f64, x: u64) -> (f64, f64) {
     if probability <= 0.0 {
         return (1.0, if x == 0 { 1.0 } else { 0.0 });
@@ -209,8 +209,8 @@ mod tests {
 
     #[test]
     fn clopper_pearson_matches_known_values() {
-        // The references are the rule of three for zero successes, and the textbook 95 % interval for 4
-        // successes in 20 trials.
+        // The expected values come from textbooks: the 95 % interval for zero successes (the "rule of
+        // three"), and the 95 % interval for 4 successes in 20 trials.
         let (low, high) = clopper_pearson(0, 1_000, 0.05);
         assert!(low == 0.0 && (high - 0.003_682).abs() < 1e-5, "{high}");
         let (low, high) = clopper_pearson(4, 20, 0.05);

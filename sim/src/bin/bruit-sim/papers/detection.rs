@@ -22,7 +22,7 @@ const OBSERVATION_TIME: Duration = Duration::from_secs(600);
 const OBSERVATION_RUNS: u64 = 60;
 /// The cluster size and number of runs of each experiment in which all members start simultaneously.
 const SIMULTANEOUS_STARTS: [(u32, u64); 2] = [(1_000, 12), (4_000, 1)];
-/// The cluster size and the duration of the partition into halves.
+/// The cluster size and partition duration of the experiment that splits a cluster in half.
 const PARTITION_RUN: (u32, Duration) = (1_000, Duration::from_secs(600));
 /// The cluster size, duration and loss rate of the large lossy run.
 const LOSSY_RUN: (u32, Duration, u32) = (1_000, Duration::from_secs(60), 250_000);
@@ -171,7 +171,7 @@ fn large_clusters(options: &Options, text: &mut String) {
     );
 
     let (members, duration) = PARTITION_RUN;
-    let (merged, false_downs) = halves(options.seed, members, duration);
+    let (merged, false_downs) = split_in_half_and_heal(options.seed, members, duration);
     let _ = writeln!(
         text,
         "a partition of {} s into two halves of {members}: converged after {}; {false_downs} were marked \
@@ -193,7 +193,7 @@ fn start(seed: u64, members: u32) -> Duration {
 
 /// Partitions a cluster into halves and heals it. Returns the convergence time, and how often a member was
 /// marked down by its own side.
-fn halves(seed: u64, members: u32, duration: Duration) -> (Duration, usize) {
+fn split_in_half_and_heal(seed: u64, members: u32, duration: Duration) -> (Duration, usize) {
     const NO_CHECKS: &str = "the experiment has no checks that can fail";
     let mut sim = subject::cluster(seed, members, &Config::lan("detection"), network(0));
 

@@ -27,9 +27,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const DELAY: Duration = Duration::from_millis(5);
 
 /// Counts the messages of elections.
-struct Counter(Arc<AtomicU64>);
+struct ElectionMessageCounter(Arc<AtomicU64>);
 
-impl Check<Cluster<Node>> for Counter {
+impl Check<Cluster<Node>> for ElectionMessageCounter {
     fn observe(&mut self, happening: &Happening<'_>, _: &Cluster<Node>) -> Result<(), Violation> {
         if let Happening::Sent { bytes, .. } = happening {
             let is_vote = |kind: &Kind| matches!(kind, Kind::LeaseAsk | Kind::LeaseVote);
@@ -41,7 +41,7 @@ impl Check<Cluster<Node>> for Counter {
 }
 
 /// The duration and message count of each of a run's three elections.
-type Elections = [(Duration, u64); 3];
+type ElectionMeasurements = [(Duration, u64); 3];
 
 struct Run {
     sim: Sim<Node>,
@@ -53,7 +53,7 @@ impl Run {
     fn new(seed: u64, members: u32, voters: u32, config: &Config) -> Self {
         let mut sim = trial::nodes(seed, config.clone());
         let count = Arc::new(AtomicU64::new(0));
-        sim.check(Counter(Arc::clone(&count)));
+        sim.check(ElectionMessageCounter(Arc::clone(&count)));
         sim.set_network(NetworkConfig::uniform(Link::with_delay(Delay::Constant(DELAY)))).expect(NO_CHECKS);
 
         sim.spawn_many(members).expect(NO_CHECKS);
@@ -83,7 +83,7 @@ impl Run {
         self.sim.cluster().leaders().next().expect("a leader was elected")
     }
 
-    fn measure(mut self) -> Elections {
+    fn measure(mut self) -> ElectionMeasurements {
         let first = self.elect(None);
 
         self.sim.run_for(Duration::from_secs(10)).expect(NO_CHECKS);

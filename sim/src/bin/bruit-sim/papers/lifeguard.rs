@@ -118,7 +118,7 @@ pub(super) fn run(options: &Options) -> String {
     report(&detectors, &tallies, &crashes, members)
 }
 
-/// Samples the parameter grid evenly. Every detector gets the same cells.
+/// Returns the runs to perform: an even sample of all parameter combinations, the same for every detector.
 fn jobs(detectors: &[Detector], options: &Options, members: u32) -> Vec<Job> {
     let mut jobs = Vec::new();
     let mut cell = 0_u64;
@@ -127,8 +127,9 @@ fn jobs(detectors: &[Detector], options: &Options, members: u32) -> Vec<Job> {
             for (d, duration) in (0_u64..).zip(DURATIONS_MS) {
                 for (i, interval) in (0_u64..).zip(INTERVALS_MS) {
                     cell += 1;
-                    // Sample the grid diagonally, so that a tenth of the cells still covers the number (C),
-                    // duration (D) and interval (I) of the anomalies evenly.
+                    // Pick parameter combinations along diagonals of the grid. Even a 10 % sample then evenly
+                    // covers all three parameters: the number (C), duration (D) and interval (I) of the
+                    // anomalies.
                     if !(cell + 3 * d + 7 * i + repeat).is_multiple_of(u64::from(options.one_in.max(1))) {
                         continue;
                     }

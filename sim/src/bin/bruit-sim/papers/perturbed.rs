@@ -18,20 +18,20 @@ use super::{Options, Report, in_parallel};
 use crate::svg::{self, Axis, Mark, Panel, Scale, Series};
 use bruit_sim::{Cluster, Delay, Index, Link, NetworkConfig, Random, Release, Sim};
 
-const SIZES: [u32; 6] = [8, 16, 32, 64, 96, 128];
-const RATES: [u32; 3] = [75, 150, 200];
+const CLUSTER_SIZES: [u32; 6] = [8, 16, 32, 64, 96, 128];
+const MESSAGE_RATES: [u32; 3] = [75, 150, 200];
 const PAUSED_PPM: u32 = 900_000;
 const PAYLOAD_BYTES: usize = 1_024;
-const SECONDS: usize = 60;
+const RUN_SECONDS: usize = 60;
 /// The initial seconds that are not measured, during which the cluster detects the paused members.
 const WARM_UP_SECONDS: usize = 5;
-/// The simulated duration of the blocking sender model.
+/// The number of seconds to simulate for the comparison model, in which the sender blocks to wait for acks.
 const MODEL_SECONDS: usize = 3_600;
 
 /// The seconds in which each perturbed member is paused.
-struct Schedule(Vec<Vec<bool>>);
+struct PauseSchedule(Vec<Vec<bool>>);
 
-impl Schedule {
+impl PauseSchedule {
     fn new(seed: u64, perturbed: u32, seconds: usize) -> Self {
         let pauses = |number: u32| {
             let mut random = Random::new(seed, 0x5045, number.into());
@@ -52,8 +52,8 @@ impl Schedule {
     }
 }
 
-/// The share of the offered messages that healthy members receive, and its coefficient of variation over
-/// members and seconds.
+/// The fraction of the offered messages that healthy members receive, and how much that fraction varies
+/// between members and between seconds (its coefficient of variation).
 #[derive(Clone, Copy, Debug)]
 struct Throughput {
     share: f64,
@@ -74,7 +74,7 @@ const fn seconds_of(at: Time) -> u64 {
 }
 
 /// Returns the throughput of a sender that blocks while `window` messages are unacknowledged.
-fn blocking_sender(schedule: &Schedule, rate: u32, window: usize) -> Throughput {
+fn blocking_sender(schedule: &PauseSchedule, rate: u32, window: usize) -> Throughput {
     let seconds = schedule.0.first().map_or(MODEL_SECONDS, Vec::len);
     let mut counts = vec![0.0; seconds];
     let mut sent: Vec<Time> = Vec::new();
@@ -93,7 +93,7 @@ fn blocking_sender(schedule: &Schedule, rate: u32, window: usize) -> Throughput 
 
 fn protocols() -> [(&'static str, BroadcastConfig); 2] {
     let unlimited = |broadcast| BroadcastConfig { rate_bytes_max: u32::MAX - 1, ..broadcast };
-    [(NAMES[0], unlimited(BroadcastConfig::bimodal())), (NAMES[1], unlimited(BroadcastConfig::relay()))]
+    [(COLUMN_NAMES[0], unlimited(BroadcastConfig::bimodal())), (COLUMN_NAMES[1], unlimited(BroadcastConfig::relay()))]
 }
 
 #[derive(Clone, Copy)]
@@ -112,14 +112,14 @@ struct Cell {
 }
 
 pub(super) fn run(options: &Options) -> Report {
-    let sizes: Vec<u32> = options.members.map_or(SIZES.to_vec(), |members| vec![members]);
-    let seconds = (SECONDS / options.one_in.max(1) as usize).max(10) + WARM_UP_SECONDS;
+    let sizes: Vec<u32> = options.members.map_or(CLUSTER_SIZES.to_vec(), |members| vec![members]);
+    let seconds = (RUN_SECONDS / options.one_in.max(1) as usize).max(10) + WARM_UP_SECONDS;
     let protocols = protocols();
 
     let mut jobs = Vec::new();
     for protocol in 0..protocols.len() {
         for members in &sizes {
-            jobs.extend(RATES.map(|rate| Job { protocol, members: *members, rate }));
+            jobs.extend(MESSAGE_RATES.map(|rate| Job { protocol, members: *members, rate }));
         }
     }
     let results = in_parallel(&jobs, options, "perturbed", |job| {
@@ -138,9 +138,9 @@ pub(super) fn run(options: &Options) -> Report {
         .collect();
 
     for members in sizes.iter().copied() {
-        let schedule = Schedule::new(options.seed, members / 4, MODEL_SECONDS);
+        let schedule = PauseSchedule::new(options.seed, members / 4, MODEL_SECONDS);
         let blocking = |rate| blocking_sender(&schedule, rate, rate as usize);
-        cells.extend(RATES.map(|rate| Cell {
+        cells.extend(MESSAGE_RATES.map(|rate| Cell {
             protocol: BLOCKING_SENDER_NAME,
             members,
             rate,
@@ -170,14 +170,14 @@ fn numbers(cell: &Cell) -> serde_json::Value {
     })
 }
 
-/// The columns of the table: two presets and the model.
-const NAMES: [&str; 3] = ["bimodal()", "relay()", BLOCKING_SENDER_NAME];
+/// The column names of the table: two broadcast presets, and the model of a sender that waits for all acks.
+const COLUMN_NAMES: [&str; 3] = ["bimodal()", "relay()", BLOCKING_SENDER_NAME];
 const BLOCKING_SENDER_NAME: &str = "waits for all";
 
 /// Measures what the healthy members receive in one run.
 fn measure(seed: u64, members: u32, rate: u32, seconds: usize, broadcast: &BroadcastConfig) -> Throughput {
     let perturbed = members / 4;
-    let schedule = Schedule::new(seed, perturbed, seconds);
+    let schedule = PauseSchedule::new(seed, perturbed, seconds);
 
     let config = Config { broadcast: broadcast.clone(), ..Config::lan("perturbed") };
     let mut sim = recorder::cluster(seed, members, &config, 0);
@@ -232,7 +232,7 @@ fn table(sizes: &[u32], seconds: usize, cells: &[Cell]) -> String {
     );
 
     let _ = write!(text, "{:>4} |", "n");
-    let columns: Vec<(&str, u32)> = NAMES.iter().flat_map(|name| RATES.map(|rate| (*name, rate))).collect();
+    let columns: Vec<(&str, u32)> = COLUMN_NAMES.iter().flat_map(|name| MESSAGE_RATES.map(|rate| (*name, rate))).collect();
     for (name, rate) in &columns {
         let _ = write!(text, " {:>19} |", format!("{name} {rate}/s"));
     }
@@ -259,8 +259,8 @@ const VARIATION_AXIS: Axis =
 /// Plots each protocol at the lowest and the highest rate against the cluster size.
 fn panel(title: &str, cells: &[Cell], y: Axis, value: impl Fn(&Throughput) -> f64) -> Panel {
     let mut series = Vec::new();
-    for name in NAMES {
-        for rate in [RATES[0], RATES[RATES.len() - 1]] {
+    for name in COLUMN_NAMES {
+        for rate in [MESSAGE_RATES[0], MESSAGE_RATES[MESSAGE_RATES.len() - 1]] {
             let matching = cells.iter().filter(|cell| (cell.protocol, cell.rate) == (name, rate));
             let points =
                 matching.map(|cell| (f64::from(cell.members), 100.0 * value(&cell.throughput))).collect();
@@ -278,16 +278,17 @@ mod tests {
 
     #[test]
     fn blocking_sender_is_limited_by_slowest_member() {
-        let schedule = Schedule(vec![vec![false, true, true, false]]);
+        let schedule = PauseSchedule(vec![vec![false, true, true, false]]);
         let at = |millis| Time::ZERO + Duration::from_millis(millis);
         assert_eq!(schedule.all_awake_since(at(500)), Some(at(500)));
         assert_eq!(schedule.all_awake_since(at(1_250)), Some(at(3_000)));
 
-        let awake = Schedule(vec![vec![false; 8]]);
+        let awake = PauseSchedule(vec![vec![false; 8]]);
         assert!(blocking_sender(&awake, 10, 10).share > 0.99);
 
-        // The member runs for one second in four. One window is sent during that second, and one after it.
-        let mostly_paused = Schedule(vec![(0..400).map(|second| second % 4 != 0).collect()]);
+        // The receiver is awake for one second in four. The sender sends a window of 10 messages during that
+        // second, and one more window before it blocks.
+        let mostly_paused = PauseSchedule(vec![(0..400).map(|second| second % 4 != 0).collect()]);
         let share = blocking_sender(&mostly_paused, 10, 10).share;
         assert!((0.2..0.6).contains(&share), "{share}");
     }

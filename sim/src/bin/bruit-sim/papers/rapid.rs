@@ -19,7 +19,8 @@ use bruit_sim::{Delay, Flap, Gray, InFlight, Index, Link, NetworkConfig, Partiti
 
 const MEMBERS: u32 = 1_000;
 const FAULT_DURATION: Duration = Duration::from_secs(900);
-/// The time limit for convergence after the fault. It exceeds the longest flap damping period (rule B14).
+/// The time limit for convergence after the fault. It exceeds the longest time for which a flapping member
+/// stays marked down (rule B14).
 const HEAL_TIMEOUT: Duration = Duration::from_secs(720);
 
 /// The settings that are compared.
@@ -86,7 +87,8 @@ fn faults() -> [Fault; 4] {
 struct Outcome {
     /// How often a healthy member observed a state change of a faulty member.
     changes: u64,
-    /// The false positives at healthy observers and at faulty observers.
+    /// How often a healthy member was wrongly marked down, by a healthy member (index 0) or a faulty one
+    /// (index 1).
     false_downs: [u64; 2],
     /// The pairs of healthy members in which one considers the other down when the fault ends.
     still_down: usize,
@@ -94,7 +96,8 @@ struct Outcome {
     sizes: [usize; 2],
     /// The seconds in which two healthy members had views of different sizes.
     divergent_secs: u64,
-    /// The time from the start to the last change before the end.
+    /// How long after the start of the fault a healthy member's view last changed. Changes after healing are
+    /// not counted.
     last_change: Duration,
     /// The time from the end of the faults until all members know each other, if that happened.
     healed_in: Option<Duration>,

@@ -22,7 +22,7 @@ pub(super) struct Delivery {
     pub(super) hops: u8,
 }
 
-/// Counters of sent traffic. Envelope bytes are not attributed to any message type.
+/// Counters of sent traffic. The per-datagram overhead is not attributed to any message type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Traffic {
     pub(super) datagrams: u64,
@@ -71,7 +71,8 @@ pub(super) struct Recorder {
     tag: u64,
     /// The number of members in each zone; 0 if there are no zones.
     zone_len: u64,
-    /// `None` unless traffic is being measured, which costs as much CPU time as the protocol itself.
+    /// The traffic counters, or `None` while counting is off. Counting costs as much CPU time as the protocol
+    /// itself.
     pub(super) traffic: Option<Traffic>,
     pub(super) deliveries: Vec<Delivery>,
     /// The number of messages that were reported as lost.

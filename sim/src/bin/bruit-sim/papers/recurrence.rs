@@ -42,7 +42,8 @@ impl Model {
         sum
     }
 
-    /// Adds the distribution that results if `infected` of the `correct` working members have the message.
+    /// Computes the distribution of the number of members that gossip reaches, and adds it to `sum`, scaled
+    /// by `weight`. There are `correct` working members, of which `infected` start with the message.
     fn gossip(&self, infected: usize, correct: usize, weight: f64, sum: &mut [f64]) {
         if weight == 0.0 {
             return;

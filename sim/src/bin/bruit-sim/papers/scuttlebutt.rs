@@ -23,7 +23,7 @@ const KEYS: usize = 64;
 const EXCHANGE_CHANGES_MAX: usize = 100;
 /// The seconds in which the write rate is doubled.
 const OVERLOAD_SECONDS: core::ops::Range<usize> = 25..75;
-const WRITES_END: usize = 120;
+const WRITES_END_SECOND: usize = 120;
 const RUN_SECONDS: usize = 140;
 /// The size of a value. In the model, a change needs 24 more bytes for its owner, key and version, and a
 /// digest needs 12 bytes per participant.
@@ -81,7 +81,7 @@ impl Measurement {
     /// Returns the seconds from the end of the overload until staleness stays within 1 s of the baseline.
     fn recovery_secs(&self) -> usize {
         let baseline = self.baseline() + 1.0;
-        let last = (OVERLOAD_SECONDS.end..WRITES_END.min(self.staleness.len()))
+        let last = (OVERLOAD_SECONDS.end..WRITES_END_SECOND.min(self.staleness.len()))
             .rev()
             .find(|second| self.staleness[*second].0 > baseline);
         last.map_or(0, |second| second + 1 - OVERLOAD_SECONDS.end)
@@ -90,7 +90,7 @@ impl Measurement {
 
 /// Picks the owner and key of each write in one second.
 fn changes(members: usize, second: usize, random: &mut Random) -> Vec<(usize, usize)> {
-    let writes_per_member = if second >= WRITES_END {
+    let writes_per_member = if second >= WRITES_END_SECOND {
         0
     } else if OVERLOAD_SECONDS.contains(&second) {
         2
@@ -102,16 +102,17 @@ fn changes(members: usize, second: usize, random: &mut Random) -> Vec<(usize, us
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Order {
+enum GossipOrder {
     Bruit,
     Depth,
     Breadth,
 }
 
-const ORDERS: [(Order, &str); 3] =
-    [(Order::Bruit, "bruit"), (Order::Depth, "scuttle-depth"), (Order::Breadth, "scuttle-breadth")];
+const GOSSIP_ORDERS: [(GossipOrder, &str); 3] =
+    [(GossipOrder::Bruit, "bruit"), (GossipOrder::Depth, "scuttle-depth"), (GossipOrder::Breadth, "scuttle-breadth")];
 
-/// A participant in the model. For each owner, it stores the high-water mark and the version of each key.
+/// A participant in the paper's model. For each map owner, it stores the highest version seen and the version
+/// of each key.
 #[derive(Clone)]
 struct Participant(Vec<(u64, Vec<u64>)>);
 
@@ -130,7 +131,7 @@ impl Participant {
     }
 
     /// Selects the changes to send to `other`, grouped by owner.
-    fn deltas(&self, other: &Self, order: Order, random: &mut Random) -> Vec<(usize, Vec<(u64, usize)>)> {
+    fn deltas(&self, other: &Self, order: GossipOrder, random: &mut Random) -> Vec<(usize, Vec<(u64, usize)>)> {
         let is_behind = |owner: &usize| self.0[*owner].0 > other.0[*owner].0;
         let mut owners: Vec<(usize, Vec<(u64, usize)>)> = (0..self.0.len())
             .filter(is_behind)
@@ -139,7 +140,7 @@ impl Participant {
         random.shuffle(&mut owners);
 
         let mut budget = EXCHANGE_CHANGES_MAX;
-        if order == Order::Depth {
+        if order == GossipOrder::Depth {
             owners.sort_by_key(|(_, pending)| core::cmp::Reverse(pending.len()));
             for (_, pending) in &mut owners {
                 pending.truncate(budget);
@@ -177,7 +178,7 @@ impl Participant {
 }
 
 /// Runs the paper's gossip model.
-fn model(seed: u64, members: usize, order: Order) -> Measurement {
+fn model(seed: u64, members: usize, order: GossipOrder) -> Measurement {
     let mut random = Random::new(seed, 0x5343, 0);
     let mut written = WriteLog::new(members);
     let mut participants = vec![Participant(vec![(0, vec![0; KEYS]); members]); members];
@@ -288,12 +289,12 @@ fn measure(seed: u64, members: usize) -> Measurement {
 
 pub(super) fn run(options: &Options) -> Report {
     let members = options.members.unwrap_or(MEMBERS) as usize;
-    let measurements = in_parallel(&ORDERS, options, "scuttlebutt", |(order, _)| match order {
-        Order::Bruit => measure(options.seed, members),
-        Order::Depth | Order::Breadth => model(options.seed, members, *order),
+    let measurements = in_parallel(&GOSSIP_ORDERS, options, "scuttlebutt", |(order, _)| match order {
+        GossipOrder::Bruit => measure(options.seed, members),
+        GossipOrder::Depth | GossipOrder::Breadth => model(options.seed, members, *order),
     });
 
-    let rows: Vec<(&str, &Measurement)> = ORDERS.iter().map(|(_, name)| *name).zip(&measurements).collect();
+    let rows: Vec<(&str, &Measurement)> = GOSSIP_ORDERS.iter().map(|(_, name)| *name).zip(&measurements).collect();
     let numbers: Vec<_> = rows.iter().map(|(name, measurement)| numbers(name, measurement)).collect();
     Report {
         text: table(members, &rows),
@@ -383,7 +384,7 @@ mod tests {
             deltas.sort_unstable();
             deltas.into_iter().map(|(owner, changes)| (owner, changes.len())).collect::<Vec<_>>()
         };
-        assert_eq!(count(Order::Depth), [(0, 60), (1, 40)]);
-        assert_eq!(count(Order::Breadth), [(0, 45), (1, 45), (2, 10)]);
+        assert_eq!(count(GossipOrder::Depth), [(0, 60), (1, 40)]);
+        assert_eq!(count(GossipOrder::Breadth), [(0, 45), (1, 45), (2, 10)]);
     }
 }

@@ -55,17 +55,17 @@ impl Outcome {
         value as f64 / (self.message_stats.len().max(1) * self.members.max(1)) as f64
     }
 
-    /// Returns the bytes per member and message, above the baseline.
+    /// Returns the bytes sent per member and message, minus those of an idle cluster.
     pub(super) fn bytes(&self) -> f64 {
         self.per_member_and_message(self.busy.bytes.saturating_sub(self.idle.bytes))
     }
 
-    /// Returns the cross-zone bytes per member and message, above the baseline.
+    /// Returns the cross-zone bytes sent per member and message, minus those of an idle cluster.
     pub(super) fn cross_zone_bytes(&self) -> f64 {
         self.per_member_and_message(self.busy.cross_zone_bytes.saturating_sub(self.idle.cross_zone_bytes))
     }
 
-    /// Returns the datagrams per member and message, above the baseline.
+    /// Returns the datagrams sent per member and message, minus those of an idle cluster.
     pub(super) fn datagrams(&self) -> f64 {
         self.per_member_and_message(self.busy.datagrams.saturating_sub(self.idle.datagrams))
     }
@@ -98,7 +98,8 @@ impl Outcome {
         self.message_stats.iter().map(|stats| stats.missed).sum()
     }
 
-    /// Returns each message type's count and bytes per member and broadcast, above the baseline.
+    /// Returns the count and bytes of each message type, minus those of an idle cluster. Both are averaged
+    /// per member and broadcast.
     pub(super) fn kinds(&self) -> Vec<(&'static str, f64, f64)> {
         let mut kinds = Vec::new();
         for (kind, (count, bytes)) in &self.busy.kinds {

@@ -32,9 +32,9 @@ const INBOX_BYTES: usize = 212_992;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Gate {
     Open,
-    /// The gate is closed, and the next probe has not begun.
+    /// The node's datagrams are held back, and its next probe has not begun.
     Closed,
-    /// The gate is closed, and holds back the first ping of a probe.
+    /// The node's datagrams are held back, including the first ping of a probe that it has begun.
     Blocked,
 }
 

@@ -6,7 +6,8 @@ use bruit_sim::faults::coverage::{Coverage, Row, Section};
 
 use crate::Failure;
 
-/// Returns the table's rows. A sweep of a scenario has no rows.
+/// Returns the rows of the coverage table. The table is empty if the sweep ran a scenario instead of fault
+/// plans.
 pub(super) fn rows(coverage: &Coverage) -> Vec<Row> {
     if coverage.seeds() == 0 { Vec::new() } else { coverage.rows().collect() }
 }

@@ -7,7 +7,7 @@ use bruit_sim::faults::Generator;
 use bruit_sim::faults::coverage::Row;
 use serde_json::Value;
 
-use super::Rerun;
+use super::RerunCommand;
 use super::result::{SeedResult, SweepSummary};
 use crate::{Exit, Failure};
 
@@ -83,7 +83,7 @@ pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         total.add(result);
     }
 
-    let rerun = Rerun { scenario: arguments.scenario.clone(), plans: arguments.plans };
+    let rerun = RerunCommand { scenario: arguments.scenario.clone(), plans: arguments.plans };
     total.print(arguments.json, &rerun, out)?;
     Ok(total.exit())
 }

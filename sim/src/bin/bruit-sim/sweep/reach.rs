@@ -5,7 +5,8 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-/// The main checks of each feature, keyed by the counter that shows whether a run used the feature.
+/// The ids of the most important lock checks and KV checks. Each list is paired with the name of a counter,
+/// which is above zero if a run used that feature.
 const MAIN_CHECKS: [(&str, &[&str]); 2] =
     [("locks", &["CE4", "CE7", "CE8", "CE10"]), ("kv_writes", &["CK4", "CK5", "CK7", "CK8"])];
 
@@ -18,7 +19,8 @@ pub(super) struct Reach {
     runs: u64,
     checks: BTreeMap<String, u64>,
     counters: BTreeMap<String, u64>,
-    /// For each main check, the number of runs that both used the check's feature and evaluated the check.
+    /// For each check in `MAIN_CHECKS`, the number of runs that evaluated it. Runs that did not use the
+    /// check's feature are not counted.
     main: BTreeMap<String, u64>,
 }
 
@@ -54,8 +56,8 @@ impl Reach {
         self.counters.iter().filter_map(|(name, runs)| Some((name.strip_prefix(LIMIT_PREFIX)?, *runs)))
     }
 
-    /// Returns each main check with two counts: the runs that evaluated it, and the runs that used its
-    /// feature.
+    /// Returns each check in `MAIN_CHECKS` with two counts: the runs that evaluated the check, and the runs
+    /// that used its feature (locks or KV).
     fn main_checks(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
         MAIN_CHECKS.iter().flat_map(move |(feature, ids)| {
             ids.iter().map(move |id| (*id, count(&self.main, id), count(&self.counters, feature)))

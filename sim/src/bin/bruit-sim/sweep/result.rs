@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::reach::Reach;
 use super::totals::{RunStats, Totals};
-use super::{Rerun, coverage};
+use super::{RerunCommand, coverage};
 use crate::run::summarise_plan;
 use crate::{Exit, Failure};
 
@@ -129,7 +129,7 @@ impl SweepSummary {
     }
 
     /// Prints the coverage table and the totals.
-    pub(super) fn print(&self, as_json: bool, rerun: &Rerun, out: &mut impl Write) -> Result<(), Failure> {
+    pub(super) fn print(&self, as_json: bool, rerun: &RerunCommand, out: &mut impl Write) -> Result<(), Failure> {
         let rows = coverage::rows(&self.coverage);
         if as_json {
             writeln!(out, "{}", json!({ "seeds": self.seeds, "coverage": rows }))?;
@@ -143,7 +143,7 @@ impl SweepSummary {
         self.describe(rerun, out)
     }
 
-    fn describe(&self, rerun: &Rerun, out: &mut impl Write) -> Result<(), Failure> {
+    fn describe(&self, rerun: &RerunCommand, out: &mut impl Write) -> Result<(), Failure> {
         for (seed, plan_summary, violation) in &self.violations {
             writeln!(out, "seed {seed}: {violation}")?;
             if !plan_summary.is_empty() {

@@ -23,7 +23,8 @@ impl FromStr for Shard {
 }
 
 impl Shard {
-    /// Returns this shard's seeds. The range is contiguous, so concatenated outputs are in seed order.
+    /// Returns the seeds of this part of the sweep. They are consecutive, so concatenating the outputs of all
+    /// parts keeps the seeds in order.
     pub(super) fn of(self, seeds: &Range<u64>) -> Range<u64> {
         let len = u128::from(seeds.end - seeds.start);
         let boundary = |number: u64| {

@@ -7,7 +7,8 @@ use std::io::{self, Write};
 use bruit_sim::faults::trial::Outcome;
 use serde_json::{Value, json};
 
-/// The minimum number of runs for checking convergence times. A smaller sweep only prints them.
+/// A sweep needs at least this many runs before slow convergence can fail it. A smaller sweep only prints the
+/// convergence times.
 const RUNS_MIN: usize = 20;
 
 fn nanos(duration: Duration) -> u64 {
@@ -21,7 +22,8 @@ pub(super) struct Totals {
     evaluations: Vec<(&'static str, u64)>,
 }
 
-/// A run's convergence time after healing, and the bounds that 50 % and 95 % of all runs must meet.
+/// How long one run took to converge after its faults healed, with two time limits. Half of a sweep's runs
+/// must meet `median_bound`, and 95 % must meet `p95_bound`.
 #[derive(Clone, Copy)]
 struct Convergence {
     took: Duration,
@@ -72,14 +74,14 @@ impl RunStats {
 
 /// A convergence bound that too many runs have exceeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct TooSlow {
+pub(super) struct ExceededBound {
     late: usize,
     runs: usize,
     allowed: usize,
     rate: &'static str,
 }
 
-impl fmt::Display for TooSlow {
+impl fmt::Display for ExceededBound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { late, runs, allowed, rate } = self;
         write!(
@@ -102,7 +104,7 @@ impl Totals {
     }
 
     /// Checks the median and the 95th percentile of the convergence times, and returns the violated bounds.
-    pub(super) fn too_slow(&self) -> Vec<TooSlow> {
+    pub(super) fn too_slow(&self) -> Vec<ExceededBound> {
         let runs = self.convergence.len();
         if runs < RUNS_MIN {
             return Vec::new();
@@ -116,7 +118,7 @@ impl Totals {
             (late(|convergence| convergence.p95_bound), runs / 20, "19 of 20 runs"),
         ];
         let over = rates.into_iter().filter(|(late, allowed, _)| late > allowed);
-        over.map(|(late, allowed, rate)| TooSlow { late, runs, allowed, rate }).collect()
+        over.map(|(late, allowed, rate)| ExceededBound { late, runs, allowed, rate }).collect()
     }
 
     /// Returns the checks that were never evaluated in the sweep.
@@ -154,7 +156,7 @@ impl Totals {
     pub(super) fn json(&self) -> Value {
         let evaluations: serde_json::Map<_, _> =
             self.evaluations.iter().map(|(id, count)| ((*id).to_owned(), (*count).into())).collect();
-        let too_slow: Vec<String> = self.too_slow().iter().map(TooSlow::to_string).collect();
+        let too_slow: Vec<String> = self.too_slow().iter().map(ExceededBound::to_string).collect();
         json!({
             "judged": evaluations,
             "judged_nothing": self.unevaluated(),

@@ -90,7 +90,7 @@ impl Tour {
         Ok(screen::line(out, self.sim.now(), kind, text, self.sim.cluster())?)
     }
 
-    /// Runs until this second, so that each step begins at a round time.
+    /// Runs the simulation until `second`, so that the next step of the tour begins at a whole second.
     fn advance_to(&mut self, second: u64) -> Result<(), Violation> {
         let rest = Time::from_secs(second).since(self.sim.now());
         self.sim.run_for(rest)
@@ -177,7 +177,8 @@ impl Tour {
         let repaired = (Kind::Detail, reaches.as_str());
         let agreed = (Kind::Reached, "all know each other again");
 
-        // Print the two milestones in the order in which they occur.
+        // Wait until all members have the message or all know each other, so that the earlier event is
+        // printed first.
         self.sim.run_until(secs(30), |cluster| all_have(cluster) || all_know(cluster))?;
         if all_have(self.sim.cluster()) {
             self.wait(out, repaired, at, all_have)?;
