@@ -91,7 +91,7 @@ impl Link {
 
     /// Validates a received datagram. If the datagram must be dropped, counts the reason and returns `None`.
     pub(crate) fn open<'a>(&self, bytes: &'a [u8], stats: &mut Stats) -> Option<Datagram<'a>> {
-        let datagram = match self.or_decrypted(bytes, wire::open(bytes, self.cluster)) {
+        let datagram = match self.reopen_if_decrypted(bytes, wire::open(bytes, self.cluster)) {
             Ok(datagram) => datagram,
             Err(error) => {
                 stats.count_undecodable(error);
@@ -117,7 +117,7 @@ impl Link {
     /// Parses a datagram that [`open`](Self::open) has rejected because it belongs to another cluster.
     #[cold]
     pub(crate) fn open_foreign<'a>(&self, bytes: &'a [u8]) -> Option<Datagram<'a>> {
-        let opened = self.or_decrypted(bytes, wire::open_any(bytes));
+        let opened = self.reopen_if_decrypted(bytes, wire::open_any(bytes));
         opened.ok().filter(|datagram| datagram.header.cluster != self.cluster)
     }
 
@@ -125,7 +125,7 @@ impl Link {
     /// marked as encrypted. Otherwise returns `opened` unchanged.
     ///
     /// This is safe because a node with a [`Seal`] authenticates and decrypts each such datagram first.
-    fn or_decrypted<'a>(
+    fn reopen_if_decrypted<'a>(
         &self,
         bytes: &'a [u8],
         opened: Result<Datagram<'a>, DecodeError>,

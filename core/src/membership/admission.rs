@@ -19,7 +19,7 @@ use crate::error::Rejected;
 impl Members {
     /// Notifies the application and the other subsystems of a member's change from the state `before`.
     pub(super) fn announce(&mut self, id: NodeId, before: MemberState, cx: &mut Ctx<'_>) {
-        self.note_roster(id, cx);
+        self.signal_roster_difference(id, cx);
         self.report_change(id, before, cx);
         if self.table.get(id).is_some_and(|entry| entry.shown_state().is_live()) {
             self.obituaries.remove(&id);
@@ -86,7 +86,7 @@ impl Members {
 
     /// Resumes the work that was pending when the node stopped: announcing new members to the application,
     /// requesting their admission, and flap damping (rule B12).
-    pub(super) fn announce_new(&mut self, cx: &mut Ctx<'_>) {
+    pub(super) fn announce_new_members(&mut self, cx: &mut Ctx<'_>) {
         let is_new = |entry: &Entry<'_>| {
             let is_unannounced = matches!(entry.visibility(), Visibility::New | Visibility::Admitted);
             entry.is_on_probation() || is_unannounced && entry.is_live()

@@ -150,7 +150,7 @@ impl Membership {
                 self.members.local.gives_up_vote = false;
                 self.start_waiting(cx);
             }
-            Phase::Waiting => self.contact_new(seeds, cx),
+            Phase::Waiting => self.contact_new_addrs(seeds, cx),
             Phase::Running | Phase::Leaving | Phase::Ended => self.contact_seeds(cx),
         }
         Ok(Answer::Done)
@@ -170,7 +170,7 @@ impl Membership {
             self.members.enqueue_update(self.members.local.id, Update::Record, cx);
             self.members.restart_suspicions(cx);
             self.members.expire(cx);
-            self.members.announce_new(cx);
+            self.members.announce_new_members(cx);
         }
 
         self.members.sync.start(cx);
@@ -189,7 +189,7 @@ impl Membership {
         self.members.ensure_started()?;
         ensure_reachable(addr)?;
         self.contacts.add_seeds(&[addr], Field::Peers)?;
-        self.contact_new(&[addr], cx);
+        self.contact_new_addrs(&[addr], cx);
         Ok(Answer::Done)
     }
 
@@ -197,7 +197,7 @@ impl Membership {
         self.members.ensure_started()?;
         let new = self.contacts.set_peers(peers)?;
         self.discovery.found = None;
-        self.contact_new(&new, cx);
+        self.contact_new_addrs(&new, cx);
         Ok(Answer::Done)
     }
 }

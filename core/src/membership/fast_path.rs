@@ -41,7 +41,7 @@ impl Membership {
         cx: &mut Ctx<'_>,
     ) {
         let Self { members, detector, .. } = self;
-        members.table.note_agreement();
+        members.table.note_root_hash_match();
         if detector.health.on_received(cx.now) {
             members.extend_suspicions(cx);
         }

@@ -30,7 +30,7 @@ use crate::context::{Ctx, Signal};
 use crate::error::{Misbehavior, Rejected};
 use crate::reconcile::Partner;
 use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameState, Swim, Trust};
-use identity::{Answer, CHALLENGE_TIMEOUT, Reaction, Route, SignedUpdate, Step};
+use identity::{Answer, CHALLENGE_TIMEOUT, Reaction, Route, UpdateWithBoot, Step};
 use waiting::{Next, WaitContext, Waiting};
 
 /// The exclusive upper bound for the epoch that members may report for this node's id before the node has
@@ -377,7 +377,7 @@ impl Membership {
             if self.members.is_plausible_for_local(incarnation) {
                 let is_contact = self.contacts.has(from);
                 let route = Route { addr: is_contact.then_some(from), via: None };
-                let update = SignedUpdate {
+                let update = UpdateWithBoot {
                     boot,
                     incarnation,
                     rank: None,
@@ -385,7 +385,7 @@ impl Membership {
                     differs: false,
                     route,
                 };
-                self.on_signed(update, cx);
+                self.on_update_with_boot(update, cx);
             } else {
                 cx.stats.count_misbehavior(Misbehavior::Incarnation);
             }

@@ -112,7 +112,7 @@ impl Members {
             && self.accepts_path_from(source)
     }
 
-    /// Returns whether the sender is a live member for which a new path would be accepted.
+    /// Returns whether the sender is a live member for which a new alternative address would be accepted.
     pub(super) fn accepts_path_from(&self, source: &Source) -> bool {
         let accepts_new_path = |entry: Entry<'_>| entry.is_live() && self.accepts_new_path(entry);
         source.trust == Trust::Member
@@ -120,15 +120,16 @@ impl Members {
             && self.table.get(source.sender).is_some_and(accepts_new_path)
     }
 
-    /// Returns whether a new path would be accepted for a member. A suspect is not probed, so the suspicion's
-    /// pings show whether it responds.
+    /// Returns whether a member's alternative address may be replaced. A suspect gets no regular probes, so
+    /// its address may also be replaced if it has answered none of the pings during the suspicion.
     fn accepts_new_path(&self, entry: Entry<'_>) -> bool {
         entry.reach().accepts_new_path()
             || self.suspicions.get(&entry.id()).is_some_and(Suspicion::is_unanswered)
     }
 
-    /// Whether the sender is a member at a new address that cannot replace its path yet.
-    pub(super) fn is_new_candidate(&self, source: &Source) -> bool {
+    /// Returns whether a member that is reached at an alternative address has sent from yet another address,
+    /// which is not recorded yet.
+    pub(super) fn is_new_candidate_addr(&self, source: &Source) -> bool {
         source.trust == Trust::Member
             && self.table.get(source.sender).is_some_and(|entry| {
                 let reach = entry.reach();
@@ -139,11 +140,12 @@ impl Members {
     /// Remembers the source address of an unanswered datagram of `len` bytes. Rule F6 allows one response to
     /// an unvalidated address, which [`invite_candidate`](Self::invite_candidate) can send later.
     pub(super) fn note_candidate(&mut self, source: &Source, len: usize, cx: &Ctx<'_>) {
-        if !self.is_new_candidate(source) {
+        if !self.is_new_candidate_addr(source) {
             return;
         }
 
-        // While encryption is being enabled, the response to a forged datagram may be sent with every key.
+        // While plaintext is still accepted, the datagram may be forged. The response may be sent once per
+        // key, so all copies together must be no larger than the datagram.
         let keyring = cx.link.seal.as_ref().map(|seal| seal.keyring()).filter(|keys| keys.reads_unsealed());
         let ack = MESSAGE_BYTES + SHORT_ACK_BYTES;
         let fits = keyring.map_or(response_limit(len) >= ack, |keys| {
@@ -155,8 +157,9 @@ impl Members {
         }
     }
 
-    /// Asks a member whose path has stopped responding to introduce itself from its candidate address. It
-    /// might otherwise send nothing more to this node before it is marked down.
+    /// If a member's alternative address has stopped responding, requests the member's record at the other
+    /// address from which it has sent. Otherwise the member might be marked Down before it sends from there
+    /// again.
     pub(super) fn invite_candidate(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
         let reach = self.table.get(id).filter(|entry| self.accepts_new_path(*entry)).map(Entry::reach);
         let Some(reach @ Reach { candidate: Some(to), .. }) = reach else { return };
@@ -167,8 +170,8 @@ impl Members {
         datagram.send_alone();
     }
 
-    /// Accepts a validated address as a live member's path, unless its current path responds. Returns whether
-    /// the address was accepted.
+    /// Stores a validated address as a live member's alternative address (its path), unless the current path
+    /// still responds. Returns whether the address was stored.
     ///
     /// The path is used immediately if the member is unresponsive, or if its advertised address is untried
     /// and this node already reaches another member only by its path. An IPv6-only node would otherwise need
@@ -314,7 +317,8 @@ impl Membership {
         }
     }
 
-    /// Uses a path before the advertised address has been tried, because a join has succeeded over it.
+    /// Starts to send to a member at the alternative address `at`, because a join has succeeded there. A
+    /// probe tests the advertised address soon afterwards.
     pub(super) fn use_join_path(&mut self, id: NodeId, at: SocketAddr) {
         self.members.table.set_reach(id, Reach { path: Some(at), uses_path: true, ..Reach::default() });
         self.probe_soon(id);
@@ -333,7 +337,7 @@ impl Detector {
         }
     }
 
-    /// Records the result of a probe. After the target's first missed probe, it is probed again next.
+    /// Records the result of a probe. A target that has missed its first probe is queued for another one.
     pub(super) fn on_probe_result(
         &mut self,
         members: &mut Members,

@@ -137,16 +137,16 @@ pub(super) enum Visibility {
     Probation,
 }
 
-/// The notices that report a member's change from the state `before` to the state `now`.
+/// The notices that report a member's change from the state `before` to the state `after`.
 pub(super) fn changes(
     before: MemberState,
-    now: MemberState,
+    after: MemberState,
     visibility: Visibility,
 ) -> &'static [MemberChange] {
     let known = visibility == Visibility::Announced;
     let was_live = before.is_live();
 
-    match now {
+    match after {
         MemberState::Alive if !known || !was_live => &[MemberChange::Up],
         MemberState::Suspect if !known || !was_live => &[MemberChange::Up, MemberChange::Suspected],
         MemberState::Alive if before == MemberState::Suspect => &[MemberChange::Refuted],
@@ -265,8 +265,8 @@ mod tests {
     fn each_state_change_is_notified_once() {
         use MemberState::{Alive, Down, Left, Suspect};
         use Visibility::{Admitted, Announced, New};
-        let check = |before, now, visibility, expected: &[MemberChange]| {
-            assert_eq!(changes(before, now, visibility), expected, "{before:?} {now:?} {visibility:?}");
+        let check = |before, after, visibility, expected: &[MemberChange]| {
+            assert_eq!(changes(before, after, visibility), expected, "{before:?} {after:?} {visibility:?}");
         };
 
         // Columns: previous state, new state, visibility, expected notices.

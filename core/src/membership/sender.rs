@@ -22,8 +22,8 @@ use crate::error::Misbehavior;
 use crate::reconcile::MEMBERS;
 use crate::wire::{self, Ack, Alive, Header, Join, Record, Trust, Want};
 
-/// After sending its record this many times in a row without a response, this node asks at which address it
-/// is observed.
+/// The number of times that this node sends its record without a response before it asks the receiver which
+/// source address it sees.
 const INTRODUCTIONS_MAX: u8 = 8;
 
 /// Limits an action to once per member and interval: an accusation (rule A4), or a Join that completes
@@ -49,7 +49,7 @@ impl PerMemberLimit {
 impl Members {
     /// Classifies a sender whose header differs from its table entry, which means that the sender or this
     /// node is outdated (rule A3).
-    fn classify_changed(
+    fn classify_mismatched_sender(
         &mut self,
         header: &Header,
         from: SocketAddr,
@@ -60,7 +60,8 @@ impl Members {
         let stored = entry.claim();
         let accused = accusation_to(header.boot, entry);
 
-        // A refutation keeps the record number, so a different boot with that number is a different process.
+        // Compare the incarnations without their refutation counts. If they match but the boot numbers
+        // differ, two processes have used the same incarnation.
         let same_record =
             stored.incarnation.published() == header.incarnation.published() && accused.boot != 0;
         let other_boot = same_record && accused.boot != header.boot;
@@ -82,7 +83,7 @@ impl Members {
             self.table.set_header_boot(header.sender, header.boot);
             self.enqueue_update(header.sender, Update::Verdict, cx);
             if is_validated {
-                self.sync_with_returned(header.sender, from, cx);
+                self.sync_with_returning_member(header.sender, from, cx);
             }
             reply.wants_record = true;
         }
@@ -104,7 +105,7 @@ impl Members {
         let Some(to) = to else { return };
 
         self.local.unanswered_introductions = self.local.unanswered_introductions.saturating_add(1);
-        // A configured address is probably right, so every second introduction still names it (rule B18).
+        // A configured address is probably right, so it is omitted only from every second attempt (rule B18).
         let omits_addr = self.local.has_learned_addr || self.local.unanswered_introductions % 2 == 1;
         if self.local.unanswered_introductions > INTRODUCTIONS_MAX && omits_addr {
             // The member's responses are going to an unreachable address. A Join without an address makes it
@@ -164,7 +165,7 @@ impl Membership {
         let is_at = match stored {
             Some(is_at) => is_at,
             None => {
-                let trust = self.members.classify_changed(header, from, reply, cx);
+                let trust = self.members.classify_mismatched_sender(header, from, reply, cx);
                 if trust != Trust::Member {
                     return trust;
                 }
@@ -210,8 +211,8 @@ impl Membership {
         }
 
         let validated = source.trust == Trust::Validated;
-        // Apply the rate limit only if an accusation fits in this response. Otherwise the next response must
-        // still be able to include it.
+        // An accusation that does not fit must not count towards the rate limit, so that the next response
+        // can include it.
         let has_room = validated || response_limit(len) >= wire::MESSAGE_BYTES + wire::ACCUSED_BYTES;
         let accused = match reply.accused {
             Some(accused) if has_room && self.may_accuse(source.sender, cx) => Some(accused),
@@ -235,7 +236,7 @@ impl Membership {
         // An ack without root hashes prompts the sender to send its record. It is shorter than the ping, so
         // it fits the response limit.
         let is_elsewhere =
-            self.members.needs_path_validation(&source) || self.members.is_new_candidate(&source);
+            self.members.needs_path_validation(&source) || self.members.is_new_candidate_addr(&source);
         let roots = (known && !wants_record && !is_elsewhere).then(|| self.members.roots(cx));
         let kv = cx.kv.for_ack(has_kv);
         let credit = cx.config.membership.reconcile_credit;

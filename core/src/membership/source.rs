@@ -73,11 +73,11 @@ pub(super) struct Reply {
     pub(super) challenge: Option<Challenge>,
     /// Whether this node requests the sender's record.
     pub(super) wants_record: bool,
-    /// A member about which the sender must be corrected. The sender has missed either the member's tombstone
-    /// (rule B3) or its refutation (rule B1).
+    /// The member whose verdict the response must include, because the sender has missed that member's
+    /// tombstone (rule B3) or refutation (rule B1).
     pub(super) verdict: Option<NodeId>,
-    /// The member named in the datagram's latest verdict, if that verdict matches the local tombstone. The
-    /// sender then knows that the member is gone, so the record that follows triggers no correction.
+    /// The member that the sender has just reported as Down or Left, in agreement with the local table. If
+    /// that member's record follows, the response need not tell the sender that the member is gone.
     pub(super) known_tombstone: Option<NodeId>,
 }
 

@@ -45,7 +45,7 @@ impl Members {
     /// Compares the local table with the sender's, using the root hash from the sender's ping or ack.
     pub(super) fn compare_root(&mut self, source: &Source, roots: [u64; TABLES], cx: &mut Ctx<'_>) {
         if source.trust == Trust::Validated && roots[usize::from(MEMBERS)] == self.root() {
-            self.table.note_agreement();
+            self.table.note_root_hash_match();
         }
 
         let config = cx.config;
@@ -57,7 +57,7 @@ impl Members {
 
     /// Starts an exchange with a returning member if the tables differ, because a partition leaves many
     /// differences.
-    pub(super) fn sync_with_returned(&mut self, id: NodeId, from: SocketAddr, cx: &mut Ctx<'_>) {
+    pub(super) fn sync_with_returning_member(&mut self, id: NodeId, from: SocketAddr, cx: &mut Ctx<'_>) {
         if self.sync.differs() {
             self.compare_with(id, from, cx);
         }

@@ -57,7 +57,7 @@ pub(super) use reach::{ProbeAcks, Reach};
 
 /// The number of entries at which a table outgrows the fastest CPU caches. A large table prefetches, keeps a
 /// second level of fingerprint sums, grows in larger steps, and shuffles its probe order lazily.
-const LARGE: usize = 1_024;
+const LARGE_TABLE_LEN: usize = 1_024;
 
 /// All known members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -112,15 +112,15 @@ impl Counts {
         Self {
             tombstones: usize::from(!head.is_live()),
             never_live: usize::from(head.is_never_live()),
-            shown: usize::from(head.is_counted()),
+            shown: usize::from(head.is_shown_as_live()),
         }
     }
 
-    /// Replaces one entry's contribution `before` with `now`.
-    const fn replace(&mut self, before: Self, now: Self) {
-        self.tombstones = self.tombstones + now.tombstones - before.tombstones;
-        self.never_live = self.never_live + now.never_live - before.never_live;
-        self.shown = self.shown + now.shown - before.shown;
+    /// Updates the counts when one entry's contribution changes from `before` to `after`.
+    const fn replace(&mut self, before: Self, after: Self) {
+        self.tombstones = self.tombstones + after.tombstones - before.tombstones;
+        self.never_live = self.never_live + after.never_live - before.never_live;
+        self.shown = self.shown + after.shown - before.shown;
     }
 }
 
@@ -262,9 +262,9 @@ impl Table {
         self.local_cell = None;
 
         self.counts.replace(Counts::default(), Counts::of(self.rows.head(row)));
-        self.update_leaf(row);
-        if self.by_position.len() == LARGE {
-            self.refine_sums();
+        self.update_fingerprint(row);
+        if self.by_position.len() == LARGE_TABLE_LEN {
+            self.enable_subrange_sums();
         }
     }
 
@@ -282,7 +282,7 @@ impl Table {
         // An address change invalidates what earlier probes have shown.
         let reach = self.entry(row).reach();
         if addr != Some(record.addr()) {
-            // The new address may be the path at which the member already responds.
+            // The member may already have acknowledged probes at the new address, as its alternative address.
             let has_answered =
                 reach.uses_path && reach.failed_probes == 0 && reach.path == Some(record.addr());
             self.rows.head_mut(row).set(Flags::ANSWERED, has_answered);
@@ -297,9 +297,9 @@ impl Table {
         self.update_derived(row, &before);
         self.version += 1;
 
-        self.set_record_leaf(row, hash64(record.bytes()));
+        self.set_record_fingerprint(row, hash64(record.bytes()));
         if before.has(Flags::INCOMPATIBLE) != incompatible {
-            self.prune_order(row);
+            self.prune_probe_order(row);
         }
     }
 
@@ -341,7 +341,7 @@ impl Table {
             return Renewal::Known;
         }
 
-        // Other subsystems are notified on every change to a member whose roster differs from the local one.
+        // A member with a different roster needs the slow path, which notifies the other subsystems.
         let roster_differs = if local_roster.is_some() {
             RosterRef::of(profile).seen_by(local_roster) != local_roster
         } else {
@@ -356,7 +356,7 @@ impl Table {
         head.timestamp = now.as_nanos();
         head.set(Flags::HEADER_SEEN, false);
         self.version += 1;
-        self.set_record_leaf(row, hash64(record));
+        self.set_record_fingerprint(row, hash64(record));
 
         if should_gossip {
             self.queue.push_record(row, record, &mut self.rows)
@@ -404,15 +404,15 @@ impl Table {
         if before.has(Flags::HAS_EXPIRY) {
             self.update_expiry(row);
         }
-        // A live member's fingerprint covers only its record, so a change between Alive and Suspect does not
-        // affect the sums.
+        // A live member's fingerprint covers only its record, so it needs no update after a change between
+        // Alive and Suspect.
         if !(before.is_live() && claim.state.is_live()) {
-            self.update_leaf(row);
-            self.prune_order(row);
+            self.update_fingerprint(row);
+            self.prune_probe_order(row);
         }
     }
 
-    /// Records the boot number of the header that carried the entry's incarnation.
+    /// Records the boot number of the process that has sent a datagram at the member's stored incarnation.
     pub(super) fn set_header_boot(&mut self, id: NodeId, boot: u64) {
         if let Some(row) = self.seek(id) {
             let processes = self.rows.processes(self.rows.head(row));
@@ -424,7 +424,7 @@ impl Table {
     pub(super) fn set_removed(&mut self, id: NodeId) {
         if let Some(row) = self.seek(id) {
             self.edit(row, |head| head.set(Flags::REMOVED, true));
-            self.update_leaf(row);
+            self.update_fingerprint(row);
         }
     }
 
@@ -454,7 +454,7 @@ impl Table {
         }
 
         self.update_derived(row, &before);
-        self.update_leaf(row);
+        self.update_fingerprint(row);
     }
 
     /// Updates the last-heard time if the member is Alive at `incarnation` and `boot` is the only process
@@ -513,8 +513,8 @@ impl Table {
         }
     }
 
-    /// Records that a member with reachability problems has sent from its advertised address, if `from` is
-    /// that address.
+    /// Records that a member has sent from its advertised address. Does nothing if `from` is another address,
+    /// or if the member has no reachability problems.
     pub(super) fn note_source(&mut self, id: NodeId, from: SocketAddr) {
         if !self.rows.has_reach_state() {
             return;
@@ -563,8 +563,8 @@ impl Table {
         self.expiries.clear(id);
         self.down.remove(&id);
 
-        self.clear_leaf(row);
-        self.leave_order(row);
+        self.clear_fingerprint(row);
+        self.remove_from_probe_order(row);
         self.by_id.remove(row, &self.rows);
         self.local_cell = None;
         self.by_position.remove(row, &self.rows);
@@ -572,14 +572,14 @@ impl Table {
     }
 
     /// Removes a member from the probe order if it must no longer be probed.
-    fn prune_order(&mut self, row: u32) {
+    fn prune_probe_order(&mut self, row: u32) {
         let head = self.rows.head(row);
         if !head.is_live() || head.has(Flags::INCOMPATIBLE) {
-            self.leave_order(row);
+            self.remove_from_probe_order(row);
         }
     }
 
-    fn leave_order(&mut self, row: u32) {
+    fn remove_from_probe_order(&mut self, row: u32) {
         let head = self.rows.head_mut(row);
         if head.has(Flags::IN_PROBE_ORDER) {
             head.set(Flags::IN_PROBE_ORDER, false);
@@ -588,7 +588,7 @@ impl Table {
     }
 
     /// Inserts a member at a random position in the probe order, if it should be probed (SWIM §4.3).
-    pub(super) fn enter_order(&mut self, id: NodeId, rng: &mut Rng) {
+    pub(super) fn add_to_probe_order(&mut self, id: NodeId, rng: &mut Rng) {
         let Some(row) = self.seek(id) else { return };
         let head = self.rows.head_mut(row);
         if id == self.local_id
@@ -614,7 +614,7 @@ impl Table {
     }
 
     /// The next member to probe in the shuffled order.
-    pub(super) fn next_probed(&mut self, rng: &mut Rng) -> Option<NodeId> {
+    pub(super) fn next_probe_target(&mut self, rng: &mut Rng) -> Option<NodeId> {
         self.order.next(rng).map(|row| self.rows.head(row).id)
     }
 
@@ -707,8 +707,8 @@ impl Table {
     }
 
     /// Records that a member's root hash matched this table's.
-    pub(super) fn note_agreement(&mut self) {
-        self.queue.note_agreement(self.local_id, &mut self.rows);
+    pub(super) fn note_root_hash_match(&mut self) {
+        self.queue.note_root_hash_match(self.local_id, &mut self.rows);
     }
 
     /// Offers the queued updates to `pack`. Each update is transmitted at most `limit` times in total.
@@ -832,5 +832,5 @@ fn grow<T>(vec: &mut Vec<T>, more: usize) {
 /// to a few sizes, because the allocator scans a list of all free sizes, which is slow in a simulation with
 /// thousands of tables.
 const fn capacity_for(len: usize, needed: usize) -> usize {
-    if len < LARGE { needed } else { needed.next_multiple_of(LARGE) }
+    if len < LARGE_TABLE_LEN { needed } else { needed.next_multiple_of(LARGE_TABLE_LEN) }
 }

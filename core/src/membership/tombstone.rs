@@ -43,8 +43,8 @@ fn until_next_stage(age: u64, forget_after: Duration) -> Duration {
 }
 
 impl Members {
-    /// Schedules the next stage of a tombstone that is `age` nanoseconds old. A tombstone past half of its
-    /// lifetime becomes a guard immediately, as it does on the other members.
+    /// Schedules the next stage of a tombstone that is `age` nanoseconds old. If half of its lifetime has
+    /// already passed, this node stops spreading it immediately, as the other members have done.
     pub(super) fn schedule_expiry(&mut self, id: NodeId, age: u64, cx: &mut Ctx<'_>) {
         let is_spreading = self.table.get(id).is_some_and(|entry| !entry.is_guard());
         if is_spreading && stage(age, cx.config.membership.forget_after) != Stage::Spreading {

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use super::id_claim::identity::SignedUpdate;
+use super::id_claim::identity::UpdateWithBoot;
 use super::rules::{self, Claim, Evidence, Outcome, Visibility};
 use super::table::{Entry, Renewal, Update};
 use super::{Arrival, Members, Membership, Reply, Source, Timer};
@@ -104,7 +104,7 @@ impl Members {
         }
 
         self.table.set_content(id, record, incompatible);
-        self.table.enter_order(id, &mut self.rng);
+        self.table.add_to_probe_order(id, &mut self.rng);
         if incompatible {
             // An incompatible member is not probed, so only an expiry can remove it (rule B5).
             self.table.touch(id, cx.now);
@@ -230,7 +230,7 @@ impl Members {
             if before.state == MemberState::Down {
                 self.flap_counts.note(id, cx.config.membership.flap_half_life, cx.now);
             }
-            self.table.enter_order(id, &mut self.rng);
+            self.table.add_to_probe_order(id, &mut self.rng);
         }
     }
 }
@@ -257,8 +257,8 @@ impl Membership {
             let rank = Some(record.rank());
             let route = self.route(source, Some(record.addr()));
             let differs = record.bytes() != self.members.local.record();
-            return self.on_signed(
-                SignedUpdate { boot, incarnation, rank, state: MemberState::Alive, differs, route },
+            return self.on_update_with_boot(
+                UpdateWithBoot { boot, incarnation, rank, state: MemberState::Alive, differs, route },
                 cx,
             );
         }
@@ -336,8 +336,8 @@ impl Membership {
             return;
         }
 
-        // Only the verdict is gossiped for a member that is not Alive or whose newest record is missing. That
-        // verdict was queued when it was accepted.
+        // Do not gossip the record if it is outdated or its member is not Alive. The member's verdict is
+        // gossiped instead, and has already been queued.
         let should_gossip =
             |entry: Entry<'_>| entry.state() == MemberState::Alive && (revives || !entry.needs_record());
         if self.members.table.get(id).is_some_and(should_gossip) {
@@ -365,7 +365,7 @@ impl Membership {
             if removed && incarnation == self.members.local.incarnation() {
                 return self.on_removed(cx);
             }
-            return self.on_unsigned(received, cx);
+            return self.on_update_without_boot(received, cx);
         }
         if source.trust == Trust::Unknown && !source.answers_join {
             cx.stats.ignored_unknown_sender += 1;
@@ -419,9 +419,9 @@ impl Membership {
     }
 }
 
-/// Sends the previously stored record to a member that has published a conflicting one. It goes in a Delta,
-/// so that it is not gossiped. A process that resumed from a snapshot does not know the stored record, and
-/// must take a higher incarnation than both records (rule A2c).
+/// Sends a member its earlier record after it has published a different one at the same incarnation. A
+/// process that resumed from a snapshot does not know the earlier record, and must take a higher incarnation
+/// than both (rule A2c). The record is sent in a Delta message, so that it is not gossiped.
 fn send_conflicting_record(record: Record<'_>, to: SocketAddr, cx: &mut Ctx<'_>) {
     let mut datagram = cx.datagram(to, record.id());
     datagram.push(&Delta { table: MEMBERS }.into());

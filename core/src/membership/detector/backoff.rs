@@ -32,7 +32,7 @@ pub(in crate::membership) struct Backoff {
     overdue: VecDeque<Overdue>,
     factor: u32,
     /// The send time of the latest ping that was acknowledged within the probe timeout.
-    prompt: Time,
+    last_timely_ping_at: Time,
 }
 
 impl Backoff {
@@ -49,7 +49,7 @@ impl Backoff {
     /// Handles a repeated ack, or an ack for a retried or finished probe. If the first ping was lost, only
     /// the retry is acknowledged. An ack therefore proves a delay only if it is the second one or arrives
     /// after the probe has ended.
-    pub(super) fn on_other_ack(&mut self, author: NodeId, seq: u32, settings: &MembershipConfig, now: Time) {
+    pub(super) fn on_overdue_ack(&mut self, author: NodeId, seq: u32, settings: &MembershipConfig, now: Time) {
         let Some(index) = self.overdue.iter().position(|probe| (probe.target, probe.seq) == (author, seq))
         else {
             return;
@@ -68,13 +68,13 @@ impl Backoff {
         let current = self.factor();
         if round_trip < settings.probe_timeout {
             self.factor = current * 3 / 4;
-            self.prompt = sent;
+            self.last_timely_ping_at = sent;
             return;
         }
 
         // If a later ping was acknowledged promptly, the network is fine. Only this ping's target was slow or
         // paused.
-        if sent < self.prompt {
+        if sent < self.last_timely_ping_at {
             return;
         }
 
@@ -97,10 +97,10 @@ mod tests {
         let mut backoff = Backoff::default();
 
         backoff.on_overdue(NodeId(2), 7, Time::ZERO, Time::ZERO + settings.probe_interval);
-        backoff.on_other_ack(NodeId(2), 7, &settings, late);
+        backoff.on_overdue_ack(NodeId(2), 7, &settings, late);
         assert_eq!(backoff.factor(), 1, "the first ping may have been lost");
 
-        backoff.on_other_ack(NodeId(2), 7, &settings, late);
+        backoff.on_overdue_ack(NodeId(2), 7, &settings, late);
         assert_eq!(backoff.factor(), 4);
 
         for factor in [3, 2, 1] {

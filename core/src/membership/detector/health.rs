@@ -104,7 +104,7 @@ impl Health {
     /// Returns the time until which an isolated node marks no member Down (rule B6). That time is limited to
     /// one maximum suspicion timeout after the last datagram, because the survivor in a cluster of two must
     /// be able to mark its peer Down.
-    pub(in crate::membership) fn frozen_until(
+    pub(in crate::membership) fn verdicts_postponed_until(
         &self,
         config: &Config,
         members: u32,
@@ -147,11 +147,11 @@ mod tests {
         let config = Config::lan("test");
         let mut health = Health::new(&config, Time::ZERO);
         let silence = health.isolation_timeout;
-        let frozen = |health: &Health, now| health.frozen_until(&config, 2, now).is_some();
+        let frozen = |health: &Health, now| health.verdicts_postponed_until(&config, 2, now).is_some();
         assert!(!frozen(&health, Time::ZERO + silence));
 
         let later = Time::ZERO + silence + Duration::from_millis(1);
-        let end = health.frozen_until(&config, 2, later).expect("verdicts are frozen");
+        let end = health.verdicts_postponed_until(&config, 2, later).expect("verdicts are frozen");
         assert!(!frozen(&health, end));
 
         assert!(health.on_received(later), "the silence has ended");

@@ -214,7 +214,7 @@ impl Prober {
             self.recent_round_trips.measure(author, cx.now.since(sent));
             self.backoff.measure(sent, &cx.config.membership, cx.now);
         } else {
-            self.backoff.on_other_ack(author, seq, &cx.config.membership, cx.now);
+            self.backoff.on_overdue_ack(author, seq, &cx.config.membership, cx.now);
         }
     }
 
@@ -259,13 +259,13 @@ impl Members {
         let other = if reach.uses_path { entry.addr() } else { reach.path };
         let other = if suspicion.is_some() || reach.failed_probes > 0 { other } else { None };
         for to in to.into_iter().chain(other) {
-            self.ping_again(to, id, seq, cx);
+            self.ping_unresponsive(to, id, seq, cx);
         }
     }
 
     /// Pings a member that may have failed. If the member is marked Down, the same datagram tells it so.
     /// Telling it later, in response to its ack, could exceed the size limit for responses (rules B1 and F6).
-    fn ping_again(&self, to: SocketAddr, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
+    fn ping_unresponsive(&self, to: SocketAddr, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
         let down = self.table.get(id).filter(|entry| entry.state() == MemberState::Down);
         let Some(accused) = down.map(accusation_of) else { return self.ping_at(to, id, seq, cx) };
         send(to, id, &[accused.into(), Ping { seq, roots: self.roots(cx), kv: cx.kv.for_ping() }.into()], cx);
@@ -409,7 +409,7 @@ impl Detector {
             if self.prober.probes.len() >= probes_per_period {
                 return;
             }
-            let Some(target) = members.table.next_probed(&mut members.rng) else { return };
+            let Some(target) = members.table.next_probe_target(&mut members.rng) else { return };
             let is_alive = members.table.get(target).is_some_and(|entry| entry.state() == MemberState::Alive);
             if is_alive && !self.prober.probes.iter().any(|probe| probe.target == target) {
                 self.probe(members, target, cx);
@@ -435,7 +435,7 @@ impl Detector {
             return members.table.ring_successor();
         }
         self.prober.ring_probes_sent = 0;
-        members.table.next_probed(&mut members.rng)
+        members.table.next_probe_target(&mut members.rng)
     }
 
     /// Evaluates the period's probes, and suspects the targets that did not respond.
@@ -511,9 +511,9 @@ impl Detector {
                 self.prober.retries == 0
             };
             if tries_path && let Some(path) = path {
-                members.ping_again(path, target, seq.wrapping_add(1), cx);
+                members.ping_unresponsive(path, target, seq.wrapping_add(1), cx);
             } else if pings && let Some(to) = members.table.get(target).and_then(Entry::addr) {
-                members.ping_again(to, target, seq, cx);
+                members.ping_unresponsive(to, target, seq, cx);
             }
 
             if helpers == 0 {

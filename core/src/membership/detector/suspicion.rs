@@ -454,7 +454,7 @@ impl Detector {
         id: NodeId,
         cx: &mut Ctx<'_>,
     ) {
-        if let Some(until) = self.health.frozen_until(cx.config, members.cluster_size(), cx.now) {
+        if let Some(until) = self.health.verdicts_postponed_until(cx.config, members.cluster_size(), cx.now) {
             cx.stats.verdicts_postponed += 1;
             return members.deadlines.arm(Timer::Suspicion(id), until, cx.now);
         }

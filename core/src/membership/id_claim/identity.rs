@@ -59,10 +59,9 @@ pub(in crate::membership) struct Route {
     pub(in crate::membership) via: Option<Partner>,
 }
 
-/// An update about this node's id that says which process it concerns. No cryptographic signature is
-/// involved.
+/// An update about this node's id, with the boot number of the process that it concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(in crate::membership) struct SignedUpdate {
+pub(in crate::membership) struct UpdateWithBoot {
     pub(in crate::membership) boot: u64,
     pub(in crate::membership) incarnation: Incarnation,
     /// The process's priority in an id conflict. Present only if the update is a record.
@@ -164,7 +163,7 @@ pub(in crate::membership) struct Identity {
     rank: Rank,
     /// Whether this process's priority in id conflicts (its rank) may still change. It is fixed once another
     /// process could know it.
-    is_provisional: bool,
+    is_rank_provisional: bool,
     /// The epoch in which the process started, which determines the highest plausible epoch. It never
     /// changes, so that forged epochs cannot raise that limit step by step (rule A3).
     first_epoch: u64,
@@ -183,7 +182,7 @@ impl Identity {
         Self {
             incarnation: Incarnation::first(epoch),
             rank: Rank { seniority: epoch, draws: 0, boot },
-            is_provisional: true,
+            is_rank_provisional: true,
             first_epoch: epoch,
             rejoined: Incarnation::NONE,
             challenge: None,
@@ -221,7 +220,7 @@ impl Identity {
     /// `holder` is that process's seniority. This process then loses to the holder, regardless of their
     /// clocks.
     pub(in crate::membership) fn on_first_contact(&mut self, alone: Duration, holder: Option<u64>) -> bool {
-        if !core::mem::take(&mut self.is_provisional) {
+        if !core::mem::take(&mut self.is_rank_provisional) {
             return false;
         }
 
@@ -270,7 +269,7 @@ impl Identity {
     /// Until this process `has_joined`, it has published nothing that could be accused, so the update
     /// concerns a predecessor. Afterwards, a report that the id is alive at a higher incarnation may concern
     /// a running process, which is challenged first.
-    pub(in crate::membership) fn on_unsigned(
+    pub(in crate::membership) fn on_update_without_boot(
         &mut self,
         reported: Incarnation,
         is_accusation: bool,
@@ -293,13 +292,13 @@ impl Identity {
 
     /// Decides how to react to an update about this node's id that identifies a process. `addr` is this
     /// process's address.
-    pub(in crate::membership) fn on_signed(
+    pub(in crate::membership) fn on_update_with_boot(
         &mut self,
-        update: SignedUpdate,
+        update: UpdateWithBoot,
         addr: SocketAddr,
         now: Time,
     ) -> Reaction {
-        let SignedUpdate { boot, incarnation, rank, state, differs, route } = update;
+        let UpdateWithBoot { boot, incarnation, rank, state, differs, route } = update;
         if boot == self.rank.boot {
             // One process never publishes two different records with the same version, so such a pair reveals
             // a clone.
@@ -436,7 +435,7 @@ impl Identity {
     pub(in crate::membership) fn on_ask(&mut self, nonce: u64, addr: SocketAddr, now: Time) -> Answer {
         // The response reveals this process's rank, possibly to a clone, so the rank must not change
         // afterwards.
-        self.is_provisional = false;
+        self.is_rank_provisional = false;
         if self.is_self_challenge(nonce, now) {
             return Answer::Own(Reaction::Nothing);
         }
@@ -546,9 +545,9 @@ mod tests {
     }
 
     /// Returns an update with another process's record at address 2.
-    fn record(rank: Rank, incarnation: Incarnation) -> SignedUpdate {
+    fn record(rank: Rank, incarnation: Incarnation) -> UpdateWithBoot {
         let route = Route { addr: Some(addr(2)), via: None };
-        SignedUpdate {
+        UpdateWithBoot {
             boot: rank.boot,
             incarnation,
             rank: Some(rank),
@@ -558,11 +557,11 @@ mod tests {
         }
     }
 
-    fn junior(epoch: u64) -> SignedUpdate {
+    fn junior(epoch: u64) -> UpdateWithBoot {
         record(Rank { seniority: 90, draws: 0, boot: 8 }, Incarnation::first(epoch))
     }
 
-    fn senior(epoch: u64) -> SignedUpdate {
+    fn senior(epoch: u64) -> UpdateWithBoot {
         record(Rank { seniority: 1, draws: 0, boot: 8 }, Incarnation::first(epoch))
     }
 
@@ -577,7 +576,7 @@ mod tests {
     fn accusation_without_a_boot_number_is_refuted_only_at_the_current_incarnation() {
         let check = |epoch, counter, is_accusation, has_joined, expected| {
             let reported = Incarnation { epoch, counter };
-            let reaction = identity(5, 1).on_unsigned(reported, is_accusation, has_joined, NOW);
+            let reaction = identity(5, 1).on_update_without_boot(reported, is_accusation, has_joined, NOW);
             assert_eq!(reaction, expected, "{reported} {is_accusation} {has_joined}");
         };
 
@@ -597,7 +596,7 @@ mod tests {
     fn process_challenges_a_live_duplicate_before_overtaking_its_epoch() {
         let mut identity = identity(5, 1);
         let reported = Incarnation::first(6);
-        assert_eq!(identity.on_unsigned(reported, false, true, NOW), Reaction::Nothing);
+        assert_eq!(identity.on_update_without_boot(reported, false, true, NOW), Reaction::Nothing);
 
         let nonce = ask(&mut identity, NOW, 41);
         let smaller = Rank { seniority: 1, draws: 0, boot: 8 };
@@ -619,12 +618,12 @@ mod tests {
     #[test]
     fn process_immediately_overtakes_the_epoch_of_a_junior_duplicate() {
         let mut identity = identity(5, 1);
-        assert_eq!(identity.on_signed(junior(6), addr(1), NOW), Reaction::Jump(Incarnation::first(6)));
+        assert_eq!(identity.on_update_with_boot(junior(6), addr(1), NOW), Reaction::Jump(Incarnation::first(6)));
 
         let rank = identity.rank();
         assert!(identity.jump(Incarnation::first(6), 0));
         assert_eq!(identity.rank(), rank, "a rank is fixed");
-        assert_eq!(identity.on_signed(junior(6), addr(1), NOW), Reaction::Nothing);
+        assert_eq!(identity.on_update_with_boot(junior(6), addr(1), NOW), Reaction::Nothing);
         assert_eq!(identity.step(NOW, 1), Step::Done, "the duplicate is not challenged");
     }
 
@@ -640,7 +639,7 @@ mod tests {
         let mut identity = identity(5, 1);
         assert_eq!(claim(&mut identity, 0, smaller, NOW), Reaction::Nothing, "no challenge is pending");
 
-        assert_eq!(identity.on_signed(senior(7), addr(1), NOW), Reaction::Nothing);
+        assert_eq!(identity.on_update_with_boot(senior(7), addr(1), NOW), Reaction::Nothing);
         let nonce = ask(&mut identity, NOW, 41);
         assert_eq!(claim(&mut identity, nonce + 1, smaller, NOW), Reaction::Nothing, "wrong nonce");
 
@@ -672,8 +671,8 @@ mod tests {
         let mut identity = identity(1, 4);
         let mut now = NOW;
         for (boot, epoch) in [(9, 3), (8, 5), (9, 7), (2, 9)] {
-            let update = SignedUpdate { boot, rank: None, state: MemberState::Suspect, ..senior(epoch) };
-            assert_eq!(identity.on_signed(update, addr(1), now), Reaction::Nothing);
+            let update = UpdateWithBoot { boot, rank: None, state: MemberState::Suspect, ..senior(epoch) };
+            assert_eq!(identity.on_update_with_boot(update, addr(1), now), Reaction::Nothing);
 
             loop {
                 match identity.step(now, 77) {
@@ -699,7 +698,7 @@ mod tests {
         for _ in 0..5 {
             let start = now;
             let above = senior(identity.incarnation().epoch + 1);
-            assert_eq!(identity.on_signed(above, addr(1), now), Reaction::Nothing);
+            assert_eq!(identity.on_update_with_boot(above, addr(1), now), Reaction::Nothing);
 
             let reported = loop {
                 match identity.step(now, 77) {
@@ -724,7 +723,7 @@ mod tests {
         let rank = identity.rank();
         let above = Incarnation { epoch: 5, counter: 1 };
         let update = record(rank, above);
-        let Reaction::Reseed { reported, below: None, route } = identity.on_signed(update, addr(1), NOW)
+        let Reaction::Reseed { reported, below: None, route } = identity.on_update_with_boot(update, addr(1), NOW)
         else {
             panic!("the record reveals a clone");
         };
@@ -750,11 +749,11 @@ mod tests {
     fn clone_is_recognised_by_a_different_record_with_the_same_incarnation() {
         let mut identity = identity(5, 1);
         let other = record(identity.rank(), identity.incarnation());
-        assert!(matches!(identity.on_signed(other, addr(1), NOW), Reaction::Reseed { .. }));
-        let same = SignedUpdate { differs: false, ..other };
-        assert_eq!(identity.on_signed(same, addr(1), NOW), Reaction::Nothing);
+        assert!(matches!(identity.on_update_with_boot(other, addr(1), NOW), Reaction::Reseed { .. }));
+        let same = UpdateWithBoot { differs: false, ..other };
+        assert_eq!(identity.on_update_with_boot(same, addr(1), NOW), Reaction::Nothing);
         identity.advance();
-        assert_eq!(identity.on_signed(other, addr(1), NOW), Reaction::Nothing, "its own earlier record");
+        assert_eq!(identity.on_update_with_boot(other, addr(1), NOW), Reaction::Nothing, "its own earlier record");
     }
 
     // Rule A2b.
@@ -763,8 +762,8 @@ mod tests {
         let mut identity = identity(5, 1);
         let other = Rank { seniority: 1, draws: 0, boot: 8 };
         let remote_route = Route { addr: Some(addr(2)), via: None };
-        let update = SignedUpdate { route: remote_route, ..record(other, Incarnation::first(6)) };
-        assert_eq!(identity.on_signed(update, addr(1), NOW), Reaction::Nothing);
+        let update = UpdateWithBoot { route: remote_route, ..record(other, Incarnation::first(6)) };
+        assert_eq!(identity.on_update_with_boot(update, addr(1), NOW), Reaction::Nothing);
 
         let nonce = ask(&mut identity, NOW, 41);
         assert_eq!(identity.on_ask(nonce, addr(1), NOW), Answer::Own(Reaction::Nothing));
@@ -783,8 +782,8 @@ mod tests {
 
         // The record has this node's address. The node challenges that address before it assumes that the
         // record's process has exited.
-        let update = SignedUpdate { route: local_route, ..record(other, Incarnation::first(6)) };
-        assert_eq!(identity.on_signed(update, addr(1), NOW), Reaction::Nothing);
+        let update = UpdateWithBoot { route: local_route, ..record(other, Incarnation::first(6)) };
+        assert_eq!(identity.on_update_with_boot(update, addr(1), NOW), Reaction::Nothing);
 
         let nonce = ask(&mut identity, NOW, 41);
         let mut alone = identity.clone();

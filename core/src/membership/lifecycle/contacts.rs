@@ -257,7 +257,7 @@ impl Contacts {
     }
 
     /// Returns whether there is no seed or peer other than the address `local`.
-    pub(in crate::membership) fn has_only(&self, local: SocketAddr) -> bool {
+    pub(in crate::membership) fn has_no_contact_except(&self, local: SocketAddr) -> bool {
         self.seeds.iter().chain(&self.peers).all(|contact| contact.addr == local)
     }
 

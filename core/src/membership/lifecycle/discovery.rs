@@ -22,9 +22,10 @@ use crate::membership::{Membership, Timer};
 /// The time that a node waits before it trusts a lookup that finds no other members. A member that has just
 /// started can be missing from the result for a few seconds.
 const EMPTY_RESULT_GRACE: Duration = Duration::from_secs(10);
-/// The interval at which an isolated node rotates through an address list that exceeds the limit.
+/// How often an isolated node moves on to the next batch of discovered addresses, if there are too many to
+/// try at once.
 const PEER_ROTATION_INTERVAL: Duration = Duration::from_secs(5);
-/// The interval at which a connected node checks whether it has become isolated and must rotate its
+/// How often a connected node checks whether it has become isolated, in which case it tries other discovered
 /// addresses.
 const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -62,7 +63,7 @@ impl Membership {
                 self.discovery.found = Some(addrs);
                 if matches!(self.members.phase, Phase::Waiting | Phase::Running) {
                     let new = self.install_next_peers(cx);
-                    self.contact_new(&new, cx);
+                    self.contact_new_addrs(&new, cx);
                 }
             }
             Discovery::Complete => self.end_lookup(Lookup::Complete, EMPTY_RESULT_GRACE, cx),
@@ -97,7 +98,7 @@ impl Membership {
     pub(in crate::membership) fn on_peers_due(&mut self, cx: &mut Ctx<'_>) {
         if !self.contacts.joined || self.members.cluster_size() <= 1 {
             let new = self.install_next_peers(cx);
-            self.contact_new(&new, cx);
+            self.contact_new_addrs(&new, cx);
         } else {
             self.members.deadlines.arm(Timer::Peers, cx.now + ISOLATION_CHECK_INTERVAL, cx.now);
         }

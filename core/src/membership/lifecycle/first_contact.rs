@@ -28,12 +28,14 @@ impl Membership {
 
         self.contacts.has_contact = true;
         cx.signals.push(Signal::FirstContact);
-        self.fix_rank(datagram, cx);
+        self.finalise_rank(datagram, cx);
     }
 
-    /// Finalises the rank of a process that has been alone. The incarnation need not change, because the
-    /// record has only been sent in Joins without a cookie, which receivers do not store (rule B10).
-    fn fix_rank(&mut self, datagram: &Datagram<'_>, cx: &mut Ctx<'_>) {
+    /// Finalises this process's priority in id conflicts (its rank) at its first contact.
+    ///
+    /// This changes the local record, but needs no new incarnation. No member has stored the old record,
+    /// because it was sent only in Joins without a cookie (rule B10).
+    fn finalise_rank(&mut self, datagram: &Datagram<'_>, cx: &mut Ctx<'_>) {
         // A replayed datagram has no incarnation, and must not change the member table (rule F5). The rank
         // still becomes final at its current value, because the response may publish it.
         let may_be_replay = cx.link.seal.is_some() && datagram.header.incarnation == Incarnation::NONE;
@@ -50,8 +52,8 @@ impl Membership {
         }
     }
 
-    /// Returns the seniority of another live process with the local id, if the datagram is a JoinEcho that
-    /// names one.
+    /// If the datagram is a JoinEcho that reports another live process with this node's id, returns that
+    /// process's seniority, which decides the id conflict.
     fn seniority_of_holder(&self, datagram: &Datagram<'_>) -> Option<u64> {
         let mut messages = datagram.messages;
         let Ok(Message::Swim(Swim::JoinEcho(JoinEcho { name: NameState::Held(holder), .. }))) =

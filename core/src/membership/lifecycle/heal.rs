@@ -60,7 +60,7 @@ impl Membership {
                 Some(path) if self.members.rng.below(2) == 0 => path,
                 _ => addr,
             };
-            self.contact_down(id, to, cx);
+            self.contact_down_member(id, to, cx);
         }
 
         let unconnected: Vec<Contact> =
@@ -74,7 +74,7 @@ impl Membership {
 
     /// Pings a Down member, tells it that it is marked Down, and sends it the local record. The record is
     /// needed because the member may have purged this node or never known it.
-    fn contact_down(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
+    fn contact_down_member(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
         let record = self.members.local.record();
         let ping = Ping {
             seq: self.detector.prober.next_seq(),

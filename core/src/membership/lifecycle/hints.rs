@@ -49,7 +49,7 @@ pub(in crate::membership) struct Hints {
     /// The content of [`Slot::Members`], sorted by id.
     stored: Vec<Hint>,
     /// The root hash of the member table when `stored` was last found to be up to date.
-    current_at: Option<u64>,
+    checked_root_hash: Option<u64>,
     serial: u64,
     attempts: u32,
 }
@@ -59,14 +59,14 @@ impl Hints {
     pub(in crate::membership) fn restore(boot: &Boot, config: &Config) -> Self {
         let slot = boot.restored.iter().find(|(slot, _)| *slot == Slot::Members);
         let stored = slot.and_then(|(_, bytes)| decode(bytes, &config.cluster)).unwrap_or_default();
-        Self { stored, current_at: None, serial: 0, attempts: 0 }
+        Self { stored, checked_root_hash: None, serial: 0, attempts: 0 }
     }
 
     fn store(&mut self, mut hints: Vec<Hint>, cx: &mut Ctx<'_>) {
         hints.sort_unstable();
         if hints != self.stored {
             self.stored = hints;
-            self.current_at = None;
+            self.checked_root_hash = None;
             self.serial += 1;
             cx.out.store(Slot::Members, self.serial, &encode(&self.stored, &cx.config.cluster));
         }
@@ -102,7 +102,7 @@ fn decode(bytes: &[u8], cluster: &str) -> Option<Vec<Hint>> {
 impl Contacts {
     /// Returns the member that is expected at `addr`, if the address is known only from a hint. Joins are
     /// addressed to that member, so that any other node drops them (rule A5).
-    pub(super) fn hinted_at(&self, addr: SocketAddr) -> Option<NodeId> {
+    pub(super) fn member_hinted_at(&self, addr: SocketAddr) -> Option<NodeId> {
         let hint = self.hinted.iter().find(|hint| hint.addr == addr)?;
         (!self.has(addr)).then_some(hint.member)
     }
@@ -112,18 +112,18 @@ impl Contacts {
         self.hinted.retain(|hint| hint.addr != source.from || hint.member == source.sender);
     }
 
-    /// Drops all hints after a join through `addr`, because the operator's seeds take precedence. Keeps the
-    /// hints if `addr` is itself a hint.
+    /// Stops trying the addresses from disk (the hints) after a successful join through `addr`, because the
+    /// operator's seeds take precedence. Does nothing if `addr` is itself a hint.
     pub(super) fn drop_hints_unless_at(&mut self, addr: SocketAddr) {
-        if self.hinted_at(addr).is_none() {
+        if self.member_hinted_at(addr).is_none() {
             self.hinted.clear();
         }
     }
 }
 
 impl Membership {
-    /// Schedules the first attempt, after the seeds have had time to respond. Erases the hints if they are
-    /// turned off.
+    /// Schedules the first attempt to reach the members stored on disk, leaving the seeds time to respond
+    /// first. Erases the stored members if `remember_members` is off.
     pub(in crate::membership) fn start_hints(&mut self, cx: &mut Ctx<'_>) {
         if !cx.config.membership.remember_members {
             return self.hints.store(Vec::new(), cx);
@@ -174,7 +174,7 @@ impl Membership {
     /// Updates the stored hints if they are outdated. A node without live peers keeps its stored hints.
     pub(in crate::membership) fn store_hints(&mut self, cx: &mut Ctx<'_>) {
         let root = self.members.root();
-        if self.hints.current_at == Some(root) {
+        if self.hints.checked_root_hash == Some(root) {
             return;
         }
 
@@ -182,7 +182,7 @@ impl Membership {
         let stored = &self.hints.stored;
         let is_current = stored.len() >= table.probed().min(HINTS_MAX)
             && stored.iter().all(|hint| table.get(hint.id).and_then(Hint::of) == Some(*hint));
-        self.hints.current_at = is_current.then_some(root);
+        self.hints.checked_root_hash = is_current.then_some(root);
 
         if cx.config.membership.remember_members && table.probed() > 0 && !is_current {
             let hints = self.choose_hints();

@@ -72,13 +72,13 @@ impl Membership {
         for contact in &contacts {
             self.send_join(contact.addr, contact.cookie, cx);
         }
-        if !self.contacts.has_only(self.members.local.addr) {
+        if !self.contacts.has_no_contact_except(self.members.local.addr) {
             self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
         }
     }
 
     /// Sends a Join to each newly added address, and schedules retries until this node has joined.
-    pub(in crate::membership) fn contact_new(&mut self, addrs: &[SocketAddr], cx: &mut Ctx<'_>) {
+    pub(in crate::membership) fn contact_new_addrs(&mut self, addrs: &[SocketAddr], cx: &mut Ctx<'_>) {
         if self.members.is_dormant() {
             return;
         }
@@ -129,7 +129,7 @@ impl Membership {
             return self.contacts.new_port_joins.push(FromNewPort { to, bytes, reuses_port: cookie != 0 });
         }
 
-        let mut datagram = cx.datagram(to, self.contacts.hinted_at(to).unwrap_or(NodeId::NOBODY));
+        let mut datagram = cx.datagram(to, self.contacts.member_hinted_at(to).unwrap_or(NodeId::NOBODY));
         let fits = datagram.push(&join);
         debug_assert!(fits, "the longest Join fits the minimum MTU");
         datagram.send_alone();
@@ -195,8 +195,8 @@ impl Membership {
         }
     }
 
-    /// Returns the address that a Join's cookie validates: the advertised address, or else the source address
-    /// if its IP differs (rule B18).
+    /// Returns the address for which the Join's cookie was issued, if any. The joiner's advertised address is
+    /// tried first, and then its source address if that has a different IP (rule B18).
     fn validated_addr(&self, join: &Join<'_>, source: SocketAddr, cx: &Ctx<'_>) -> Option<SocketAddr> {
         let advertised = Some(join.record.addr()).filter(|advertised| is_reachable(*advertised))?;
         let other = Some(source).filter(|source| source.ip() != advertised.ip());
@@ -244,9 +244,9 @@ impl Membership {
         }
     }
 
-    /// Responds to a Join with the local record. Unless the sender was already live, the response also
-    /// includes as many recent joiners as fit. Members contact their seeds indefinitely, and reconcile with
-    /// any that responds.
+    /// Responds to a Join with the local record. A new or returning member also gets as many recent joiners'
+    /// records as fit. A member that was already live does not need them: it contacts its seeds routinely,
+    /// and reconciles its table with any seed that responds.
     fn answer_join(&self, source: &Source, was_live: bool, cx: &mut Ctx<'_>) {
         let answer = JoinAnswer {
             seen: source.from,
@@ -315,7 +315,7 @@ impl Membership {
             return;
         }
 
-        // A loopback address that works on this host says nothing about other hosts.
+        // Do not adopt a loopback address from this node's own echo, because other hosts cannot reach it.
         let is_own_loopback = source.sender == self.members.local.id && seen.ip().is_loopback();
         if (omitted_learned_addr || self.members.needs_address_for(seen))
             && is_reachable(seen)
@@ -387,8 +387,9 @@ impl Membership {
 
     /// Returns whether a Join to `to` omits the learned address, because earlier Joins got no response.
     ///
-    /// An isolated member contacts one address at a time, so its attempts to all contacts count. A member
-    /// with live peers keeps its address in every second Join, and in all Joins to live members (rule B18).
+    /// An isolated node contacts one address at a time, so it adds up the unanswered Joins of all its
+    /// contacts. A node with live peers still includes its address in every second Join, and in all Joins to
+    /// live members (rule B18).
     fn omits_learned_addr(&self, to: SocketAddr) -> bool {
         if !self.members.local.has_learned_addr {
             return false;
@@ -403,8 +404,9 @@ impl Membership {
     }
 
     /// Returns whether a Join to `to` omits the configured address, because earlier Joins got no response.
-    /// The node keeps that address and joins with the cookie for its source address, which therefore must not
-    /// be a temporary port (rule B18).
+    ///
+    /// The receiver then sends its cookie to the Join's source address, so this is never done from a
+    /// temporary port. The configured address itself does not change (rule B18).
     fn omits_configured_addr(&self, to: SocketAddr) -> bool {
         let is_silent = |contact: Contact| contact.addr == to && contact.tries > TRIES_WITH_ADDRESS;
         !self.members.local.has_learned_addr
@@ -414,8 +416,9 @@ impl Membership {
             && self.contacts.all().any(is_silent)
     }
 
-    /// Returns whether an echo responds to this node's introduction, so that the sender may be sent a Join.
-    /// The sender's address must be known, and it gets at most one Join per probe interval.
+    /// Returns whether to answer a known member's JoinEcho with a Join. A member sends such an echo after
+    /// this node has introduced itself by sending its record. Each member gets at most one Join per probe
+    /// interval.
     ///
     /// Without a pending introduction, two kinds of echo are ignored. An echo that already describes this
     /// node correctly comes from behind a load balancer. An echo shortly after the start is a late response
@@ -484,7 +487,7 @@ impl Membership {
             let mut answer = cx.datagram(from, sender);
             answer.push(&JoinEcho { cookie: 0, seen: from, name: NameState::Unknown }.into());
             answer.send_alone();
-        } else if self.contacts.hinted_at(from).is_some() {
+        } else if self.contacts.member_hinted_at(from).is_some() {
             // An outdated hint is not a configuration error, so it is not reported.
             self.contacts.hinted.retain(|hint| hint.addr != from);
         } else if receiver == self.members.local.id

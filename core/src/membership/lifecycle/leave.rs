@@ -18,7 +18,7 @@ use crate::membership::table::{Entry, Update};
 use crate::membership::{Members, Membership, Timer, send};
 use crate::wire::{Alive, Ping, Record, Verdict};
 
-/// The maximum number of concurrently leaving members that are informed when this node has left.
+/// The maximum number of other leaving members to which this node sends its leave.
 const LEAVERS_MAX: usize = 32;
 
 /// A leave in progress.

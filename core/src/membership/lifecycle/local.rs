@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
 use crate::membership::id_claim::PendingReseed;
-use crate::membership::id_claim::identity::{Identity, Reaction, SignedUpdate};
+use crate::membership::id_claim::identity::{Identity, Reaction, UpdateWithBoot};
 use crate::membership::paths::ObservedAddr;
 use crate::membership::rules::{self, Claim, Visibility};
 use crate::membership::table::Update;
@@ -34,8 +34,8 @@ pub(in crate::membership) struct LocalMember {
     /// Whether `addr` was learned from other members instead of being configured.
     pub(in crate::membership) has_learned_addr: bool,
     pub(in crate::membership) observed_addr: ObservedAddr,
-    /// The number of times that this node has sent its record to introduce itself since an ack with root
-    /// hashes last showed that it is known.
+    /// How many times in a row this node has sent its record to introduce itself. The count is reset when an
+    /// ack shows that a member knows this node.
     pub(in crate::membership) unanswered_introductions: u8,
     pub(in crate::membership) meta: Vec<u8>,
     /// The tags, encoded as in the record.
@@ -55,7 +55,7 @@ pub(in crate::membership) struct LocalMember {
     /// The ids of the encryption keys that this node accepts.
     pub(in crate::membership) key_ids: KeyIds,
     /// The serial number of the latest request to write the epoch to disk.
-    epoch_serial: u64,
+    epoch_write_serial: u64,
 }
 
 /// The placeholder for an address that is not known yet.
@@ -83,7 +83,7 @@ impl LocalMember {
             gives_up_vote: false,
             capabilities: Capabilities::ALL,
             key_ids: KeyIds::UNSEALED,
-            epoch_serial: 0,
+            epoch_write_serial: 0,
         }
     }
 
@@ -231,8 +231,8 @@ impl Members {
 
     /// Asks the driver to store the epoch, so that the next boot begins above it (rule A1).
     pub(in crate::membership) fn store_epoch(&mut self, cx: &mut Ctx<'_>) {
-        self.local.epoch_serial += 1;
-        cx.out.store(Slot::Epoch, self.local.epoch_serial, &self.local.incarnation().epoch.to_le_bytes());
+        self.local.epoch_write_serial += 1;
+        cx.out.store(Slot::Epoch, self.local.epoch_write_serial, &self.local.incarnation().epoch.to_le_bytes());
     }
 }
 
@@ -256,10 +256,10 @@ impl Membership {
             return self.on_removed(cx);
         }
         if boot == 0 {
-            self.on_unsigned(Claim::new(incarnation, state), cx);
+            self.on_update_without_boot(Claim::new(incarnation, state), cx);
         } else {
             let route = self.route(source, None);
-            self.on_signed(SignedUpdate { boot, incarnation, rank: None, state, differs: false, route }, cx);
+            self.on_update_with_boot(UpdateWithBoot { boot, incarnation, rank: None, state, differs: false, route }, cx);
         }
 
         let is_trusted = matches!(source.trust, Trust::Member | Trust::Validated);
@@ -274,19 +274,19 @@ impl Membership {
     }
 
     /// Handles an update about this node's id that does not identify a process.
-    pub(in crate::membership) fn on_unsigned(&mut self, reported: Claim, cx: &mut Ctx<'_>) {
+    pub(in crate::membership) fn on_update_without_boot(&mut self, reported: Claim, cx: &mut Ctx<'_>) {
         let is_accusation = reported.state != MemberState::Alive;
         let has_joined = self.contacts.joined;
         let reaction =
-            self.members.local.identity.on_unsigned(reported.incarnation, is_accusation, has_joined, cx.now);
+            self.members.local.identity.on_update_without_boot(reported.incarnation, is_accusation, has_joined, cx.now);
         self.react(reaction, cx);
         self.advance_challenge(cx);
     }
 
     /// Handles an update about this node's id that identifies a process.
-    pub(in crate::membership) fn on_signed(&mut self, update: SignedUpdate, cx: &mut Ctx<'_>) {
+    pub(in crate::membership) fn on_update_with_boot(&mut self, update: UpdateWithBoot, cx: &mut Ctx<'_>) {
         if self.members.phase == Phase::Running {
-            let mut reaction = self.members.local.identity.on_signed(update, self.members.local.addr, cx.now);
+            let mut reaction = self.members.local.identity.on_update_with_boot(update, self.members.local.addr, cx.now);
             // Before it has joined, this process cannot be the accused one. The accusation concerns a
             // predecessor, even if the sender's entry already has this process's record.
             if reaction == Reaction::Refute && !self.contacts.joined {
@@ -344,7 +344,7 @@ impl Membership {
         if epoch == local {
             self.members.jump(used, cx);
         } else {
-            self.on_unsigned(Claim::new(used, MemberState::Alive), cx);
+            self.on_update_without_boot(Claim::new(used, MemberState::Alive), cx);
         }
     }
 

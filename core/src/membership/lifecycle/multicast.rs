@@ -23,8 +23,9 @@ const EXPECTED_HEALERS: usize = 3;
 /// The maximum number of responders to join through per multicast Join. Each of them sends a large
 /// JoinAnswer.
 const RESPONDERS_MAX: usize = 3;
-/// The maximum number of responses that are accepted while waiting for the id. These cause no further
-/// datagrams, and the first ones may come from processes that are waiting too.
+/// The maximum number of accepted responses to a multicast Join before this node has claimed its id. The
+/// limit is high because the first responders may not have claimed their ids either, and because these
+/// responses cause no further traffic.
 const RESPONDERS_WAITING_MAX: usize = 32;
 
 /// The number of unknown senders whose multicast Joins arrived recently. When a whole network starts at the

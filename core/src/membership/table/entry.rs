@@ -230,14 +230,14 @@ impl<'a> Entry<'a> {
         self.head.has(Flags::RECORD) && self.head.boot == boot && !has_other()
     }
 
-    /// Whether the record is missing, is older than the entry's incarnation, or belongs to a different
-    /// process than the header with that incarnation (rule B2).
+    /// Whether the member's record must be fetched: it is missing, outdated, or from a different process than
+    /// the one that sends at the current incarnation (rule B2).
     pub(in crate::membership) fn needs_record(self) -> bool {
         // Without `HAS_PROCESSES`, the record is known to match the current process and incarnation.
-        !self.has_record() || self.head.has(Flags::HAS_PROCESSES) && self.has_older_content()
+        !self.has_record() || self.head.has(Flags::HAS_PROCESSES) && self.has_outdated_record()
     }
 
-    fn has_older_content(self) -> bool {
+    fn has_outdated_record(self) -> bool {
         let Processes { record, header_boot, .. } = self.rows.processes(self.head);
         record < self.incarnation().published() || header_boot != 0 && header_boot != self.head.boot
     }

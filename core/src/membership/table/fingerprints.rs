@@ -23,12 +23,12 @@ pub(super) struct FingerprintSums {
 }
 
 impl FingerprintSums {
-    /// Updates the sums when the fingerprint at `position` changes from `before` to `now`.
-    fn replace(&mut self, position: u64, before: Option<u64>, now: Option<u64>) {
-        let change = now.unwrap_or(0).wrapping_sub(before.unwrap_or(0));
+    /// Updates the sums when the fingerprint at `position` changes from `before` to `after`.
+    fn replace(&mut self, position: u64, before: Option<u64>, after: Option<u64>) {
+        let change = after.unwrap_or(0).wrapping_sub(before.unwrap_or(0));
         let apply = |part: &mut Part| {
             part.fingerprint = part.fingerprint.wrapping_add(change);
-            part.count = part.count + usize::from(now.is_some()) - usize::from(before.is_some());
+            part.count = part.count + usize::from(after.is_some()) - usize::from(before.is_some());
         };
 
         self.root = self.root.wrapping_add(change);
@@ -51,33 +51,34 @@ impl Table {
     }
 
     /// Recomputes an entry's fingerprint from its record and, for a tombstone, its verdict.
-    pub(super) fn update_leaf(&mut self, row: u32) {
+    pub(super) fn update_fingerprint(&mut self, row: u32) {
         match fingerprint(self.entry(row)) {
-            Some(fingerprint) => self.set_leaf(row, Some(fingerprint)),
-            None => self.clear_leaf(row),
+            Some(fingerprint) => self.set_fingerprint(row, Some(fingerprint)),
+            None => self.clear_fingerprint(row),
         }
     }
 
     /// Updates an entry's fingerprint, given the hash `content` of its record.
-    pub(super) fn set_record_leaf(&mut self, row: u32, content: u64) {
+    pub(super) fn set_record_fingerprint(&mut self, row: u32, content: u64) {
         let entry = self.entry(row);
-        if entry.is_live() { self.set_leaf(row, Some(content)) } else { self.update_leaf(row) }
+        if entry.is_live() { self.set_fingerprint(row, Some(content)) } else { self.update_fingerprint(row) }
     }
 
-    pub(super) fn clear_leaf(&mut self, row: u32) {
-        self.set_leaf(row, None);
+    pub(super) fn clear_fingerprint(&mut self, row: u32) {
+        self.set_fingerprint(row, None);
     }
 
-    fn set_leaf(&mut self, row: u32, leaf: Option<u64>) {
+    fn set_fingerprint(&mut self, row: u32, leaf: Option<u64>) {
         let head = self.rows.head_mut(row);
-        let before = head.has(Flags::HAS_LEAF).then_some(head.leaf);
+        let before = head.has(Flags::HAS_FINGERPRINT).then_some(head.leaf);
         head.leaf = leaf.unwrap_or(0);
-        head.set(Flags::HAS_LEAF, leaf.is_some());
+        head.set(Flags::HAS_FINGERPRINT, leaf.is_some());
         self.sums.replace(position(head.id), before, leaf);
     }
 
-    /// Starts to maintain the second level of sums.
-    pub(super) fn refine_sums(&mut self) {
+    /// Starts to maintain a fingerprint sum for each subrange, in addition to the sum for each top-level
+    /// range.
+    pub(super) fn enable_subrange_sums(&mut self) {
         if self.sums.subparts.is_empty() {
             self.sums.subparts = (0..)
                 .take(SUB_RANGES)
@@ -123,9 +124,9 @@ fn fingerprint(entry: Entry<'_>) -> Option<u64> {
 }
 
 #[inline]
-fn leaf_at(rows: &Rows, row: u32) -> Option<(NodeId, u64)> {
+fn fingerprint_at(rows: &Rows, row: u32) -> Option<(NodeId, u64)> {
     let head = rows.head(row);
-    head.has(Flags::HAS_LEAF).then_some((head.id, head.leaf))
+    head.has(Flags::HAS_FINGERPRINT).then_some((head.id, head.leaf))
 }
 
 impl Fingerprints for Table {
@@ -134,12 +135,12 @@ impl Fingerprints for Table {
     }
 
     fn leaf(&self, id: NodeId) -> Option<u64> {
-        leaf_at(&self.rows, self.find(id)?).map(|(_, leaf)| leaf)
+        fingerprint_at(&self.rows, self.find(id)?).map(|(_, leaf)| leaf)
     }
 
     fn items(&self, range: KeyRange) -> impl Iterator<Item = (NodeId, u64)> {
         let rows = self.by_position.range(range.first(), range.last(), &self.rows);
-        rows.filter_map(|row| leaf_at(&self.rows, row))
+        rows.filter_map(|row| fingerprint_at(&self.rows, row))
     }
 
     fn parts(&self, range: KeyRange) -> [Part; SUB_RANGES] {

@@ -20,7 +20,7 @@ pub(super) struct Head {
     /// For a live member, the time of its last datagram. For a tombstone, the time of the verdict. A verdict
     /// may precede this node's time zero, so its age is computed with wrapping subtraction (rule B3).
     pub(super) timestamp: u64,
-    /// The fingerprint for the reconciliation (rule B4), if [`Flags::HAS_LEAF`].
+    /// The fingerprint for the reconciliation (rule B4), if [`Flags::HAS_FINGERPRINT`].
     pub(super) leaf: u64,
     pub(super) counter: u32,
     /// The address in the record, if it is an IPv4 address.
@@ -33,7 +33,8 @@ pub(super) struct Head {
     pub(super) flags: Flags,
     pub(super) state: MemberState,
     pub(super) visibility: Visibility,
-    /// The number of the record's shared profile, or 0 if the profile is stored in the text.
+    /// Identifies the record's profile (the fields that many members have in common) in `Profiles`. It is 0
+    /// if the entry stores its own copy.
     pub(super) profile: u8,
     /// How often the queued record was sent.
     pub(super) sent: u8,
@@ -115,7 +116,7 @@ impl Head {
     }
 
     /// Whether the local view shows the member as alive or suspected.
-    pub(super) const fn is_counted(&self) -> bool {
+    pub(super) const fn is_shown_as_live(&self) -> bool {
         self.is_live() && !matches!(self.visibility, Visibility::Probation) && self.is_shown()
     }
 }
@@ -150,17 +151,17 @@ impl Flags {
     pub(super) const INCOMPATIBLE: Self = Self(1 << 4);
     /// The entry has a record, which may have been stripped down to its address and process.
     pub(super) const RECORD: Self = Self(1 << 5);
-    /// The record's rank is stored in the text, because it differs from the default rank for a previously
-    /// unused id.
+    /// The record's rank (its priority in id conflicts) is not the default, so it is stored with the
+    /// variable-length fields.
     pub(super) const HAS_RANK: Self = Self(1 << 6);
-    /// The address is an IPv6 address, which is stored in the text.
+    /// The address is an IPv6 address, so it is stored with the variable-length fields.
     pub(super) const IPV6: Self = Self(1 << 7);
     /// The process that published the record has sent a datagram with the entry's incarnation in its header.
     pub(super) const HEADER_SEEN: Self = Self(1 << 8);
     /// The entry has explicitly stored [`Processes`].
     pub(super) const HAS_PROCESSES: Self = Self(1 << 9);
-    /// The entry's fingerprint is included in the reconciliation sums.
-    pub(super) const HAS_LEAF: Self = Self(1 << 10);
+    /// The entry has a fingerprint, which contributes to the table's root hash.
+    pub(super) const HAS_FINGERPRINT: Self = Self(1 << 10);
     /// The entry has an expiry.
     pub(super) const HAS_EXPIRY: Self = Self(1 << 11);
     /// The entry has a non-default reachability state.
@@ -169,7 +170,8 @@ impl Flags {
     pub(super) const ANSWERED: Self = Self(1 << 13);
 }
 
-/// The processes that have used an entry's incarnation. This can usually be derived from the head.
+/// The processes that have used an entry's incarnation. This is stored only in the rare case that it cannot
+/// be derived from the entry's `Head`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Processes {
     /// The incarnation of the record.
@@ -177,7 +179,8 @@ pub(super) struct Processes {
     /// The boot number of the header that carried the entry's incarnation, or 0 if the incarnation is known
     /// only second-hand.
     pub(super) header_boot: u64,
-    /// The boot number of another process that published the same record number, or 0 if there is none.
+    /// The boot number of another process that published a record at the same incarnation, or 0 if there is
+    /// none.
     pub(super) other_boot: u64,
 }
 

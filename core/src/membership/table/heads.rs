@@ -8,10 +8,10 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::head::Head;
-use super::{LARGE, grow};
+use super::{LARGE_TABLE_LEN, grow};
 
-/// The number of heads per page. The first page is accessed without indirection.
-const PAGE_LEN: usize = LARGE;
+/// The number of entries per page. The first page is accessed without indirection.
+const PAGE_LEN: usize = LARGE_TABLE_LEN;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Heads {
@@ -25,7 +25,7 @@ impl Heads {
         self.len
     }
 
-    /// Appends a head and returns its row.
+    /// Appends an entry's fixed-size fields, and returns the entry's row number.
     pub(super) fn push(&mut self, head: Head) -> u32 {
         let row = self.len;
         self.len += 1;

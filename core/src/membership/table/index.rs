@@ -11,17 +11,19 @@ use core::marker::PhantomData;
 use serde::{Deserialize, Serialize};
 
 use super::rows::Rows;
-use super::{LARGE, capacity_for, grow};
+use super::{LARGE_TABLE_LEN, capacity_for, grow};
 use crate::base::id::NodeId;
 use crate::reconcile::position;
 
-/// The low bits of a cell hold an entry's row. The high bits hold its *lag*: the distance from the key's
-/// ideal point to the end of the cell, with [`STEPS`] steps per cell. Lags order neighbouring cells without
-/// reading their entries, which would cost a cache miss each.
+/// The number of low bits in a cell that hold the entry's row number.
+///
+/// The high bits hold the entry's *lag*: the distance from its key's ideal position to the end of the cell,
+/// in fractions of a cell. A search compares lags instead of keys, because reading each key would cost a
+/// cache miss.
 const ROW_BITS: u32 = 22;
 const ROW_MASK: u32 = (1 << ROW_BITS) - 1;
-const STEPS: usize = 16;
-/// The value at which lags saturate.
+const STEPS_PER_CELL: usize = 16;
+/// The largest distance from a key's ideal position that a cell can store. Larger distances saturate.
 const LAG_MAX: usize = (u32::MAX >> ROW_BITS) as usize;
 /// The value of an empty cell. No entry has a lag (see `ROW_BITS`) of 0, so an empty cell sorts after all
 /// keys.
@@ -42,8 +44,8 @@ pub(super) trait Key {
     fn of(id: NodeId) -> u64;
 }
 
-/// Orders by position. A joining member receives one range of positions at a time, so entries cluster until
-/// the index has grown to the size of the whole cluster.
+/// Orders entries by their position in the key space of reconciliation. A joining member receives one range
+/// of positions at a time, so its entries crowd together until the index has reached its full size.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ByPosition;
 
@@ -74,10 +76,11 @@ impl Key for ById {
 /// Table rows sorted by key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OrderedIndex<K> {
-    /// The home cells, followed by overflow cells for entries that were displaced past the end.
+    /// The cells that keys map to directly, followed by overflow cells for entries that were displaced past
+    /// the end.
     cells: Vec<u32>,
     /// The number of home cells, which are the cells that keys map to directly.
-    homes: usize,
+    home_cells: usize,
     /// The factor by which small keys are scaled. No stored key overflows when multiplied by it.
     scale: u64,
     len: usize,
@@ -85,17 +88,17 @@ pub(super) struct OrderedIndex<K> {
     key: PhantomData<K>,
 }
 
-/// Packs a lag and a row into a cell.
+/// Packs a row number and its distance from its ideal position (`lag`) into a cell.
 #[expect(clippy::cast_possible_truncation, reason = "the maximum lag fits")]
 #[inline(always)]
 fn cell(lag: usize, row: u32) -> u32 {
     (lag.min(LAG_MAX) as u32) << ROW_BITS | row
 }
 
-/// Returns the lag of an entry in cell `at` whose key maps to `point`.
+/// Returns the distance from a key's ideal position `point` to the end of cell `at`, in fractions of a cell.
 #[inline(always)]
 const fn lag(point: usize, at: usize) -> usize {
-    (at + 1) * STEPS - point
+    (at + 1) * STEPS_PER_CELL - point
 }
 
 /// Returns the rows of the occupied cells.
@@ -108,15 +111,15 @@ impl<K: Key> OrderedIndex<K> {
         self.len
     }
 
-    /// Maps a key to its ideal point, measured in steps from the first cell.
+    /// Returns a key's ideal position in the index, in fractions of a cell.
     #[inline(always)]
     fn point(&self, key: u64) -> usize {
         let key = if K::MAY_BE_SMALL { key.saturating_mul(self.scale) } else { key };
-        let share = u128::from(key) * (self.homes * STEPS) as u128;
+        let share = u128::from(key) * (self.home_cells * STEPS_PER_CELL) as u128;
         usize::try_from(share >> 64).expect("below the number of steps")
     }
 
-    /// Returns the ideal point of a row's key.
+    /// Returns the ideal position of a row's key in the index.
     fn point_of(&self, row: u32, rows: &Rows) -> usize {
         self.point(K::of(rows.head(row).id))
     }
@@ -124,37 +127,37 @@ impl<K: Key> OrderedIndex<K> {
     /// Returns the row of the entry with this id.
     pub(super) fn find(&self, id: NodeId, rows: &Rows) -> Option<u32> {
         let point = self.point(K::of(id));
-        let mut wanted = cell(STEPS - point % STEPS, 0);
+        let mut wanted = cell(STEPS_PER_CELL - point % STEPS_PER_CELL, 0);
 
-        for stored in self.cells.get(point / STEPS..)? {
-            // If the lags are equal, the subtraction leaves the row. A smaller lag means that the id is
-            // absent.
+        for stored in self.cells.get(point / STEPS_PER_CELL..)? {
+            // If the stored entry has the same ideal position as `id`, the high bits cancel and the row
+            // number remains. An underflow means that the scan has passed the place where `id` would be.
             let row = stored.checked_sub(wanted)?;
-            if row <= ROW_MASK || wanted > cell(LINEAR_SCAN_MAX * STEPS, 0) {
+            if row <= ROW_MASK || wanted > cell(LINEAR_SCAN_MAX * STEPS_PER_CELL, 0) {
                 return if row <= ROW_MASK && rows.has(row, id) {
                     Some(row)
                 } else {
                     self.find_clustered(id, rows)
                 };
             }
-            wanted += cell(STEPS, 0);
+            wanted += cell(STEPS_PER_CELL, 0);
         }
         None
     }
 
-    /// Returns the content of an id's home cell.
+    /// Returns the content of the cell at which a search for `id` starts.
     #[inline(always)]
     pub(super) fn home(&self, id: NodeId) -> u32 {
-        self.cells.get(self.point(K::of(id)) / STEPS).copied().unwrap_or(EMPTY)
+        self.cells.get(self.point(K::of(id)) / STEPS_PER_CELL).copied().unwrap_or(EMPTY)
     }
 
     /// Returns the first row that [`find`](Self::find) would read for this id.
     #[inline(always)]
     pub(super) fn guess(&self, id: NodeId) -> Option<u32> {
         let point = self.point(K::of(id));
-        let cells = self.cells.get(point / STEPS..)?.iter().take(LINEAR_SCAN_MAX);
+        let cells = self.cells.get(point / STEPS_PER_CELL..)?.iter().take(LINEAR_SCAN_MAX);
         let mut candidates =
-            (1..).zip(cells).map(|(nth, stored)| stored.checked_sub(cell(nth * STEPS - point % STEPS, 0)));
+            (1..).zip(cells).map(|(nth, stored)| stored.checked_sub(cell(nth * STEPS_PER_CELL - point % STEPS_PER_CELL, 0)));
         candidates.find(|row| row.is_none_or(|row| row <= ROW_MASK))?
     }
 
@@ -171,7 +174,8 @@ impl<K: Key> OrderedIndex<K> {
         self.search_key(K::of(id), rows)
     }
 
-    /// Returns the first cell at or after the key's home that is empty or holds an equal or greater key.
+    /// Searches from the key's ideal cell, and returns the first cell that is empty or holds an equal or
+    /// greater key.
     fn search_key(&self, key: u64, rows: &Rows) -> usize {
         let point = self.point(key);
         let is_before = |at: usize| {
@@ -184,7 +188,7 @@ impl<K: Key> OrderedIndex<K> {
             }
         };
 
-        let mut low = point / STEPS;
+        let mut low = point / STEPS_PER_CELL;
         let mut step = 1;
         if !is_before(low) {
             return low;
@@ -207,10 +211,10 @@ impl<K: Key> OrderedIndex<K> {
     /// Adds an entry.
     pub(super) fn insert(&mut self, row: u32, rows: &Rows) {
         let key = K::of(rows.head(row).id);
-        if (self.len + 1) * 8 > self.homes * 7 {
-            self.rebuild(self.homes_needed(), key, rows);
+        if (self.len + 1) * 8 > self.home_cells * 7 {
+            self.rebuild(self.home_cells_needed(), key, rows);
         } else if key.checked_mul(self.scale).is_none() {
-            self.rebuild(self.homes, key, rows);
+            self.rebuild(self.home_cells, key, rows);
         }
 
         self.len += 1;
@@ -218,16 +222,16 @@ impl<K: Key> OrderedIndex<K> {
         let lag = lag(self.point(key), at);
         self.put(at, cell(lag, row));
 
-        // A large lag indicates clustering, which more home cells reduce.
-        if lag >= LAG_MAX / 4 && self.homes * 3 / 2 <= self.len * K::CELLS_PER_ENTRY_MAX {
-            self.rebuild(self.homes * 3 / 2, key, rows);
+        // An entry far from its ideal cell indicates many collisions, so enlarge the index.
+        if lag >= LAG_MAX / 4 && self.home_cells * 3 / 2 <= self.len * K::CELLS_PER_ENTRY_MAX {
+            self.rebuild(self.home_cells * 3 / 2, key, rows);
         }
     }
 
-    /// Returns the number of home cells after a resize. A large table gets more slack, because a rebuild
-    /// reads all heads.
-    const fn homes_needed(&self) -> usize {
-        self.len * 7 / if self.len < LARGE { 5 } else { 4 } + CELLS_MIN
+    /// Returns the number of cells after a resize, excluding overflow cells. A large table gets more spare
+    /// cells, because each resize reads all entries.
+    const fn home_cells_needed(&self) -> usize {
+        self.len * 7 / if self.len < LARGE_TABLE_LEN { 5 } else { 4 } + CELLS_MIN
     }
 
     /// Writes cell `at`, and shifts the entries up to the next gap by one cell.
@@ -237,7 +241,7 @@ impl<K: Key> OrderedIndex<K> {
             if displaced == EMPTY {
                 return;
             }
-            moving = cell((displaced >> ROW_BITS) as usize + STEPS, displaced & ROW_MASK);
+            moving = cell((displaced >> ROW_BITS) as usize + STEPS_PER_CELL, displaced & ROW_MASK);
         }
         grow(&mut self.cells, 1);
         self.cells.push(moving);
@@ -248,8 +252,8 @@ impl<K: Key> OrderedIndex<K> {
         let mut at = self.search(rows.head(row).id, rows);
         assert_eq!(self.cells[at] & ROW_MASK, row, "every entry is indexed");
 
-        // Shift displaced entries back towards their home cells.
-        while let Some(next) = self.cells.get(at + 1).filter(|next| **next >= cell(STEPS + 1, 0)) {
+        // Shift displaced entries back towards their ideal cells.
+        while let Some(next) = self.cells.get(at + 1).filter(|next| **next >= cell(STEPS_PER_CELL + 1, 0)) {
             let next = next & ROW_MASK;
             self.cells[at] = cell(lag(self.point_of(next, rows), at), next);
             at += 1;
@@ -257,19 +261,19 @@ impl<K: Key> OrderedIndex<K> {
 
         self.cells[at] = EMPTY;
         self.len -= 1;
-        if self.len * 3 + CELLS_MIN < self.homes {
-            self.rebuild(self.homes_needed(), 0, rows);
+        if self.len * 3 + CELLS_MIN < self.home_cells {
+            self.rebuild(self.home_cells_needed(), 0, rows);
         }
     }
 
-    /// Rebuilds the index with `homes` home cells, scaled so that the key `next` fits too.
-    fn rebuild(&mut self, homes: usize, next: u64, rows: &Rows) {
+    /// Rebuilds the index with `home_cells` cells, plus overflow cells. `next` is a key that must fit afterwards.
+    fn rebuild(&mut self, home_cells: usize, next: u64, rows: &Rows) {
         if K::MAY_BE_SMALL {
             let last = occupied_rows(&self.cells).next_back().map_or(0, |row| K::of(rows.head(row).id));
             let max_key = last.max(next);
             self.scale = u64::MAX / max_key.saturating_add(max_key / 8 + 8);
         }
-        self.homes = homes;
+        self.home_cells = home_cells;
 
         // A separate tight loop lets the CPU overlap the cache misses of many entries.
         let mut entries: Vec<_> = self.iter().map(|row| (0, row)).collect();
@@ -277,11 +281,11 @@ impl<K: Key> OrderedIndex<K> {
             *point = self.point_of(*row, rows);
         }
 
-        self.cells = Vec::with_capacity(capacity_for(homes, homes + LINEAR_SCAN_MAX));
-        self.cells.resize(homes, EMPTY);
+        self.cells = Vec::with_capacity(capacity_for(home_cells, home_cells + LINEAR_SCAN_MAX));
+        self.cells.resize(home_cells, EMPTY);
         let mut free = 0;
         for (point, row) in entries {
-            let at = (point / STEPS).max(free);
+            let at = (point / STEPS_PER_CELL).max(free);
             if at == self.cells.len() {
                 grow(&mut self.cells, 1);
                 self.cells.push(EMPTY);
@@ -308,7 +312,8 @@ impl<K: Key> OrderedIndex<K> {
         occupied_rows(self.cells.get(self.search_key(first, rows)..end).unwrap_or_default())
     }
 
-    /// Checks the order and the lags of all entries.
+    /// Asserts that the entries are sorted by key, and that each cell stores the correct distance from its
+    /// entry's ideal position.
     pub(super) fn check(&self, rows: &Rows) {
         assert_eq!(self.iter().count(), self.len, "the entries are counted");
         assert!(self.iter().is_sorted_by_key(|row| K::of(rows.head(row).id)), "the keys are in order");
@@ -331,7 +336,7 @@ mod tests {
     use crate::membership::rules::Claim;
     use crate::reconcile::id_at;
 
-    /// Generates evenly distributed ids, and ids that share a home cell.
+    /// Generates evenly distributed ids, and ids that map to the same cell.
     fn any_id() -> impl Strategy<Value = NodeId> {
         prop_oneof![
             (1..200_u64).prop_map(NodeId),
@@ -381,14 +386,14 @@ mod tests {
         }
     }
 
-    /// Inserts `ids`, and returns the maximum distance of an entry from its home cell.
+    /// Inserts `ids`, and returns the maximum distance of an entry from its ideal cell.
     fn max_displacement<K: Key + Default>(ids: impl Iterator<Item = NodeId>) -> usize {
         let mut index = OrderedIndex::<K>::default();
         let mut rows = Rows::default();
         for id in ids {
             add(&mut index, &mut rows, id);
         }
-        index.cells.iter().map(|cell| (cell >> ROW_BITS) as usize / STEPS).max().unwrap_or(0)
+        index.cells.iter().map(|cell| (cell >> ROW_BITS) as usize / STEPS_PER_CELL).max().unwrap_or(0)
     }
 
     #[test]

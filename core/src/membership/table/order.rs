@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{LARGE, grow};
+use super::{LARGE_TABLE_LEN, grow};
 use crate::base::rng::Rng;
 
 /// The rows of the members that can be probed. They are reshuffled after each pass, so two probes of one
@@ -24,7 +24,7 @@ impl Order {
     pub(super) fn enter(&mut self, row: u32, rng: &mut Rng) {
         let at = rng.below(self.rows.len() + 1);
         grow(&mut self.rows, 1);
-        if self.rows.len() < LARGE {
+        if self.rows.len() < LARGE_TABLE_LEN {
             self.rows.insert(at, row);
         } else {
             // Shifting a large array would dominate the cost of a join. `next` shuffles lazily, so it only
@@ -52,7 +52,7 @@ impl Order {
             self.cursor = 0;
         }
 
-        if self.rows.len() >= LARGE {
+        if self.rows.len() >= LARGE_TABLE_LEN {
             let picked = self.cursor + rng.below(self.rows.len() - self.cursor);
             self.rows.swap(self.cursor, picked);
         }

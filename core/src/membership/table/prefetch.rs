@@ -6,7 +6,7 @@
 
 use core::hint::black_box;
 
-use super::{LARGE, Table};
+use super::{LARGE_TABLE_LEN, Table};
 use crate::base::id::NodeId;
 
 /// The batch size, which is about the number of records in a datagram.
@@ -16,7 +16,7 @@ impl Table {
     /// Returns whether the table is large enough to benefit from prefetching.
     #[inline]
     pub(super) const fn is_large(&self) -> bool {
-        self.by_position.len() >= LARGE
+        self.by_position.len() >= LARGE_TABLE_LEN
     }
 
     /// Loads the memory that is needed to find or insert these members into the CPU cache.

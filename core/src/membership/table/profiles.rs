@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::wire::Profile;
 
-/// The maximum number of shared profiles. It is small because each new record is compared with all of them.
-/// Further profiles are stored in their records' text.
+/// The maximum number of shared profiles (sets of record fields that members have in common). It is small
+/// because each new record is compared with all of them. Beyond the limit, each record stores its own copy.
 const SHARED_MAX: usize = 32;
 
 /// The shared profiles, numbered from 1.

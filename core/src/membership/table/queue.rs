@@ -49,7 +49,7 @@ pub(super) struct Queue {
     len: usize,
     serial: u32,
     /// The number of matching root hashes received since the last update was queued.
-    agreements: u8,
+    root_hash_matches: u8,
     /// The received bytes of queued records.
     #[serde(skip)]
     record_cache: RecordCache,
@@ -63,11 +63,12 @@ type Level = Vec<QueueItem>;
 /// Scratch lists for the items that move while a datagram is packed.
 #[derive(Clone, Debug, Default)]
 struct Buffers {
-    /// The items that were packed on the previous level.
+    /// The items that were sent from the previous level (transmission count), and now move up to the current
+    /// one.
     promoted: Level,
-    /// The items that were packed on the current level.
+    /// The items of the current level (transmission count) that were added to the datagram.
     packed: Level,
-    /// The items that were offered but not packed, and stay on the current level.
+    /// The items that were not added to the datagram, and so keep their transmission count.
     skipped: Level,
 }
 
@@ -89,8 +90,9 @@ const NO_RECORD: u8 = u8::MAX;
 
 /// A queue longer than this is a backlog (rule G6).
 const BACKLOG_THRESHOLD: usize = 64;
-/// The number of matching root hashes after which a backlog's records are dropped.
-const AGREEMENTS_REQUIRED: u8 = 4;
+/// After this many root hashes from other members match the local one, a long queue drops its records,
+/// because those members already have them.
+const ROOT_HASH_MATCHES_REQUIRED: u8 = 4;
 
 impl Queue {
     pub(super) const fn is_empty(&self) -> bool {
@@ -111,7 +113,7 @@ impl Queue {
     #[inline]
     fn add(&mut self, row: u32, update: Update, cache_key: CacheKey, rows: &mut Rows) {
         self.serial = self.serial.wrapping_add(1).max(1);
-        self.agreements = 0;
+        self.root_hash_matches = 0;
 
         let head = rows.head_mut(row);
         if head.queued == 0 {
@@ -145,10 +147,10 @@ impl Queue {
 
     /// Records a matching root hash, which shows that its sender already has all queued records.
     #[inline]
-    pub(super) fn note_agreement(&mut self, local_id: NodeId, rows: &mut Rows) {
+    pub(super) fn note_root_hash_match(&mut self, local_id: NodeId, rows: &mut Rows) {
         if self.len > BACKLOG_THRESHOLD {
-            self.agreements = self.agreements.saturating_add(1);
-            if self.agreements == AGREEMENTS_REQUIRED {
+            self.root_hash_matches = self.root_hash_matches.saturating_add(1);
+            if self.root_hash_matches == ROOT_HASH_MATCHES_REQUIRED {
                 self.drop_backlog(local_id, rows);
             }
         }
@@ -261,7 +263,8 @@ impl Queue {
                 level.truncate(kept);
             }
 
-            // Packed items move up one level in their order, and the previous level's packed items move here.
+            // Each sent item moves up one level, because its transmission count has increased. The order of
+            // the items is preserved.
             if unvisited == 0 && skipped.is_empty() {
                 core::mem::swap(level, &mut promoted);
             } else {

@@ -103,7 +103,7 @@ fn update_skipped_for_one_receiver_stays_queued() {
 // Rule G6.
 #[test]
 fn record_backlog_is_dropped_after_four_matching_root_hashes() {
-    let queued_after = |records: u64, agreements: u32| {
+    let queued_after = |records: u64, root_hash_matches: u32| {
         let mut updates = Table::new(NodeId(3));
         for id in 1..=records {
             updates.insert(NodeId(id), CLAIM, 0);
@@ -114,11 +114,11 @@ fn record_backlog_is_dropped_after_four_matching_root_hashes() {
         }
 
         for _ in 0..3 {
-            updates.note_agreement();
+            updates.note_root_hash_match();
         }
         updates.enqueue(NodeId(1), Update::Verdict);
-        for _ in 0..agreements {
-            updates.note_agreement();
+        for _ in 0..root_hash_matches {
+            updates.note_root_hash_match();
         }
         packed(&mut updates, 999, 1)
     };

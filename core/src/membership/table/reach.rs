@@ -12,10 +12,10 @@ use crate::base::id::NodeId;
 pub(in crate::membership) struct Reach {
     /// The member's path: a validated alternative address.
     pub(in crate::membership) path: Option<SocketAddr>,
-    /// An unvalidated address from which the member has sent while its path was in use. Validation starts
-    /// when the path stops responding.
+    /// An unvalidated address from which the member has recently sent. It is validated as a replacement if
+    /// `path` stops responding.
     pub(in crate::membership) candidate: Option<SocketAddr>,
-    /// Whether datagrams go to the path, because the advertised address does not respond.
+    /// Whether datagrams go to the alternative address, because the advertised address does not respond.
     pub(in crate::membership) uses_path: bool,
     /// The number of consecutive probes without an ack from the advertised address.
     pub(in crate::membership) missed: u8,
@@ -25,15 +25,15 @@ pub(in crate::membership) struct Reach {
     pub(in crate::membership) is_late: bool,
     /// Whether the application was notified that the advertised address does not respond.
     pub(in crate::membership) is_notified: bool,
-    /// Whether a datagram has arrived from the advertised address since it failed or the path was learned.
-    /// That address is then tried first, because the path may belong to a spoofer.
+    /// Whether the advertised address is tried before `path`, which may belong to a spoofer. This is set when
+    /// a datagram arrives from the advertised address again.
     pub(in crate::membership) prefers_advertised: bool,
     /// Whether a datagram has arrived from the advertised address since the last probe started. A failed
     /// probe then does not reset `prefers_advertised`.
     pub(in crate::membership) heard_during_probe: bool,
 }
 
-/// The addresses at which a member has acknowledged a probe: the one in its record, and its path.
+/// Whether a member has acknowledged a probe at its advertised address and at its alternative address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::membership) struct ProbeAcks {
     pub(in crate::membership) record: bool,
@@ -67,7 +67,7 @@ impl Reach {
         }
     }
 
-    /// Returns whether a new path would be accepted. To prevent hijacking, a path is not replaced while it is
+    /// Returns whether the alternative address may be replaced. To prevent hijacking, it is kept while it is
     /// in use and responds, or while it is the member's most recent source address.
     pub(in crate::membership) const fn accepts_new_path(self) -> bool {
         self.failed_probes > 0
@@ -81,15 +81,15 @@ impl Reach {
         Self { prefers_advertised, heard_during_probe: prefers_advertised, ..self }
     }
 
-    /// Returns the state after the member advertises a new address. A working path stays in use until the new
-    /// address responds.
+    /// Returns the state after the member advertises a new address. A working alternative address stays in
+    /// use until the new address responds.
     pub(in crate::membership) fn moved_to(self, addr: SocketAddr) -> Self {
         let path = self.path.filter(|path| *path != addr);
         let uses_path = self.uses_path && self.failed_probes == 0 && path.is_some();
         if uses_path { Self { prefers_advertised: false, ..self } } else { Self { path, ..Self::default() } }
     }
 
-    /// Returns whether a probe pings the path immediately, instead of only after a timeout.
+    /// Returns whether a probe pings the alternative address immediately, instead of only after a timeout.
     pub(in crate::membership) const fn needs_path(self) -> bool {
         !self.prefers_advertised && (self.uses_path || self.failed_probes > 0)
     }

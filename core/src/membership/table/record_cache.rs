@@ -9,9 +9,9 @@ use crate::wire::{MESSAGE_BYTES, alive_header};
 /// The cache's capacity in bytes. A full cache is cleared, and evicted records are re-encoded from the table.
 const BYTES_MAX: usize = 1 << 15;
 /// The length of the fingerprint that precedes each cached message.
-const LEAF_BYTES: usize = 8;
+const FINGERPRINT_BYTES: usize = 8;
 /// The length of the prefix before each record: the fingerprint and the message header.
-const PREFIX_BYTES: usize = LEAF_BYTES + MESSAGE_BYTES;
+const PREFIX_BYTES: usize = FINGERPRINT_BYTES + MESSAGE_BYTES;
 
 /// Encoded messages in order of arrival.
 #[derive(Clone, Debug, Default)]
@@ -34,8 +34,8 @@ impl RecordCache {
 
         let key = self.base_offset + self.bytes.len() as u64 + 1;
         let mut prefix = [0; PREFIX_BYTES];
-        prefix[..LEAF_BYTES].copy_from_slice(&leaf.to_le_bytes());
-        prefix[LEAF_BYTES..].copy_from_slice(&alive_header(record.len()));
+        prefix[..FINGERPRINT_BYTES].copy_from_slice(&leaf.to_le_bytes());
+        prefix[FINGERPRINT_BYTES..].copy_from_slice(&alive_header(record.len()));
         self.bytes.extend_from_slice(&prefix);
         self.bytes.extend_from_slice(record);
         key
@@ -44,7 +44,7 @@ impl RecordCache {
     /// Returns a message if it is still cached and its fingerprint equals `leaf`.
     pub(super) fn get(&self, key: CacheKey, leaf: u64) -> Option<&[u8]> {
         let start = usize::try_from(key.checked_sub(self.base_offset + 1)?).ok()?;
-        let (stored, message) = self.bytes.get(start..)?.split_first_chunk::<LEAF_BYTES>()?;
+        let (stored, message) = self.bytes.get(start..)?.split_first_chunk::<FINGERPRINT_BYTES>()?;
         let [_, low, high] = *message.first_chunk::<MESSAGE_BYTES>()?;
         let len = MESSAGE_BYTES + usize::from(u16::from_le_bytes([low, high]));
         if u64::from_le_bytes(*stored) == leaf { message.get(..len) } else { None }

@@ -23,9 +23,9 @@ use crate::wire::{Profile, RECORD_FIXED_BYTES, Record, RecordParts};
 pub(super) struct Rows {
     heads: Heads,
     vacant: Vec<u32>,
-    /// The text of each record: its rank, IPv6 address, name length, name and unshared profile. The head
-    /// determines whether the rank, address and profile are present. From the address on, the fields have
-    /// their wire encoding.
+    /// The variable-length fields of each record (its *text*): rank, IPv6 address, name length, name and
+    /// unshared profile. The entry's `Head` says whether the rank, address and profile are present. All
+    /// fields except the rank have their wire encoding.
     texts: Vec<u8>,
     /// The number of bytes in `texts` that are not used any more.
     unused: usize,
@@ -78,7 +78,7 @@ impl Rows {
         (0..self.heads.len()).filter(|row| self.head(*row).id != NodeId::NOBODY)
     }
 
-    /// Reads one byte of a record's text, for prefetching.
+    /// Reads the first byte of a record's variable-length fields, to load them into the CPU cache.
     #[inline(always)]
     pub(super) fn first_byte(&self, head: &Head) -> u8 {
         self.texts.get(head.text as usize).copied().unwrap_or(0)
@@ -141,7 +141,7 @@ impl Rows {
         head.set(Flags::HAS_REACH, !is_default);
     }
 
-    /// Returns the text buffer from the start of an entry's text.
+    /// Returns the part of `texts` that starts at an entry's variable-length fields.
     fn text(&self, head: &Head) -> &[u8] {
         &self.texts[head.text as usize..]
     }
@@ -214,7 +214,8 @@ impl Rows {
         new.set(Flags::HAS_RANK, (rank.seniority, rank.draws) != (incarnation.epoch, 0));
         new.set(Flags::IPV6, addr.is_ipv6());
 
-        // A text of the same length is overwritten in place. Any other text is appended.
+        // The variable-length fields are overwritten in place if their length is unchanged, and appended
+        // otherwise.
         let profile_len = if new.profile == 0 { 2 + profile.len() } else { 0 };
         let len = name_offset(&new) + 1 + name.len() + profile_len;
         if len != old_len {
@@ -308,13 +309,13 @@ impl Rows {
     }
 }
 
-/// Returns the length of the rank in a record's text.
+/// Returns how many bytes of a record's variable-length fields hold its rank.
 #[inline(always)]
 const fn rank_len(head: &Head) -> usize {
     if head.has(Flags::HAS_RANK) { RANK_BYTES } else { 0 }
 }
 
-/// Returns the offset of the name's length byte in a record's text.
+/// Returns the offset of the name's length byte within a record's variable-length fields.
 #[inline(always)]
 const fn name_offset(head: &Head) -> usize {
     rank_len(head) + if head.has(Flags::IPV6) { 16 } else { 0 }

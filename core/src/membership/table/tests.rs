@@ -34,7 +34,7 @@ fn count_of_visible_members_is_correct_after_every_change() {
 
     let mut rng = Rng::new([0; 32], crate::base::rng::Stream::Membership);
     table.insert(two, claim(1, MemberState::Alive), NOW.as_nanos());
-    table.enter_order(two, &mut rng);
+    table.add_to_probe_order(two, &mut rng);
     shown(&table, 0, "without a record");
     table.set_content(two, Record::trusted(&record(two)), false);
     shown(&table, 1, "with its record");
@@ -57,7 +57,7 @@ fn count_of_visible_members_is_correct_after_every_change() {
     assert!(table.choose_down(0).is_some(), "its address is kept for healing");
 
     table.set_verdict(two, claim(2, MemberState::Alive), NOW.as_nanos());
-    table.enter_order(two, &mut rng);
+    table.add_to_probe_order(two, &mut rng);
     shown(&table, 0, "back, and its record is to come");
     table.set_content(two, Record::trusted(&record(two)), false);
     shown(&table, 1, "back");
@@ -169,7 +169,7 @@ fn table_with(record: &[u8]) -> Table {
     let two = NodeId(2);
     let mut table = Table::new(NodeId(1));
     table.insert(two, claim(1, MemberState::Alive), NOW.as_nanos());
-    table.enter_order(two, &mut Rng::new([0; 32], crate::base::rng::Stream::Membership));
+    table.add_to_probe_order(two, &mut Rng::new([0; 32], crate::base::rng::Stream::Membership));
     table.set_content(two, Record::trusted(record), false);
     table.set_visibility(two, Visibility::Announced);
     table

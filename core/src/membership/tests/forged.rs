@@ -375,7 +375,8 @@ fn node_is_not_stopped_by_a_removal_that_names_a_different_boot() {
     assert_eq!(lan.nodes[&3].phase(), Phase::Running);
 }
 
-// A datagram from before this process started has no incarnation, and its accusation concerns a predecessor.
+// The replayed datagram predates this process, so its incarnation is erased. Its accusation concerns an
+// earlier boot.
 // Rule F5.
 #[test]
 fn replayed_accusation_does_not_raise_incarnation() {

@@ -12,7 +12,7 @@ const SECOND: u64 = 1_000_000_000;
 const ISOLATED: u64 = 102;
 
 /// Starts the isolated process, and five seconds later a cluster of members 1 and 2. `clock` is the isolated
-/// process's wall clock, for which 100 s is correct.
+/// process's wall-clock time. The true time is 100 s.
 fn lan(clock: u64, seeds: &[u64]) -> Lan {
     let mut lan = Lan::new(0);
     let config = Config::lan("test");

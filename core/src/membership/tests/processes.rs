@@ -580,9 +580,9 @@ fn node_keeps_running_after_reseed_at_any_point() {
     }
 }
 
-/// Restarts node 2 without state, in an epoch that may be below its predecessor's. Runs until node 1, which
-/// knows the predecessor, has contacted it and it has joined. Varying `seconds` varies the boot numbers.
-/// Returns the network and the predecessor's epoch.
+/// Restarts node 2 without its state, so that its epoch may be lower than before. Runs until node 1, which
+/// knows the previous boot, has contacted node 2 and node 2 has joined. Different values of `seconds` give
+/// different boot numbers. Returns the network and the previous boot's epoch.
 fn joined_in_reused_epoch(seconds: u64) -> (Lan, u64) {
     let config = Config::lan("test");
     let mut lan = Lan::with_hosts();

@@ -40,7 +40,7 @@ fn removing_member_that_has_left_keeps_root_hashes_equal() {
     lan.command(1, Command::RemovePeer(NodeId(4)));
     lan.run(20_000);
 
-    // The tombstone is now old enough to become a guard.
+    // The tombstone is now so old that members stop spreading it.
     let before = comparisons(&lan);
     let mut seconds_diverged = 0;
     for _ in 0..150 {
@@ -290,7 +290,7 @@ fn isolate_until_down(lan: &mut Lan, subject: u64, millis: u64) {
     lan.run(millis);
 }
 
-// Suspicions caused by packet loss must not keep a connected member on probation forever.
+// Suspicions caused by packet loss must not prolong the flap damping of a connected member forever.
 #[test]
 #[ignore = "long"]
 fn flap_damping_ends_despite_25_percent_loss() {
@@ -347,7 +347,7 @@ fn observer_pause_does_not_end_flap_damping() {
     assert!(!up, "member 3 crashed during the pause");
 }
 
-// Rule B14: a purged member's probation timer must not admit a successor with the same id.
+// Rule B14: a purged member's flap damping timer must not admit a later member with the same id.
 #[test]
 fn purging_member_cancels_flap_damping_timer() {
     let mut config = Config::lan("test");

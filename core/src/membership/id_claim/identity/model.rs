@@ -110,9 +110,9 @@ struct World {
     wire: BTreeSet<Packet>,
     saved: Option<Identity>,
     /// Whether a process crashed after overlapping with a duplicate, in which case there may be no survivor.
-    late_crash: bool,
+    has_crashed_after_overlap: bool,
     /// Whether the old process must outlive the newcomer.
-    protects_old: bool,
+    must_old_process_survive: bool,
     boots: u64,
     nonces: u64,
     budget: Budget,
@@ -146,8 +146,8 @@ impl World {
             processes,
             wire: BTreeSet::new(),
             saved: None,
-            late_crash: false,
-            protects_old: false,
+            has_crashed_after_overlap: false,
+            must_old_process_survive: false,
             boots: 100,
             nonces: 0,
             budget,
@@ -168,7 +168,7 @@ impl World {
 
         // The old process serves a cluster.
         world.on_first_contact(OLD);
-        world.protects_old = rankings[NEW] != Ranking::AtStart;
+        world.must_old_process_survive = rankings[NEW] != Ranking::AtStart;
         world.note_overlaps();
         world
     }
@@ -268,7 +268,7 @@ impl World {
             Packet::Record { index, incarnation, rank } => {
                 let route = Route { addr: Some(addr(index)), via: None };
                 let boot = rank.boot;
-                let update = SignedUpdate {
+                let update = UpdateWithBoot {
                     boot,
                     incarnation,
                     rank: Some(rank),
@@ -276,7 +276,7 @@ impl World {
                     differs: false,
                     route,
                 };
-                identity.on_signed(update, local, Time::ZERO)
+                identity.on_update_with_boot(update, local, Time::ZERO)
             }
             Packet::Ask { index: requester, nonce, .. } => match identity.on_ask(nonce, local, Time::ZERO) {
                 Answer::Own(reaction) => reaction,
@@ -414,7 +414,7 @@ impl World {
             if self.budget.crashes > 0 {
                 add(format!("{index} crashes"), &|world| {
                     world.budget.crashes -= 1;
-                    world.late_crash |= world.processes[index].has_overlapped;
+                    world.has_crashed_after_overlap |= world.processes[index].has_overlapped;
                     world.processes[index].status = Status::Crashed;
                 });
             }
@@ -444,7 +444,7 @@ impl World {
 
     /// Finishes the run with a fair schedule, in which all running processes exchange records while time
     /// passes. Returns the number of survivors and the number of epochs used.
-    fn end_fairly(&self) -> (usize, u64) {
+    fn finish_with_fair_schedule(&self) -> (usize, u64) {
         let mut world = self.clone();
         let before = world.highest_epoch();
         for index in 0..3 {
@@ -471,7 +471,7 @@ impl World {
             }
         }
 
-        assert!(world.runs(OLD) || !world.protects_old, "a lone newcomer stops the old process: {self:#?}");
+        assert!(world.runs(OLD) || !world.must_old_process_survive, "a lone newcomer stops the old process: {self:#?}");
         (world.running().len(), world.highest_epoch() - before)
     }
 }
@@ -506,11 +506,11 @@ fn explore(start: World, states: usize) -> (usize, bool, u64) {
                     next.processes[index].has_overlapped,
                     "{index} stops, without ever having had a duplicate: {trace:#?}"
                 );
-                assert!(!next.running().is_empty() || next.late_crash, "all have stopped: {trace:#?}");
+                assert!(!next.running().is_empty() || next.has_crashed_after_overlap, "all have stopped: {trace:#?}");
             }
 
             if !next.running().is_empty() {
-                let (survivors, epochs_used) = next.end_fairly();
+                let (survivors, epochs_used) = next.finish_with_fair_schedule();
                 assert_eq!(survivors, 1, "exactly one process must survive: {trace:#?}\n{next:#?}");
                 epochs = epochs.max(epochs_used);
             }
