@@ -77,7 +77,7 @@ use relay::Relay;
 use relay::links::Links;
 use repair::Repairs;
 use reports::Reports;
-use unattributed::Unattributed;
+use unattributed::UnknownOriginBuffer;
 
 pub use read::{Mark, Pending, Report, Usage};
 pub(crate) use store_payload::{Flow, Pace, StorePayload};
@@ -90,13 +90,13 @@ pub use crate::config::{FirstPhase, History, Order, PersistSeen, Ratio, Repair, 
 enum Timer {
     /// A delegate (a member that relays a message onwards) has not acknowledged in time.
     Relay,
-    /// The acknowledgements of a push are late.
+    /// The members to which a message was pushed have not acknowledged it in time.
     Push,
     /// A batch is due, or the hub (the member that sends batches) has not forwarded a local message in time.
     Collect,
     /// Missing messages must be requested, or declared lost.
     Request,
-    /// The next round of the repair begins.
+    /// The next gossip round begins, in which members exchange digests to find missing messages.
     Round,
     /// An origin has been idle for long enough that anti-entropy compares its high-water mark.
     Quiet,
@@ -119,10 +119,10 @@ pub(crate) struct Broadcast {
     collector: Collector,
     repair: Repairs,
     reports: Reports,
-    unattributed: Unattributed,
-    /// The store payloads received in this call, with their senders.
+    unattributed: UnknownOriginBuffer,
+    /// The store payloads (batches of KV or member map entries) received in this call, with their senders.
     arrived: VecDeque<(NodeId, Handle)>,
-    /// Until this time, further fragments of a store repair are expected.
+    /// Until this time, this node expects more fragments of the store entries that it has requested.
     repair_expected_until: Time,
     queries: DeliveredQueries,
     deadlines: Deadlines<Timer>,
@@ -218,7 +218,7 @@ impl Broadcast {
             collector: Collector::default(),
             repair,
             reports: Reports::default(),
-            unattributed: Unattributed::default(),
+            unattributed: UnknownOriginBuffer::default(),
             arrived: VecDeque::new(),
             repair_expected_until: Time::ZERO,
             queries: DeliveredQueries::default(),
@@ -263,7 +263,7 @@ impl Broadcast {
         (parts, BroadcastCtx { log, queue, links, deadlines, rng, stopped: *stopped, peers, cx })
     }
 
-    /// Returns the root fingerprint of the high-water marks.
+    /// Returns the root hash over each origin's high-water mark (its highest sequence number).
     pub(crate) const fn marks_root(&self) -> u64 {
         self.repair.marks.root()
     }
@@ -420,8 +420,8 @@ impl Broadcast {
         self.process_events(peers, cx);
     }
 
-    /// Moves this node's join time to now, if it has been alone since its start (rule C4). A rejoining node
-    /// that still knows live members has been probing them, so its join time remains its start.
+    /// Sets the join time to now if this node knows no live peer, because a node that started alone joins
+    /// only at its first contact (rule C4). A node that knows live peers has probed them since its start.
     pub(crate) fn on_first_contact(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if peers.others() == 0 {
             self.log.postpone_join(cx.now);
@@ -442,7 +442,7 @@ impl Broadcast {
         bcx.queue.clear(&mut bcx.log.cache);
 
         self.pushes = Pushes::default();
-        self.unattributed = Unattributed::default();
+        self.unattributed = UnknownOriginBuffer::default();
         self.deadlines.clear();
     }
 
@@ -470,8 +470,8 @@ impl Broadcast {
     pub(crate) fn on_new_epoch(&mut self, epoch: u64, cx: &Ctx<'_>) {
         self.log.use_epoch(epoch);
 
-        // A restarted process learns of its predecessor when it joins. If an established member finds its
-        // epoch overtaken, it has probably resumed from a snapshot (rule C4).
+        // The epoch changes when another process has used this node's id. Just after the join, that indicates
+        // a restart. Later, it probably means that this process has resumed from a snapshot (rule C4).
         if !self.stopped && self.log.time_since_join(cx.now) >= cx.config.broadcast.quiet_after {
             self.log.resume();
         }
@@ -513,7 +513,7 @@ impl Broadcast {
         self.queue.blocked(now)
     }
 
-    /// Counts the bytes that were packed into a datagram of this call.
+    /// Charges the bytes that were added to a datagram for `receiver` to the rate limit.
     pub(crate) fn on_packed(&mut self, receiver: NodeId, bytes: usize) {
         self.queue.charge(receiver, bytes);
     }

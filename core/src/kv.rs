@@ -72,7 +72,7 @@ use write::TimestampSource;
 pub use crate::base::changes::{Cursor, Resync};
 pub use read::{Change, Entry, Keys, Usage};
 
-/// The delay between the last payload of a truncated response and the next exchange.
+/// The delay before the rest of a truncated anti-entropy response is requested.
 const CONTINUATION_DELAY: Duration = Duration::from_millis(5);
 
 /// How long anti-entropy is suspended after an entry was rejected because the table is full.
@@ -100,7 +100,8 @@ enum Timer {
     Persist,
     /// The table has been unchanged for long enough to be written to disk in full.
     Compact,
-    /// This node must check for peers of older releases, because it has more tombstones than they retain.
+    /// This node must check whether any peer runs an older release, which could not retain all of this node's
+    /// tombstones.
     LegacyPeers,
     /// The application must be notified that tombstones are evicted early.
     RetentionNotice,
@@ -120,8 +121,8 @@ pub(crate) struct Kv {
     timestamps: TimestampSource,
     comparison: Comparison,
     completeness: Completeness,
-    /// Before this time, the initial sync does not complete unless this node has a live peer (rule D16).
-    lone_until: Time,
+    /// A node without a live peer cannot complete its initial sync before this time (rule D16).
+    waits_for_peer_until: Time,
     /// Whether the application has declared that the cluster is new. Cleared once this node has started or
     /// met a member.
     pub(crate) is_new_cluster: bool,
@@ -133,18 +134,19 @@ pub(crate) struct Kv {
     disk: Disk,
     changes: Changes<Key>,
     /// Whether the application must still be notified that the initial sync has completed.
-    must_notify: bool,
+    must_notify_synced: bool,
     /// The member whose last response was truncated.
     continuation: Option<Partner>,
     /// Anti-entropy is suspended until this time, because the table was full.
-    full_until: Time,
+    table_full_until: Time,
     postponement: postpone::Postponement,
     /// Whether peers run an older release, which retains fewer tombstones (rule D10). Updated only while this
     /// node has more tombstones than such a release retains.
     has_legacy_peers: bool,
     /// The time of the last notice that tombstones are evicted early.
     retention_notice_at: Option<Time>,
-    /// Limits the notices about resurrected values: the start of the current interval, and its count.
+    /// The rate limit for notices about resurrected values: the start of the current interval, and the number
+    /// of notices in it.
     resurrections: (Time, usize),
     outgoing: VecDeque<StorePayload>,
     deadlines: Deadlines<Timer>,
@@ -163,7 +165,7 @@ impl Kv {
             timestamps: TimestampSource::new(epoch, now),
             comparison: Comparison::new(KV),
             completeness: Completeness::Stopped,
-            lone_until: Time::ZERO,
+            waits_for_peer_until: Time::ZERO,
             is_new_cluster: false,
             sync_request: SyncRequest::new(),
             hand_over: None,
@@ -171,9 +173,9 @@ impl Kv {
             unsent: UnsentWrites::default(),
             disk: Disk::default(),
             changes: Changes::new(rng.next_u64()),
-            must_notify: false,
+            must_notify_synced: false,
             continuation: None,
-            full_until: Time::ZERO,
+            table_full_until: Time::ZERO,
             postponement: postpone::Postponement::default(),
             has_legacy_peers: false,
             retention_notice_at: None,
@@ -245,22 +247,22 @@ impl Kv {
 
     /// Whether the application has changes to be notified of.
     pub(crate) fn has_changes(&self) -> bool {
-        self.must_notify || self.changes.has_unreported()
+        self.must_notify_synced || self.changes.has_unreported()
     }
 
     /// Notifies the application of changes. Called at most once per event.
     pub(crate) fn notify_changes(&mut self, cx: &mut Ctx<'_>) {
-        self.must_notify = false;
+        self.must_notify_synced = false;
         self.changes.mark_reported();
         cx.out.notify(Notice::KvChanged);
     }
 
     pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.completeness = Completeness::NoContact;
-        self.lone_until = cx.now + initial_sync::lone_wait(cx.config);
+        self.waits_for_peer_until = cx.now + initial_sync::lone_wait(cx.config);
         self.try_start_sync(peers, cx);
 
-        self.arm_entries(cx);
+        self.arm_expiry_timer(cx);
         self.arm_persist(cx);
         if self.table.tombstones.earlier().next().is_some() {
             self.deadlines.arm(Timer::LegacyPeers, cx.now, cx.now);
@@ -276,7 +278,7 @@ impl Kv {
             return;
         }
         if let Some(until) = peers.expects_members(cx.now) {
-            // A node that expects other members must not assume that it is the first.
+            // Keep waiting for the expected members, because they may already have keys.
             return self.deadlines.arm(Timer::Complete, until, cx.now);
         }
 
@@ -316,7 +318,7 @@ impl Kv {
 
     /// Persists the table and cancels all work when the node stops. The keys stay readable.
     pub(crate) fn on_stopped(&mut self, cx: &mut Ctx<'_>) {
-        self.persist_last(cx);
+        self.persist_on_stop(cx);
         self.completeness = Completeness::Stopped;
         self.hand_over = None;
         self.comparison.sync.stop();
@@ -333,7 +335,8 @@ impl Kv {
         self.comparison.sync.forget(id);
     }
 
-    /// Updates the reasons to postpone anti-entropy. Call it before each event that can start an exchange.
+    /// Decides whether anti-entropy must wait for arriving repairs or queued writes. Call it before each
+    /// event that can start an exchange.
     pub(crate) fn update_postponement(&mut self, is_being_repaired: bool, flow: Flow, now: Time) {
         let reason = if is_being_repaired {
             Some(postpone::Reason::Repair)
@@ -367,9 +370,9 @@ impl Kv {
                     }
                 }
                 Timer::Quiet => self.on_quiet_due(cx),
-                Timer::Expiry => self.on_entries_due(cx),
+                Timer::Expiry => self.on_expiry_due(cx),
                 Timer::SyncRequest => self.send_sync_request(peers, cx),
-                Timer::Complete => self.on_complete_due(peers, cx),
+                Timer::Complete => self.on_sync_timeout(peers, cx),
                 Timer::Persist => self.persist(cx),
                 Timer::Compact => self.compact(cx),
                 Timer::LegacyPeers => self.check_legacy_peers(peers, cx),
@@ -387,13 +390,13 @@ impl Kv {
             KvSummary::Root { root, is_complete } => (root, is_complete),
         };
 
-        if !self.is_enabled || cx.now < self.full_until || !peers.keeps_kv(from.id) {
+        if !self.is_enabled || cx.now < self.table_full_until || !peers.keeps_kv(from.id) {
             return;
         }
 
         if self.is_requesting_sync() && peers.compares_recent(from.id) {
             if is_complete {
-                self.on_complete_member(from, peers, cx);
+                self.on_synced_peer(from, peers, cx);
             }
             return;
         }
@@ -402,7 +405,8 @@ impl Kv {
             self.become_complete();
         }
 
-        // A peer that is still syncing requests its missing keys itself.
+        // A synced node ignores a mismatch with a peer that is still syncing, because that peer requests its
+        // missing keys itself.
         if is_complete || root == self.comparison.root() || !self.completeness.is_complete() {
             let config = cx.config;
             let partner = (!self.is_postponed(cx.now)).then_some(from);
@@ -437,7 +441,7 @@ impl Kv {
             self.timestamps.observe(item.stamp);
             let key = Key::from(item.key);
             let entry = entry::Entry::read(&item, cx.now);
-            let is_old = self.is_past_grace(entry.stamp, cx);
+            let is_old = self.is_past_tombstone_retention(entry.stamp, cx);
             let may_be_resurrected = is_old && entry.is_value() && self.table.get(item.key).is_none();
             if self.merge(&key, entry, entries.purpose, cx) {
                 is_new = true;
@@ -460,13 +464,14 @@ impl Kv {
 
         if let KvPurpose::Repair { has_more } = entries.purpose {
             if is_new {
-                self.on_missing();
-                // Other members may have missed the same entries.
+                self.reset_matched_ranges();
+                // Schedule another exchange, because other members may have missed the same entries.
                 self.comparison.sync.on_difference_found(cx);
             }
 
-            // A node with a full table would be sent the same entries repeatedly.
-            if has_more && is_new && cx.now >= self.full_until && !is_sync_response {
+            // Request the rest of a truncated response, unless the table is full. A full table would reject
+            // the entries and receive them again.
+            if has_more && is_new && cx.now >= self.table_full_until && !is_sync_response {
                 self.continuation = peers.receiver(from).map(|addr| Partner { id: from, addr });
             }
             if self.continuation.is_some_and(|with| with.id == from) {
@@ -479,7 +484,7 @@ impl Kv {
     fn merge(&mut self, key: &Key, entry: entry::Entry, purpose: KvPurpose, cx: &mut Ctx<'_>) -> bool {
         if !self.table.has_room(key, &entry, cx.config.store.quota_bytes as usize) {
             cx.stats.kv_refused += 1;
-            self.full_until = cx.now + FULL_TABLE_BACKOFF;
+            self.table_full_until = cx.now + FULL_TABLE_BACKOFF;
             return false;
         }
 
@@ -489,12 +494,12 @@ impl Kv {
         let result = self.table.merge(key, entry);
 
         let has_value = || self.table.get(key.as_str()).is_some_and(entry::Entry::is_value);
-        let must_notify = match result {
+        let must_notify_synced = match result {
             MergeResult::Older => return false,
             MergeResult::Same => had_value && !has_value(),
             MergeResult::Newer => had_value || is_visible,
         };
-        if must_notify {
+        if must_notify_synced {
             self.changes.push(key.clone());
         }
 
@@ -504,7 +509,7 @@ impl Kv {
             // A peer has confirmed the restored entry, so anti-entropy may include it.
             self.update_fingerprint(id_of(key));
         }
-        self.arm_entries(cx);
+        self.arm_expiry_timer(cx);
         result == MergeResult::Newer
     }
 
@@ -562,7 +567,7 @@ impl Kv {
     }
 
     /// Expires the values and tombstones that are due (rules D10 and D11).
-    fn on_entries_due(&mut self, cx: &Ctx<'_>) {
+    fn on_expiry_due(&mut self, cx: &Ctx<'_>) {
         while let Some(key) = self.table.pop_due(cx.now) {
             match self.table.expire(&key, cx.config.store.kv_grace) {
                 Some(ExpiryResult::Expired) => self.changes.push(key),
@@ -575,17 +580,18 @@ impl Kv {
         }
 
         self.evict_tombstones(cx.now);
-        self.arm_entries(cx);
+        self.arm_expiry_timer(cx);
     }
 
-    fn arm_entries(&mut self, cx: &Ctx<'_>) {
+    fn arm_expiry_timer(&mut self, cx: &Ctx<'_>) {
         if let Some(at) = self.table.next_due() {
             self.deadlines.arm_by(Timer::Expiry, at, cx.now);
         }
     }
 
-    /// Whether a write is so old that the tombstone of a later delete may have expired.
-    fn is_past_grace(&self, stamp: u64, cx: &Ctx<'_>) -> bool {
+    /// Whether a write is older than the tombstone retention. If its key was deleted since, the tombstone may
+    /// be gone.
+    fn is_past_tombstone_retention(&self, stamp: u64, cx: &Ctx<'_>) -> bool {
         stamp.saturating_add(nanos(cx.config.store.kv_grace)) < self.timestamps.clock(cx.now)
     }
 

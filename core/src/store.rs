@@ -62,7 +62,7 @@ pub use crate::base::changes::{Cursor, Resync};
 pub use read::{Change, Holding, Maps, Revision, Snapshot, Usage, Value};
 
 /// The maximum size of the response to one pull request, for all requested maps together.
-const SERVED_BYTES: usize = 48 * 1_024;
+const RESPONSE_BYTES_MAX: usize = 48 * 1_024;
 /// The minimum share of one map in a response.
 const SHARE_BYTES_MIN: usize = 1_024;
 /// The map of a member's previous process is dropped after this time, unless the new process replaces it.
@@ -71,8 +71,8 @@ const STALE_MAP_RETENTION: Duration = Duration::from_secs(30);
 const TIMESTAMP_END: u64 = 1 << 62;
 /// The Lamport clock adopts received timestamps up to this value. It is far below [`TIMESTAMP_END`], so that
 /// local writes stay valid after a forged timestamp.
-const TIMESTAMP_FOLLOWED_MAX: u64 = 1 << 61;
-/// Above [`TIMESTAMP_FOLLOWED_MAX`], one segment advances the Lamport clock by at most this much.
+const ADOPTED_TIMESTAMP_MAX: u64 = 1 << 61;
+/// Above [`ADOPTED_TIMESTAMP_MAX`], one segment advances the Lamport clock by at most this much.
 const TIMESTAMP_STEP_MAX: u64 = 1 << 24;
 
 /// The timers of the member maps. Timers that are due together fire in this order.
@@ -84,9 +84,9 @@ enum Timer {
     Pull,
     /// A map has been unchanged for long enough that anti-entropy compares its version.
     Quiet,
-    /// A value in this member's map expires.
+    /// A value in the given member's map expires.
     Expiry(NodeId),
-    /// The map of this member's previous process is dropped.
+    /// The map that the given member wrote before its restart is dropped.
     StaleMap(NodeId),
     /// Tombstones in the local map may be purged.
     Purge,
@@ -108,10 +108,10 @@ pub(crate) struct Store {
     comparison: Comparison,
     pulls: Pulls,
     changes: Changes<(NodeId, Key)>,
-    /// Whether a map may have started or stopped belonging to its owner's current boot. That needs a notice
-    /// even if no key has changed.
+    /// Whether a map or its owner has changed epoch. The application is then notified even if no key has
+    /// changed, because the map may have become current or outdated.
     has_new_epoch: bool,
-    keeps_left: bool,
+    keeps_departed_maps: bool,
     /// The encoded map changes (segments) that wait to be passed to the broadcast relay.
     outgoing: VecDeque<StorePayload>,
     deadlines: Deadlines<Timer>,
@@ -131,7 +131,7 @@ impl Store {
             pulls: Pulls::default(),
             changes: Changes::new(rng.next_u64()),
             has_new_epoch: false,
-            keeps_left: config.store.keep_left,
+            keeps_departed_maps: config.store.keep_left,
             outgoing: VecDeque::new(),
             deadlines: Deadlines::new(),
             rng,
@@ -234,13 +234,13 @@ impl Store {
         }
     }
 
-    /// Returns the only epoch in which a member's map is accepted, which is that of its record. Returns
-    /// `None` if no map of the member is accepted (rule D2).
+    /// Returns the epoch in a member's record. The member's map is accepted only if it has this epoch.
+    /// Returns `None` if no map of the member is accepted (rule D2).
     fn epoch_of(&self, owner: NodeId, peers: Peers<'_>) -> Option<u64> {
         if owner == self.me {
             return Some(self.local.epoch);
         }
-        if !self.keeps_left && peers.has_left(owner) {
+        if !self.keeps_departed_maps && peers.has_left(owner) {
             return None;
         }
         peers.store_epoch_of(owner)
@@ -267,7 +267,7 @@ impl Store {
         if stamp_max >= TIMESTAMP_END {
             return cx.stats.count_misbehavior(Misbehavior::Stamp);
         }
-        let followed_max = TIMESTAMP_FOLLOWED_MAX.max(self.stamp.saturating_add(TIMESTAMP_STEP_MAX));
+        let followed_max = ADOPTED_TIMESTAMP_MAX.max(self.stamp.saturating_add(TIMESTAMP_STEP_MAX));
         self.stamp = self.stamp.max(stamp_max.min(followed_max));
 
         let was_requested = self.pulls.has_request(owner);
@@ -311,8 +311,8 @@ impl Store {
     ) -> ApplyResult {
         let replica = self.maps.entry(owner).or_insert_with(|| Replica::new(Map::new(0, self.secret)));
         if replica.bytes() > cx.config.store.quota_bytes as usize * 3 {
-            // The limit covers the visible map and an incoming map whose segments were encoded at different
-            // times. A correct owner never exceeds it.
+            // A correct owner never exceeds three times the quota. That leaves room for the visible map, and
+            // for an incoming map that changed during its transfer.
             replica.abandon();
             cx.stats.count_misbehavior(Misbehavior::Oversized);
             return ApplyResult::Known;
@@ -389,7 +389,7 @@ impl Store {
 
     /// Responds to a pull. Each requested map gets an equal share of the response.
     fn serve(&mut self, to: Partner, positions: &[Position], cx: &mut Ctx<'_>) {
-        let share = (SERVED_BYTES / positions.len().max(1)).max(SHARE_BYTES_MIN);
+        let share = (RESPONSE_BYTES_MAX / positions.len().max(1)).max(SHARE_BYTES_MIN);
         for &Position { owner, epoch, floor, from } in positions {
             let Some(replica) = self.maps.get(&owner).filter(|replica| replica.map.epoch == epoch) else {
                 continue;
@@ -412,7 +412,8 @@ impl Store {
         }
     }
 
-    /// Compares a member's map again, because the member has moved to a new epoch.
+    /// Handles a member's new epoch: schedules the removal of its outdated map, and updates the map's
+    /// fingerprint.
     pub(crate) fn on_member_epoch(&mut self, id: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
         if id == self.me {
             return;
@@ -447,7 +448,7 @@ impl Store {
 
     /// Drops the map of a member that has left, unless the settings keep it.
     pub(crate) fn on_member_left(&mut self, id: NodeId) {
-        if id != self.me && !self.keeps_left {
+        if id != self.me && !self.keeps_departed_maps {
             self.forget(id);
         }
     }
@@ -469,7 +470,7 @@ impl Store {
         self.comparison.sync.on_member_back(cx);
     }
 
-    /// Drops the map of a member, because its record is no longer shared.
+    /// Drops the map of a member whose record has expired.
     pub(crate) fn on_member_expired(&mut self, id: NodeId) {
         if id != self.me {
             self.forget(id);

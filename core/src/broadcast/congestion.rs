@@ -26,8 +26,8 @@ const SEGMENT: u64 = 1_024;
 const WINDOW_INITIAL: u64 = 16 * SEGMENT;
 const WINDOW_MAX: u64 = 2 << 20;
 
-/// With up to `FEW_PATHS` paths, each has a window of at least `WINDOW_MIN`. With more paths, the minimum is
-/// an equal share of `SHARED_WINDOW_MIN`.
+/// The minimum congestion window of a path. If there are more than `FEW_PATHS` paths, they divide
+/// `SHARED_WINDOW_MIN` equally instead.
 const WINDOW_MIN: u64 = 3 * SEGMENT;
 const SHARED_WINDOW_MIN: u64 = 6 * SEGMENT;
 const FEW_PATHS: usize = 4;
@@ -35,23 +35,25 @@ const FEW_PATHS: usize = 4;
 const MARKERS_PER_WINDOW: u64 = 8;
 const MARKERS_MAX: usize = 64;
 
-/// The queueing delay above which the window shrinks. It is just above one period of a CPU quota.
+/// The queueing delay above which the window shrinks. It is just above one period of a CPU quota, which is
+/// the longest that a throttled process pauses.
 const DELAY_MAX: Duration = Duration::from_millis(120);
 /// A loss is attributed to a full queue only if the queueing delay is at least this long.
 const DELAY_MIN: Duration = Duration::from_millis(4);
-/// If a delay lasts this long at the minimum window, its cause is not this path's traffic. The route may have
-/// changed, for example.
-const FOREIGN_DELAY_AFTER: Duration = Duration::from_secs(5);
+/// If the delay stays high for this long although the window is at its minimum, this path's traffic is not
+/// the cause. The route may have changed, for example.
+const EXTERNAL_DELAY_AFTER: Duration = Duration::from_secs(5);
 
-/// With this many of the last 32 markers lost, the loss counts as congestion even without a queue.
-const HEAVY_LOSS: u32 = 22;
+/// If this many of the last 32 markers (probes) are lost, the path counts as congested even without queueing
+/// delay.
+const HEAVY_LOSS_THRESHOLD: u32 = 22;
 
-/// The limits of the interval between markers while the sender waits for an echo.
+/// The shortest and the longest interval between markers (probes) while the sender waits for a response.
 const POLL_MIN: Duration = Duration::from_millis(5);
 const POLL_MAX: Duration = Duration::from_secs(1);
 
-/// A member that echoes no marker for this long counts as unreachable. The window of a path that is idle for
-/// this long is outdated.
+/// A member counts as unreachable if it responds to no marker (probe) for this long. This is also the idle
+/// time after which a path's window is outdated.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// A position in the stream to one member.
@@ -114,26 +116,28 @@ pub(super) struct Path {
     sent: Position,
     /// Everything before this position has arrived or is lost.
     passed: Position,
-    /// The bytes that were sent before the latest marker.
+    /// The number of bytes that were sent before the latest marker (probe).
     marked: u64,
     markers: VecDeque<Marker>,
-    /// One bit for each of the latest markers, which is set if the marker was lost.
+    /// One bit for each of the latest markers (probes), which is set if the marker was lost.
     losses: u32,
-    /// The number of markers since the last echo that were sent only to poll, with no new data before them.
+    /// The number of markers (probes) sent without new data since the receiver last responded.
     polls: u8,
-    /// Whether a marker must follow the next data, to measure the round trip.
+    /// Whether a marker (probe) must follow the next data, to measure the round trip.
     needs_sample: bool,
-    /// The time at which the last echo arrived, or at which a previously idle path began to wait for an echo.
+    /// The start of the current wait for the receiver: its last response, or the first send after an idle
+    /// period.
     progress_at: Time,
     sent_at: Time,
 
     window: u64,
     /// Slow start ends at this window; `None` before the first congestion.
     threshold: Option<u64>,
-    /// The send position at the last reduction. Signals about earlier data belong to the same congestion
-    /// event.
+    /// The send position when the window was last reduced. A loss or delay of earlier data does not reduce
+    /// the window again.
     recovery: Position,
-    /// The bytes that had been sent when the window was last full. An unused window does not grow.
+    /// The number of bytes that had been sent when the window was last full. It keeps an underused window
+    /// from growing.
     filled: u64,
     /// The time at which sending resumes. A window smaller than one datagram is enforced by pausing.
     resumes_at: Time,
@@ -152,7 +156,7 @@ impl Path {
         self.in_flight() > 0 && self.in_flight() >= self.window
     }
 
-    /// Whether a marker is in flight whose echo would acknowledge anything.
+    /// Whether any data is still waiting to be acknowledged by the echo of a marker (probe).
     fn awaits_echo(&self) -> bool {
         self.markers.back().is_some_and(|last| last.position > self.passed)
     }
@@ -191,8 +195,8 @@ impl Path {
         self.polls >= 3 && self.silence(now) >= (self.delay.timeout() * 3).clamp(SILENCE_MAX, SILENCE_MAX * 2)
     }
 
-    /// Returns the next send time, assuming that no echo arrives first. Applies only to a sender that has
-    /// data or needs an echo.
+    /// Returns when this path may next send data or a marker (probe), unless a response arrives first. The
+    /// caller must have data to send, or be waiting for a response.
     pub(super) fn next_wake(&self, has_data: bool) -> Time {
         if has_data && !self.is_full() { self.resumes_at } else { self.poll_at() }
     }
@@ -219,7 +223,7 @@ impl Path {
             self.window = if has_congestion { self.window.min(WINDOW_INITIAL) } else { WINDOW_INITIAL };
             self.markers.clear();
             self.polls = 0;
-            self.forget_flight(now);
+            self.clear_in_flight(now);
         }
 
         self.sent.bytes += bytes as u64;
@@ -234,7 +238,7 @@ impl Path {
         self.sent.transmissions += 1;
     }
 
-    /// Whether a marker must follow the data that was sent.
+    /// Whether a marker (probe) must follow the data that was sent.
     pub(super) fn needs_marker(&self) -> bool {
         let unmarked = self.sent.bytes - self.marked;
         let spacing = (self.window / MARKERS_PER_WINDOW).max((self.window / 2).min(2 * SEGMENT));
@@ -257,8 +261,8 @@ impl Path {
         self.marked = self.sent.bytes;
     }
 
-    /// Sets the round trip without queueing, if it is unknown. The first markers cannot measure it, because
-    /// they wait behind the first burst.
+    /// Initialises the estimate of the round trip without queueing, if there is none. The first markers
+    /// (probes) would overestimate it, because they queue behind the first burst of data.
     pub(super) fn seed_round_trip(&mut self, unloaded: impl FnOnce() -> Option<Duration>) {
         self.delay.base = self.delay.base.or_else(unloaded);
     }
@@ -292,9 +296,9 @@ impl Path {
         Some(sample)
     }
 
-    /// Removes those of the oldest `overtaken` markers that are lost, and returns the position of the last
-    /// lost one. A marker may only be reordered, so it counts as lost after one timeout (RFC 9002, section
-    /// 6.1.2).
+    /// Removes the lost markers (probes), and returns the position of the last one. The oldest `overtaken`
+    /// markers were overtaken by a later one. That could be mere reordering, so they count as lost only after
+    /// a timeout (RFC 9002, section 6.1.2).
     fn detect_loss(&mut self, overtaken: usize, sample: Duration, now: Time) -> Option<Position> {
         let timeout = self.delay.timeout().max(sample);
         let lost =
@@ -314,7 +318,7 @@ impl Path {
         }
 
         // Stop backing off eventually, or a competing TCP flow or a longer route would starve this path.
-        if now.since(*self.delayed_since.get_or_insert(now)) >= FOREIGN_DELAY_AFTER {
+        if now.since(*self.delayed_since.get_or_insert(now)) >= EXTERNAL_DELAY_AFTER {
             self.delay.base = Some(self.delay.current());
         }
         true
@@ -323,14 +327,15 @@ impl Path {
     /// Returns how far a loss may reduce the window. Sending less does not cure random loss, so a path
     /// without a queue keeps the initial window.
     fn minimum_after_loss(&self, window_min: u64) -> u64 {
-        if self.delay.has_queue() || self.losses.count_ones() >= HEAVY_LOSS {
+        if self.delay.has_queue() || self.losses.count_ones() >= HEAVY_LOSS_THRESHOLD {
             window_min
         } else {
             WINDOW_INITIAL
         }
     }
 
-    /// Handles a loss that the caller has detected. A large window has few markers, so they can miss a loss.
+    /// Handles a loss that the caller has detected. This path's own probes can miss a loss, because they are
+    /// far apart in a large window.
     pub(super) fn on_lost(&mut self, transmission: u64) {
         // The caller's timeout may be outdated, and a retransmission yields no round-trip sample (Karn's
         // rule), so take a sample with a marker.
@@ -341,13 +346,14 @@ impl Path {
         }
     }
 
-    /// Halves the window because of a signal about the data before `position`.
+    /// Halves the window because data sent before `position` was lost or delayed.
     fn reduce(&mut self, position: Position, minimum: u64) {
         if position.bytes <= self.recovery.bytes || self.window <= minimum {
             return;
         }
 
-        // Halving a window that is mostly unused would have no effect.
+        // Start from the part of the window that is in use. Halving a mostly unused window would have no
+        // effect.
         let used = self.window.min(self.in_flight() * 2);
         self.window = (used / 2).max(minimum);
         self.threshold = Some(self.window);
@@ -386,10 +392,10 @@ impl Path {
     pub(super) fn on_unreachable(&mut self, now: Time) {
         self.threshold = None;
         self.window = WINDOW_MIN;
-        self.forget_flight(now);
+        self.clear_in_flight(now);
     }
 
-    const fn forget_flight(&mut self, now: Time) {
+    const fn clear_in_flight(&mut self, now: Time) {
         self.passed = self.sent;
         self.recovery = self.sent;
         self.marked = self.sent.bytes;
@@ -400,7 +406,7 @@ impl Path {
     pub(super) const fn open_for_leave(&mut self, now: Time) {
         self.window = WINDOW_MAX;
         self.resumes_at = now;
-        self.forget_flight(now);
+        self.clear_in_flight(now);
     }
 }
 

@@ -17,7 +17,7 @@ use crate::wire::{Accused, AckCount, Content, ForwardTask, Item, Payload, Progre
 /// The fan-out for forwarding a pushed message if this node is not configured for `FirstPhase::Push`.
 const PUSH_FAN_OUT: u8 = 3;
 /// The interval for batching peers' messages if this node is not configured for `FirstPhase::Collect`.
-const COLLECT_EVERY: Duration = Duration::from_millis(100);
+const DEFAULT_BATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Broadcast {
     /// Handles a message, a fragment, or an offer (a message id without the payload).
@@ -44,8 +44,8 @@ impl Broadcast {
             return self.on_local_message(from.id, id, task, peers, cx);
         }
 
-        // A duplicate also postpones the next repair request. Otherwise, once repair is ahead of the relay,
-        // it would keep requesting messages that the relay is about to deliver.
+        // Postpone the next repair request even if this message is a duplicate. Otherwise this node would
+        // keep requesting messages that the relay is about to deliver.
         if let Payload::Broadcast(id) = id
             && content != Content::Offer
         {
@@ -187,12 +187,14 @@ impl Broadcast {
 
         match (task, new) {
             (ForwardTask::Relay { tag, arc }, _) => match handle {
-                // An unvalidated address must not be able to amplify traffic.
+                // Decline a request that does not come from the member's known address, to prevent traffic
+                // amplification.
                 Some(_) if peers.receiver(from.id) != Some(from.addr) => {
                     bcx.queue.acknowledge(from.id, tag, Progress::Declined, bcx.cx.now);
                 }
                 Some(handle) => parts.relay.on_forward_task((from.id, tag), arc, id, handle, bcx),
-                // A message that is not cached may never have been received, so it is not acknowledged.
+                // Report that the message was not accepted. It is not cached, so this node may never have
+                // received it.
                 None => bcx.queue.acknowledge(from.id, tag, Progress::Full, bcx.cx.now),
             },
             (ForwardTask::Push { tag }, Some(handle)) => {
@@ -204,7 +206,7 @@ impl Broadcast {
             }
             (ForwardTask::Collect, Some(handle)) => {
                 let first = bcx.settings().first;
-                let every = if let FirstPhase::Collect { every } = first { every } else { COLLECT_EVERY };
+                let every = if let FirstPhase::Collect { every } = first { every } else { DEFAULT_BATCH_INTERVAL };
                 parts.collector.add(id, handle, every, bcx);
             }
             (ForwardTask::Push { .. } | ForwardTask::Collect | ForwardTask::Keep { .. }, _) => {}
@@ -234,8 +236,8 @@ impl Broadcast {
         self.process_events(peers, cx);
     }
 
-    /// Informs a member that another process has used its id with a higher epoch. Unless that process is
-    /// still running, the member then switches to an even higher epoch (rule A1).
+    /// Informs `origin` that another process has used the same member id with a higher epoch. If the other
+    /// process has exited, `origin` then switches to an even higher epoch (rule A1).
     fn report_higher_epoch(&mut self, origin: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Some(epoch) = self.log.epoch_above_record(origin) else { return };
         let incarnation = Incarnation::first(epoch);

@@ -41,8 +41,8 @@ use reassembly::Reassembly;
 use seen::{Seen, SeenResult};
 use store_payloads::StorePayloads;
 
-/// A message that appears to be sent this soon after the join may predate it, because ages do not include the
-/// network delay.
+/// The margin for deciding whether a message was sent before this node joined. A message's reported age omits
+/// the network delay, so the message can be older than it appears.
 const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// How long a process is assumed to have been suspended if it has resumed from a snapshot.
@@ -54,7 +54,7 @@ pub(super) struct Log {
     me: NodeId,
     /// The epoch in which this process sends.
     epoch: u64,
-    /// The sequence number of the last local message in that epoch.
+    /// The sequence number of the last message that this node sent in its current epoch.
     seq: u64,
     /// The time at which this node joined.
     joined: Time,
@@ -142,8 +142,8 @@ impl Log {
         self.epoch
     }
 
-    /// Records the time of the join. The ages of restored sequence numbers start now, because ages are not
-    /// persisted.
+    /// Records the time of the join. Sequence numbers restored from disk count as learnt now, because their
+    /// ages are not persisted.
     pub(super) fn join(&mut self, now: Time, settings: &BroadcastConfig) {
         self.joined = now;
         self.suspended_for = Duration::ZERO;
@@ -189,7 +189,8 @@ impl Log {
         self.origins.get(origin).map_or(&[], |known| &known.epochs)
     }
 
-    /// Returns the open epochs of an origin that have messages and that peers accept.
+    /// Returns the epochs of an origin that may be announced to peers: those that have messages and are not
+    /// ahead of the origin's member record.
     pub(super) fn published(&self, origin: NodeId) -> impl Iterator<Item = &Epoch> {
         self.epochs(origin).iter().filter(|epoch| epoch.published && epoch.seen.top() > 0)
     }
@@ -273,8 +274,8 @@ impl Log {
         true
     }
 
-    /// Closes an epoch. Its missing messages are declared lost, which releases the messages behind them. Its
-    /// payloads are evicted as soon as they are delivered.
+    /// Stops tracking an epoch. Its missing messages are declared lost, so that later messages can be
+    /// delivered. Its payloads are evicted as soon as they are delivered.
     fn close_epoch(&mut self, origin: NodeId, epoch: u64, cx: &Ctx<'_>) {
         if let Some(known) = self.get_mut(origin, epoch) {
             known.blocked_until = None;
@@ -308,8 +309,8 @@ impl Log {
         }
 
         let predates = age > self.max_age_since_join(cx);
-        // The age comes from a peer's clock, which may run fast. [`JOIN_TOLERANCE`] covers the drift of the
-        // first second.
+        // Reduce the age by an eighth, because the peer's clock may run fast. The first second is exempt,
+        // because `JOIN_TOLERANCE` covers its drift.
         let is_early = age - age.saturating_sub(Duration::from_secs(1)) / 8 + JOIN_TOLERANCE
             >= self.time_since_join(cx.now);
 
@@ -375,7 +376,8 @@ impl Log {
             return InsertResult::Known;
         }
 
-        // The next message in sequence may unblock others, so it gets a higher limit.
+        // Undelivered messages may fill a quarter of the cache. The next message in sequence may use the
+        // whole cache, because it can unblock later messages.
         let [is_full, is_over_hard_limit] = [4, 1].map(|share| self.is_full(message.cost(), share, cx));
         let Some(known) = self.get_mut(origin, epoch) else { return InsertResult::Known };
         let is_next = seq == known.seen.contiguous() + 1;
@@ -450,8 +452,8 @@ impl Log {
         handle
     }
 
-    /// Releases the messages that [`Order::Origin`] has held back. An epoch waits until the previous epoch
-    /// has no gaps, and until peers have had time to report that epoch's last messages.
+    /// Delivers the messages that were held back for [`Order::Origin`] and are now in sequence. A new epoch
+    /// waits until the previous epoch has no gaps and peers have had time to report its last messages.
     pub(super) fn release(&mut self, origin: NodeId, cx: &Ctx<'_>) {
         if cx.config.broadcast.order == Order::Arrival {
             return;
@@ -530,7 +532,7 @@ impl Log {
         }
     }
 
-    /// Releases the messages that waited for the seen set with this serial to become durable.
+    /// Delivers the messages that were waiting for the disk write with this serial number.
     pub(super) fn on_stored(&mut self, serial: u64, cx: &Ctx<'_>) {
         self.disk.end_write(serial);
         while let Some(handle) = self.disk.pop_waiting(serial) {
@@ -657,11 +659,11 @@ impl Log {
         from: u64,
         now: Time,
     ) -> State {
-        // If the gaps do not all fit, prefer those in the requested range.
+        // If the response cannot list all gaps, prefer the gaps in the requested range.
         let all = known.state(origin, 0, now);
         let state = if all.more { known.state(origin, from, now) } else { all };
-        // If the requester joined after this node, messages that predate the local join also predate its
-        // join.
+        // If the requester joined later than this node, a message sent before this node joined was also sent
+        // before the requester joined.
         let before = if now.since(self.joined) >= age { known.before.max(known.top_at_join) } else { 0 };
         State { before: known.ages.top_at(age, now).max(before).min(state.top), ..state }
     }
@@ -708,8 +710,8 @@ impl Log {
         }
     }
 
-    /// Records that an origin is a member. Returns whether any of its epochs has thereby become acceptable to
-    /// peers (rule C3).
+    /// Records that an origin is a member. Returns whether more of its epochs may now be announced to peers
+    /// (rule C3).
     pub(super) fn on_present(&mut self, origin: NodeId, is_published: impl Fn(u64) -> bool) -> bool {
         self.absent.retain(|absent| *absent != origin);
         let Some(known) = self.origins.get_mut(origin) else { return false };

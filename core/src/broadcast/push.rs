@@ -17,7 +17,7 @@ use crate::base::time::Time;
 use crate::wire::{ForwardTask, Payload};
 
 /// The maximum number of pushes that await acknowledgements. Further pushes are not tracked.
-const OPEN_MAX: usize = 4_096;
+const TRACKED_PUSHES_MAX: usize = 4_096;
 
 /// The pushes that await acknowledgements, by tag.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ impl Pushes {
             bcx.queue.send(*to, transmission, due, &mut bcx.log.cache);
         }
 
-        if self.open.len() < OPEN_MAX {
+        if self.open.len() < TRACKED_PUSHES_MAX {
             let deadline = due + bcx.settings().ack_timeout;
             self.open.insert(tag, Push { id, handle, contacted, acked: Vec::new(), deadline });
             bcx.arm_by(Timer::Push, deadline);
@@ -82,7 +82,8 @@ impl Pushes {
         true
     }
 
-    /// Closes the pushes that have timed out, and offers their messages to twice as many other members.
+    /// Ends the pushes that have timed out. Announces each message's id to further members, twice as many as
+    /// were contacted.
     pub(super) fn on_due(&mut self, relay: &mut Relay, bcx: &mut BroadcastCtx<'_, '_>) {
         let is_late = |(_, push): &(&u32, &Push)| push.deadline <= bcx.cx.now;
         let late: Vec<u32> = self.open.iter().filter(is_late).map(|(tag, _)| *tag).collect();

@@ -25,7 +25,7 @@ use crate::config::BroadcastConfig;
 use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::wire::{ForwardTask, Message, Progress, PublishAck, put_progress};
-use peer::{BLOCKED_GAP, MarkerTags, PeerQueue};
+use peer::{UNBLOCKED_AFTER, MarkerTags, PeerQueue};
 
 pub(super) use peer::{Transmission, TransmissionStatus};
 
@@ -47,7 +47,8 @@ pub(super) struct Queue {
     tags: MarkerTags,
     /// The member that is served first when not all can be served.
     next_receiver: NodeId,
-    /// The addresses whose datagrams from the last flush a driver may batch, and the time of that flush.
+    /// The destinations for which the driver may batch the datagrams of the last flush, and the time of that
+    /// flush.
     #[serde(skip)]
     batchable: (Vec<SocketAddr>, Time),
     /// A reusable buffer for encoding acknowledgements.
@@ -75,7 +76,8 @@ const REFILL_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) const ACK_COALESCE_INTERVAL: Duration = Duration::from_millis(2);
 /// The minimum interval between messages to one member, so that they share datagrams.
 const COALESCE_INTERVAL: Duration = Duration::from_millis(1);
-/// The interval for short messages on a busy path, where system calls dominate the sender's CPU time.
+/// The minimum interval between short messages on a busy path. It is longer than usual, because system calls
+/// then dominate the sender's CPU time.
 const FLOOD_COALESCE_INTERVAL: Duration = Duration::from_micros(2_500);
 
 /// The maximum number of acknowledgements in one message. If a member falls silent during a flood, so many
@@ -130,8 +132,9 @@ impl Queue {
         self.peers.get(receiver).is_some_and(|peer| peer.due.is_some())
     }
 
-    /// Schedules a member's queue for `due` at the latest, and returns the queue. `last` returns the time of
-    /// the previous send and the minimum interval after it, which can postpone `due` (rule C13).
+    /// Returns a member's queue after scheduling it to send by `due`. The send is postponed if it would
+    /// follow the previous send too closely (rule C13). `last` returns the previous send time and the minimum
+    /// interval.
     fn peer(
         &mut self,
         to: NodeId,
@@ -236,7 +239,8 @@ impl Queue {
             return TransmissionStatus::Abandoned;
         }
 
-        // On a quiet path, a retransmission is as cheap as a poll, and saves a round trip.
+        // With little traffic, retransmit instead of probing the member first. It costs no more, and saves a
+        // round trip.
         let is_queued = number > peer.path.transmissions();
         let may_be_delayed =
             is_queued || number <= peer.awaited || load == Load::Heavy || peer.path.is_busy();
@@ -309,8 +313,8 @@ impl Queue {
         }
     }
 
-    /// Whether the congestion window blocks an earlier response to a member. If so, a new request from that
-    /// member would ask for the same data.
+    /// Whether an earlier repair response to a member is still waiting for the congestion window. If so, a
+    /// new request from that member would ask for the same data.
     pub(super) fn is_repairing(&self, to: NodeId, now: Time) -> bool {
         self.peers
             .get(to)
@@ -321,7 +325,7 @@ impl Queue {
     pub(super) fn blocked(&self, now: Time) -> impl Iterator<Item = (NodeId, Duration)> {
         self.peers.iter().filter_map(move |(id, peer)| {
             let (first, latest) = peer.blocked?;
-            (now.since(latest) < BLOCKED_GAP).then(|| (id, latest.since(first)))
+            (now.since(latest) < UNBLOCKED_AFTER).then(|| (id, latest.since(first)))
         })
     }
 
@@ -493,7 +497,7 @@ impl Queue {
             peer.path.on_unreachable(now);
         }
 
-        // A marker that did not fit into the previous datagram goes first.
+        // A congestion control probe that did not fit into the previous datagram goes first.
         peer.pack_marker(to, &mut self.tags, now, &mut push);
         if self.tokens > 0 {
             peer.pack_payloads(to, cache, now, &mut push);
@@ -501,7 +505,8 @@ impl Queue {
         peer.pack_marker(to, &mut self.tags, now, &mut push);
         self.transmissions -= queued - peer.transmissions.len();
 
-        // The queue stays due while it can send more. Otherwise it waits for an echo, or for the next poll.
+        // The queue stays due while it can send more. Otherwise it waits until a congestion control probe is
+        // answered or the next probe is due.
         let next = peer.next_wake();
         if peer.acks.is_empty() && next.is_none_or(|next| next > now) && next != peer.due {
             if let Some(due) = core::mem::replace(&mut peer.due, next) {

@@ -57,15 +57,16 @@ use window::Window;
 
 /// The fan-out for relaying a message if this node is not configured for `FirstPhase::Relay`.
 const FAN_OUT: u8 = 12;
-/// If a delegate does not respond, its range of the member ring is split into this many parts.
+/// If a delegate (a member asked to forward a message) does not respond, its receivers are divided among this
+/// many new delegates.
 const SPLIT_PARTS: usize = 3;
 /// The number of transmissions or status requests after which a member counts as silent.
 const ATTEMPTS_MAX: u8 = 12;
 /// The number of relay requests that a node accepts for one message. Requests to forward it to members that
 /// the sender cannot reach are counted separately.
 const TASKS_PER_MESSAGE_MAX: u8 = 3;
-/// Local messages wait while this many forward tasks and delegated parts exist. The send window does not
-/// bound that number, because a message leaves the window while late members are still missing it.
+/// The limit on forward tasks plus their delegated parts. At the limit, new local messages wait. The send
+/// window alone is no bound, because a message leaves the window before slow members have received it.
 const OPEN_MAX: usize = 3 * ERRANDS_MAX;
 /// The maximum interval between status requests to a delegate that has the message.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -94,7 +95,7 @@ pub(super) struct Relay {
     repeated_acks: VecDeque<(Time, Key, AckCount)>,
     window: Window,
     /// Local messages that wait for room in the window.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<WaitingMessage>,
     /// The number of store payloads in `waiting`.
     store_payloads_waiting: usize,
     events: VecDeque<Event>,
@@ -107,7 +108,7 @@ pub(super) struct Relay {
 
 /// A local message that waits for room in the window.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Waiting {
+struct WaitingMessage {
     id: Payload,
     handle: Handle,
     /// The number of parts into which the ring is split.
@@ -118,7 +119,7 @@ struct Waiting {
 /// The progress of a local message.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Event {
-    /// The members that `ack_count` counts in this range of the member ring have the message.
+    /// Members in this range of the member ring have acknowledged the message. `ack_count` says how many.
     Reached { id: Payload, arc: RingArc, ack_count: AckCount },
     /// A forward task for the message has completed.
     Ended { id: Payload },
@@ -150,13 +151,13 @@ impl Relay {
     ) {
         bcx.log.cache.hold(handle);
         let parts = parts.unwrap_or_else(|| fanout(bcx));
-        self.waiting.push_back(Waiting { id, handle, parts, since: bcx.cx.now });
+        self.waiting.push_back(WaitingMessage { id, handle, parts, since: bcx.cx.now });
         self.store_payloads_waiting += usize::from(!id.is_broadcast());
         self.start_waiting(false, bcx);
     }
 
-    /// Returns how well members keep up with this node's store payloads. An unreachable member soon counts as
-    /// late, so it does not delay payloads for other members (rule D3).
+    /// Returns how well members keep up with this node's store payloads. An unreachable member is soon
+    /// ignored, so that it does not delay payloads for other members (rule D3).
     pub(super) fn flow(&self, now: Time) -> Flow {
         Flow {
             is_full: self.store_payloads_waiting > 0,
@@ -189,7 +190,7 @@ impl Relay {
             && self.store_payloads.is_empty()
             && self.len() < OPEN_MAX + ERRANDS_MAX / 2
             && let Some(index) = self.waiting.iter().position(|waiting| !waiting.id.is_broadcast())
-            && let Some(Waiting { id, handle, parts, .. }) = self.waiting.remove(index)
+            && let Some(WaitingMessage { id, handle, parts, .. }) = self.waiting.remove(index)
         {
             self.store_payloads_waiting -= 1;
             self.start_local(id, handle, None, parts, false, bcx);
@@ -197,7 +198,7 @@ impl Relay {
     }
 
     fn start_in_window(&mut self, all: bool, bcx: &mut BroadcastCtx<'_, '_>) {
-        while let Some(Waiting { id, handle, parts, .. }) = self.waiting.front().copied() {
+        while let Some(WaitingMessage { id, handle, parts, .. }) = self.waiting.front().copied() {
             let len = bcx.log.cache.get(handle).map_or(0, Cached::len);
             if !all && (!self.window.has_room(len) || self.len() >= OPEN_MAX) {
                 return;
@@ -217,7 +218,7 @@ impl Relay {
         }
     }
 
-    /// Offers an already sent message to all members, to count those that have it.
+    /// Sends the id of an earlier message to all members, to count those that have the message.
     pub(super) fn offer(&mut self, id: Payload, handle: Handle, bcx: &mut BroadcastCtx<'_, '_>) {
         bcx.log.cache.hold(handle);
         self.start_local(id, handle, None, fanout(bcx), true, bcx);
@@ -284,8 +285,10 @@ impl Relay {
         handle: Handle,
         bcx: &mut BroadcastCtx<'_, '_>,
     ) {
-        // A process resumed from a snapshot reuses tags for different messages. A leaf of the relay tree
-        // keeps no task for the message. A store payload may have been evicted and received again.
+        // Check whether this request repeats a known task. A broadcast that this node has never forwarded has
+        // no task, so skip the lookup. A store payload is always looked up, because it may have been evicted
+        // and received again. Compare the message id too, because a process resumed from a snapshot reuses
+        // tags.
         let is_unsent = |cached: &Cached| cached.relays == 0 && cached.bridged == 0;
         let is_first = id.is_broadcast() && bcx.log.cache.get(handle).is_some_and(is_unsent);
         let index = if is_first { None } else { self.received.get(&key) };
@@ -400,9 +403,9 @@ impl Relay {
 
         let is_single = child.is_single;
         match progress {
-            Progress::Want { pieces: fragment_mask } => self.on_wanted(tag, fragment_mask, bcx),
+            Progress::Want { pieces: fragment_mask } => self.on_fragments_requested(tag, fragment_mask, bcx),
             Progress::Held if is_single => self.close(tag, AckCount::one(member_hash(from)), bcx),
-            Progress::Held | Progress::Waits => self.on_held(tag, bcx),
+            Progress::Held | Progress::Waits => self.on_delegate_has_message(tag, bcx),
             Progress::Done(ack_count) if !is_single && is_bridged(&child, bcx) => {
                 self.count(&child, ack_count.without(member_hash(from)), bcx);
             }
@@ -421,7 +424,7 @@ impl Relay {
     }
 
     /// Polls a delegate that has the message, with backoff. After [`ATTEMPTS_MAX`] polls, reassigns its part.
-    fn on_held(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) {
+    fn on_delegate_has_message(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(Child { to, progress_reports, .. }) = self.children.get(tag).copied() else { return };
         if progress_reports >= ATTEMPTS_MAX {
             self.split_around(tag, bcx);
@@ -437,9 +440,9 @@ impl Relay {
         self.set_due(tag, bcx.cx.now + pause, bcx);
     }
 
-    /// Sends the fragments that a delegate requests. If the payload was evicted, another member must serve
-    /// it.
-    fn on_wanted(&mut self, tag: u32, fragment_mask: u128, bcx: &mut BroadcastCtx<'_, '_>) {
+    /// Sends the fragments that a delegate requests. If this node has evicted the message, the delegate must
+    /// get it from another member.
+    fn on_fragments_requested(&mut self, tag: u32, fragment_mask: u128, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(Child { task, to, sends, .. }) = self.children.get(tag).copied() else { return };
         let is_cached = self.tasks.get(task).is_some_and(|task| bcx.log.find(task.id) == Some(task.handle));
         if !is_cached {
@@ -457,8 +460,8 @@ impl Relay {
         let around = position(child.to, bcx.peers.zone(child.to));
         self.split(child.task, child.arc, Some(around), SPLIT_PARTS, true, bcx);
         if is_bridged(&child, bcx) {
-            // The delegate is only an intermediary for this part. Another child tracks the delegate's own
-            // copy.
+            // This delegate was only an intermediary, so stop waiting for it. Delivery to the delegate itself
+            // is tracked separately.
             self.close(tag, AckCount::default(), bcx);
         }
     }
@@ -493,8 +496,8 @@ impl Relay {
         }
     }
 
-    /// Completes the first phase of a local message once only late members remain, so that a paused member
-    /// does not block the sender.
+    /// Ends the initial dissemination of a local message if all outstanding acknowledgements are overdue, so
+    /// that a paused member does not block the sender.
     fn end_phase_if_late(&mut self, index: u32, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(task) = self.tasks.get_mut(index).filter(|task| task.keeps_pending && task.on_time == 0)
         else {
@@ -547,8 +550,9 @@ impl Relay {
         }
     }
 
-    /// Reports the completion of a forward task to the parent. The report is sent twice if the link is lossy,
-    /// or if the parent has already polled, because its next poll is then far off (rule C10).
+    /// Reports a completed forward task to the member that delegated it. The report is sent twice if the link
+    /// is lossy. It is also sent twice if that member has already asked for the status, because it will not
+    /// ask again soon (rule C10).
     fn send_done(&mut self, key: Key, ack_count: AckCount, was_polled: bool, bcx: &mut BroadcastCtx<'_, '_>) {
         if was_polled || bcx.links.is_lossy(key.0) {
             let at = bcx.cx.now + ACK_REPEAT_DELAY;
@@ -640,10 +644,10 @@ impl Relay {
     }
 }
 
-/// Counts a forward task against the limits of its message, and returns whether it is within them (rule C12).
+/// Counts a request to forward a message, and returns whether the per-message limit allows it (rule C12).
 ///
-/// A member that forwards to parts that the sender cannot reach gets one task for each such part. Those tasks
-/// count only after they have covered as many members as the ring has.
+/// An intermediary gets one request for each ring range that the sender cannot reach. Such requests are
+/// exempt from the limit until together they have covered as many members as the ring has.
 fn admit(message: &mut Cached, arc: RingArc, ring: &Ring) -> bool {
     if !ring.is_on(arc) && usize::from(message.bridged) < ring.members().len() {
         let members = u16::try_from(ring.count(arc)).unwrap_or(u16::MAX);

@@ -48,7 +48,8 @@ const POLL_ATTEMPTS: u8 = 12;
 const UNKNOWN_POLL_PEERS: usize = 64;
 /// The maximum number of known sources for the missing messages of an epoch.
 const SOURCES_MAX: usize = 4;
-/// After this many unsuccessful requests, stop preferring the member that has a response queued.
+/// After this many unsuccessful requests, ask another member even if the current one seems to have a response
+/// queued.
 const QUEUED_ATTEMPTS_MAX: u8 = 8;
 
 /// The repair state of one node.
@@ -86,7 +87,8 @@ struct RequestSchedule {
     poll: Option<Poll>,
 }
 
-/// The final poll for messages that have been missing for `lost_after`.
+/// The last attempt to find messages that have been missing for `lost_after`: members are asked one by one
+/// before the messages are declared lost.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Poll {
     started_at: Time,
@@ -323,7 +325,8 @@ impl Repairs {
             return None;
         }
 
-        // The relay sends in order, so the messages after its latest one are still queued (rule C17).
+        // The relay sends in order. Messages after the latest relayed one are still on their way, so do not
+        // request them (rule C17).
         let end = if now < schedule.relayed_until { schedule.relayed } else { u64::MAX };
         if first >= end {
             schedule.due = schedule.relayed_until;
@@ -349,7 +352,8 @@ impl Repairs {
         schedule.sources.retain(|source| bcx.peers.receiver(*source).is_some());
         let to = if is_polling {
             let poll = schedule.poll.as_mut()?;
-            // Poll known sources first. Otherwise negative responses could cause a false loss.
+            // First ask the members that are known to have the messages. Otherwise the responses of other
+            // members could get the messages declared lost.
             let source = schedule.sources.iter().rev().copied().find(|id| poll.may_hold(*id, bcx));
             let to = source.or_else(|| {
                 let remaining: Vec<NodeId> =
@@ -381,7 +385,7 @@ impl Repairs {
             })
         };
 
-        let runs = next_runs(origin, epoch, ranges, schedule.attempts, bcx);
+        let runs = ranges_to_request(origin, epoch, ranges, schedule.attempts, bcx);
         schedule.attempts = schedule.attempts.saturating_add(1);
         schedule.requested_from = to;
         schedule.expected = runs.iter().map(|run| run.last - run.first + 1).sum();
@@ -411,7 +415,8 @@ impl Repairs {
             return true;
         }
 
-        // Restart a poll that silent members have prolonged, because its early responses may be outdated.
+        // If unresponsive members have made the poll take too long, restart it. Members that responded early
+        // may have received the messages since.
         let duration_max = response_timeout(bcx) * u32::try_from(poll.attempts.len() + 1).unwrap_or(u32::MAX);
         if now.since(poll.started_at) > duration_max {
             *poll = Poll::new(overdue(), poll.silent(), now);
@@ -468,7 +473,8 @@ impl Repairs {
         let mark = bcx.log.fingerprint(origin);
         let has_gaps = bcx.log.learn(MessageId { origin, epoch, seq: top }, idle, bcx.cx);
 
-        // A long-delayed request understates the time since this node joined, so its `before` is ignored.
+        // `before` marks the messages that predate this node's join. Ignore it if the request was delayed for
+        // long, because the responder then assumed too late a join.
         let in_time = |age: u32| Duration::from_millis(age.into()) >= bcx.log.time_since_join(bcx.cx.now);
         if before > 0 && matches!(purpose, Purpose::Answer(age) if in_time(age)) {
             bcx.log.mark_before_join(origin, epoch, before, bcx.cx);
@@ -476,7 +482,8 @@ impl Repairs {
         self.schedule_requests(origin, bcx);
 
         if idle >= bcx.settings().quiet_after && bcx.log.fingerprint(origin) != mark {
-            // Peers already compare this high-water mark, so include it now and schedule another exchange.
+            // The origin is idle, so peers already include its high-water mark in anti-entropy. Do the same
+            // now, and schedule another exchange.
             self.update_fingerprint(origin, bcx.log);
             self.marks.sync.on_difference_found(bcx.cx);
         }
@@ -563,8 +570,8 @@ impl Repairs {
         self.arm_round(bcx);
     }
 
-    /// Records a gossip round, and returns the age up to which a message has appeared in fewer than `rounds`
-    /// digests. Uses the actual round times, because jitter would make a multiple of the period inexact.
+    /// Records a gossip round, and returns the maximum age of the messages in its digest, so that each
+    /// message appears in `rounds` digests. Uses the actual round times, because the period has jitter.
     fn count_round(&mut self, rounds: u8, now: Time) -> Duration {
         self.last_rounds.push_back(now);
         let oldest = if self.last_rounds.len() > rounds.into() { self.last_rounds.pop_front() } else { None };
@@ -685,7 +692,7 @@ fn retry_delay(timeout: Duration, attempts: u8) -> Duration {
 ///
 /// A slow link drops the tail of a long response, so the missing fragments of partial messages go first.
 /// While fragments arrive but no message completes, nothing else is requested (rule C8).
-fn next_runs(
+fn ranges_to_request(
     origin: NodeId,
     epoch: u64,
     ranges: Vec<(u64, u64)>,
@@ -704,13 +711,13 @@ fn next_runs(
     }
 
     if attempts == 0 || !is_arriving {
-        runs.extend(first_runs(origin, epoch, rest.as_slice(), bcx.settings().order));
+        runs.extend(limit_ranges(origin, epoch, rest.as_slice(), bcx.settings().order));
     }
     runs
 }
 
 /// Selects up to [`REQUEST_MESSAGES_MAX`] messages: the latest, or the earliest with [`Order::Origin`].
-fn first_runs(origin: NodeId, epoch: u64, ranges: &[(u64, u64)], order: Order) -> Vec<Run> {
+fn limit_ranges(origin: NodeId, epoch: u64, ranges: &[(u64, u64)], order: Order) -> Vec<Run> {
     let mut remaining = REQUEST_MESSAGES_MAX;
     let mut runs = Vec::new();
     let mut add = |(first, last): (u64, u64)| {

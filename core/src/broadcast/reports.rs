@@ -146,7 +146,7 @@ impl Reports {
         }
     }
 
-    /// Handles the completion of a forward task. Members that are still missing are contacted next.
+    /// Schedules a poll of the members that have not acknowledged a message, because its relay has ended.
     pub(super) fn on_ended(&mut self, id: MessageId, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(report) = self.open.get_mut(&id) else { return };
         report.poll_at = bcx.cx.now + bcx.settings().request_delay * report.polls.min(10);

@@ -24,7 +24,7 @@ pub(crate) struct StorePayload {
 
 /// The minimum interval between payloads of new writes. Writes within the interval share a payload.
 const INTERVAL_MIN: Duration = Duration::from_millis(5);
-/// With this many payloads in flight, the interval grows.
+/// With this many payloads in flight, the interval between payloads grows.
 const IN_FLIGHT_TARGET: u32 = 4;
 
 /// How well the members keep up with the store payloads that this node sends to all of them. Lagging members
@@ -40,11 +40,11 @@ pub(crate) struct Flow {
 }
 
 /// With several payloads in flight for this long, the relay has a backlog.
-const SLOW_RELAY: Duration = Duration::from_millis(500);
+const BACKLOG_LATENCY: Duration = Duration::from_millis(500);
 
 impl Flow {
     pub(crate) fn is_backlogged(self) -> bool {
-        self.in_flight > 1 && self.latency >= SLOW_RELAY
+        self.in_flight > 1 && self.latency >= BACKLOG_LATENCY
     }
 
     /// Returns the interval between payloads, which keeps about four in flight in a slow cluster.
@@ -89,7 +89,8 @@ impl Broadcast {
         let StorePayload { id, to, ref bytes } = *update;
         let rate = cx.config.broadcast.served_rate();
 
-        // Repairs pin at most half of the budget, so that the rest is free for new writes and for relaying.
+        // Repair responses may use at most half of the store's cache budget. The rest is kept for new writes
+        // and for relaying.
         let is_full =
             self.log.cache.store_bytes_pending() >= cx.config.broadcast.cache_bytes_max as usize / 2;
         if to.is_some_and(|to| is_full || !self.links.may_serve(to, bytes.len(), rate, cx.now)) {
@@ -121,13 +122,14 @@ impl Broadcast {
         self.queue.is_repairing(to, now)
     }
 
-    /// Whether responses to this member have been queued for so long that its pull request may be a retry. A
-    /// pull that comes sooner asks for new data: the next part of a map, or another map (rule C17).
+    /// Whether a response to this member has been queued for so long that a new request from it may be a
+    /// retry. Before that, a request is for new data: the next part of a map, or another map (rule C17).
     pub(crate) fn is_repair_overdue(&self, to: NodeId, cx: &Ctx<'_>) -> bool {
         self.queue.repair_delay(to, cx.now) > cx.config.broadcast.request_timeout / 2
     }
 
-    /// Whether a repair of the store is arriving. Another request would bring the same entries again.
+    /// Whether requested store entries are still arriving. Another request would fetch the same entries
+    /// again.
     pub(crate) fn is_being_repaired(&self, now: Time) -> bool {
         now < self.repair_expected_until
     }

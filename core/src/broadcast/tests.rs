@@ -99,7 +99,7 @@ fn every_preset_delivers_exactly_once_to_all_members() {
 fn even_the_first_message_is_relayed_only_once_to_each_member() {
     let mut lan = lan(20, BroadcastConfig::relay());
     let copies = |lan: &Lan| lan.nodes.values().map(|node| node.stats().broadcasts_received).sum::<u64>();
-    // New members have already requested the history.
+    // Do not count the requests for earlier messages that the members sent when they joined.
     let repairs = |lan: &Lan| lan.sent_count(Kind::Request) + lan.sent_count(Kind::States);
     let before = repairs(&lan);
 
@@ -296,7 +296,8 @@ fn delayed_request_does_not_skip_messages_sent_after_join() {
         first = first.or_else(|| requests.into_values().next());
     }
 
-    // The message's age now exceeds the time since joining that node 4's delayed request states.
+    // Deliver node 4's first request late. Its outdated time since joining makes the message seem to predate
+    // the join.
     lan.in_flight.insert((lan.now, 0), first.expect("node 4 knows of the message"));
     lan.run(8_000);
     assert_eq!(lan.delivered(4), ["a"]);
@@ -471,8 +472,8 @@ fn anti_entropy_ignores_a_restored_origin_until_it_rejoins() {
     let seen_set = lan.stored.iter().rfind(|(id, slot, ..)| *id == 1 && *slot == Slot::SeenSet);
     let seen_set = seen_set.expect("the seen set was stored").3.clone();
 
-    // All members crash, and all but the origin restart. Node 2 does not know the origin, and would reject
-    // its high-water mark forever.
+    // All members crash, and all but the origin restart. Node 1 must not announce the origin's messages,
+    // because node 2 does not know the origin and would reject them forever.
     lan.nodes.clear();
     let mut reboot = boot(1, 2);
     reboot.restored.push((Slot::SeenSet, seen_set));
@@ -530,7 +531,7 @@ fn anti_entropy_ignores_an_origin_whose_record_has_expired() {
     // The origin's record expires after a day.
     lan.run(90_000_000);
 
-    // Node 4 does not know the origin, and would reject its high-water mark forever.
+    // Node 4 never learns of the origin, so anti-entropy could not converge if it still included the origin.
     lan.start(boot(4, 2), &config(broadcast));
     lan.run(60_000);
     assert!(lan.has_converged(), "the mark of an origin that has gone differs for ever");

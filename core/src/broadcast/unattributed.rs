@@ -16,26 +16,26 @@ use crate::wire::{ForwardTask, Item, Payload, Want};
 
 /// The capacity of the buffer. On overflow the oldest message is dropped, and is repaired once its origin is
 /// known.
-const WAITING_MAX: usize = 64;
+const BUFFERED_MESSAGES_MAX: usize = 64;
 
 /// The messages that wait for the record of their origin.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Unattributed {
-    oldest_first: VecDeque<Waiting>,
+pub(super) struct UnknownOriginBuffer {
+    oldest_first: VecDeque<BufferedMessage>,
     /// The time at which a record was last requested.
     requested_at: Option<Time>,
 }
 
 /// A buffered [`Received`] that owns its bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Waiting {
+pub(super) struct BufferedMessage {
     from: Partner,
     id: Payload,
     hops: u8,
     item: Box<[u8]>,
 }
 
-impl Waiting {
+impl BufferedMessage {
     /// Returns the message without the request to forward it, which was declined on arrival.
     pub(super) fn received(&self) -> Received<'_> {
         let Self { from, id, hops, .. } = *self;
@@ -44,7 +44,7 @@ impl Waiting {
     }
 }
 
-impl Unattributed {
+impl UnknownOriginBuffer {
     /// Keeps a message until the record of its origin is received, and requests the record from the member
     /// that sent the message.
     pub(super) fn add(&mut self, received: &Received<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
@@ -54,10 +54,10 @@ impl Unattributed {
         }
 
         self.request_record(id.origin(), from, peers, cx);
-        if self.oldest_first.len() == WAITING_MAX {
+        if self.oldest_first.len() == BUFFERED_MESSAGES_MAX {
             self.oldest_first.pop_front();
         }
-        self.oldest_first.push_back(Waiting { from, id, hops, item: item.bytes().into() });
+        self.oldest_first.push_back(BufferedMessage { from, id, hops, item: item.bytes().into() });
     }
 
     /// Requests an origin's record from a member. At most one request is sent per call, to prevent traffic
@@ -80,9 +80,9 @@ impl Unattributed {
     }
 
     /// Removes and returns an origin's messages whose epochs satisfy `is_known`, oldest first.
-    pub(super) fn take(&mut self, origin: NodeId, is_known: impl Fn(u64) -> bool) -> VecDeque<Waiting> {
+    pub(super) fn take(&mut self, origin: NodeId, is_known: impl Fn(u64) -> bool) -> VecDeque<BufferedMessage> {
         let all = core::mem::take(&mut self.oldest_first);
-        let ready = |waiting: &Waiting| {
+        let ready = |waiting: &BufferedMessage| {
             let (issuer, epoch) = waiting.id.issued_by();
             issuer == origin && is_known(epoch)
         };

@@ -22,7 +22,7 @@ impl Kv {
             cx.stats.ignored_unknown += 1;
             return;
         }
-        if cx.now < self.full_until || self.is_postponed(cx.now) {
+        if cx.now < self.table_full_until || self.is_postponed(cx.now) {
             return;
         }
 
@@ -40,10 +40,10 @@ impl Kv {
         self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
     }
 
-    /// Updates the anti-entropy fingerprint of a key. Excludes restored entries while they may belong to
-    /// another cluster. While a peer runs an older release, also excludes the tombstones that it has evicted.
+    /// Updates the anti-entropy fingerprint of a key. Two kinds of entries are excluded: restored entries
+    /// that may belong to another cluster, and tombstones that a peer with an older release cannot retain.
     pub(super) fn update_fingerprint(&mut self, id: NodeId) {
-        let is_excluded = |(key, entry): (&Key, &Entry)| self.table.is_earlier(key, entry);
+        let is_excluded = |(key, entry): (&Key, &Entry)| self.table.is_old_tombstone(key, entry);
         let sum = if self.has_legacy_peers && self.table.of_id(id).any(is_excluded) {
             None
         } else {
@@ -52,8 +52,8 @@ impl Kv {
         self.comparison.set(id, sum);
     }
 
-    /// Checks periodically for peers of older releases, while this node has more tombstones than they retain
-    /// (rule D10).
+    /// Checks whether any peer runs an older release. The check repeats as long as this node has more
+    /// tombstones than older releases retain (rule D10).
     pub(super) fn check_legacy_peers(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         let earlier: Vec<NodeId> = self.table.tombstones.earlier().map(table::id_of).collect();
         if earlier.is_empty() {
@@ -69,10 +69,11 @@ impl Kv {
         }
     }
 
-    /// Sends tombstones to a peer that has sent stale values, if anti-entropy would not send them (rule D10).
+    /// Responds to a peer's stale values with the tombstones of their keys. Sends only the tombstones that
+    /// anti-entropy excludes (rule D10).
     pub(super) fn send_excluded_tombstones(&mut self, to: NodeId, stale_keys: Vec<Key>, cx: &mut Ctx<'_>) {
         let is_excluded =
-            |key: &Key| self.table.get(key.as_str()).is_some_and(|entry| self.table.is_earlier(key, entry));
+            |key: &Key| self.table.get(key.as_str()).is_some_and(|entry| self.table.is_old_tombstone(key, entry));
         let deletes: Vec<NodeId> =
             stale_keys.iter().filter(|key| is_excluded(key)).map(table::id_of).collect();
         let entries = deletes.into_iter().flat_map(|id| self.table.of_id(id));

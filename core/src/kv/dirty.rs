@@ -35,13 +35,13 @@ const OVERHEAD_BYTES: usize = 128;
 pub(super) struct DirtyKeys {
     /// The table on the disk, if there is one, and those that are being written.
     tables: Vec<TableWrite>,
-    /// The serial of the latest durable table.
+    /// The serial number of the latest completed disk write of the whole table.
     durable: u64,
     /// The keys changed since the latest durable table, each with the sequence number of its latest change.
     numbers: BTreeMap<Key, u64>,
     /// The keys of `numbers`, indexed by sequence number.
     keys: BTreeMap<u64, Key>,
-    /// The highest sequence number so far. Writes of the small slots take their serials from the same
+    /// The highest sequence number so far. Incremental disk writes take their serial numbers from the same
     /// counter.
     last: u64,
     /// The serial of the latest durable write of [`Slot::KvRecent`].
@@ -60,9 +60,9 @@ struct TableWrite {
     number: u64,
 }
 
-/// Selects the changes that a slot contains.
+/// Selects the changes that an incremental disk write contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Since {
+pub(super) enum ChangesSince {
     /// The changes since the table was written.
     Table,
     /// The changes since [`Slot::KvRecent`] was written.
@@ -76,7 +76,7 @@ impl DirtyKeys {
     }
 
     /// Records that all changes so far are in [`Slot::KvRecent`].
-    pub(super) const fn restored_recent(&mut self) {
+    pub(super) const fn on_recent_slot_restored(&mut self) {
         self.recent = self.last;
     }
 
@@ -122,7 +122,7 @@ impl DirtyKeys {
     }
 
     /// Records that a table with all changes so far is being written.
-    pub(super) fn on_table(&mut self, serial: u64, hash: u64) {
+    pub(super) fn on_table_write(&mut self, serial: u64, hash: u64) {
         if self.tables.len() == TABLES_MAX {
             self.tables.remove(1);
         }
@@ -133,12 +133,12 @@ impl DirtyKeys {
     /// bytes.
     pub(super) fn encode_changes(
         &mut self,
-        since: Since,
+        since: ChangesSince,
         table: &Table,
         max: usize,
         now: Time,
     ) -> Option<(u64, Vec<u8>)> {
-        let first = if since == Since::Table { 0 } else { self.recent };
+        let first = if since == ChangesSince::Table { 0 } else { self.recent };
         let mut writer = KvWriter::new(KvPurpose::Fresh);
         for (_, key) in self.keys.range(first..) {
             let Some(entry) = table.get(key.as_str()).or_else(|| self.evicted.get(key)) else { continue };

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::dirty::{DirtyKeys, Since};
+use super::dirty::{DirtyKeys, ChangesSince};
 use super::entry::{Entry, State, TIMESTAMP_END};
 use super::table::id_of;
 use super::{Kv, Timer};
@@ -20,7 +20,7 @@ use crate::error::ConfigError;
 use crate::wire::{KvChanges, KvEntries, KvItem, KvPurpose, KvWriter};
 
 /// The maximum size of [`Slot::KvLatest`]. A table up to this size is always written whole.
-const LATEST_BYTES: usize = 64 * 1_024;
+const LATEST_SLOT_BYTES_MAX: usize = 64 * 1_024;
 /// [`Slot::KvRecent`] is compacted into the table once nothing has changed for this long.
 const COMPACT_AFTER: Duration = Duration::from_secs(5);
 /// An upper bound on the encoded size of a tombstone.
@@ -34,7 +34,7 @@ pub(super) struct Disk {
     written: Time,
     /// The bytes written to [`Slot::KvRecent`] since the latest write of the whole table.
     recent_bytes: usize,
-    /// Replaces [`LATEST_BYTES`] in simulations.
+    /// Replaces [`LATEST_SLOT_BYTES_MAX`] in simulations.
     latest_bytes: Option<usize>,
     /// Whether the table has changed since the last write of any slot.
     has_changed: bool,
@@ -48,7 +48,7 @@ pub(super) struct Disk {
 
 impl Disk {
     fn latest_bytes(&self) -> usize {
-        self.latest_bytes.unwrap_or(LATEST_BYTES)
+        self.latest_bytes.unwrap_or(LATEST_SLOT_BYTES_MAX)
     }
 
     /// Marks a key as dirty.
@@ -84,7 +84,8 @@ fn check_timestamps(slot: Slot, entries: KvEntries<'_>) -> Result<(), ConfigErro
 }
 
 impl Kv {
-    /// Makes the smallest slot tiny, so that simulations with few keys use all three slots.
+    /// Lowers the size limit of the smallest incremental write, so that simulations with few keys use all
+    /// three storage slots.
     pub(crate) const fn shrink_limits(&mut self) {
         self.disk.latest_bytes = Some(600);
     }
@@ -126,7 +127,7 @@ impl Kv {
             if slot == Slot::KvRecent {
                 self.disk.recent_bytes = if changes.belong_to(hash) { bytes.len() } else { 0 };
                 if let Some(dirty) = &mut self.disk.dirty {
-                    dirty.restored_recent();
+                    dirty.on_recent_slot_restored();
                 }
             }
         }
@@ -166,7 +167,8 @@ impl Kv {
             if self.disk.dirty.is_some() { Duration::ZERO } else { self.table_write_interval() };
         let delay = settings.persist_after + table_write_interval;
         if self.disk.recent_bytes > 0 {
-            // Changes postpone this timer on purpose: `write_changes` compacts a table that keeps changing.
+            // Each change postpones this timer. That is safe, because `write_changes` compacts a table that
+            // never stops changing.
             let due = (cx.now + COMPACT_AFTER).max(self.disk.written + self.table_write_interval());
             self.deadlines.arm(Timer::Compact, due, cx.now);
         }
@@ -203,13 +205,13 @@ impl Kv {
     }
 
     /// Writes the whole table when the node stops, so that an older release can read all of it.
-    pub(super) fn persist_last(&mut self, cx: &mut Ctx<'_>) {
+    pub(super) fn persist_on_stop(&mut self, cx: &mut Ctx<'_>) {
         let is_dirty = self.disk.dirty.as_ref().is_some_and(DirtyKeys::has_changes);
         let is_due = self.disk.has_changed || is_dirty || self.table.tombstone_count() > 0;
         if is_due && cx.config.store.persist_after > Duration::ZERO {
             let before = self.disk.serial;
-            // The small write finishes quickly, so the changes survive if the process is killed while it
-            // writes the table.
+            // Write the changes first. That write is small and fast, so they survive if the process is killed
+            // while it writes the whole table.
             self.write_changes(cx);
             if self.disk.serial == before {
                 self.write_table(cx);
@@ -217,13 +219,13 @@ impl Kv {
         }
     }
 
-    /// Whether the whole table fits in the smallest slot.
+    /// Whether the whole table is within the size limit of the smallest incremental write.
     fn fits_smallest_slot(&self) -> bool {
         self.table.bytes() + TOMBSTONE_BYTES_MAX * self.table.tombstone_count() <= self.disk.latest_bytes()
     }
 
-    /// Writes the smallest slot that can hold the changes. [`Slot::KvRecent`] is rewritten until those writes
-    /// would cost more than the table, and then the table is written instead (rule D14).
+    /// Persists the changes in the smallest storage slot that can hold them. Writes the whole table instead
+    /// once the total bytes written to [`Slot::KvRecent`] would exceed the table's size (rule D14).
     fn write_changes(&mut self, cx: &mut Ctx<'_>) {
         let has_tombstones = self.table.tombstone_count() > 0;
         if !self.disk.has_changed && !has_tombstones {
@@ -249,9 +251,9 @@ impl Kv {
             usize::MAX
         };
         let mut encode_changes = |since, max| dirty.encode_changes(since, &self.table, max, cx.now);
-        let (slot, (serial, bytes)) = if let Some(latest) = encode_changes(Since::Recent, latest_max) {
+        let (slot, (serial, bytes)) = if let Some(latest) = encode_changes(ChangesSince::Recent, latest_max) {
             (Slot::KvLatest, latest)
-        } else if let Some(recent) = encode_changes(Since::Table, recent_max) {
+        } else if let Some(recent) = encode_changes(ChangesSince::Table, recent_max) {
             self.disk.recent_bytes += recent.1.len();
             (Slot::KvRecent, recent)
         } else {
@@ -276,7 +278,7 @@ impl Kv {
         self.disk.written = cx.now;
         self.disk.has_changed = false;
         if let Some(dirty) = &mut self.disk.dirty {
-            dirty.on_table(self.disk.serial, KvChanges::hash_of(&bytes));
+            dirty.on_table_write(self.disk.serial, KvChanges::hash_of(&bytes));
         }
         cx.out.store(Slot::Kv, self.disk.serial, &bytes);
     }
@@ -293,7 +295,7 @@ impl Kv {
         }
     }
 
-    /// Includes the withheld restored entries in anti-entropy.
+    /// Starts sharing the entries that were restored from disk with peers, through anti-entropy.
     pub(crate) fn publish_restored(&mut self) {
         if !core::mem::take(&mut self.disk.is_withheld) {
             return;

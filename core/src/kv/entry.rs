@@ -100,9 +100,9 @@ impl Entry {
         Version { epoch: self.stamp, number: self.hash }
     }
 
-    /// Returns whether this entry's tombstone must last, to block older values. That holds for a delete, and
-    /// for an expired value that replaced a longer-lived one. The writer of a value with a TTL records the
-    /// second case in the lowest bit of the timestamp.
+    /// Returns whether this entry's tombstone is needed to keep an older value from reappearing. It is needed
+    /// for a delete, and for a value with a TTL that replaced a longer-lived value. The writer marks such a
+    /// value in the lowest bit of its timestamp.
     pub(super) const fn is_lasting(&self) -> bool {
         self.hash & HAS_TTL == 0 || self.stamp & 1 == 1
     }

@@ -27,7 +27,8 @@ impl Kv {
             return false;
         }
         if peers.receivers().any(|id| peers.keeps_kv(id) && !peers.compares_recent(id)) {
-            // Older releases cannot confirm a handover, so they depend on the relay alone.
+            // Do not wait, because peers with older releases cannot confirm a handover. They get only the
+            // writes that were broadcast.
             return false;
         }
 
@@ -36,8 +37,8 @@ impl Kv {
         true
     }
 
-    /// Whether this member may have the only copy of an entry. A syncing member that has written nothing has
-    /// all its entries from peers or from its disk.
+    /// Whether this member may have the only copy of an entry. False if it is still syncing and has written
+    /// nothing, because all its entries then come from peers or from its disk.
     fn may_have_only_copy(&self) -> bool {
         self.completeness.is_complete() || self.has_written
     }
@@ -46,8 +47,8 @@ impl Kv {
         self.hand_over.is_some()
     }
 
-    /// Whether this member may confirm that it has a peer's entries. A leaving member does so only for peers
-    /// with a lower id.
+    /// Whether this member may confirm a peer's handover. If this member is leaving too, it confirms only
+    /// peers with a lower id, so that two leaving members never rely on each other.
     pub(super) fn may_confirm(&self, to: NodeId) -> bool {
         self.hand_over.is_none() || to < self.me
     }

@@ -33,20 +33,21 @@ const TIMEOUT_PERIODS: u32 = 10;
 
 /// The longest time that a member without peers waits to be contacted.
 const LONE_WAIT_MAX: Duration = Duration::from_secs(12);
-/// The minimum number of probe intervals between the first contact and completion by timeout.
+/// After the first contact with a peer, the initial sync gets at least this many probe intervals before it
+/// times out.
 const PERIODS_AFTER_CONTACT: u32 = 3;
 
-/// Returns how long a member without peers waits after its start. A cluster that considers the member Down
-/// contacts it once per `heal_interval`, with a jitter of a tenth (rule D16).
+/// Returns how long a member that starts without peers waits to be contacted. The wait depends on
+/// `heal_interval`, at which an existing cluster contacts its Down members, with 10 % jitter (rule D16).
 pub(super) fn lone_wait(config: &Config) -> Duration {
     LONE_WAIT_MAX.min(config.membership.heal_interval * 6 / 5)
 }
 
-/// The value of the credit (byte budget) that marks a `Compare` as the response of a synced member. No item
-/// fits in this budget, so the response triggers no further response.
+/// A synced member identifies itself by granting this credit (byte budget) in its `Compare` response. No item
+/// fits in the budget, so the exchange ends there.
 const CREDIT_SYNCED: u32 = 0;
-/// The value of the credit (byte budget) that marks a `Compare` as the response of a member that is still
-/// syncing.
+/// A member that is still syncing identifies itself by granting this credit (byte budget) in its `Compare`
+/// response.
 const CREDIT_SYNCING: u32 = 1;
 
 /// The progress of the initial sync, as far as this node can determine it.
@@ -56,9 +57,9 @@ pub(super) enum Completeness {
     Stopped,
     /// The node is running, and has not contacted another member yet.
     NoContact,
-    /// The node may be missing keys. After the time `comparable`, the sync also completes if the table
-    /// matches that of a synced member of an older release. By then anti-entropy covers all earlier writes,
-    /// and the relay delivers later ones.
+    /// The node may be missing keys. Older releases do not answer sync requests, so a matching root hash from
+    /// such a peer also completes the sync, if the peer is synced. A match counts only after the time
+    /// `comparable`, when anti-entropy covers all earlier writes. The relay delivers later writes.
     Syncing {
         comparable: Time,
     },
@@ -93,7 +94,8 @@ pub(super) struct SyncRequest {
     next: Option<Partner>,
     /// The fingerprints in the last request, and its time.
     last_request: Option<([u64; SUB_RANGES], Time)>,
-    /// One bit for each key range that has matched a synced member's. Cleared when an entry is found missing.
+    /// One bit for each key range that is equal here and on a synced peer. All bits are cleared when this
+    /// node finds that it was missing an entry.
     matched: u16,
     /// The time of the last message from a synced member that supports the initial sync.
     synced_peer_at: Option<Time>,
@@ -126,9 +128,9 @@ impl Kv {
 
     /// Sends a sync request, and schedules a retry with backoff.
     pub(super) fn send_sync_request(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if cx.now < self.full_until {
+        if cx.now < self.table_full_until {
             // The table has no room for the entries of a response.
-            return self.deadlines.arm(Timer::SyncRequest, self.full_until, cx.now);
+            return self.deadlines.arm(Timer::SyncRequest, self.table_full_until, cx.now);
         }
         if self.postponement.is_for_repair(cx.now) && !self.is_handing_over() {
             return self.deadlines.arm(
@@ -160,11 +162,12 @@ impl Kv {
 
     /// Handles a ping or an ack from a synced member by sending it a request, unless a request is
     /// outstanding.
-    pub(super) fn on_complete_member(&mut self, from: Partner, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn on_synced_peer(&mut self, from: Partner, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let interval = cx.config.membership.reconcile_interval;
         self.sync_request.synced_peer_at = Some(cx.now);
 
-        // A member whose response is arriving is asked next, because it knows what it has queued.
+        // Do not switch peers while a response is arriving. Only its sender knows which entries are already
+        // queued.
         let is_served = self.postponement.is_for_repair(cx.now) || self.sync_request.next.is_some();
         if !is_served && self.sync_request.last_request.is_none_or(|(_, at)| cx.now.since(at) >= interval) {
             self.sync_request.next = Some(from);
@@ -185,7 +188,8 @@ impl Kv {
             self.sync_request.next = peers.receiver(from).map(|addr| Partner { id: from, addr });
             self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
 
-            // Only repairs postpone the request. New writes may never stop, and would postpone it forever.
+            // Requested entries postpone the next request, but new writes do not. A steady stream of writes
+            // would postpone it forever.
             let arm = if purpose == KvPurpose::Fresh { Deadlines::arm_by } else { Deadlines::arm };
 
             // Only the last payload of a response sets `has_more`. The link is idle after it, so send the
@@ -210,9 +214,9 @@ impl Kv {
         }
         if let Reconcile::Compare(response @ Compare { credit: CREDIT_SYNCED | CREDIT_SYNCING, .. }) = message
         {
-            return self.on_parts(response, cx);
+            return self.on_range_fingerprints(response, cx);
         }
-        if cx.now < self.full_until {
+        if cx.now < self.table_full_until {
             return;
         }
 
@@ -236,7 +240,8 @@ impl Kv {
             self.deadlines.arm(Timer::SyncRequest, cx.now + self.sync_request.retry_delay, cx.now);
         }
 
-        // The exchange itself must continue, because a leaving member hands over its keys with it (rule C17).
+        // Send no entries while an earlier response is queued. The comparison above still had to run, because
+        // a leaving peer needs it to hand over its keys (rule C17).
         if has_queued_response {
             return;
         }
@@ -246,10 +251,10 @@ impl Kv {
         self.enqueue_repairs(from.id, writers, cx);
     }
 
-    /// Records which key ranges have the same fingerprint in a response as in the last request. Once all have
-    /// matched, the sync or handover is complete. A responder that is still syncing can complete only a
-    /// handover.
-    fn on_parts(&mut self, response: &Compare<'_>, cx: &mut Ctx<'_>) {
+    /// Records the key ranges in which the responder's table matches the last request. Once all ranges have
+    /// matched, the initial sync or handover is complete. For the initial sync, only a synced responder
+    /// counts.
+    fn on_range_fingerprints(&mut self, response: &Compare<'_>, cx: &mut Ctx<'_>) {
         let is_complete = response.credit == CREDIT_SYNCED;
         let Some((local, _)) = self.sync_request.last_request else { return };
         let Some(remote) = response.parts() else { return };
@@ -278,11 +283,11 @@ impl Kv {
         self.sync_request.last_request = None;
         self.deadlines.cancel(Timer::Complete);
         self.deadlines.cancel(Timer::SyncRequest);
-        self.must_notify = true;
+        self.must_notify_synced = true;
     }
 
-    /// Forgets which key ranges have matched, because an older entry was found missing.
-    pub(super) const fn on_missing(&mut self) {
+    /// Forgets which key ranges have matched, because a peer has sent an older entry that this node lacked.
+    pub(super) const fn reset_matched_ranges(&mut self) {
         self.sync_request.matched = 0;
     }
 
@@ -298,13 +303,13 @@ impl Kv {
 
     /// Completes the initial sync on timeout, although no peer has confirmed the table. Keeps waiting if
     /// entries were missing recently or a synced member is still available.
-    pub(super) fn on_complete_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+    pub(super) fn on_sync_timeout(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if self.awaits_first_contact() {
             // `try_start_sync` checks again at the end of each event.
             return;
         }
-        if peers.others() == 0 && cx.now < self.lone_until {
-            return self.deadlines.arm(Timer::Complete, self.lone_until, cx.now);
+        if peers.others() == 0 && cx.now < self.waits_for_peer_until {
+            return self.deadlines.arm(Timer::Complete, self.waits_for_peer_until, cx.now);
         }
 
         let timeout = cx.config.membership.probe_interval * TIMEOUT_PERIODS;

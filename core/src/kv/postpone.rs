@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::time::Time;
 
-/// Anti-entropy is postponed for at most this long. It then runs for [`FORCED_RUN`], whatever the backlog.
+/// Anti-entropy is postponed for at most this long. It then runs for [`FORCED_RUN_DURATION`], whatever the backlog.
 const POSTPONEMENT_MAX: Duration = Duration::from_secs(30);
-const FORCED_RUN: Duration = Duration::from_secs(2);
+const FORCED_RUN_DURATION: Duration = Duration::from_secs(2);
 
 /// Why anti-entropy is postponed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Reason {
-    /// A repair is arriving.
+    /// Entries that this node has requested are still arriving.
     Repair,
     /// Local writes are queued.
     Backlog,
@@ -27,7 +27,7 @@ pub(super) struct Postponement(Option<(Reason, Time)>);
 impl Postponement {
     pub(super) fn update(&mut self, reason: Option<Reason>, now: Time) {
         let since = match self.0 {
-            Some((_, since)) if now < since + POSTPONEMENT_MAX + FORCED_RUN => since,
+            Some((_, since)) if now < since + POSTPONEMENT_MAX + FORCED_RUN_DURATION => since,
             Some(_) | None => now,
         };
         self.0 = reason.map(|reason| (reason, since));

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 
 use super::entry::State;
-use super::send::{Requested, SERVED_BYTES};
+use super::send::{RequestedEntry, RESPONSE_BYTES_MAX};
 use super::table::Table;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -20,7 +20,7 @@ pub(super) struct RequestedKeys<'a, F> {
     /// Returns whether a key was written recently. Such keys do not count towards the response size limit, so
     /// that they cannot starve older keys.
     is_recent: F,
-    entries: RefCell<Vec<Requested<'a>>>,
+    entries: RefCell<Vec<RequestedEntry<'a>>>,
     /// A lower bound of the encoded size.
     bytes: Cell<usize>,
     is_full: Cell<bool>,
@@ -31,7 +31,7 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
         Self { table, is_recent, entries: RefCell::default(), bytes: Cell::new(0), is_full: Cell::new(false) }
     }
 
-    pub(super) fn into_entries(self) -> Vec<Requested<'a>> {
+    pub(super) fn into_entries(self) -> Vec<RequestedEntry<'a>> {
         self.entries.into_inner()
     }
 
@@ -44,7 +44,7 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
             self.entries.borrow_mut().push((id, (key, entry)));
             if !(self.is_recent)(id) {
                 // Collect one entry beyond the limit, so that the response is marked as truncated.
-                self.is_full.set(self.bytes.get() >= SERVED_BYTES);
+                self.is_full.set(self.bytes.get() >= RESPONSE_BYTES_MAX);
                 let value = if let State::Value(value) = &entry.state { value.len() } else { 0 };
                 self.bytes.set(self.bytes.get() + HEADER_BYTES_MIN + key.as_bytes().len() + value);
             }
@@ -74,7 +74,7 @@ mod tests {
         for number in 0..100 {
             table.set(
                 &Key::from(format!("k{number}").as_str()),
-                Entry::put(1, &[0; SERVED_BYTES / 32], Time::MAX),
+                Entry::put(1, &[0; RESPONSE_BYTES_MAX / 32], Time::MAX),
             );
         }
 

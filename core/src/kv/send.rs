@@ -19,10 +19,10 @@ use crate::wire::{KvPurpose, KvWriter, StoreWrite};
 const WRITE_PAYLOAD_BYTES: usize = 16 * 1_024;
 const REPAIR_PAYLOAD_BYTES: usize = 32 * 1_024;
 /// The maximum size of one response. If it is truncated, the receiver starts another exchange.
-pub(super) const SERVED_BYTES: usize = 256 * 1_024;
+pub(super) const RESPONSE_BYTES_MAX: usize = 256 * 1_024;
 
 /// A requested entry, with the id that anti-entropy uses for its key.
-pub(super) type Requested<'a> = (NodeId, (&'a Key, &'a Entry));
+pub(super) type RequestedEntry<'a> = (NodeId, (&'a Key, &'a Entry));
 
 /// Keys that were written locally and have not been sent. Only the last write of each key is sent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -51,8 +51,8 @@ impl Kv {
         !self.unsent.keys.is_empty() || !self.outgoing.is_empty()
     }
 
-    /// Whether local writes are queued, here or in the relay, for so long that anti-entropy would duplicate
-    /// them.
+    /// Whether local writes are waiting so long to be sent that anti-entropy would transfer them a second
+    /// time.
     pub(super) fn is_backlogged(&self, flow: Flow) -> bool {
         let is_compared = |key| !self.comparison.recent_changes().has(super::table::id_of(key));
         self.unsent.order.front().is_some_and(is_compared) || flow.is_backlogged()
@@ -66,8 +66,8 @@ impl Kv {
     /// Sends new writes to all members at a sustainable [pace](Pace::allows). Called at the end of each
     /// event.
     pub(crate) fn flush(&mut self, flow: Flow, peers: Peers<'_>, cx: &Ctx<'_>) {
-        // Tombstones can be evicted before they are sent. Pruning their keys lets the quota bound the
-        // backlog.
+        // Drop the unsent keys whose tombstones were evicted. Otherwise the queue could grow beyond the
+        // table's quota.
         if self.unsent.order.len() > 2 * (self.table.len() + self.table.tombstone_count()) {
             self.unsent.keys.retain(|key| self.table.get(key.as_str()).is_some());
             self.unsent.order.retain(|key| self.unsent.keys.contains(key));
@@ -108,14 +108,14 @@ impl Kv {
     }
 
     /// Packs the requested entries that anti-entropy includes.
-    pub(super) fn pack_compared(&self, requested: &[Requested<'_>], now: Time) -> Vec<KvWriter> {
+    pub(super) fn pack_compared(&self, requested: &[RequestedEntry<'_>], now: Time) -> Vec<KvWriter> {
         let compared = requested.iter().filter(|(id, _)| self.comparison.leaf(*id).is_some());
         pack(compared.map(|(_, entry)| *entry), KvPurpose::Repair { has_more: false }, now)
     }
 
-    /// Packs the requested entries that have just changed. No member compares them yet, so they are sent as
-    /// fresh writes.
-    pub(super) fn pack_recent(&self, requested: &[Requested<'_>], now: Time) -> Vec<KvWriter> {
+    /// Packs the requested entries that have changed too recently for anti-entropy to include them. They are
+    /// sent as new writes.
+    pub(super) fn pack_recent(&self, requested: &[RequestedEntry<'_>], now: Time) -> Vec<KvWriter> {
         let recent = requested.iter().filter(|(id, _)| self.comparison.recent_changes().has(*id));
         let recent = recent.filter(|(id, _)| self.comparison.leaf(*id).is_none());
         pack(recent.map(|(_, entry)| *entry), KvPurpose::Fresh, now)
@@ -149,7 +149,7 @@ pub(super) fn pack<'a>(
     let mut writer = new();
 
     for (key, entry) in entries {
-        if packed_bytes + writer.len() >= SERVED_BYTES {
+        if packed_bytes + writer.len() >= RESPONSE_BYTES_MAX {
             writer.announce_more();
             break;
         }

@@ -7,7 +7,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, State};
-use super::tombstones::{Balance, Tombstones};
+use super::tombstones::{RebalanceStep, Tombstones};
 use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
 use crate::base::time::Time;
@@ -176,12 +176,12 @@ impl Table {
         Some(ExpiryResult::Expired)
     }
 
-    /// Moves or evicts one tombstone to satisfy the limits. Returns its key, with its entry if it was
-    /// evicted.
+    /// Takes one step towards the tombstone limits: evicts a tombstone, or moves it between the newer and the
+    /// older set. Returns its key, and also its entry if it was evicted.
     pub(super) fn balance(&mut self) -> Option<(Key, Option<Entry>)> {
         Some(match self.tombstones.balance()? {
-            Balance::Moved(key) => (key, None),
-            Balance::Excess(key) => {
+            RebalanceStep::Moved(key) => (key, None),
+            RebalanceStep::Excess(key) => {
                 let entry = self.remove(&key);
                 (key, entry)
             }
@@ -196,9 +196,9 @@ impl Table {
         }
     }
 
-    /// Whether this entry is a tombstone that older releases have already evicted.
-    pub(super) fn is_earlier(&self, key: &Key, entry: &Entry) -> bool {
-        !entry.is_value() && self.tombstones.is_earlier(key, entry)
+    /// Whether this entry is a tombstone that is too old for a peer with an older release to retain.
+    pub(super) fn is_old_tombstone(&self, key: &Key, entry: &Entry) -> bool {
+        !entry.is_value() && self.tombstones.is_old_tombstone(key, entry)
     }
 
     /// Checks the invariants between the fields.

@@ -22,23 +22,23 @@ type SortKey = (u64, Key);
 /// The retained tombstones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Tombstones {
-    /// The maximum size of `latest`. The same limit applies separately to the `lasting` count.
+    /// The maximum number of tombstones in `latest`, and also the maximum value of `lasting`.
     max: usize,
     /// Whether to keep only `latest`, as older releases do.
     only_latest: bool,
-    /// The newest tombstones, and whether each is [lasting](Entry::is_lasting). Older releases keep only
-    /// these.
+    /// The newest tombstones, which are all that older releases keep. The flag is set if the tombstone [keeps
+    /// an older value from reappearing](Entry::is_lasting).
     latest: BTreeMap<SortKey, bool>,
-    /// Tombstones older than those in `latest`. Only lasting ones, which must block older values, are kept
-    /// here.
+    /// The tombstones that are too old for `latest`, but are still needed to keep older values from
+    /// reappearing.
     earlier: BTreeSet<SortKey>,
-    /// The number of tombstones in `latest` and `earlier` that must block older values.
+    /// The number of tombstones in `latest` and `earlier` that keep older values from reappearing.
     lasting: usize,
 }
 
 /// The result of [`Tombstones::balance`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Balance {
+pub(super) enum RebalanceStep {
     /// The tombstone has moved between `latest` and `earlier`.
     Moved(Key),
     /// The tombstone must be evicted.
@@ -76,11 +76,11 @@ impl Tombstones {
     }
 
     /// Whether a tombstone is in [`earlier`](Self::earlier).
-    pub(super) fn is_earlier(&self, key: &Key, entry: &Entry) -> bool {
+    pub(super) fn is_old_tombstone(&self, key: &Key, entry: &Entry) -> bool {
         self.earlier.last().is_some_and(|(stamp, last)| (entry.stamp, key) <= (*stamp, last))
     }
 
-    /// Returns the timestamp of the oldest tombstone, if the limit on lasting tombstones is reached.
+    /// Returns the timestamp of the oldest tombstone, if the `lasting` count has reached its limit.
     pub(super) fn oldest_if_full(&self) -> Option<u64> {
         if self.lasting < self.max {
             return None;
@@ -103,22 +103,22 @@ impl Tombstones {
     }
 
     /// Moves or evicts one tombstone to satisfy the limits. Returns `None` if nothing needs to change.
-    pub(super) fn balance(&mut self) -> Option<Balance> {
+    pub(super) fn balance(&mut self) -> Option<RebalanceStep> {
         if self.latest.len() > self.max {
             let (sort_key, is_lasting) = self.latest.pop_first()?;
             let key = sort_key.1.clone();
             if !is_lasting || self.only_latest {
                 self.lasting -= usize::from(is_lasting);
-                return Some(Balance::Excess(key));
+                return Some(RebalanceStep::Excess(key));
             }
             self.earlier.insert(sort_key);
-            return Some(Balance::Moved(key));
+            return Some(RebalanceStep::Moved(key));
         }
 
         if self.lasting > self.max {
             let (_, key) = self.earlier.pop_first()?;
             self.lasting -= 1;
-            return Some(Balance::Excess(key));
+            return Some(RebalanceStep::Excess(key));
         }
 
         // Refill `latest` if tombstones were removed from it.
@@ -128,7 +128,7 @@ impl Tombstones {
         let sort_key = self.earlier.pop_last()?;
         let key = sort_key.1.clone();
         self.latest.insert(sort_key, true);
-        Some(Balance::Moved(key))
+        Some(RebalanceStep::Moved(key))
     }
 
     pub(super) fn check(&self) {

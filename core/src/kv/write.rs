@@ -40,8 +40,8 @@ impl TimestampSource {
         self.last = self.last.max(stamp.min(TIMESTAMP_END - 2));
     }
 
-    /// Returns the timestamp of the next write. Its lowest bit marks the write as
-    /// [lasting](Entry::is_lasting).
+    /// Returns the timestamp of the next write. Its lowest bit is set if the write's tombstone must [keep an
+    /// older value from reappearing](Entry::is_lasting).
     pub(super) fn next(&mut self, is_lasting: bool, now: Time) -> u64 {
         let next = self.clock(now).max(self.last + 1);
         let low_bit = u64::from(next & 1 == 1);
@@ -85,7 +85,8 @@ impl Kv {
         Write::check_total_size(last.values().copied())?;
         let replaced = last.keys().filter(|key| value_of(key).is_some()).count();
 
-        // A syncing member cannot know which values it replaces, so it must assume that they are permanent.
+        // During the initial sync, this write may replace a value that has not arrived yet. Assume that such
+        // a value has no TTL.
         let is_lasting = !self.completeness.is_complete()
             || last.keys().any(|key| self.table.get(key).is_some_and(Entry::is_lasting));
         let stamp = self.timestamps.next(is_lasting, cx.now);
@@ -111,7 +112,7 @@ impl Kv {
         }
 
         self.has_written = true;
-        self.arm_entries(cx);
+        self.arm_expiry_timer(cx);
         Ok(Answer::Kv { version: self.first_version(writes), replaced })
     }
 

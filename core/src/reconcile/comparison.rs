@@ -57,8 +57,8 @@ impl Comparison {
         &self.recent_changes
     }
 
-    /// Calls `visit` with a tree in which recently changed items have their `current` fingerprints, and with
-    /// the set of those items (rule D12). Restores the tree afterwards.
+    /// Temporarily adds the `current` fingerprints of recently changed items to the tree, and calls `visit`
+    /// with the tree and those items (rule D12).
     pub(crate) fn with_recent<R>(
         &mut self,
         current: impl Fn(NodeId) -> Option<u64>,
@@ -77,13 +77,14 @@ impl Comparison {
         result
     }
 
-    /// Records a change to an item. Returns whether the item was stable before, in which case the caller must
-    /// [arm the timer](Self::arm_quiet).
+    /// Records a change to an item. Returns true if the item had no other recent change, in which case the
+    /// caller must [arm the timer](Self::arm_quiet).
     pub(crate) fn touch(&mut self, id: NodeId, now: Time) -> bool {
         self.recent_changes.record(id, now)
     }
 
-    /// Arms `timer` for the time at which the next item may become stable, unless it is already armed.
+    /// Arms `timer` for when the next item will have been unchanged for long enough to be compared. Does
+    /// nothing if the timer is already armed.
     pub(crate) fn arm_quiet<K: Copy + Ord>(&self, timer: K, deadlines: &mut Deadlines<K>, cx: &Ctx<'_>) {
         if let Some(first_change) = self.recent_changes.first_change()
             && deadlines.at(timer).is_none()
@@ -92,7 +93,8 @@ impl Comparison {
         }
     }
 
-    /// Removes and returns an item that has become stable. The caller must update its fingerprint.
+    /// Removes and returns an item that has been unchanged for long enough to be compared. The caller must
+    /// update its fingerprint.
     pub(crate) fn pop_quiet(&mut self, cx: &Ctx<'_>) -> Option<NodeId> {
         let after = nanos(cx.config.broadcast.quiet_after);
         self.recent_changes.pop(Time::from_nanos(cx.now.as_nanos().saturating_sub(after)))

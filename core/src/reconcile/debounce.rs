@@ -20,7 +20,7 @@ pub(crate) struct Debounce {
 }
 
 impl Debounce {
-    /// Records a change. Returns whether the item was stable before.
+    /// Records a change. Returns true if the item had no other recent change.
     pub(crate) fn record(&mut self, id: NodeId, now: Time) -> bool {
         if let Some(changed) = self.changed.get_mut(&id) {
             *changed = now;

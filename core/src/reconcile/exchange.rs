@@ -16,14 +16,15 @@ use crate::wire::{self, Compare, Delta, Items, KeyRange, Message, Reconcile, SUB
 
 /// The number of partners that are served in one interval; further partners wait for the next one.
 const SERVED_PARTNERS_MAX: usize = 4_096;
-/// The maximum number of items in one list entry. Only an indivisible range can need several entries.
+/// The maximum number of items in one entry of an item list. A range needs several entries only if it cannot
+/// be subdivided.
 const LISTED_ITEMS_MAX: usize = 32;
 type ItemList = SmallVec<[(NodeId, u64); LISTED_ITEMS_MAX]>;
 /// The initial capacity of id buffers: about the number of differences in one datagram of lists.
 const IDS_CAPACITY: usize = 128;
-/// The budget for fingerprints, in bytes per partner, interval and level of tree depth. Item lists count as
-/// depth 8. Deeper levels have a larger budget, so some ranges are resolved to their items in each interval,
-/// even if everything differs. At least half of [`CREDIT_MAX`] remains for the items.
+/// The byte budget for fingerprints, per partner and interval. It is multiplied by the tree depth, which is 8
+/// for item lists. Deeper levels thus have budget left, so each interval finds some differing items even if
+/// everything differs. At least half of [`CREDIT_MAX`] remains for the items themselves.
 const FINGERPRINT_BYTES: usize = CREDIT_MAX / 16;
 
 /// Runs the exchanges of one table. The only state is the number of bytes sent to each partner.
@@ -31,7 +32,7 @@ const FINGERPRINT_BYTES: usize = CREDIT_MAX / 16;
 pub(crate) struct Exchange {
     table: u8,
     /// The start of the current interval. `served` counts the bytes sent to each partner since then.
-    served_since: Time,
+    interval_started_at: Time,
     served: BTreeMap<NodeId, usize>,
     /// A buffer that is reused while messages are built.
     #[serde(skip)]
@@ -57,7 +58,8 @@ impl Credit {
         rest.is_some()
     }
 
-    /// Spends bytes on the fingerprints of ranges at this depth. A list counts as the maximum depth.
+    /// Charges fingerprints to the budget for this tree depth, and returns whether they fit. Item lists use
+    /// the maximum depth.
     fn spend_on_fingerprints(&mut self, bytes: usize, depth: u8) -> bool {
         let used = self.served + self.start - self.remaining;
         used + bytes <= FINGERPRINT_BYTES * usize::from(depth) && self.spend(bytes)
@@ -68,7 +70,7 @@ impl Exchange {
     pub(crate) const fn new(table: u8) -> Self {
         Self {
             table,
-            served_since: Time::ZERO,
+            interval_started_at: Time::ZERO,
             served: BTreeMap::new(),
             bytes: Vec::new(),
             steps: Vec::new(),
@@ -190,8 +192,9 @@ impl Exchange {
         let mut want = Vec::with_capacity(IDS_CAPACITY);
         let mut listed = ItemList::new();
 
-        // The ranges in which the sender has no item, each with the part of `to_send` that precedes it. They
-        // can be far larger than a response, so their ids are read only on demand.
+        // The ranges in which the sender has no items. They can be far larger than a response, so their ids
+        // are read lazily. To keep the order, each range is stored with the indices of `to_send` that come
+        // before it.
         let mut missing = Vec::new();
         let mut assigned = 0;
         let mut entries = items.ranges().peekable();
@@ -249,8 +252,8 @@ impl Exchange {
     }
 
     fn open_credit(&mut self, to: NodeId, granted: u32, cx: &Ctx<'_>) -> Credit {
-        if cx.now.since(self.served_since) >= cx.config.membership.reconcile_interval {
-            self.served_since = cx.now;
+        if cx.now.since(self.interval_started_at) >= cx.config.membership.reconcile_interval {
+            self.interval_started_at = cx.now;
             self.served.clear();
         }
 
@@ -266,8 +269,8 @@ impl Exchange {
         }
     }
 
-    /// Writes each range with `put`, and sends the ranges in as few messages as possible until the credit for
-    /// their depth is spent.
+    /// Encodes each range with `put`, and sends the ranges in as few messages as possible. Stops when the
+    /// byte budget for their tree depth is spent.
     fn send_ranges<R>(
         &mut self,
         to: Partner,
@@ -305,7 +308,8 @@ impl Exchange {
         let mut datagram = cx.datagram(to.addr, to.id);
         let fits = datagram.push(&message);
         debug_assert!(fits, "the message fits the minimum MTU");
-        // Piggybacked member updates would waste their transmissions on a partner that gets them anyway.
+        // Do not piggyback member updates on an exchange of member records. Each update is gossiped only a
+        // few times, and this partner gets it anyway.
         if self.table == MEMBERS { datagram.send_alone() } else { datagram.send() }
     }
 

@@ -14,8 +14,8 @@ use crate::wire::Reconcile;
 
 /// The number of probe intervals after startup in which every difference starts an exchange.
 const STARTUP_PERIODS: u32 = 10;
-/// The maximum number of members that are tracked for having a different root hash. If there are more, nearly
-/// every root hash differs, so `mismatch_since` triggers the exchange.
+/// The maximum size of `differing`. More entries are not needed: with that many mismatches, nearly every
+/// received root hash differs, so `mismatch_since` triggers an exchange.
 const DIFFERING_MEMBERS_MAX: usize = 1_024;
 
 /// For this many probe intervals after a member returns, every difference starts an exchange.
@@ -67,9 +67,9 @@ impl Sync {
         self.converged = false;
     }
 
-    /// Makes every difference start an exchange for a few seconds, because a partition may have healed (rule
-    /// B26). Normally a difference must persist, and each matching probe from this node's side of the
-    /// partition would restart that wait.
+    /// For a few seconds, starts an exchange on every root hash mismatch, because a partition may have healed
+    /// (rule B26). Normally only a persistent mismatch starts one, but matching hashes from this node's side
+    /// of the partition would keep resetting that wait.
     pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
         self.eager_until = cx.now + cx.config.membership.probe_interval * EAGER_PERIODS;
     }
@@ -158,7 +158,8 @@ impl Sync {
             return;
         }
 
-        // Square the backoff factor, because this interval is far shorter than a probe interval (rule B27).
+        // Square the backoff factor. It is meant for probe intervals, and the interval between exchanges is
+        // far shorter (rule B27).
         self.not_before = cx.now + cx.config.membership.reconcile_interval * cx.backoff.pow(2);
         self.found_difference = false;
         self.exchange.begin(tree, with, cx);

@@ -10,8 +10,8 @@ use crate::wire::{KeyRange, SUB_RANGES};
 
 /// If a differing range has at most this many local items, the response lists them instead of subdividing it.
 pub(super) const LIST_MAX: usize = 8;
-/// A [`Tree`] that reaches this many items starts to keep the sums of its ranges.
-const SUMS_THRESHOLD: usize = 1_024;
+/// A [`Tree`] that reaches this many items starts to cache the fingerprints of its widest ranges.
+const RANGE_CACHE_THRESHOLD: usize = 1_024;
 
 /// The fingerprints of a table's items. Each id has a 64-bit position, and the fingerprint of a range of
 /// positions is the sum of its items' fingerprints.
@@ -33,7 +33,7 @@ pub(crate) trait Fingerprints {
     /// Hints that these items will be read next. It does not affect any result.
     fn prefetch(&self, _ids: impl Iterator<Item = NodeId>) {}
 
-    /// Computes the parts of a range by iterating over its items.
+    /// Computes the fingerprint and the item count of each sub-range by iterating over the items.
     fn sum_parts(&self, range: KeyRange) -> [Part; SUB_RANGES] {
         let mut parts = [Part::default(); SUB_RANGES];
         let shift = 60_u32.saturating_sub(4 * u32::from(range.depth()));
@@ -45,11 +45,10 @@ pub(crate) trait Fingerprints {
         parts
     }
 
-    /// Compares the parts of a range with a peer's fingerprints, and appends the responses to `steps` (rule
-    /// B9).
+    /// Compares each sub-range with a peer's fingerprint, and appends the responses to `steps` (rule B9).
     ///
-    /// Items are sent unrequested only if the peer's part is empty. Otherwise the peer may have newer
-    /// versions, which this node only learns by sending a list.
+    /// Items are sent without a request only if the peer has none in the sub-range. Otherwise this node sends
+    /// their fingerprints first, because the peer may have newer versions.
     fn compare(&self, range: KeyRange, remote: &[u64; SUB_RANGES], steps: &mut Vec<Step>) {
         if range.depth() == KeyRange::DEPTH_MAX {
             steps.push(Step::List(range));
@@ -122,7 +121,8 @@ impl Part {
 pub(crate) struct Tree {
     items: BTreeMap<u64, u64>,
     root: u64,
-    /// The sums of the 256 ranges of depth 2. Empty until the table has had [`SUMS_THRESHOLD`] items.
+    /// The cached fingerprints of the 256 ranges of depth 2. Empty until the table has had [`RANGE_CACHE_THRESHOLD`]
+    /// items.
     sums: Vec<Part>,
 }
 
@@ -175,7 +175,7 @@ impl Tree {
 
         if let Some(sum) = self.sums.get_mut(sum_index(position)) {
             sum.replace(before, fingerprint);
-        } else if self.items.len() >= SUMS_THRESHOLD {
+        } else if self.items.len() >= RANGE_CACHE_THRESHOLD {
             self.sums = (0..)
                 .take(SUB_RANGES)
                 .flat_map(|index| self.sum_parts(KeyRange::ROOT.child(index)))
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn fingerprints_of_the_widest_ranges_are_cached_in_a_large_tree() {
         let mut tree = Tree::new();
-        for id in 0..3 * SUMS_THRESHOLD as u64 {
+        for id in 0..3 * RANGE_CACHE_THRESHOLD as u64 {
             tree.set(NodeId(id), Some(u64::MAX - id));
             tree.set(NodeId(id / 2), (id % 3 == 1).then_some(id));
         }

@@ -67,8 +67,8 @@ impl Store {
             self.arm_pull(cx);
             self.comparison.sync.on_difference_found(cx);
         } else if local_map.is_some_and(|map| map.version == version && map.sum() != sum) {
-            // Two processes of the owner wrote this version. The owner moves to a new epoch when it detects
-            // that.
+            // Two processes with the owner's id wrote different contents under this version. The owner
+            // resolves the conflict by moving to a new epoch.
             cx.stats.maps_divided += 1;
         }
     }

@@ -23,7 +23,8 @@ use crate::wire::{Segment, StoreWrite};
 
 /// The target size of one batch of new writes (a segment) that is sent to all members.
 const SEGMENT_BYTES: usize = 16 * 1_024;
-/// The maximum number of keys deleted in one version, because a version cannot be split across segments.
+/// The maximum number of keys deleted in one map version, because all changes of a version must fit in one
+/// message.
 const DELETES_PER_VERSION_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_BYTES);
 
 /// The state of the local map, apart from its contents.

@@ -87,7 +87,7 @@ impl Map {
         let key = known.unwrap_or_else(|| {
             self.keys.insert(Key::clone(&key));
             if self.keys.len().is_power_of_two() {
-                self.pack_order();
+                self.compact_version_index();
             }
             key
         });
@@ -106,7 +106,7 @@ impl Map {
     }
 
     /// Rebuilds the version index compactly, because appending versions leaves each B-tree node half empty.
-    fn pack_order(&mut self) {
+    fn compact_version_index(&mut self) {
         self.order = core::mem::take(&mut self.order).into_iter().collect();
     }
 
@@ -115,7 +115,7 @@ impl Map {
         self.bytes -= entry.bytes(key.as_bytes());
         self.deleted -= usize::from(entry.value.is_none());
 
-        // A replacement with the same version or expiry shares the index entry, which must then stay.
+        // Keep an index entry if the key's new value has the same version or expiry, and so still needs it.
         let current = self.entries.get(key);
         if current.is_none_or(|current| current.version != entry.version) {
             self.order.remove(&(entry.version, Key::clone(key)));
@@ -190,7 +190,7 @@ impl Map {
     pub(super) fn encode_segment(&self, from: u64, limit: usize, now: Time) -> Vec<u8> {
         let mut writer = SegmentWriter::new(from);
 
-        // `complete` is the encoded length and the version at the last version boundary.
+        // `complete` marks the end of the last fully encoded version: its byte offset and its version number.
         let mut to = from;
         let mut complete = None;
         for (version, key) in self.order.range((from + 1, "".into())..) {

@@ -14,24 +14,24 @@ use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::wire::{Position, Pull};
 
-/// The maximum number of positions in one [`Pull`], which must fit the minimum MTU.
+/// The maximum number of maps that one [`Pull`] requests, so that it fits the minimum MTU.
 const POSITIONS_MAX: usize = 32;
 /// After this many unanswered requests, a map is not pulled until a peer announces it again.
 const ATTEMPTS_MAX: u8 = 20;
-/// Requests are postponed according to the send queue delay, which is capped at this value.
+/// The cap on the send queue delay that is used to postpone requests.
 const LATENESS_MAX: Duration = Duration::from_secs(30);
 
 /// The missing part of one map.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Missing {
+struct MissingVersions {
     epoch: u64,
     /// The highest version that is known to exist.
     version: u64,
     /// A member that has this version, and the receiver of the last request.
     source: Option<NodeId>,
     requested_from: Option<NodeId>,
-    /// The time of the last activity: the gap was detected or requested, or an unrequested segment reduced
-    /// it. `None` after a response.
+    /// The start of the current wait: when the missing versions were last noticed, requested, or partly
+    /// received without a request. `None` after a response.
     since: Option<Time>,
     due: Time,
     attempts: u8,
@@ -40,7 +40,7 @@ struct Missing {
 /// The missing parts of all maps.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Pulls {
-    missing: BTreeMap<NodeId, Missing>,
+    missing: BTreeMap<NodeId, MissingVersions>,
 }
 
 impl Pulls {
@@ -62,7 +62,7 @@ impl Pulls {
         let due = cx.now + wait;
         let since = Some(cx.now);
         let new =
-            Missing { epoch, version, source: Some(source), requested_from: None, since, due, attempts: 0 };
+            MissingVersions { epoch, version, source: Some(source), requested_from: None, since, due, attempts: 0 };
         let missing = self.missing.entry(owner).or_insert_with(|| new.clone());
         if (epoch, version) > (missing.epoch, missing.version) {
             missing.epoch = epoch;
@@ -84,8 +84,8 @@ impl Pulls {
         }
     }
 
-    /// Records a received segment. After a response, the next request is due immediately. Otherwise it is
-    /// delayed, because more segments may arrive unrequested.
+    /// Records that part of a map has arrived. If this node requested the part, it requests the next one
+    /// immediately. Otherwise it waits, because more parts may be on their way.
     pub(super) fn on_part(&mut self, owner: NodeId, from: NodeId, cx: &Ctx<'_>) {
         let Some(missing) = self.missing.get_mut(&owner) else { return };
         let is_response = missing.requested_from == Some(from);
@@ -129,8 +129,8 @@ impl Pulls {
         self.missing.values().map(|missing| missing.due).min()
     }
 
-    /// Sends the requests that are due. `position` returns the floor and the version at which a replica
-    /// continues.
+    /// Sends the requests that are due. `position` returns two versions of a replica: the one up to which
+    /// tombstones are purged, and the last one received.
     ///
     /// `lateness` is the delay of this node's send queues. In an overloaded cluster, missing segments are
     /// merely delayed, and requests would add to the load. A request therefore waits for twice that delay.

@@ -106,8 +106,8 @@ impl Change<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revision {
     version: Version,
-    /// The number of unexpired values with a TTL. It reveals an expiry, which does not change `version` (rule
-    /// D5).
+    /// The number of unexpired values with a TTL. An expiry does not change `version`, so it is detected by
+    /// this count (rule D5).
     expiring: usize,
 }
 

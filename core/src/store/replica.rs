@@ -27,7 +27,7 @@ const BUFFERED_BYTES_MAX: usize = 64 * 1_024;
 pub(super) struct Replica {
     /// The map that readers see.
     pub(super) map: Map,
-    incoming: Option<Incoming>,
+    incoming: Option<StagedEntries>,
     buffered: VecDeque<BufferedSegment>,
     /// The time at which the map is dropped unless it is replaced. Set only if a previous process of the
     /// owner wrote the map.
@@ -38,7 +38,7 @@ pub(super) struct Replica {
 
 /// Entries that are not visible yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Incoming {
+struct StagedEntries {
     epoch: u64,
     floor: u64,
     /// Whether the entries replace the visible map instead of extending it.
@@ -77,8 +77,8 @@ impl Replica {
         Self { map, incoming: None, buffered: VecDeque::new(), stale_until: None, writer: None }
     }
 
-    /// Records `process` as the writer if it wrote the map. `process` is the epoch and the boot number of the
-    /// owner's latest process.
+    /// Records the owner's latest process as the map's writer, if it has the map's epoch. `process` is its
+    /// epoch and boot number.
     pub(super) fn record_writer(&mut self, process: Option<(u64, u64)>) {
         let has_map_epoch = |(epoch, _): (u64, u64)| epoch == self.map.epoch;
         if process.is_some_and(has_map_epoch) && !self.writer.is_some_and(has_map_epoch) {
@@ -86,7 +86,7 @@ impl Replica {
         }
     }
 
-    /// Returns whether this process published the map, in this epoch or in an earlier one (rule D17).
+    /// Returns whether the given process wrote the map, even if it has changed its epoch since (rule D17).
     pub(super) fn is_written_by(&self, (epoch, boot): (u64, u64)) -> bool {
         let writer = self.writer.filter(|(epoch, _)| *epoch == self.map.epoch);
         writer.map_or(epoch == self.map.epoch, |(_, writer)| writer == boot)
@@ -139,7 +139,7 @@ impl Replica {
             let to = if replaces_map { 0 } else { at };
             let entries = BTreeMap::new();
             let bytes = 0;
-            self.incoming = Some(Incoming { epoch, floor, replaces_map, to, until: 0, entries, bytes });
+            self.incoming = Some(StagedEntries { epoch, floor, replaces_map, to, until: 0, entries, bytes });
         }
 
         let incoming = self.incoming.as_mut().expect("an update is in progress");
@@ -165,7 +165,7 @@ impl Replica {
 
     /// Makes the staged entries visible, and returns the changed keys.
     fn commit(&mut self, now: Time) -> Vec<Key> {
-        let Some(Incoming { epoch, floor, replaces_map, to, entries, .. }) = self.incoming.take() else {
+        let Some(StagedEntries { epoch, floor, replaces_map, to, entries, .. }) = self.incoming.take() else {
             return Vec::new();
         };
         self.stale_until = None;

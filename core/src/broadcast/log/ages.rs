@@ -15,9 +15,9 @@ const SAMPLES_MAX: usize = 32;
 /// The maximum number of samples with a small cache. Ages are then underestimated by a larger factor.
 const SAMPLES_COMPACT_MAX: usize = 10;
 /// Sequence numbers that become known within this many nanoseconds share a sample.
-const RESOLUTION: i64 = 10_000_000;
+const RESOLUTION_NANOS: i64 = 10_000_000;
 
-/// The samples of one epoch, oldest first.
+/// Records approximately when the sequence numbers of one epoch became known. The oldest sample is first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ages {
     /// Pairs of a time in nanoseconds, which may be negative, and the highest sequence number known then.
@@ -44,7 +44,8 @@ impl Ages {
             return;
         }
 
-        // An earlier time reported by a peer also applies to all lower sequence numbers.
+        // If `top` existed at time `at`, so did all lower sequence numbers. Drop the samples that date them
+        // later.
         while self.samples.pop_if(|(since, _)| *since > at).is_some() {}
 
         let limit = if settings.is_compact() { SAMPLES_COMPACT_MAX } else { SAMPLES_MAX };
@@ -55,7 +56,7 @@ impl Ages {
 
         match self.samples.last_mut() {
             Some((_, known)) if top == *known => return,
-            Some((since, known)) if at.saturating_sub(*since) < RESOLUTION => *known = top,
+            Some((since, known)) if at.saturating_sub(*since) < RESOLUTION_NANOS => *known = top,
             _ => self.samples.push((at, top)),
         }
 
@@ -64,8 +65,8 @@ impl Ages {
         }
     }
 
-    /// Removes the sample whose neighbours are closest together relative to its age. The ages of its sequence
-    /// numbers are slightly underestimated afterwards.
+    /// Removes the least useful sample: the one with the smallest ratio of the gap between its neighbours to
+    /// its age. Its sequence numbers then appear slightly younger than they are.
     fn downsample(&mut self, now: i64) {
         let weight = |index: usize| {
             let gap = i128::from(self.samples[index + 1].0 - self.samples[index - 1].0);

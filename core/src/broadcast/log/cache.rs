@@ -61,10 +61,10 @@ pub(crate) struct Cached {
     /// them.
     pub(crate) bridged: u16,
     stage: Stage,
-    /// Whether this is a local message in its initial dissemination (first phase). Later repairs do not
-    /// count.
+    /// Whether this node sent the message and its initial dissemination (first phase) is still running.
     in_first_phase: bool,
-    /// The number of queued transmissions and tasks that keep the first phase open.
+    /// The number of queued transmissions and tasks that must finish before the initial dissemination is
+    /// complete.
     holds: u32,
     /// Whether the message must be evicted after delivery, because no epoch references it.
     unlisted: bool,
@@ -191,7 +191,7 @@ impl Cache {
         if id.is_broadcast() { &mut self.bytes } else { &mut self.store_bytes }
     }
 
-    /// Returns the count and size of the local messages whose first phase has not completed.
+    /// Returns the count and size of the local messages whose initial dissemination has not completed.
     pub(crate) const fn pending(&self) -> Pending {
         self.pending
     }
@@ -301,8 +301,8 @@ impl Cache {
         self.get_mut(handle).filter(|cached| cached.in_first_phase)
     }
 
-    /// Starts the first phase of a local message with one [hold](Self::hold). The message stays pending, and
-    /// cannot be evicted, until all holds are released.
+    /// Marks a local message as pending, with one [hold](Self::hold) (a counted reference). The message
+    /// cannot be evicted until all holds are released.
     pub(crate) fn begin(&mut self, handle: Handle) {
         let Some(cached) = self.get_mut(handle) else { return };
         cached.in_first_phase = true;

@@ -18,13 +18,13 @@ const VERSION: u8 = 2;
 /// Tracks whether the set of seen messages has been written to disk.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SeenSet {
-    /// The serial of the last set that was written.
+    /// The serial number of the last disk write.
     serial: u64,
-    /// The serial of a set that is being written and not yet durable.
+    /// The serial number of the disk write that is in progress.
     in_flight: Option<u64>,
     /// Whether the set in memory differs from the last one that was written.
     changed: bool,
-    /// Messages that wait for a durable seen set, each with the serial of the set that contains it.
+    /// The messages whose delivery waits for a disk write, each with the serial number of that write.
     waiting: VecDeque<(u64, Handle)>,
 }
 
@@ -50,7 +50,8 @@ impl SeenSet {
         }
     }
 
-    /// Returns the serial of the set to write now, or `None` if nothing has changed or a write is in flight.
+    /// Starts a disk write and returns its serial number, or `None` if nothing has changed or a write is in
+    /// flight.
     pub(crate) fn begin_write(&mut self, when: PersistSeen) -> Option<u64> {
         if when == PersistSeen::Never || self.in_flight.is_some() || !core::mem::take(&mut self.changed) {
             return None;
@@ -65,14 +66,15 @@ impl SeenSet {
         Some(self.serial)
     }
 
-    /// Records that the set with this serial is durable.
+    /// Records that the disk write with this serial number has completed.
     pub(crate) fn end_write(&mut self, serial: u64) {
         if self.in_flight.is_some_and(|in_flight| in_flight <= serial) {
             self.in_flight = None;
         }
     }
 
-    /// Removes and returns the oldest message that waits for the set with this serial or an earlier one.
+    /// Removes and returns the oldest message that waits for the disk write `serial`, or for an earlier
+    /// write.
     pub(crate) fn pop_waiting(&mut self, serial: u64) -> Option<Handle> {
         let (needed, handle) = *self.waiting.front()?;
         if needed > serial {

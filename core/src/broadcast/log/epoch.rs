@@ -18,8 +18,8 @@ use crate::wire::{STATE_GAPS_MAX, State};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::broadcast) struct Epoch {
     pub(in crate::broadcast) epoch: u64,
-    /// Whether peers accept this epoch's high-water mark, which requires that the origin's record has reached
-    /// this epoch. It can be false for a restored epoch, whose process may be unknown to all peers.
+    /// Whether this epoch may be announced to peers. Peers reject an epoch that is ahead of the origin's
+    /// member record, as an epoch restored from disk can be.
     pub(super) published: bool,
     pub(in crate::broadcast) seen: Seen,
     pub(in crate::broadcast) ages: Ages,

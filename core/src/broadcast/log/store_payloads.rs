@@ -45,8 +45,8 @@ impl StorePayloads {
         handle
     }
 
-    /// Evicts the store payloads that are too old, and then the oldest until they take at most `bytes_max`.
-    /// This node's payloads stay until they are sent and acknowledged, or their receivers are late (rule C5).
+    /// Evicts expired store payloads, and then the oldest ones until the rest fit in `bytes_max`. Keeps a
+    /// payload from this node until each receiver has acknowledged it or is overdue (rule C5).
     pub(in crate::broadcast) fn evict(&mut self, bytes_max: usize, cache: &mut Cache, now: Time) {
         let mut index = 0;
         while let Some(&(since, id)) = self.oldest_first.get(index)

@@ -65,7 +65,7 @@ pub(super) struct PeerQueue {
     /// The queued transmissions. A cancelled one becomes `None`, so that later ones keep their numbers.
     pub(super) transmissions: VecDeque<Option<Transmission>>,
     pub(super) path: Path,
-    /// The last transmission whose outcome the relay waits for.
+    /// The number of the last transmission for which the relay needs to know whether it has arrived.
     pub(super) awaited: u64,
     /// The last transmission that responds to a request.
     pub(super) last_repair: u64,
@@ -73,12 +73,13 @@ pub(super) struct PeerQueue {
     pub(super) repair_since: Time,
     /// The last transmission that was dropped because the member was unreachable.
     pub(super) abandoned: u64,
-    /// The times at which the congestion window first and last blocked data in the current blocked period.
+    /// The start of the current period in which data has waited for the congestion window, and the time of
+    /// the latest wait.
     pub(super) blocked: Option<(Time, Time)>,
 }
 
-/// A blocked period ends once no data has waited for the window for this long.
-pub(super) const BLOCKED_GAP: Duration = Duration::from_secs(2);
+/// A member no longer counts as blocked once no data has waited for its congestion window for this long.
+pub(super) const UNBLOCKED_AFTER: Duration = Duration::from_secs(2);
 
 impl PeerQueue {
     /// Returns the number of the last transmission that was queued.
@@ -86,24 +87,25 @@ impl PeerQueue {
         self.path.transmissions() + self.transmissions.len() as u64
     }
 
-    /// Returns the next send time, assuming that the member echoes no marker before then.
+    /// Returns the next send time, assuming that the member answers no congestion control probe before then.
     pub(super) fn next_wake(&self) -> Option<Time> {
         let has_data = !self.transmissions.is_empty();
         let needs_echo = self.path.is_full() || !self.path.has_passed(self.awaited);
 
-        // At `Time::MAX`, each poll would be due immediately (rule G3).
+        // Never wake at `Time::MAX`. Time cannot advance from there, so the queue would probe endlessly (rule
+        // G3).
         (has_data || needs_echo).then(|| self.path.next_wake(has_data)).filter(|at| *at < Time::MAX)
     }
 
-    /// Whether this queue is waiting for a member that has stopped echoing markers.
+    /// Whether this queue is waiting for a member that has stopped answering congestion control probes.
     pub(super) fn is_unreachable(&self, now: Time) -> bool {
         self.path.is_unreachable(now) && (!self.path.is_open(now) || !self.path.has_passed(self.awaited))
     }
 
     /// Adds a marker (a congestion control probe) if one is due.
     ///
-    /// A marker is encoded as the offer of a store payload that the receiver itself owns. Every release
-    /// acknowledges such an offer without keeping state, so earlier releases echo markers too.
+    /// On the wire, a marker announces the id of a store payload that the receiver itself owns. Every release
+    /// acknowledges such an announcement without keeping state, so markers also work with older releases.
     pub(super) fn pack_marker(
         &mut self,
         to: NodeId,
@@ -142,7 +144,7 @@ impl PeerQueue {
             let mut push_counted = |publish: Publish<'_>| {
                 let fits = push(&publish.into());
 
-                // A multicast group sends no echoes, so it has no congestion window.
+                // A multicast group does not answer probes, so it has no congestion window.
                 if fits && to != NodeId::NOBODY {
                     self.path.on_sent(publish_bytes(&publish), now);
                 }
@@ -161,7 +163,7 @@ impl PeerQueue {
         }
 
         if !self.transmissions.is_empty() && !self.path.is_open(now) {
-            let current = self.blocked.filter(|(_, latest)| now.since(*latest) < BLOCKED_GAP);
+            let current = self.blocked.filter(|(_, latest)| now.since(*latest) < UNBLOCKED_AFTER);
             self.blocked = Some((current.map_or(now, |(first, _)| first), now));
         }
     }
@@ -188,7 +190,7 @@ fn publish_bytes(publish: &Publish<'_>) -> usize {
 }
 
 impl Transmission {
-    /// Returns a response to a repair request. The age is a sentinel, which is replaced on sending.
+    /// Creates a response to a repair request. The message's age is filled in when the response is sent.
     pub(in crate::broadcast) const fn repair(handle: Handle, fragment_mask: u128) -> Self {
         Self { handle, task: ForwardTask::Keep { age: u32::MAX }, fragment_mask }
     }

@@ -23,7 +23,8 @@ pub(super) struct Child {
     pub(super) arc: RingArc,
     /// Whether the delegate has the message and is forwarding it to the rest of the arc.
     pub(super) has_message: bool,
-    /// Whether the child covers only the delegate itself, and no other member of the arc.
+    /// Whether only the delegate's own receipt of the message is awaited, and not its forwarding to other
+    /// members.
     pub(super) is_single: bool,
     /// Whether only the message id is sent, because the delegate may have the message already.
     pub(super) is_offer: bool,
@@ -53,7 +54,7 @@ pub(super) struct Children {
 }
 
 impl Child {
-    /// Creates an unsent child of the forward task at index `task`.
+    /// Creates a delegated part of the forward task at index `task`. Nothing is sent yet.
     pub(super) const fn new(task: u32, to: NodeId, arc: RingArc, now: Time) -> Self {
         Self {
             task,
@@ -98,7 +99,7 @@ impl Children {
         })
     }
 
-    /// Changes a child, if it is open.
+    /// Applies `change` to the delegated part with this tag, if there is one.
     pub(super) fn update(&mut self, tag: u32, change: impl FnOnce(&mut Child)) {
         let Some(child) = self.open.get_mut(&tag) else { return };
         let before = child.due;
@@ -120,7 +121,7 @@ impl Children {
         child
     }
 
-    /// The time at which the next child is due.
+    /// Returns the earliest deadline of any delegated part.
     pub(super) fn next(&mut self) -> Option<Time> {
         while let Some(Reverse((due, tag))) = self.due.peek().copied() {
             if self.open.get(&tag).is_some_and(|child| child.due == due) {
@@ -147,7 +148,7 @@ impl Children {
         self.due.pop().map(|Reverse((_, tag))| tag)
     }
 
-    /// Returns the sorted tags of one delegate's children.
+    /// Returns the sorted tags of the parts that were delegated to this member.
     pub(super) fn tags_of(&self, id: NodeId) -> Vec<u32> {
         let all = self.open.sorted();
         all.into_iter().filter(|(_, child)| child.to == id).map(|(tag, _)| *tag).collect()

@@ -17,8 +17,9 @@ pub(super) fn is_bridged(child: &Child, bcx: &BroadcastCtx<'_, '_>) -> bool {
     !child.arc.contains(position(child.to, bcx.peers.zone(child.to)))
 }
 
-/// Chooses a bridge: a member through which to reach a silent member. Any responsive member qualifies until
-/// the failure detector has found a bridge or suspects the silent member.
+/// Chooses an intermediary (a bridge) through which to reach a silent member. Prefers the one that the
+/// failure detector has found. Otherwise picks any responsive member, unless the silent member is already
+/// suspected.
 pub(super) fn bridge_to(silent: NodeId, bcx: &mut BroadcastCtx<'_, '_>) -> Option<NodeId> {
     let now = bcx.cx.now;
     let cutoff = now - bcx.timeout(silent) * u32::from(ATTEMPTS_MAX);
@@ -33,8 +34,9 @@ pub(super) fn bridge_to(silent: NodeId, bcx: &mut BroadcastCtx<'_, '_>) -> Optio
     peers.bridge_to(silent).or_else(any)
 }
 
-/// Chooses the delegate of a part. Consecutive messages of an origin use the same delegates, so that they
-/// share datagrams. The choice changes every 64 messages to spread the load (rule B17).
+/// Chooses the member (the delegate) that forwards a message to a part of the ring. Consecutive messages of
+/// an origin use the same delegate, so that they share datagrams. The choice changes every 64 messages to
+/// spread the load (rule B17).
 pub(super) fn delegate(ring: &Ring, part: &Part, id: Payload, bcx: &BroadcastCtx<'_, '_>) -> NodeId {
     const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
     let id = MessageId::from(id);
@@ -47,7 +49,8 @@ pub(super) fn delegate(ring: &Ring, part: &Part, id: Payload, bcx: &BroadcastCtx
     ring.delegate(part, random, |id| is_eligible(id) && bcx.peers.bridge_to(id).is_none())
 }
 
-/// Adds a child to its forward task under a unique random tag, and sends the message to its delegate.
+/// Registers a delegated part of a forward task under a unique random tag, and sends the message to its
+/// delegate.
 pub(super) fn add_child(
     mut child: Child,
     task: &mut Task,
@@ -91,7 +94,7 @@ pub(super) fn send(
     let transmission = Transmission { handle: task.handle, task: forward, fragment_mask };
 
     let due = bcx.cx.now + bcx.settings().batch;
-    // A new child has a new tag, so there is no queued transmission to merge with.
+    // A first send has a new tag, so it cannot duplicate a queued transmission.
     let is_new = child.sends == 0 && !child.has_message;
     let queue = if is_new { Queue::add } else { Queue::send };
     let start = queue(bcx.queue, child.to, transmission, due, &mut bcx.log.cache);

@@ -32,7 +32,8 @@ struct Link {
     round_trip: RoundTrip,
     /// The recent retransmission rate, in units of 1/65 536.
     loss_rate: u16,
-    /// The time of the first marker echo after the member's latest silence; [`Time::MAX`] until it arrives.
+    /// The time at which the member first answered a probe after its latest silence. [`Time::MAX`] until it
+    /// answers.
     resumed: Time,
     /// The bytes that the member may still request, and the time of the last refill.
     credit: i64,
@@ -59,8 +60,8 @@ impl Links {
         }
     }
 
-    /// Records the round trip of a marker (a congestion control probe). Samples that span a silence probably
-    /// include a pause of the member, so only the first of them is used, capped at twice `timeout`.
+    /// Records the round trip of a congestion control probe. Probes sent while the member was silent probably
+    /// measure its pause. Only the first such sample is used, capped at twice `timeout`.
     pub(in crate::broadcast) fn on_echo(&mut self, id: NodeId, rtt: Duration, timeout: Duration, now: Time) {
         let link = self.links.get_or_default(id);
         let sample = if link.resumed == Time::MAX {

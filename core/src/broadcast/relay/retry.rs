@@ -16,10 +16,9 @@ use crate::broadcast::queue::{Load, TransmissionStatus};
 use crate::context::Signal;
 use crate::wire::{AckCount, RingArc};
 
-/// The number of unacknowledged sends after which a part is split again.
-const SPLIT_AFTER: u8 = 3;
-/// The number of status requests after which an unfinished part is split again, if its delegate has the
-/// message.
+/// The number of unacknowledged sends after which a delegate's receivers are reassigned to other delegates.
+const SPLIT_AFTER_SENDS: u8 = 3;
+/// The number of unanswered status requests after which a delegate that has the message is replaced.
 const SPLIT_AFTER_POLLS: u8 = 6;
 /// Above this many unacknowledged bytes, a timeout alone causes no retransmission.
 const LIGHT_LOAD_MAX: usize = 24 << 10;
@@ -51,7 +50,8 @@ impl Relay {
         if bytes > LIGHT_LOAD_MAX { Load::Heavy } else { Load::Light }
     }
 
-    /// Bypasses a lagging delegate without waiting for its timeout, which an earlier pause may have inflated.
+    /// Bypasses a lagging delegate before its timeout, because an earlier pause may have made that timeout
+    /// too long.
     fn check_early(&mut self, tag: u32, child: &Child, overdue_at: Time, bcx: &mut BroadcastCtx<'_, '_>) {
         let now = bcx.cx.now;
         let waited = now.since(child.sent);
@@ -73,7 +73,7 @@ impl Relay {
         let now = bcx.cx.now;
         let timeout = bcx.timeout(child.to);
         let waited = now.since(child.sent);
-        let is_silent = silence >= timeout * SPLIT_AFTER.into();
+        let is_silent = silence >= timeout * SPLIT_AFTER_SENDS.into();
         let has_reached_others = task.open < task.parts;
 
         // Give up on a paused member, so that it is not chosen as a delegate again and upstream tasks can
@@ -86,7 +86,8 @@ impl Relay {
 
         let is_straggler = child.late || task.is_outlier(waited) || is_silent && has_reached_others;
 
-        // The backlog of a slow member is bounded. Repair delivers the rest at that member's pace.
+        // Limit how long a message stays queued for a slow member. The member can request dropped messages
+        // later, at its own pace.
         let limit = if self.len() >= OPEN_MAX * 3 / 4 {
             LATE_GRACE
         } else if task.parent.is_none() {
@@ -109,9 +110,9 @@ impl Relay {
         if is_straggler {
             self.mark_late(tag, bcx);
         }
-        if silence >= LATE_GRACE.max(timeout * SPLIT_AFTER.into()) {
-            // A shorter silence does not suspend batching. It is usually a scheduling delay on a busy host,
-            // which needs batching most.
+        if silence >= LATE_GRACE.max(timeout * SPLIT_AFTER_SENDS.into()) {
+            // Suspend batching only after a long silence. A short one is usually a scheduling delay on a busy
+            // host, where batching helps most.
             bcx.queue.suspend_batching(child.to, now);
         } else if !is_silent {
             // A flood must not evict the message from the cache while the member is catching up.
@@ -135,13 +136,14 @@ impl Relay {
         let now = bcx.cx.now;
 
         self.mark_late(tag, bcx);
-        if sends >= if has_message { SPLIT_AFTER_POLLS } else { SPLIT_AFTER } {
+        if sends >= if has_message { SPLIT_AFTER_POLLS } else { SPLIT_AFTER_SENDS } {
             self.split_around(tag, bcx);
         }
 
         let is_catching_up = was_recently_heard(child, bcx);
         if is_catching_up && self.window.prolong(offset, now) {
-            // Reserve two attempts: a retransmission, and the fragments that the delegate then requests.
+            // Do not give up yet. Leave one attempt for a retransmission, and one for the fragments that the
+            // delegate then requests.
             self.children.update(tag, |child| child.sends = sends.min(ATTEMPTS_MAX - 2));
         } else if sends >= ATTEMPTS_MAX || bcx.links.is_silent(to) {
             return self.give_up(tag, child, bcx);
@@ -172,7 +174,7 @@ impl Relay {
         self.close(tag, ack_count, bcx);
     }
 
-    /// Lets the message leave the window without waiting for this child.
+    /// Marks a delegate as late, so that the message can leave the send window without its acknowledgement.
     fn mark_late(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) {
         let Some(Child { task, late: false, .. }) = self.children.get(tag).copied() else { return };
         self.children.update(tag, |child| child.late = true);

@@ -30,7 +30,8 @@ pub(in crate::broadcast) struct Ring {
     /// The position of this node, which `members` does not include.
     local_position: u64,
     members: Vec<(u64, NodeId)>,
-    /// Caches the last arc found empty, with the view version. The next message usually has the same arc.
+    /// The last ring range that was found to have no members, and the view version at that time. It is cached
+    /// because the next message usually has the same range.
     empty: Option<(RingArc, u64)>,
     /// The arc that was split last, and its parts.
     split: Option<(RingArc, Split)>,
@@ -96,12 +97,12 @@ impl Ring {
     /// Whether no other member is known on an arc.
     #[inline]
     pub(in crate::broadcast) fn is_empty(&mut self, arc: RingArc, peers: Peers<'_>, me: NodeId) -> bool {
-        self.empty == Some((arc, peers.version())) || self.find_empty(arc, peers, me)
+        self.empty == Some((arc, peers.version())) || self.compute_is_empty(arc, peers, me)
     }
 
     /// Checks whether an arc has no members. Most nodes are leaves of the relay tree and need no ring, so the
     /// first check after a view change scans the member list, and only the second check builds the ring.
-    fn find_empty(&mut self, arc: RingArc, peers: Peers<'_>, me: NodeId) -> bool {
+    fn compute_is_empty(&mut self, arc: RingArc, peers: Peers<'_>, me: NodeId) -> bool {
         let version = peers.version();
         let is_first = self.version != Some(version) && self.empty.is_none_or(|(_, then)| then != version);
         let is_empty = if is_first {
@@ -169,7 +170,8 @@ impl Ring {
         if split.by_zone { self.split_zones(&sides, split.parts) } else { self.balance(&sides, split.parts) }
     }
 
-    /// Splits each of `sides`, the ranges between excluded positions, in proportion to its member count.
+    /// Splits the ring ranges in `sides` into parts. A range with more members gets proportionally more
+    /// parts.
     fn balance(&self, sides: &[Part], parts_max: usize) -> Vec<Part> {
         let count: usize = sides.iter().map(Part::len).sum();
         let parts = min_fanout(count, parts_max);
@@ -290,7 +292,7 @@ mod tests {
             let local_position = position_of(excluded.0);
             let around = excluded.1.map(position_of);
 
-            // A node is not on its own ring.
+            // The ring lists only the other members, so none may have the local position.
             ring.local_position = local_position;
             ring.members.retain(|(position, _)| *position != local_position);
             ring.split(arc, Split { around, parts, by_zone });

@@ -11,9 +11,9 @@ use crate::base::time::Time;
 
 /// Failures must continue for this long to be a stall.
 pub(super) const STALL_AFTER: Duration = Duration::from_secs(10);
-/// A series of failures ends after this long without another one. While tables differ, anti-entropy retries
-/// at shorter intervals than this.
-const SERIES_GAP: Duration = Duration::from_secs(30);
+/// A series of failures ends after this long without another failure. Anti-entropy retries more often than
+/// this, so a lasting fault forms a single series.
+const FAILURE_GAP_MAX: Duration = Duration::from_secs(30);
 
 /// How the transfer of one store payload ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +46,6 @@ impl Stall {
     }
 
     fn series(self, now: Time) -> Option<(Time, Time)> {
-        self.0.filter(|(_, last)| now.since(*last) < SERIES_GAP)
+        self.0.filter(|(_, last)| now.since(*last) < FAILURE_GAP_MAX)
     }
 }

@@ -30,16 +30,18 @@ pub(super) struct Task {
     /// Whether the message must be durable here before the task can end.
     pub(super) awaits_disk: bool,
     pub(super) completed: bool,
-    /// Whether the parent has polled for completion, on which a delivery report may depend. Always false for
-    /// store payloads, which have no reports.
+    /// Whether the delegating member has asked for this task's status, so a delivery report may be waiting.
+    /// Always false for store payloads, which have no delivery reports.
     pub(super) was_polled: bool,
     /// Whether the message goes to selected members instead of all.
     pub(super) is_addressed: bool,
-    /// Whether the task keeps a local message pending. It stops doing so once only late children remain.
+    /// Whether the task keeps a local message pending. It stops doing so once all outstanding
+    /// acknowledgements are overdue.
     pub(super) keeps_pending: bool,
     /// The bytes that the message occupies in the window, and when it entered the window.
     pub(super) window_entry: Option<(usize, Time)>,
-    /// The cumulative window offset of the message, or 0 if it bypassed the window.
+    /// The total bytes that have entered the send window up to this message, or 0 if the message bypassed the
+    /// window.
     pub(super) offset: u64,
     pub(super) ack_count: AckCount,
 }

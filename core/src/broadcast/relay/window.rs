@@ -30,7 +30,8 @@ pub(in crate::broadcast) struct Window {
     used: usize,
     /// The bytes of all messages so far.
     offset: u64,
-    /// The protection periods of messages that left the window before all members had them, by offset.
+    /// For each message that a slow member still lacks, the period in which it must stay cached. Keyed by the
+    /// message's byte offset.
     late: BTreeMap<u64, Range<Time>>,
 }
 
@@ -75,11 +76,11 @@ impl Window {
         self.late.insert(offset, now..now + LATE_GRACE);
     }
 
-    /// Extends the protection of a message during a flood, because a member that is missing it is responsive.
-    /// Returns whether the extended protection applies.
+    /// Keeps a message cached for longer during a flood, for a slow member that is still responding. Returns
+    /// whether the extension is in effect.
     pub(in crate::broadcast) fn prolong(&mut self, offset: u64, now: Time) -> bool {
-        // Measure from the oldest late message, because the offset stops growing while that message blocks
-        // new ones.
+        // Detect a flood by the bytes sent since the oldest protected message. That message blocks new sends,
+        // so few bytes may follow a newer one.
         let oldest = self.late.first_key_value().map_or(offset, |(oldest, _)| *oldest);
         let is_flood = self.offset - oldest > SIZE_INITIAL as u64;
         if !is_flood {
@@ -91,7 +92,7 @@ impl Window {
         now < awaited.end
     }
 
-    /// Removes the protection of a message whose task has completed.
+    /// Allows a message to be evicted from the cache, because its relay has completed.
     pub(in crate::broadcast) fn on_ended(&mut self, offset: u64) {
         self.late.remove(&offset);
     }

@@ -64,7 +64,7 @@ impl Repairs {
         known.map(|(origin, epoch)| state_of(origin, epoch, purpose, now)).collect()
     }
 
-    /// Checks the invariants between the log and the marks.
+    /// Checks that the high-water marks used by anti-entropy are consistent with the log.
     pub(in crate::broadcast) fn check(&self, log: &Log) {
         for (id, _) in log.all() {
             let is_idle = !self.marks.recent_changes().has(id);

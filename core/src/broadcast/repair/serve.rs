@@ -23,8 +23,8 @@ pub(in crate::broadcast) fn on_request(from: NodeId, request: &Request<'_>, bcx:
     let mut unknown = Vec::new();
     let is_complete = queue_messages(from, request, &mut unknown, bcx);
 
-    // The digest bypasses the congestion window, so it shows the requester that a delayed response will
-    // follow.
+    // If messages are unavailable or delayed, send a digest of what this node has. The digest bypasses the
+    // congestion window, so the requester learns early which messages will follow.
     if !is_complete || !unknown.is_empty() || bcx.queue.is_repairing(from, now) {
         let mut states = known_states(request, bcx);
         states.append(&mut unknown);
@@ -44,7 +44,7 @@ fn queue_messages(
     let rate = bcx.settings().served_rate();
     let age = Duration::from_millis(request.age.into());
 
-    // The request probably names the messages of the response that is still queued (rule C17).
+    // If an earlier response is still queued, this request probably asks for the same messages (rule C17).
     let is_repairing = bcx.queue.is_repairing(from, now);
 
     let mut is_complete = true;

@@ -34,7 +34,8 @@ fn members_are_asked_again_when_the_poll_for_a_missing_message_is_slow() {
     let mut lan = polling(3);
     lan.send_text(1, "payload");
     run_without(&mut lan, "payload", LOST_AFTER_MILLIS - 1_000);
-    // The silent origin prolongs node 3's poll. Node 2 responds negatively, and then receives the message.
+    // Node 3 cannot reach the origin, so its search for the message is slow. Node 2 first responds that it
+    // lacks the message, and receives it afterwards.
     lan.broken.extend([(1, 3), (3, 1)]);
     run_without(&mut lan, "payload", 5_000);
     lan.run(30_000);

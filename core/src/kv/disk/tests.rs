@@ -6,7 +6,7 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use super::LATEST_BYTES;
+use super::LATEST_SLOT_BYTES_MAX;
 use crate::api::action::Action;
 use crate::api::boot::Boot;
 use crate::api::command::{Command, Write};
@@ -129,8 +129,8 @@ fn config() -> Config {
     Config::local("test")
 }
 
-/// Writes, deletes and restarts at random with delayed confirmations, and checks a restore after each disk
-/// write.
+/// Runs random writes, deletes and restarts on a slow disk. After each disk write, checks what a restart
+/// would restore.
 fn crash_after_each_write(seed: u8, grace: Duration) -> BTreeMap<Slot, usize> {
     let mut config = config();
     config.store.kv_grace = grace;
@@ -193,7 +193,8 @@ fn crash_after_each_write(seed: u8, grace: Duration) -> BTreeMap<Slot, usize> {
 fn crash_after_any_write_preserves_all_durable_changes() {
     let mut writes = BTreeMap::new();
     for seed in 0..4 {
-        // A short grace period expires tombstones while a larger slot still has the value.
+        // With a short grace period, a tombstone expires while an older disk write still contains the deleted
+        // value.
         let grace = if seed % 2 == 0 { Duration::from_secs(20) } else { config().store.kv_grace };
         for (slot, count) in crash_after_each_write(seed, grace) {
             *writes.entry(slot).or_insert(0) += count;
@@ -222,7 +223,7 @@ fn small_change_to_a_large_table_is_persisted_incrementally() {
     host.run(SECOND);
     assert!(host.saved.0.contains_key("flag"));
     host.run(60 * SECOND);
-    assert!(host.written <= LATEST_BYTES, "{} bytes for one flag", host.written);
+    assert!(host.written <= LATEST_SLOT_BYTES_MAX, "{} bytes for one flag", host.written);
 
     host.written = 0;
     let seconds = 120;

@@ -33,16 +33,16 @@ enum Design {
     IgnoresStaleValues,
 }
 
-/// Merges an entry. Returns whether it lost against a tombstone that older releases have evicted.
+/// Merges an entry. Returns whether it was rejected because of a tombstone that older releases do not retain.
 fn merge(table: &mut Table, key: &Key, entry: &Entry) -> bool {
     let is_older = table.merge(key, entry.clone()) == MergeResult::Older;
     while table.balance().is_some() {}
-    is_older && table.get(key.as_str()).is_some_and(|own| table.is_earlier(key, own))
+    is_older && table.get(key.as_str()).is_some_and(|own| table.is_old_tombstone(key, own))
 }
 
 /// Returns the entries that anti-entropy includes.
 fn compared(table: &Table, excludes_earlier: bool) -> Vec<(Key, Entry)> {
-    let entries = table.range("").filter(|(key, entry)| !(excludes_earlier && table.is_earlier(key, entry)));
+    let entries = table.range("").filter(|(key, entry)| !(excludes_earlier && table.is_old_tombstone(key, entry)));
     entries.map(|(key, entry)| (key.clone(), entry.clone())).collect()
 }
 
