@@ -28,7 +28,7 @@ pub(crate) use values::Kinds;
 pub(crate) use values::{seed, version};
 
 /// The exit code of `bruit lock` if it does not run the command. `env` and `timeout` use the same code.
-pub(crate) const LOCK_REFUSED: u8 = 125;
+pub(crate) const EXIT_LOCK_REFUSED: u8 = 125;
 
 /// Gossip-based cluster membership, broadcast, queries, key-value store, leader election and locks. `bruit
 /// agent` runs a member; most other commands send a request to it.
@@ -143,7 +143,7 @@ pub(crate) enum CliCommand {
 /// Returns the exit code for a usage error. `bruit lock` reserves the low codes for the command that it runs.
 pub(crate) fn usage_code(args: &[String]) -> u8 {
     let is_lock = args.get(1).is_some_and(|word| word == "lock");
-    if is_lock { LOCK_REFUSED } else { Failure::USAGE }
+    if is_lock { EXIT_LOCK_REFUSED } else { Failure::USAGE_EXIT_CODE }
 }
 
 #[cfg(test)]

@@ -303,7 +303,8 @@ pub(crate) enum Reply {
         round_trip_us: u64,
     },
     Stats(StatsView),
-    /// `votes` is whether the member is still a voter, and `vote` explains that to the user.
+    /// The member has left. `votes` is whether it is still a voter, and `vote` is a message that explains
+    /// this to the user.
     Left {
         acknowledged: bool,
         alone: bool,
@@ -313,7 +314,7 @@ pub(crate) enum Reply {
         vote: Option<String>,
     },
     Why(DownReasonView),
-    /// `alone` is set if there was no other member to receive the broadcast.
+    /// The broadcast was sent. `alone` is set if there was no other member to receive it.
     Sent {
         id: String,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -346,8 +347,8 @@ pub(crate) enum Reply {
     QueryEnded(QuerySummaryView),
     Queried(IncomingQueryView),
     Pending(Vec<QueueUsageView>),
-    /// A member map was written. If a delete has exposed another member's value for the key, `shown` is that
-    /// value.
+    /// This member's map was written. After a delete, `shown` is another member's value that reads of the key
+    /// now return, if any.
     Written {
         version: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -366,7 +367,7 @@ pub(crate) enum Reply {
         #[serde(default, skip_serializing_if = "is_zero")]
         without: usize,
     },
-    /// `kept` counts the keys that were skipped because they already had a value.
+    /// A batch was imported. `kept` counts the keys that were skipped because they already had a value.
     KvImported {
         kept: usize,
     },
@@ -377,8 +378,8 @@ pub(crate) enum Reply {
     Initial {
         values: usize,
     },
-    /// The watcher has lagged, and changes were dropped. This many current values follow, and replace the
-    /// watcher's state.
+    /// Changes were dropped because the client read too slowly. The next `values` replies contain all current
+    /// values, from which the client rebuilds its state.
     MissedChanges {
         values: usize,
     },
@@ -400,9 +401,10 @@ pub(crate) enum Reply {
         text: String,
     },
     Locked(LockedView),
-    /// The lock expires in `left_ms` unless it is confirmed again. `deadline_ms` is the same instant,
-    /// measured from `AcceptLock` on a clock that includes suspend, so it stays correct if the client reads
-    /// it late.
+    /// The client still holds the lock, which expires in `left_ms` unless the agent confirms it again.
+    ///
+    /// `deadline_ms` gives the same expiry as the time since `AcceptLock`, including any system suspend.
+    /// Unlike `left_ms`, it stays correct if the client reads this reply late.
     LockHolds {
         left_ms: u64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -415,11 +417,12 @@ pub(crate) enum Reply {
     Shards(Vec<ShardSetView>),
     ShardOwner(ShardOwnerView),
     Roster(RosterFile),
-    /// `absent` lists the roster's nodes that have never been seen as members.
+    /// The roster was changed. `absent` lists its nodes that have never been seen as members.
     Adopted {
         roster: String,
         absent: Vec<String>,
-        /// The number of members with the new roster, and the total. Set only if no majority had it in time.
+        /// How many members have the new roster, and how many members there are. Set only if the roster did
+        /// not reach a majority in time.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         held_by: Option<(usize, usize)>,
     },
@@ -484,8 +487,8 @@ pub(crate) struct DownReasonView {
     pub(crate) suspected_ms_ago: Option<u64>,
     pub(crate) suspected_by: Vec<String>,
     pub(crate) heard_ms_ago: Option<u64>,
-    /// The time until the member is shown as up again, if it is alive but flap damping still reports it as
-    /// down.
+    /// The time until the member is reported as up again. Set only for a live member that is reported as down
+    /// because it has been flapping.
     pub(crate) probation_ms: Option<u64>,
 }
 

@@ -55,7 +55,7 @@ pub(crate) fn top(control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let (sender, updates) = channel();
     let on_screen = Arc::new(Mutex::new(Vec::new()));
 
-    // The first request precedes the terminal setup, so that an error is printed as for any other command.
+    // Send the first request before taking over the terminal, so that an error is printed normally.
     let stream = connect(control.clone())?;
     // Without --control, reconnect to the same socket instead of searching all of the user's agents again.
     let peer_path = || stream.peer_addr().ok()?.as_pathname().map(Path::to_owned);

@@ -40,8 +40,8 @@ pub(crate) struct Limits {
     pub(crate) lease: Duration,
     /// The time within which every operation must succeed, measured from the latest start or end of a fault.
     pub(crate) progress: Duration,
-    /// The time after which a cluster with at most one broken link counts as settled. A settled cluster must
-    /// lose no lock and no query response.
+    /// How long a cluster must be free of faults to count as settled. One broken link is allowed. A settled
+    /// cluster must not lose any lock or query response.
     pub(crate) settle: Duration,
     /// The time within which a running agent must persist a write that it has received.
     pub(crate) persist: Duration,
@@ -64,9 +64,10 @@ impl Limits {
         self.lease * 3
     }
 
-    /// Returns the longest disk write time at which the cluster must still make progress. Two round trips and
-    /// one write must fit into half a lease, and that write may be queued behind the write of another file.
-    pub(crate) fn tolerated_write(&self) -> Duration {
+    /// Returns the longest disk write time at which the cluster must still make progress. Half a lease
+    /// duration must cover two round trips and one disk write, which may first wait for the write of another
+    /// file.
+    pub(crate) fn tolerated_write_time(&self) -> Duration {
         self.lease / 5
     }
 }
@@ -95,7 +96,8 @@ impl Oracle {
         }
     }
 
-    /// Restricts the findings to overlapping jobs, and expects no jobs from the agents in `without_jobs`.
+    /// Disables all checks except mutual exclusion of jobs. The agents in `without_jobs` are not expected to
+    /// run jobs.
     pub(crate) fn check_only_exclusion(&mut self, without_jobs: &[AgentId]) {
         self.report.only = Some(Check::OverlappingJobs);
         self.progress.without_jobs = without_jobs.to_vec();
@@ -183,12 +185,13 @@ impl Oracle {
         }
     }
 
-    /// Returns whether every task has succeeded since `since`, and all earlier broadcasts have arrived.
+    /// Returns whether every operation of the load has succeeded after the time `since`, and all broadcasts
+    /// sent before that time have arrived.
     pub(crate) fn has_progressed(&self, since: Time) -> bool {
         self.progress.all_succeeded_since(&self.world, since) && self.broadcasts.all_delivered(since)
     }
 
-    /// Returns whether all agents have listed the same KV table since `since`.
+    /// Returns whether all agents have reported identical KV contents after the time `since`.
     pub(crate) fn has_converged(&self, since: Time) -> bool {
         self.ledger.has_converged(&self.world, since)
     }

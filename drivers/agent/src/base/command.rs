@@ -209,7 +209,7 @@ impl<'a> Shell<'a> {
         }
         drop(groups);
 
-        // The extra byte is for the trailing newline.
+        // Capture one extra byte, because a trailing newline does not count towards the size limit.
         let output = CapturedOutput::new(run.output_max.saturating_add(1));
         let errors = CapturedOutput::new(STDERR_BYTES_MAX);
         let shell = Self { child, group, input: run.input, output, errors };
@@ -257,7 +257,8 @@ impl<'a> Shell<'a> {
         self.errors.read(&mut self.child.stderr);
     }
 
-    /// Detaches from any background processes, and returns the captured standard output and standard error.
+    /// Returns the captured standard output and standard error. Background processes of the command keep
+    /// running, and their later output is discarded.
     fn detach(mut self) -> (CapturedOutput, CapturedOutput) {
         let streams = [self.child.stdout.take().map(Into::into), self.child.stderr.take().map(Into::into)];
         for stream in streams.into_iter().flatten() {

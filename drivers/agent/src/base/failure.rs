@@ -10,7 +10,7 @@ use crate::base::label::{abridged, redact_keys};
 pub(crate) enum Failure {
     /// The command was understood and refused.
     Refused(String),
-    /// The command has already printed a negative result, so only the exit code remains.
+    /// The command has already printed why it failed, so the process exits without another message.
     AlreadyReported,
     /// No agent could be reached.
     NoAgent(String),
@@ -21,13 +21,13 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    pub(crate) const USAGE: u8 = 3;
+    pub(crate) const USAGE_EXIT_CODE: u8 = 3;
 
     pub(crate) const fn code(&self) -> u8 {
         match self {
             Self::Refused(_) | Self::AlreadyReported => 1,
             Self::NoAgent(_) => 2,
-            Self::Usage(_) => Self::USAGE,
+            Self::Usage(_) => Self::USAGE_EXIT_CODE,
             Self::Exit(code, _) => *code,
         }
     }
@@ -53,7 +53,7 @@ impl fmt::Display for Failure {
         match self {
             Self::AlreadyReported => Ok(()),
             Self::Refused(text) | Self::NoAgent(text) | Self::Usage(text) | Self::Exit(_, text) => {
-                // Redact encryption keys first, because abridging could cut a key so that it is no longer
+                // Redact encryption keys before shortening the message, because a truncated key would not be
                 // recognised.
                 f.write_str(&abridged(&redact_keys(text)))
             }

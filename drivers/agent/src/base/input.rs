@@ -9,7 +9,7 @@ use bruit_driver::text::decode;
 /// The maximum size of a configuration file or a roster file.
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Returns the name of an input for messages.
+/// Returns the name by which error messages refer to an input.
 pub(crate) fn name(path: &Path) -> String {
     if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }

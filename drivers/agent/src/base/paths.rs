@@ -39,8 +39,9 @@ pub(crate) fn default_socket(cluster: &str, name: &str) -> Result<PathBuf, Failu
     Ok(dir.join(format!("{}.sock", stem(cluster, name, stem_len_max))))
 }
 
-/// Returns a socket's file stem, `CLUSTER-NAME`. To keep stems unique, the separator is `+` if the cluster
-/// name contains `-`, and a hash is appended if characters were replaced.
+/// Returns a socket's file stem, `CLUSTER-NAME`. Two rules keep stems unique:
+/// - If the cluster name contains `-`, the separator is `+`.
+/// - If characters that are unsafe in a file name had to be replaced, a hash is appended.
 fn stem(cluster: &str, name: &str, max: usize) -> String {
     let separator = if cluster.contains('-') { '+' } else { '-' };
     let exact = format!("{cluster}{separator}{name}");

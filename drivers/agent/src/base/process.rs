@@ -5,13 +5,13 @@ use std::process::{Command, Stdio};
 /// The parent of a process, and whether the process still runs.
 #[cfg(target_os = "linux")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stat {
+pub(crate) struct ProcessStat {
     pub(crate) parent: i32,
     pub(crate) is_running: bool,
 }
 
 #[cfg(target_os = "linux")]
-impl Stat {
+impl ProcessStat {
     pub(crate) fn of(pid: i32) -> Option<Self> {
         Self::parse(&std::fs::read(format!("/proc/{pid}/stat")).ok()?)
     }
@@ -46,8 +46,8 @@ fn is_in_mask(status: &str, signal: i32) -> Option<bool> {
     Some(u64::from_str_radix(mask.trim(), 16).ok()? >> (signal - 1) & 1 == 1)
 }
 
-/// Portable fallback: a child inherits ignored signals, so a shell survives the signal only if this process
-/// ignores it.
+/// Checks whether this process ignores a signal, without using `/proc`. A child shell inherits the ignored
+/// signals, so the check is whether such a shell survives the signal.
 fn is_ignored_by_child(signal: i32) -> bool {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &format!("kill -{signal} $$")]).stdin(Stdio::null()).stderr(Stdio::null());
@@ -82,9 +82,9 @@ mod tests {
     fn proc_stat_is_parsed_for_any_process_name() {
         let stat = |state: &str, threads: u32| {
             let fields = format!(" {state} 7 8 9 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0\n");
-            Stat::parse(&[b"12 (a) R \xff)", fields.as_bytes()].concat())
+            ProcessStat::parse(&[b"12 (a) R \xff)", fields.as_bytes()].concat())
         };
-        let expected = [true, false, true].map(|is_running| Some(Stat { parent: 7, is_running }));
+        let expected = [true, false, true].map(|is_running| Some(ProcessStat { parent: 7, is_running }));
         assert_eq!([stat("S", 1), stat("Z", 1), stat("Z", 2)], expected);
     }
 }

@@ -21,7 +21,7 @@ pub(crate) const ARCHIVE_HEADING_PREFIX: &str = "# ";
 pub(crate) struct RosterFile {
     /// How the quorum is formed: majority, active-domains or always.
     rule: Rule,
-    /// Whether members that are not listed are hidden.
+    /// Whether to hide the members that are not in the roster.
     closed: bool,
     /// The domains that are inactive.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -39,7 +39,7 @@ struct NodeFile {
     domain: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     addr: Option<SocketAddr>,
-    /// The id, unless it is derived from the name.
+    /// The member id, or `None` if the id is derived from the name.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -12,7 +12,7 @@ use crate::base::paths;
 use crate::base::paths::ignore_disconnect;
 use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Response};
 
-/// The response timeout, in addition to the time that the request itself may take.
+/// How long to wait for a response, beyond the time that the agent needs to execute the request.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connects to the given socket. By default, connects to this user's only running agent.

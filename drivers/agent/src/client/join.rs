@@ -51,9 +51,9 @@ impl SeedReport {
         let addrs: Vec<_> = peer.into_iter().flat_map(|peer| peer.addrs.clone()).chain(literal).collect();
         let responders = peer.and_then(|peer| peer.members.as_ref());
 
-        // The agent cannot tell which member responded to a multicast seed, and older agents report no
-        // responders at all. In those cases, assume that any new member was reached through the multicast
-        // group, or through the only seed.
+        // The member behind a seed can be unknown: the agent cannot identify it for a multicast seed, and an
+        // older agent never reports it. A newly joined member is then attributed to this seed, provided that
+        // this is a multicast seed or the only seed.
         let is_responder_unknown =
             (responders.is_none() && seeds.len() == 1) || addrs.iter().any(|addr| addr.ip().is_multicast());
         let is_at_seed = |member: &&MemberView| {
@@ -121,7 +121,8 @@ pub(crate) fn join(
     }
 }
 
-/// Polls the agent until the timeout. Once one seed has responded, the others get only [`DEFAULT_WAIT`].
+/// Polls the agent until all seeds have responded or the timeout expires. Once one seed has responded, the
+/// timeout is capped at [`DEFAULT_WAIT`].
 fn poll(
     stream: &UnixStream,
     seeds: &[String],

@@ -172,7 +172,8 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
     Ok(())
 }
 
-/// Sends one batch. `done` counts the keys of earlier batches, which stay in effect if this batch is refused.
+/// Sends one batch of writes. `done` is the number of keys in earlier batches. Those batches stay in effect
+/// if the agent refuses this one.
 fn send_batch(stream: &UnixStream, request: &Request, done: usize, verb: &str) -> Result<Reply, Failure> {
     match reply(&mut Agent::send(stream, request)?) {
         Err(Failure::Refused(reason)) if done > 0 => {

@@ -49,21 +49,22 @@ use crate::base::duration::millis;
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
 use crate::base::output::{flush_output, print};
-use crate::cli::{LOCK_REFUSED, LockArgs};
+use crate::cli::{EXIT_LOCK_REFUSED, LockArgs};
 use crate::protocol::locks::LockRequest;
 pub(crate) use dispatch::run_internal;
 use session::Session;
-use signals::{InitSignals, SignalPipe, not_ignored};
+use signals::{Pid1SignalGuard, SignalPipe, not_ignored};
 use timer::Timer;
 
 /// The exit codes for failures of `bruit lock` itself. They match those of `timeout` and `env`.
-const BUSY: u8 = 124;
-const NOT_RUNNABLE: u8 = 126;
-const NOT_FOUND: u8 = 127;
-const LOST: u8 = 143;
+const EXIT_BUSY: u8 = 124;
+const EXIT_NOT_RUNNABLE: u8 = 126;
+const EXIT_NOT_FOUND: u8 = 127;
+const EXIT_LOCK_LOST: u8 = 143;
 
-/// The environment variable that lists the tokens of all enclosing locks, separated by spaces.
-const ENCLOSING_TOKENS: &str = "BRUIT_LOCK_TOKENS";
+/// The environment variable that lists the fencing tokens of all locks under which a command runs, separated
+/// by spaces. Nested `bruit lock` commands each add a token.
+const LOCK_TOKENS_VARIABLE: &str = "BRUIT_LOCK_TOKENS";
 
 /// A command, and the environment variables that are added for it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -87,19 +88,19 @@ enum Outcome {
 /// Waits for a lock and runs the command. The failure carries the exit code.
 pub(crate) fn lock(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     run(args, control, json).map_err(|failure| {
-        let code = if let Failure::Exit(code, _) = failure { code } else { LOCK_REFUSED };
+        let code = if let Failure::Exit(code, _) = failure { code } else { EXIT_LOCK_REFUSED };
         stderr::exit_failure(code, failure.to_string())
     })
 }
 
 fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     #[cfg(target_os = "linux")]
-    let inherited = internal::Inherited::list();
+    let inherited = internal::InheritedFds::list();
     #[cfg(target_os = "linux")]
     let can_find_descendants = hidden::is_discovery_supported();
-    let init_signals = InitSignals::install().map_err(Failure::refused)?;
+    let pid1_guard = Pid1SignalGuard::install().map_err(Failure::refused)?;
 
-    let enclosing = env::var(ENCLOSING_TOKENS).unwrap_or_default();
+    let enclosing = env::var(LOCK_TOKENS_VARIABLE).unwrap_or_default();
     let request = LockRequest {
         name: args.name.clone(),
         wait_ms: args.wait.map(millis),
@@ -111,12 +112,12 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
     };
     let session = Session::acquire(request, control.clone())?;
     if args.command.is_empty() {
-        return hold(session, init_signals, json);
+        return hold(session, pid1_guard, json);
     }
 
     let token = &session.grant().token;
     let tokens = format!("{enclosing} {token}");
-    let variables = [("BRUIT_LOCK", &*args.name), ("BRUIT_TOKEN", token), (ENCLOSING_TOKENS, tokens.trim())];
+    let variables = [("BRUIT_LOCK", &*args.name), ("BRUIT_TOKEN", token), (LOCK_TOKENS_VARIABLE, tokens.trim())];
     let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value.into()));
     let variables = variables.chain(control.map(|path| ("BRUIT_CONTROL".to_owned(), path.into()))).collect();
     let job = Job { command: args.command.clone(), variables };
@@ -127,13 +128,13 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
     {
         return wrapper::run(session, job, inherited).exit();
     }
-    group::run(session, job, init_signals).exit()
+    group::run(session, job, pid1_guard).exit()
 }
 
 /// Prints the token, and holds the lock until a signal arrives.
-fn hold(mut session: Session, init_signals: InitSignals, json: bool) -> Result<(), Failure> {
+fn hold(mut session: Session, pid1_guard: Pid1SignalGuard, json: bool) -> Result<(), Failure> {
     let signals = SignalPipe::new(not_ignored([SIGHUP, SIGINT, SIGTERM])).map_err(Failure::refused)?;
-    drop(init_signals);
+    drop(pid1_guard);
     let timer = Timer::new().map_err(Failure::refused)?;
 
     print(if json { json!(session.grant()).to_string() } else { session.grant().token.clone() });
@@ -145,12 +146,12 @@ fn hold(mut session: Session, init_signals: InitSignals, json: bool) -> Result<(
 
     let is_lost = !session.update();
     let reason = session.release();
-    if is_lost { Err(Failure::Exit(LOST, reason)) } else { Ok(()) }
+    if is_lost { Err(Failure::Exit(EXIT_LOCK_LOST, reason)) } else { Ok(()) }
 }
 
 /// The failure of a command that cannot be executed.
 fn not_runnable(program: &OsStr, error: &io::Error) -> Failure {
-    let code = if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_RUNNABLE };
+    let code = if error.kind() == io::ErrorKind::NotFound { EXIT_NOT_FOUND } else { EXIT_NOT_RUNNABLE };
     stderr::exit_failure(code, format!("{}: {error}", harmless(&program.to_string_lossy())))
 }
 
@@ -167,10 +168,10 @@ impl Outcome {
                 ExitStatus::from_raw(status)
             }
             Self::Lost(reason) => {
-                return Err(Failure::Exit(LOST, format!("{reason}; the command was stopped")));
+                return Err(Failure::Exit(EXIT_LOCK_LOST, format!("{reason}; the command was stopped")));
             }
             Self::NotStarted(reason) => {
-                return Err(Failure::Exit(LOCK_REFUSED, format!("{reason}; the command was not started")));
+                return Err(Failure::Exit(EXIT_LOCK_REFUSED, format!("{reason}; the command was not started")));
             }
         };
 

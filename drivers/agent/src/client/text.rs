@@ -48,7 +48,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Tags(tags) => {
             tags.iter().map(|(key, value)| harmless(&format!("{key}={value}")) + "\n").collect()
         }
-        Reply::Why(why) => why_text(why),
+        Reply::Why(why) => down_reason_text(why),
         Reply::Sent { id, alone: false } => format!("sent       {id}\n"),
         Reply::Sent { id, alone: true } => format!("sent       {id}; this is currently the only member\n"),
         Reply::Majority { .. } => "majority   acknowledged by more than half of the members\n".to_owned(),
@@ -67,7 +67,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Asked { .. } | Reply::QueryEnded(_) | Reply::Top(_) => String::new(),
         Reply::Answered(answered) => answered.text(),
         Reply::Queried(query) => format!("answered   {}\n", harmless(&query.from)),
-        Reply::Pending(levels) => levels_text(levels),
+        Reply::Pending(levels) => queue_usage_text(levels),
         Reply::Written { version, shown: None } => format!("written    {version}\n"),
         Reply::Written { version, shown: Some(value) } => {
             let owner = label(&value.name, &value.owner);
@@ -147,16 +147,16 @@ const MEMBER_HEADERS: [&str; 8] = ["NAME", "STATE", "ADDRESS", "HEARD", "ZONE", 
 
 fn members_text(members: &[MemberEntryView]) -> String {
     let rows: Vec<_> = members.iter().map(member_row).collect();
-    if rows.is_empty() { NO_MEMBERS.to_owned() } else { table(MEMBER_HEADERS, &rows) }
+    if rows.is_empty() { NO_MEMBERS_MESSAGE.to_owned() } else { table(MEMBER_HEADERS, &rows) }
 }
 
-const NO_MEMBERS: &str = "no members yet: this agent is waiting for its name to become free or for a \
+const NO_MEMBERS_MESSAGE: &str = "no members yet: this agent is waiting for its name to become free or for a \
                           seed to respond; see its log\n";
 
 /// The table of members with their metadata, ids, incarnations and boots.
 pub(crate) fn long_members_text(members: &[MemberEntryView]) -> String {
     if members.is_empty() {
-        return NO_MEMBERS.to_owned();
+        return NO_MEMBERS_MESSAGE.to_owned();
     }
 
     let row = |member: &MemberEntryView| {
@@ -212,7 +212,7 @@ fn messages_text(messages: &[MessageView]) -> String {
     table(["FROM", "TOPIC", "BYTES", "PAYLOAD", "ID"], &messages.iter().map(row).collect::<Vec<_>>())
 }
 
-fn levels_text(levels: &[QueueUsageView]) -> String {
+fn queue_usage_text(levels: &[QueueUsageView]) -> String {
     let row = |level: &QueueUsageView| {
         let max = level.max.map_or_else(String::new, |max| max.to_string());
         let name = level.name.strip_prefix("broadcasts_").unwrap_or(&level.name);
@@ -221,7 +221,7 @@ fn levels_text(levels: &[QueueUsageView]) -> String {
     table(["NAME", "VALUE", "LIMIT", "MEANING"], &levels.iter().map(row).collect::<Vec<_>>())
 }
 
-fn why_text(why: &DownReasonView) -> String {
+fn down_reason_text(why: &DownReasonView) -> String {
     let since =
         |at: Option<u64>| at.map_or_else(|| "never".to_owned(), |ms| format!("{} ago", format_ms(ms)));
     let suspecters =

@@ -51,7 +51,7 @@ pub(crate) fn effective_settings(
 
     for option in agent_options() {
         let name = option.name();
-        // An option that is an alias of a setting is listed with the settings.
+        // Some options are aliases of protocol settings. List those only once, under the setting's name.
         let is_setting =
             SETTING_ALIASES.iter().any(|(alias, setting)| *alias == name && find(&table, setting).is_some());
         if let Some((values, source)) = options.values.get(name)

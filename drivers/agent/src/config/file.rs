@@ -14,18 +14,20 @@ use crate::base::label::abridged;
 
 use super::options::agent_options;
 
-/// Options that are aliases of settings. A file that contains both spellings is ambiguous, and is rejected.
+/// Options that are aliases of settings. A file that sets both an option and its setting is rejected as
+/// ambiguous.
 pub(super) const SETTING_ALIASES: [(&str, &str); 3] = [
     ("elect", "election.mode"),
     ("priority", "election.priority"),
     ("multicast", "broadcast.first.multicast.group"),
 ];
 
-/// An upper bound on the length of a setting's name. Keys nested under a longer name are not indexed.
+/// An upper bound on the length of a setting's name. No line numbers are recorded inside a table with a
+/// longer name.
 const NAME_BYTES_MAX: usize = 256;
 
-/// A parsed configuration file. Its options are validated; its settings are validated when they are applied
-/// to a preset.
+/// A parsed configuration file. Parsing validates the command-line options in it. The protocol settings are
+/// validated later, when they are applied to a preset.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigFile {
     pub(super) path: PathBuf,
@@ -139,7 +141,7 @@ impl ConfigFile {
 }
 
 /// Option names of Serf and Consul, each with bruit's equivalent.
-const FOREIGN_NAMES: [(&str, &str); 12] = [
+const SERF_AND_CONSUL_OPTIONS: [(&str, &str); 12] = [
     ("retry_join", "join"),
     ("start_join", "join"),
     ("data_dir", "state"),
@@ -160,7 +162,7 @@ fn unknown_option_error(name: &str) -> String {
     let names = options.iter().map(|option| option.name());
     let closest = names.map(|known| (strsim::jaro(known, name), known)).max_by(|a, b| a.0.total_cmp(&b.0));
     let equivalent =
-        FOREIGN_NAMES.iter().find(|(other, _)| *other == name.replace('-', "_")).map(|(_, known)| *known);
+        SERF_AND_CONSUL_OPTIONS.iter().find(|(other, _)| *other == name.replace('-', "_")).map(|(_, known)| *known);
 
     let suggestion =
         equivalent.or_else(|| closest.filter(|(similarity, _)| *similarity > 0.75).map(|(_, known)| known));

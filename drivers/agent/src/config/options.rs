@@ -118,8 +118,8 @@ impl AgentOption {
         }
     }
 
-    /// Parses the value of an environment variable. An empty variable counts as unset, because scripts and
-    /// containers often pass unset variables that way.
+    /// Parses the value of an environment variable. An empty value counts as unset, because scripts and
+    /// containers often pass an unset variable as an empty string.
     pub(super) fn parse_variable(&self, text: &str) -> Result<Option<Vec<String>>, String> {
         let with_variable = |reason: String| format!("{}: {reason}", self.variable());
         if text.trim().is_empty() {

@@ -120,13 +120,13 @@ fn run_member(
     let live_config = Arc::new(LiveConfig::new(options, &plan, tags, defaults));
 
     let keys = keys.map(|(_, from)| from);
-    let has_disk = args.state.is_some() && !config.store.persist_after.is_zero();
+    let is_kv_persisted = args.state.is_some() && !config.store.persist_after.is_zero();
     let settings = (identity, args.config.preset, config, keys);
     let responders = Arc::new(QueryResponders::default());
     let recent = Arc::new(RecentActivity::default());
     let sinks: (&NoticeHub, _) = (&hub, Arc::clone(&recent));
     let log_done =
-        log_notices(bruit.clone(), sinks, logger.clone(), settings, has_disk).map_err(Failure::refused)?;
+        log_notices(bruit.clone(), sinks, logger.clone(), settings, is_kv_persisted).map_err(Failure::refused)?;
 
     let unsaved = UnsavedKeys::watch(&hub, logger.clone());
     let hooks_done = hooks::start(&args.hooks, &bruit, &hub, &responders, &logger, (control.path(), &recent))
@@ -136,7 +136,8 @@ fn run_member(
     let unknown_senders = Arc::new(UnknownSenders::default());
     let locks = Locks::start(bruit.clone(), plan.voters.clone(), logger.clone()).map_err(Failure::refused)?;
 
-    // The readers above must subscribe to the hub before this point, or they would miss the first notices.
+    // Start forwarding notices only after all readers have subscribed, so that no reader misses the first
+    // notices.
     forward_notices(
         bruit.clone(),
         notices,
@@ -249,16 +250,17 @@ fn start(
     }
 
     let group = multicast.map(|(group, _)| group);
-    let started = match full_address(&bind, group) {
+    let started = match full_bind_address(&bind, group) {
         Some(addr) => builder.start(addr),
         None => builder.start_on_port(DEFAULT_PORT),
     };
     started.map_err(|error| start_failure(&error, args))
 }
 
-/// Returns the address to bind, or `None` for the default port on all IPv4 and IPv6 addresses. An IPv4
-/// multicast group, or a port without a host, selects the IPv4 wildcard address.
-pub(crate) fn full_address(bind: &str, group: Option<SocketAddr>) -> Option<String> {
+/// Expands `--bind` to a full address. Returns `None` to bind the default port on all IPv4 and IPv6
+/// addresses. The host defaults to the IPv4 wildcard if only a port is given, or if the multicast group is
+/// IPv4.
+pub(crate) fn full_bind_address(bind: &str, group: Option<SocketAddr>) -> Option<String> {
     match bind {
         "" => group.filter(SocketAddr::is_ipv4).map(|_| format!("0.0.0.0:{DEFAULT_PORT}")),
         port if port.starts_with(':') && !port.starts_with("::") => Some(format!("0.0.0.0{port}")),
@@ -395,7 +397,7 @@ fn log_notices(
     (hub, recent): (&NoticeHub, Arc<RecentActivity>),
     logger: Logger,
     (identity, preset, config, keys): (Identity, Preset, Config, Option<String>),
-    has_disk: bool,
+    is_kv_persisted: bool,
 ) -> io::Result<Receiver<()>> {
     let (log_guard, log_done) = channel();
     // Store changes, query responses and lock lists go only to the clients that requested them.
@@ -409,7 +411,7 @@ fn log_notices(
         ) => false,
         // With a state directory, KV entries that no other member has received are restored at the next
         // start, so they need no warning.
-        Some(Notice::KvNotHandedOver { .. }) => !has_disk,
+        Some(Notice::KvNotHandedOver { .. }) => !is_kv_persisted,
         _ => true,
     };
     let notices = hub.subscribe(is_logged);
@@ -463,7 +465,8 @@ fn forward_notices(
         if bruit.has_panicked() {
             let _ = shutdown_tx.send(ShutdownReason::Stopped(PANIC_MESSAGE.to_owned()));
         } else if !departed {
-            // After a leave, the thread that requested the leave triggers the shutdown.
+            // The node has stopped without leaving, so request the shutdown here. After a leave, the thread
+            // that started the leave requests it.
             let _ = shutdown_tx.send(ShutdownReason::Stopped("this member has stopped".to_owned()));
         }
     };
@@ -627,7 +630,7 @@ mod tests {
 
     #[test]
     fn bind_address_without_a_host_is_the_wildcard() {
-        let full = |bind| full_address(bind, None);
+        let full = |bind| full_bind_address(bind, None);
         let options = [":7001", "::1", "[::]:7001", "10.0.0.1:0"];
         assert_eq!(
             options.map(full),
@@ -635,7 +638,7 @@ mod tests {
         );
         assert_eq!(full(""), None, "both families");
 
-        let group = |text: &str| full_address("", Some(text.parse().expect("an address")));
+        let group = |text: &str| full_bind_address("", Some(text.parse().expect("an address")));
         assert_eq!(
             (group("239.1.2.3:7000"), group("[ff02::1]:7000")),
             (Some("0.0.0.0:7946".to_owned()), None)
@@ -677,6 +680,6 @@ mod tests {
             start_failure(&StartError::Address { addr: "web-1:7946".to_owned(), source }, &args).code()
         };
         assert_eq!(code(io::Error::other("Temporary failure in name resolution")), 1);
-        assert_eq!(code(io::ErrorKind::InvalidInput.into()), Failure::USAGE);
+        assert_eq!(code(io::ErrorKind::InvalidInput.into()), Failure::USAGE_EXIT_CODE);
     }
 }

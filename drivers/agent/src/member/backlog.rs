@@ -90,7 +90,7 @@ impl Queues {
     }
 
     /// Returns and resets the number of dropped events, if a report is due.
-    fn take_lost(&mut self) -> Option<u64> {
+    fn take_dropped_count(&mut self) -> Option<u64> {
         let is_due = self.is_empty()
             || self.reported_at.is_none_or(|reported_at| reported_at.elapsed() >= REPORT_INTERVAL);
         if self.lost == 0 || !is_due {
@@ -125,7 +125,7 @@ impl Backlog {
         self.changed.notify_all();
 
         loop {
-            if let Some(lost) = queues.take_lost() {
+            if let Some(lost) = queues.take_dropped_count() {
                 queues.is_running = true;
                 return Task::ReportDropped(lost);
             }

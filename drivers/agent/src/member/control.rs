@@ -20,7 +20,7 @@ use crate::base::paths;
 use crate::protocol::locks::LockRequest;
 use crate::protocol::refusal::Refusal;
 use crate::protocol::{Request, Response};
-pub(crate) use caller::{Caller, Connection, DISCONNECTED, IDLE_TIMEOUT, LIVENESS_CHECK_INTERVAL};
+pub(crate) use caller::{Caller, Connection, DISCONNECTED_MESSAGE, IDLE_TIMEOUT, LIVENESS_CHECK_INTERVAL};
 use capacity::Capacity;
 pub(crate) use capacity::{CALLERS_MAX, SUBSCRIPTIONS_MAX};
 pub(crate) use group::SocketGroup;

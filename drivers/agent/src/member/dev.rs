@@ -19,7 +19,8 @@ use crate::protocol::line::LineView;
 /// The default member name, and the start of the cluster name.
 pub(super) const NAME: &str = "dev";
 
-/// The maximum time that requests are delayed for the first election, which normally takes milliseconds.
+/// How long a `--dev` agent waits for its first election before it serves requests. The election normally
+/// takes milliseconds.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The random cluster name. It is generated once, so that a reload sees no change. The randomness comes from
@@ -27,7 +28,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 static CLUSTER: LazyLock<String> =
     LazyLock::new(|| format!("{NAME}-{:016x}", RandomState::new().hash_one(())));
 
-/// Refuses the options that contradict `--dev`, and returns the arguments for its settings.
+/// Returns the configuration arguments for a `--dev` agent. Fails if another option conflicts with `--dev`.
 pub(super) fn config_args(args: &AgentArgs, options: &ResolvedOptions) -> Result<ConfigArgs, Failure> {
     let has_cluster = args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
     let conflicts = [

@@ -43,7 +43,7 @@ use crate::protocol::{
     StatsView, probation, warnings,
 };
 
-/// The maximum time that the response to a roster change waits for replication to all members.
+/// How long the agent waits for a roster change to reach all members before it responds to the client.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval for retrying a roster change, and for polling its replication.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -207,8 +207,9 @@ impl RequestHandler {
         }
     }
 
-    /// Refuses an oversized name in a read request, which the node does not validate. Clients that have not
-    /// sent `hello` keep the behaviour of release 0.1.2, where such a name matches nothing.
+    /// Refuses a read request with an oversized name, because the node does not validate reads. The check
+    /// applies only to clients that have sent `hello`. For other clients the name matches nothing, as in
+    /// release 0.1.2.
     fn check_name_len(
         &self,
         what: Field,
@@ -234,7 +235,7 @@ impl RequestHandler {
     fn leave(&self, within: Duration) -> Result<Reply, Rejected> {
         self.locks.stop_jobs();
         let alone = self.is_alone();
-        let (votes, vote) = self.bruit.read(|node| (is_voter(node, node.id()), vote::describe_kept(node)));
+        let (votes, vote) = self.bruit.read(|node| (is_voter(node, node.id()), vote::still_voter_message(node)));
         let acknowledged = self.bruit.leave(within).inspect_err(|_| self.locks.resume())?;
         Ok(Reply::Left { acknowledged, alone, votes, vote })
     }
@@ -256,8 +257,9 @@ impl RequestHandler {
         self.bruit.read(|node| node.config().election.mode == ElectionMode::Off)
     }
 
-    /// Changes the roster. With lease elections, retries until the previous roster change is committed. At a
-    /// new leader, the first attempt is what starts that commit.
+    /// Changes the roster. With lease elections, the node rejects a change until the current roster is
+    /// committed, so this method retries. A new leader starts to commit the current roster only when it is
+    /// first asked for a change.
     fn change_roster(&self, change: RosterChange) -> Result<Reply, Refusal> {
         let deadline = Instant::now() + ROSTER_COMMIT_TIMEOUT;
         let version = loop {
@@ -281,7 +283,8 @@ impl RequestHandler {
     }
 
     /// Waits until all members have the roster, because an unreplicated change is lost if this member stops.
-    /// If no majority has it in time, returns the number of members that do, and the total.
+    /// If the roster has not reached a majority in time, returns how many members have it and how many
+    /// members there are.
     fn await_roster_replication(&self) -> Option<(usize, usize)> {
         let deadline = Instant::now() + REPLICATION_TIMEOUT;
         loop {
@@ -381,7 +384,8 @@ impl RequestHandler {
         members
     }
 
-    /// Returns the members, each with the time for which flap damping will still report it as down.
+    /// Returns the members. If a member is reported as down only because it has been flapping, its entry
+    /// includes the time until it is reported as up.
     pub(crate) fn member_entries(&self) -> Vec<MemberEntryView> {
         let now = self.bruit.clock().now();
         let on_probation: BTreeMap<String, u64> = self.bruit.read(|node| {

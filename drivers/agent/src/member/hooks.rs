@@ -95,7 +95,8 @@ pub(crate) fn start(
     let answer = move || {
         for notice in queries {
             let Some(Notice::Query { id, name, payload, within }) = notice.node() else { continue };
-            // A `bruit answer` client receives the same notice, and responds instead.
+            // Skip a query that a `bruit answer` client handles. That client receives the query too, and
+            // responds.
             if responders.contains(name) {
                 continue;
             }
@@ -165,7 +166,7 @@ impl Hooks {
             if let Err(error) = &answer {
                 hooks.report_failure("--on-query", &format!("{name}={command}"), &error.to_string());
             }
-            // The response is rejected if the query has timed out.
+            // Ignore the error that occurs if the query has already timed out.
             let _ = hooks.bruit.respond(id, answer.map_or_else(|error| failed(error.reason), Reply::This));
         };
 
@@ -279,7 +280,8 @@ struct QueryPermit;
 
 impl QueryPermit {
     fn take() -> Option<Self> {
-        // The permit is created first, so that dropping it undoes the increment if the limit is reached.
+        // Create the permit before incrementing the counter. If the limit is exceeded, dropping the permit
+        // decrements the counter again.
         let permit = Self;
         (RUNNING_QUERIES.fetch_add(1, Ordering::Relaxed) < QUERIES_MAX).then_some(permit)
     }

@@ -32,12 +32,12 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a whole connection, including the response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
-const TEXT: &str = "text/plain; charset=utf-8";
-const JSON: &str = "application/json";
+const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
+const JSON_CONTENT_TYPE: &str = "application/json";
 /// The content type of the Prometheus text format, which includes the format's version.
-const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
+const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-const PATHS: &str = "/health   200 if this member is healthy, otherwise 503, with the reason
+const INDEX_PAGE: &str = "/health   200 if this member is healthy, otherwise 503, with the reason
 /metrics  counters and gauges in the Prometheus text format
 /members  all members, as `bruit members --json`
 /leader   the current leader, as `bruit leader --json`
@@ -116,7 +116,7 @@ fn route(method: &Method, uri: &Uri, handler: &RequestHandler) -> Response<Full<
     if method != Method::GET && method != Method::HEAD {
         let mut response = respond(
             StatusCode::METHOD_NOT_ALLOWED,
-            TEXT,
+            TEXT_CONTENT_TYPE,
             "method not allowed: this endpoint is read-only and supports GET and HEAD\n",
         );
         response.headers_mut().insert(ALLOW, allowed);
@@ -124,25 +124,25 @@ fn route(method: &Method, uri: &Uri, handler: &RequestHandler) -> Response<Full<
     }
 
     let json = |reply: Reply| match serde_json::to_string(&reply) {
-        Ok(text) => respond(StatusCode::OK, JSON, text + "\n"),
-        Err(error) => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{error}\n")),
+        Ok(text) => respond(StatusCode::OK, JSON_CONTENT_TYPE, text + "\n"),
+        Err(error) => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT_CONTENT_TYPE, format!("{error}\n")),
     };
     match uri.path() {
-        "/" => respond(StatusCode::OK, TEXT, PATHS),
+        "/" => respond(StatusCode::OK, TEXT_CONTENT_TYPE, INDEX_PAGE),
         "/health" => {
             let health = handler.health();
             let status = if health.healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-            respond(status, TEXT, health.text())
+            respond(status, TEXT_CONTENT_TYPE, health.text())
         }
         "/metrics" => {
             let omit_labels =
                 uri.query().is_some_and(|query| query.split('&').any(|parameter| parameter == "labels=none"));
             let labels = if omit_labels { Labels::Scraper } else { Labels::Own };
-            respond(StatusCode::OK, METRICS, prometheus::render(&handler.stats(), labels))
+            respond(StatusCode::OK, METRICS_CONTENT_TYPE, prometheus::render(&handler.stats(), labels))
         }
         "/members" => json(Reply::Members(handler.member_entries())),
         "/leader" => json(Reply::Leader(handler.leader())),
-        _ => respond(StatusCode::NOT_FOUND, TEXT, format!("not found; available paths:\n{PATHS}")),
+        _ => respond(StatusCode::NOT_FOUND, TEXT_CONTENT_TYPE, format!("not found; available paths:\n{INDEX_PAGE}")),
     }
 }
 

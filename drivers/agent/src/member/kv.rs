@@ -133,8 +133,8 @@ impl RequestHandler {
     }
 }
 
-/// Converts an update into replies. A watcher that has lagged gets `MissedChanges`, followed by all current
-/// values, which replace its state.
+/// Converts a KV update into replies for a watching client. A client that has fallen behind gets
+/// `MissedChanges` and then all current values, from which it rebuilds its state.
 fn replies(update: KvUpdate) -> Vec<Reply> {
     match update {
         KvUpdate::All(entries) => {

@@ -12,7 +12,7 @@ use crate::protocol::Reply;
 use crate::protocol::locks::LockView;
 use crate::protocol::refusal::{Code, Refusal};
 
-/// A page of the list is requested again after this time.
+/// How long to wait for the leader to send a page of the lock list before requesting it again.
 const PAGE_TIMEOUT: Duration = Duration::from_millis(500);
 const PAGE_ATTEMPTS: u32 = 6;
 

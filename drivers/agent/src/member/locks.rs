@@ -57,7 +57,7 @@ pub(crate) struct Locks {
     /// For each lock name, a channel that wakes the tasks that hold or await the lock.
     wakers: Mutex<HashMap<String, watch::Sender<()>>>,
     pub(crate) groups: Groups,
-    /// The expiry of `--min-hold` for each lock whose job has already exited.
+    /// For each lock that is kept only because of `--min-hold`, the time at which that minimum hold ends.
     min_holds: Mutex<HashMap<String, Instant>>,
     is_leaving: AtomicBool,
     /// Why the node has stopped, if it did not leave on request.
@@ -220,7 +220,8 @@ impl Task<'_> {
     }
 }
 
-/// Raises the soft limit on file descriptors as far as the clients need, and returns how many clients fit.
+/// Raises the soft limit on file descriptors to make room for lock clients. Returns the number of clients
+/// that the new limit allows.
 fn reserve_descriptors() -> usize {
     let needed = CLIENTS_MAX + SPARE_DESCRIPTORS;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);

@@ -82,7 +82,8 @@ fn coordination_gauges(node: &Node, now: Time, warnings: &[WarningView]) -> [Met
     let is_ready = node.readiness(now) == Readiness::Ready;
     let has_quorum = StatusView::of(node, now).with_warnings(warnings.to_vec()).is_up();
 
-    // A lease or lock may have expired since the node's latest event. Only `token(now)` detects that.
+    // Use `token(now)`, because only that method detects a lease or lock that has expired since the node's
+    // latest event.
     let is_leader = node.election().token(now).is_some();
     let has_leader = is_leader || matches!(node.election().leadership(), Leadership::Following { .. });
     let locks = node.locks();

@@ -8,7 +8,7 @@ use bruit_udp::{DriverNotice, core};
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::label::{label, node_label};
-use crate::member::control::{Caller, DISCONNECTED, LIVENESS_CHECK_INTERVAL};
+use crate::member::control::{Caller, DISCONNECTED_MESSAGE, LIVENESS_CHECK_INTERVAL};
 use crate::member::handler::RequestHandler;
 use crate::member::streams::MEMBER_STOPPED;
 use crate::protocol::Reply;
@@ -45,7 +45,7 @@ impl RequestHandler {
                     return Err(Refusal::new(Code::Stopping, MEMBER_STOPPED));
                 }
                 if !caller.is_connected() {
-                    return Err(DISCONNECTED.into());
+                    return Err(DISCONNECTED_MESSAGE.into());
                 }
                 continue;
             };

@@ -22,7 +22,8 @@ pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 /// The maximum number of retained warnings.
 const WARNINGS_MAX: usize = 3;
 
-/// Returns the kind of health warning for a notice that would be easy to miss as a single log line.
+/// Returns the kind of health warning that a notice raises, if any. These notices would be easy to miss if
+/// they were only logged.
 fn warning_kind(notice: &DriverNotice) -> Option<&'static str> {
     Some(match notice {
         DriverNotice::Node(Notice::SeedOfOtherCluster { .. }) => "cluster",

@@ -29,10 +29,10 @@ enum SighupAction {
 }
 
 impl SighupAction {
-    fn detect(has_file: bool) -> Self {
+    fn detect(has_config_file: bool) -> Self {
         // Opening `/dev/tty` succeeds only in a process with a controlling terminal.
         let has_terminal = || std::fs::File::open("/dev/tty").is_ok();
-        if has_file && !has_terminal() { Self::Reload } else { Self::Leave }
+        if has_config_file && !has_terminal() { Self::Reload } else { Self::Leave }
     }
 }
 
@@ -44,16 +44,16 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Registers the signal handlers. `has_file` is whether there is a configuration file to reload. Signals
+    /// Registers the signal handlers. `has_config_file` is whether there is a configuration file to reload. Signals
     /// that were ignored at start-up stay ignored, such as SIGHUP under `nohup`, or SIGINT in a script's
     /// background job.
     ///
     /// SIGXFSZ gets a handler, so that exceeding `ulimit -f` fails the write instead of killing the agent.
-    pub(crate) fn register(has_file: bool) -> io::Result<Self> {
+    pub(crate) fn register(has_config_file: bool) -> io::Result<Self> {
         flag::register(SIGXFSZ, Arc::default())?;
         let signals = [SIGHUP, SIGINT, SIGTERM].into_iter().filter(|signal| !is_ignored(*signal));
         let incoming = signal_hook::iterator::Signals::new(signals)?;
-        Ok(Self { incoming, sighup_action: SighupAction::detect(has_file) })
+        Ok(Self { incoming, sighup_action: SighupAction::detect(has_config_file) })
     }
 
     /// Starts a graceful shutdown at the first signal, and exits immediately at the second. SIGHUP never

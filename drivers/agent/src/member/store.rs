@@ -32,7 +32,8 @@ impl RequestHandler {
             self.refusal_for(&rejected)
         })?;
 
-        // A delete can expose another member's value for the same key.
+        // After a delete, reads may return another member's value for the same key. Report that value to the
+        // client.
         let shown = self.bruit.read(|node| {
             let value = node.store().latest(&key).filter(|value| is_delete && value.owner != node.id())?;
             Some(ValueView::new(node, value.owner, &key, Some(&value)))
@@ -151,7 +152,8 @@ fn require_local_value(node: &Node, key: &str) -> Result<(), String> {
     })
 }
 
-/// Returns the follower's pending changes. After a lag, returns `MissedChanges` and all current values.
+/// Returns the member map changes that a watching client has not seen yet. If the client has fallen too far
+/// behind, returns `MissedChanges` and all current values.
 fn changes(node: &Node, follower: &mut Follower) -> Vec<Reply> {
     let mut replies = Vec::new();
     while let Some(update) = follower.next(node.store()) {

@@ -7,7 +7,7 @@ use bruit_udp::core::{Broadcast, MessageId, Notice};
 use bruit_udp::{DriverNotice, Notices};
 
 use crate::base::label::node_label;
-use crate::member::control::{Caller, DISCONNECTED, LIVENESS_CHECK_INTERVAL};
+use crate::member::control::{Caller, DISCONNECTED_MESSAGE, LIVENESS_CHECK_INTERVAL};
 use crate::member::handler::RequestHandler;
 use crate::member::log;
 use crate::protocol::Reply;
@@ -96,7 +96,7 @@ impl RequestHandler {
             match lines.recv_timeout(LIVENESS_CHECK_INTERVAL) {
                 Ok(line) => caller.reply(Reply::Line(line))?,
                 Err(RecvTimeoutError::Timeout) if caller.is_connected() => {}
-                Err(_) => return Err(DISCONNECTED.into()),
+                Err(_) => return Err(DISCONNECTED_MESSAGE.into()),
             }
             if let missed @ 1.. = lines.take_missed() {
                 caller.reply(Reply::Missed { notices: missed })?;

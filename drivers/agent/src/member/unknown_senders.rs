@@ -49,8 +49,8 @@ impl UnknownSenders {
         entries.push_back(UnknownSender { addr, key, id, noticed_at: Instant::now() });
     }
 
-    /// Returns the senders, newest first. Omits a sender if this agent now has its key, or if it has since
-    /// joined with another key.
+    /// Returns the senders that used an unknown encryption key or none, newest first. A sender is omitted
+    /// once this agent has its key, or once the sender has joined with another key.
     pub(crate) fn all(&self, node: &Node) -> Vec<UnknownSenderView> {
         let has_key = |key| node.key_ids(node.id()).is_some_and(|keys| keys.contains(key));
         let has_joined = |sender: &UnknownSender| {

@@ -23,7 +23,8 @@ pub(crate) struct UnsavedKeys {
 }
 
 impl UnsavedKeys {
-    /// Starts watching. The agent calls this before it accepts clients.
+    /// Starts watching for the notice about unconfirmed KV writes. The agent calls this before it accepts
+    /// clients.
     pub(crate) fn watch(hub: &NoticeHub, logger: Logger) -> Self {
         let filter = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::KvNotHandedOver { .. }));
         Self { notices: hub.subscribe(filter), logger }

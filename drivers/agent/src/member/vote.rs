@@ -9,7 +9,7 @@ use crate::base::voters::is_voter;
 use crate::member::errors::{explain_rejection, missing_voters};
 
 /// Returns the message that this member is still a voter after an ordinary leave, or `None` for a non-voter.
-pub(crate) fn describe_kept(node: &Node) -> Option<String> {
+pub(crate) fn still_voter_message(node: &Node) -> Option<String> {
     let tally_text = if let Reason::Votes(tally) = node.quorum().reason() {
         let up = tally.up.saturating_sub(1);
         let needed = tally.needed();

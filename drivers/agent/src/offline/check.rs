@@ -19,7 +19,7 @@ use crate::base::output::{print, print_raw};
 use crate::cli::{AgentArgs, Cli, CliCommand};
 use crate::config;
 use crate::config::{ArgsError, key_source};
-use crate::member::agent::{full_address, start_failure};
+use crate::member::agent::{full_bind_address, start_failure};
 use crate::member::plan::StartupPlan;
 
 /// Validates a file together with the environment, and prints the resulting settings. Required options may be
@@ -79,7 +79,7 @@ fn into_usage_error(failure: Failure) -> Failure {
 
 /// Runs the start-up checks that need no socket and no state directory.
 fn dry_run(args: &AgentArgs, plan: &StartupPlan) -> Result<Node, StartError> {
-    if let Some(addr) = full_address(&plan.bind, plan.multicast.map(|(group, _)| group)) {
+    if let Some(addr) = full_bind_address(&plan.bind, plan.multicast.map(|(group, _)| group)) {
         let unusable = |source| StartError::Address { addr: addr.clone(), source };
         addr.to_socket_addrs().map_err(|error| match addr.parse::<Seed>() {
             Err(BadSeed { reason, .. }) => unusable(io::Error::new(io::ErrorKind::InvalidInput, reason)),

@@ -12,7 +12,8 @@ use crate::base::failure::Failure;
 /// The minimum length of a passphrase. Short ones are unsafe, because an attacker who has recorded a datagram
 /// can guess passphrases offline.
 const CHARS_MIN: usize = 16;
-/// The length at which a piped passphrase is truncated. Changing the limit would change existing keys.
+/// The length at which a piped passphrase is truncated. It must not change, because long passphrases would
+/// then derive different keys.
 const PIPED_BYTES_MAX: u16 = 4_096;
 /// The Argon2 cost of each guess: 64 MiB and three passes.
 const ARGON2_MEMORY_KIB: u32 = 64 * 1_024;
@@ -67,7 +68,7 @@ pub(crate) fn key(phrase: &str, as_typed: bool, cluster: &str) -> Result<Key, Fa
 
     let refused = |error: argon2::Error| Failure::Refused(format!("cannot generate the key: {error}"));
     let params = Params::new(ARGON2_MEMORY_KIB, ARGON2_PASSES, 1, None).map_err(refused)?;
-    // The prefix ensures the 8 bytes of salt that Argon2 needs, even for a short cluster name.
+    // The prefix makes the salt at least 8 bytes long, as Argon2 requires, even for a short cluster name.
     let salt = format!("bruit key of {cluster}");
     let mut bytes = Zeroizing::new([0; 32]);
     let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);

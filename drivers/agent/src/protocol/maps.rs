@@ -90,7 +90,8 @@ pub(crate) struct WriteView {
 
 impl WriteView {
     pub(crate) fn write(self) -> Result<Write, Refusal> {
-        // The client probably intends to renew the key, but a write without a value would delete it.
+        // Refuse a TTL without a value. The client probably intends to renew the key, but the write would
+        // delete it.
         if self.value.is_none() && self.ttl_ms.is_some() {
             return Err(Refusal::invalid(format!(
                 "ttl_ms without a value for {}: send the value again to renew the key, or omit ttl_ms to \
@@ -165,9 +166,9 @@ pub(crate) fn entries_text(entries: &[KvView]) -> String {
 /// The starting point of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WatchStart {
-    /// The next change.
+    /// The watch reports only later changes.
     Changes,
-    /// The current values.
+    /// The watch reports the current values first, and then later changes.
     Values,
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct MemberView {
 pub(crate) enum RouteView {
     /// At the member's advertised address.
     Direct,
-    /// At another address.
+    /// At this address, which differs from the advertised address.
     At(SocketAddr),
     /// Unknown, because the member has not responded to a probe yet.
     Untried,

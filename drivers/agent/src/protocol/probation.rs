@@ -37,17 +37,19 @@ pub(crate) fn state_of(node: &Node, member: &Member<'_>) -> &'static str {
     if node.probation(member.id).is_some() { PROBATION } else { state_name(member.state) }
 }
 
-/// The time until a member is shown as up again, in milliseconds, if it is on probation.
+/// Returns the milliseconds until a flapping member is reported as up again, or `None` if it is not being
+/// held down.
 pub(crate) fn left_ms(node: &Node, id: NodeId, now: Time) -> Option<u64> {
     node.probation(id).map(|until| millis(until.since(now)))
 }
 
-/// Explains a probation that ends in `left_ms`.
+/// Returns the message that a flapping member is alive, and will be shown as up in `left_ms` milliseconds.
 pub(crate) fn describe(left_ms: u64) -> String {
     format!("it is alive, and will be shown as up in {}", format_ms(left_ms))
 }
 
-/// Returns a note about each member on probation, sorted by name.
+/// Returns a note about each live member that is reported as down because it has been flapping, sorted by
+/// name.
 pub(crate) fn notes(node: &Node, now: Time) -> Vec<String> {
     let notes = node.members().filter_map(|member| {
         let left = left_ms(node, member.id, now)?;

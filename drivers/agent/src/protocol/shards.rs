@@ -47,27 +47,27 @@ pub(crate) fn read(node: &Node, name: Option<&str>, key: Option<&str>) -> Result
     let mut sets = Vec::new();
     for name in name.map_or_else(|| node.shard_set_names(), |name| vec![name]) {
         let all = node.shard_participants(name);
-        let count_authority = count_authority(&all).ok_or_else(|| {
+        let shard_count_source = shard_count_source(&all).ok_or_else(|| {
             format!(
                 "unknown shard set {}: no member has it open; `bruit shards` lists the sets",
                 quoted(name)
             )
         })?;
 
-        let serving = || all.iter().filter(|participant| participant.count == count_authority.count);
-        if let Some(shard) = key.map(|key| count_authority.shard_of(key)) {
+        let serving = || all.iter().filter(|participant| participant.count == shard_count_source.count);
+        if let Some(shard) = key.map(|key| shard_count_source.shard_of(key)) {
             let owner = serving()
                 .filter(|participant| participant.owned.contains(&shard))
                 .max_by_key(|participant| participant.state.is_live());
             return Ok(Reply::ShardOwner(ShardOwnerView { shard, owner: owner.map(view) }));
         }
 
-        let unowned = unowned(&all, count_authority.count);
+        let unowned = unowned(&all, shard_count_source.count);
         let mut participants: Vec<_> = all.iter().map(view).collect();
         participants.sort_by(|a, b| a.name.cmp(&b.name));
         sets.push(ShardSetView {
             name: name.to_owned(),
-            count: count_authority.count,
+            count: shard_count_source.count,
             unowned,
             participants,
         });
@@ -78,7 +78,7 @@ pub(crate) fn read(node: &Node, name: Option<&str>, key: Option<&str>) -> Result
 /// Counts the shards without a live owner, in all sets.
 pub(crate) fn count_unowned(node: &Node) -> usize {
     let sets = node.shard_set_names().into_iter().map(|name| node.shard_participants(name));
-    sets.filter_map(|all| Some(unowned(&all, count_authority(&all)?.count).len())).sum()
+    sets.filter_map(|all| Some(unowned(&all, shard_count_source(&all)?.count).len())).sum()
 }
 
 fn unowned(participants: &[Participant], count: u16) -> Vec<u16> {
@@ -88,9 +88,9 @@ fn unowned(participants: &[Participant], count: u16) -> Vec<u16> {
     (0..count).filter(|shard| !owned.contains(shard)).collect()
 }
 
-/// Returns the participant whose shard count applies: the owner of the lowest shard, or else the first
-/// participant with a non-zero weight.
-fn count_authority(participants: &[Participant]) -> Option<&Participant> {
+/// Returns the participant that decides the number of shards in the set, in case participants disagree. This
+/// is the owner of the lowest-numbered shard, or else the first participant with a non-zero weight.
+fn shard_count_source(participants: &[Participant]) -> Option<&Participant> {
     let lowest = |participant: &Participant| participant.owned.first().copied().unwrap_or(u16::MAX);
     participants.iter().min_by_key(|participant| {
         (!participant.state.is_live(), lowest(participant), participant.weight == 0)

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::duration::{format_ms, millis};
 use crate::base::label::{harmless, node_label};
 
-/// A member's wall clock causes a warning if it is ahead by more than this.
+/// The agent warns if another member's wall clock is ahead of the local clock by more than this.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 /// The maximum number of congested peers that a warning's message names.
 const NAMED_PEERS_MAX: usize = 3;
@@ -129,8 +129,8 @@ pub(crate) fn no_candidates_warning(node: &Node) -> Option<String> {
     })
 }
 
-/// Returns a warning if a member's epoch, which is its start time, lies in the future on the local wall
-/// clock.
+/// Returns a warning if a member's wall clock is ahead of the local clock. The evidence is an epoch (the
+/// member's start time) that lies in the future.
 pub(crate) fn clock_ahead(node: &Node, id: NodeId) -> Option<String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
     let Member { incarnation, .. } = node.member(id)?;

@@ -110,9 +110,9 @@ fn listener_exits_on_ctrl_c_or_when_the_agent_leaves() {
 
 #[test]
 fn paused_listener_does_not_block_senders() {
-    // Twice the capacity of a reader's queue (16 MiB), because the signal takes a moment to stop the
-    // listener.
-    const SENT: u64 = 512;
+    // Send twice as much as the listener's 16 MiB queue holds, because the listener keeps reading for a
+    // moment after the stop signal.
+    const MESSAGE_COUNT: u64 = 512;
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let listener = Listener::start(&a, &[]);
@@ -120,7 +120,7 @@ fn paused_listener_does_not_block_senders() {
 
     let mut stream = UnixStream::connect(&a.control).expect("connected");
     let mut responses = BufReader::new(stream.try_clone().expect("cloned")).lines();
-    for _ in 0..SENT {
+    for _ in 0..MESSAGE_COUNT {
         let request = json!({ "do": "broadcast", "topic": "", "payload": { "text": "x".repeat(65_536) } });
         writeln!(stream, "{request}").expect("sent");
         let response = responses.next().expect("a response").expect("a line");
@@ -141,7 +141,7 @@ fn paused_listener_does_not_block_senders() {
     }
 
     assert!(missed > 0, "{delivered} delivered");
-    assert_eq!(missed + delivered, SENT + 1);
+    assert_eq!(missed + delivered, MESSAGE_COUNT + 1);
 }
 
 #[test]

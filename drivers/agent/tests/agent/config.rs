@@ -317,7 +317,8 @@ fn lease_term_setting_is_honoured_by_offline_commands() {
     let file =
         |term: &str| write_config(dir.path(), &format!("cluster = 'c'\n[election]\nlease_term = {term}\n"));
 
-    // A conflict with the preset's `patience` is reported at the line of the `[election]` header.
+    // A term of 1 ms conflicts with the preset's `patience` setting. The file does not contain that setting,
+    // so the error points to the `[election]` header.
     for (wrong, line) in [("'1ms'", "line 2"), ("'6s'", "line 3"), ("'soon'", "line 3"), ("1", "line 3")] {
         let output = check(&file(wrong));
         let error = String::from_utf8_lossy(&output.stderr);

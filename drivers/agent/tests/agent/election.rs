@@ -88,7 +88,8 @@ fn leader_suspended_past_its_lease_returns_no_token() {
     let (new, second) = wait_until("another one leads", || leader(&without(&old)));
     assert!(second > first, "{second} after {first}");
 
-    // The request is queued at the old leader, which resumes without knowing of its successor.
+    // Send a request to the suspended leader. It handles the request on resuming, before it learns of the new
+    // leader.
     let mut request = bruit();
     request.args(["leader", "--token", "--control"]).arg(&named(&old).control);
     let request = request.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the process starts");

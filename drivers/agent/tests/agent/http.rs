@@ -93,7 +93,7 @@ fn half_closed_client_gets_its_response() {
     let addr = free_addr();
     let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev", "--http", &addr.to_string()]);
 
-    // The pause makes the request and the end of the stream arrive together.
+    // Suspend the agent, so that it sees the request and the end of the stream at the same time.
     agent.signal("STOP");
     let mut stream = TcpStream::connect(addr).expect("connected");
     stream.write_all(b"GET / HTTP/1.1\r\nHost: here\r\n\r\n").expect("sent");

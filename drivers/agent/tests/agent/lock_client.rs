@@ -92,8 +92,9 @@ fn job_is_killed_when_a_bruit_lock_process_dies_on_a_host_without_procfs() {
 #[test]
 #[ignore = "needs user namespaces"]
 fn job_hidden_by_hidepid_is_killed_when_a_bruit_lock_process_dies() {
-    // An unreadable program is not dumpable, so `hidepid` hides it from a user without capabilities.
-    const HIDDEN: &str = "install -m 111 /bin/sh /bin/sleep . && exec unshare -Urmpf --kill-child sh -c '
+    // The job runs execute-only copies of its programs. Their processes are not dumpable, so the `hidepid`
+    // mount option hides them from a user without capabilities.
+    const HIDEPID_SCRIPT: &str = "install -m 111 /bin/sh /bin/sleep . && exec unshare -Urmpf --kill-child sh -c '
         mount -t proc -o hidepid=ptraceable proc /proc && exec setpriv --bounding-set=-all sh -exc \"$TEST\"'";
     const JOB: &str = "trap 'echo > terminated' TERM; ./sleep 600 & echo $PPID $$ $! > pids; wait; wait";
     const TEST: &str = r#"
@@ -113,7 +114,7 @@ fn job_hidden_by_hidepid_is_killed_when_a_bruit_lock_process_dies() {
 
     let (dir, one) = start_voter();
     let output =
-        shell(&one, dir.path(), HIDDEN).env("TEST", TEST).env("JOB", JOB).output().expect("the process runs");
+        shell(&one, dir.path(), HIDEPID_SCRIPT).env("TEST", TEST).env("JOB", JOB).output().expect("the process runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -47,8 +47,8 @@ fn lock_command_maps_each_outcome_to_an_exit_code() {
 
     let file = dir.path().join("left");
     let late = format!("sh -c 'sleep 3; touch {}'", file.display());
-    // Both processes leave the job's process group. The first clears its environment, and the second is
-    // orphaned.
+    // Start two processes that escape from the job's process group. One also clears its environment, and the
+    // other becomes an orphan.
     let detached = format!("env -i setsid {late} & setsid -f {late};");
     let detached = if cfg!(target_os = "linux") { detached.as_str() } else { "" };
     let work = format!("{late} & {detached} exec sleep 60");

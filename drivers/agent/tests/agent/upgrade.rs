@@ -6,7 +6,8 @@ use std::path::Path;
 
 use crate::support::{Agent, wait_until};
 
-/// Starts `a` from the fixture, and checks that its KV store and one map entry replicate to a new member.
+/// Starts an agent on the state directory of an earlier release. Checks that the restored KV store and one
+/// member map entry replicate to a new member.
 fn assert_restores(release: &str, (key, value): (&str, &str)) {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(release);
     let dir = tempfile::tempdir().expect("a directory");

@@ -43,8 +43,8 @@ impl Agent {
         agent
     }
 
-    /// With `--other`, switches every second agent between the two binaries, effective at its next start.
-    /// With `--other-voters`, each agent keeps its binary.
+    /// Selects the binary for the agent's next start. With `--other`, every second agent alternates between
+    /// that binary and the binary under test. With `--other-voters`, no agent changes its binary.
     pub(super) fn switch_binary(&mut self) {
         let Some(other) = &self.context.other else { return };
         if self.context.other_voters.contains(&self.id) {
@@ -66,8 +66,8 @@ impl Agent {
         mem::replace(&mut self.state, State::Down { until: self.context.now() })
     }
 
-    /// Takes the agent's process if it is running. Otherwise returns `None`, so that a new fault skips an
-    /// agent that an earlier fault still affects.
+    /// Takes the agent's process in order to inject a fault. Returns `None` unless the agent is running, so
+    /// that only one fault affects an agent at a time.
     fn take_running(&mut self) -> Option<Child> {
         match self.take_state() {
             State::Running(child) => return Some(child),
@@ -84,8 +84,8 @@ impl Agent {
         self.state = match self.take_state() {
             State::Down { until } if now >= until => State::Running(self.start(network)?),
             State::Paused { child, pids, until } if now >= until => {
-                // Record the resume first. Otherwise the oracle could treat a job that is launched afterwards
-                // as paused, and tolerate its violations.
+                // Record `Resumed` before sending SIGCONT. Otherwise the oracle could mistake a newly
+                // launched job for a paused job, and tolerate its violations.
                 self.record(Change::Resumed(self.id));
                 signal(pids, Signal::CONT);
                 lock(&self.context.clients[self.id.0]).binary = Some(self.binary.clone());
@@ -168,8 +168,8 @@ impl Agent {
     pub(super) fn kill(&mut self, scope: Scope, downtime: Duration) -> io::Result<()> {
         let Some(mut child) = self.take_running() else { return Ok(()) };
 
-        // Record `Stopping` before the kill has any effect, and `Killed` only after the agent's last
-        // response.
+        // Record the kill in two steps: `Stopping` before any request can fail, and `Killed` once the agent
+        // can no longer respond.
         self.record(Change::Stopping(self.id));
         signal(self.freeze(&child, scope), Signal::KILL);
         child.wait()?;

@@ -9,7 +9,7 @@ use crate::oracle::{AgentId, Change, Event};
 
 const LIBRARY: &str = "slow_fsync.so";
 const LOG: &str = "fsync.log";
-const DELAY: &str = "fsync-delay";
+const DELAY_FILE_EXTENSION: &str = "fsync-delay";
 /// The number of `fsync` calls per write: one for the file, and one for its directory.
 const FSYNCS_PER_WRITE: u32 = 2;
 
@@ -25,7 +25,7 @@ pub(super) fn compile_library(context: &Context) -> io::Result<()> {
 /// Makes a command subject to the disk faults of a host.
 pub(super) fn attach(context: &Context, host: AgentId, command: &mut Command) {
     command.env("LD_PRELOAD", context.dir.join(LIBRARY));
-    command.env("CHAOS_FSYNC_DELAY", context.path(host, DELAY));
+    command.env("CHAOS_FSYNC_DELAY", context.path(host, DELAY_FILE_EXTENSION));
     command.env("CHAOS_FSYNC_LOG", context.dir.join(LOG));
 }
 
@@ -34,12 +34,13 @@ pub(super) fn set(context: &Context, slow: &[AgentId], write_time: Duration) -> 
     context.record(Event::Changed(Change::SlowDisks(write_time)));
     for host in context.agent_ids() {
         let delay = if slow.contains(&host) { write_time / FSYNCS_PER_WRITE } else { Duration::ZERO };
-        fs::write(context.path(host, DELAY), delay.as_millis().to_string())?;
+        fs::write(context.path(host, DELAY_FILE_EXTENSION), delay.as_millis().to_string())?;
     }
     Ok(())
 }
 
-/// Returns the number of delays so far, which shows whether the fault has had an effect.
+/// Returns the number of `fsync` calls that have been delayed, which shows whether slow-disk faults had any
+/// effect.
 pub(super) fn delayed_fsyncs(context: &Context) -> u64 {
     fs::metadata(context.dir.join(LOG)).map_or(0, |log| log.len())
 }

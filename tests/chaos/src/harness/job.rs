@@ -33,8 +33,8 @@ pub(super) fn run(options: &JobOptions) -> io::Result<()> {
     let token = env::var("BRUIT_TOKEN").map_err(io::Error::other)?;
     let end = monotonic() + Duration::from_millis(options.hold_ms);
 
-    // Use the parent's start time as the launch time. The parent is the supervisor of `bruit lock`, which
-    // checks the grant before it starts the job.
+    // The launch time must precede the last check that the lock is held. The parent process (the supervisor
+    // of `bruit lock`) makes that check, so use the parent's start time.
     let at = monotonic().saturating_sub(parent_age().unwrap_or_default());
     let launch = Launch { at, ttl: Duration::from_millis(options.ttl_ms) };
     let StartedJob { job, file, mut has_flock } =
@@ -94,14 +94,14 @@ fn start(dir: &Path, lock: &str, agent: AgentId, token: &str, launch: Launch) ->
 
 /// Holds the `flock` of a shard while a worker works on it.
 #[derive(Debug)]
-pub(super) struct ShardWitness {
+pub(super) struct ShardFlockGuard {
     job: String,
     /// `None` once the work has ended.
     file: Arc<Mutex<Option<File>>>,
     dir: PathBuf,
 }
 
-impl ShardWitness {
+impl ShardFlockGuard {
     pub(super) fn start(
         dir: &Path,
         agent: AgentId,
@@ -130,7 +130,7 @@ impl ShardWitness {
     }
 }
 
-impl Drop for ShardWitness {
+impl Drop for ShardFlockGuard {
     fn drop(&mut self) {
         append(&self.dir, "end", &self.job).expect("the start was logged to the same file");
         *lock(&self.file) = None;
@@ -196,7 +196,8 @@ fn parse(line: &str, origin: Duration) -> Option<(Time, Event)> {
     match line.split_whitespace().collect::<Vec<_>>().as_slice() {
         ["start", fields @ ..] => job(fields).map(|job| (job.started, Event::JobStarted(job))),
         ["launch", at, ttl, fields @ ..] => {
-            // An orphan's new parent may have started before the test, so the launch time is clamped to zero.
+            // The launch time is the start time of the job's parent. Clamp it to zero, because an orphaned
+            // job may have been adopted by a process that is older than the test.
             let launch =
                 Launch { at: time(at).unwrap_or_default(), ttl: Duration::from_millis(ttl.parse().ok()?) };
             Some((launch.at, Event::Launched(job(fields)?, launch)))

@@ -23,7 +23,7 @@ const QUERY_WITHIN_MS: u64 = 10_000;
 /// caching such a value must evict several messages.
 const FLOOD_MESSAGE_BYTES: usize = 8 * 1024;
 /// The number of replicated keys above which the load generator overwrites and deletes the oldest keys.
-const LIVE_KEYS: usize = 60;
+const LIVE_KEYS_TARGET: usize = 60;
 /// The exit code of `bruit lock` after it has lost the lock.
 const LOCK_LOST: i32 = 143;
 
@@ -37,7 +37,7 @@ struct Worker {
 
 type Operation = fn(&mut Worker) -> io::Result<()>;
 
-/// The operations, each with the mean pause between two of its runs in milliseconds.
+/// The operations of the load generator, each with the mean pause between its runs in milliseconds.
 const OPERATIONS: [(Operation, u64); 9] = [
     (Worker::write, 2000),
     (Worker::list, 3000),
@@ -68,8 +68,8 @@ pub(super) fn start(context: &Arc<Context>) {
     }
 }
 
-/// Returns the agent that fills the broadcast caches. A full cache evicts the messages of the largest sender,
-/// so the oracle demands exactly-once delivery only for the other agents' messages.
+/// Returns the agent that sends bulk messages to fill the broadcast caches. Its messages are exempt from the
+/// exactly-once check, because a full cache evicts from the sender that uses the most space.
 fn flooder(context: &Context) -> AgentId {
     AgentId(context.agents - 1)
 }
@@ -116,8 +116,8 @@ impl Worker {
         let keys: Vec<_> =
             oracle.ledger.replicated_keys(self.context.agents).filter(|key| key % 16 != 1).collect();
         let (key, kind) = match self.random.pick(0..4) {
-            0 | 1 if keys.len() > LIVE_KEYS => (keys[0], WriteKind::Delete),
-            2 if keys.len() > LIVE_KEYS => (keys[0], WriteKind::Put),
+            0 | 1 if keys.len() > LIVE_KEYS_TARGET => (keys[0], WriteKind::Delete),
+            2 if keys.len() > LIVE_KEYS_TARGET => (keys[0], WriteKind::Put),
             _ => (write, WriteKind::Put),
         };
 
@@ -185,7 +185,8 @@ impl Worker {
                 (Some(message), Some(sender)) => {
                     self.context.record(Event::Delivered { sender, receiver: self.agent, message });
                 }
-                // A message can arrive before its sender's name is known.
+                // The sender's name is not known yet, so the delivery cannot be attributed. Record a new
+                // subscription, so that the oracle does not report the message as missing.
                 (Some(_), None) => self.context.record(Event::Listening(self.agent)),
                 (None, _) => self.report_corruption("broadcast", delivered),
             }
@@ -227,8 +228,8 @@ impl Worker {
 
     fn contend(&mut self, name: &str) -> io::Result<()> {
         let hold = self.random.duration(Duration::from_millis(200)..Duration::from_millis(1500));
-        // A new leader rounds the reservation of an inherited lock up to whole lease durations. These TTLs
-        // cover reservations of one, two and three lease durations.
+        // After a failover, the new leader keeps an existing lock reserved for a whole number of lease
+        // durations. These TTLs make that number one, two and three.
         let tenths = [7, 14, 21][self.random.pick(0..3)];
         let ttl = self.random.one_in(2).then_some(self.context.limits.lease * tenths / 10);
         self.run_job(name, hold, ttl)

@@ -13,7 +13,7 @@ use super::context::Context;
 use crate::oracle::{AgentId, Links};
 
 /// The queueing discipline of a rate-limited link. A full queue delays a packet by 250 ms.
-const THIN_LINK: &str = "tbf rate 2mbit burst 4000 limit 65536";
+const RATE_LIMIT_QDISC: &str = "tbf rate 2mbit burst 4000 limit 65536";
 
 #[derive(Debug)]
 struct Namespace(Child);
@@ -58,7 +58,8 @@ impl Namespace {
 #[derive(Debug)]
 pub(super) struct Network {
     pub(super) addrs: Vec<SocketAddr>,
-    /// Each worker has the IP address of its agent, so network faults affect both.
+    /// The addresses of the shard workers. A worker shares its agent's IP address, so network faults affect
+    /// both processes.
     pub(super) worker_addrs: Vec<SocketAddr>,
     /// The namespaces of the agents, followed by that of the switch. Empty on loopback.
     namespaces: Vec<Namespace>,
@@ -130,7 +131,7 @@ impl Network {
 
         let mut ports = Vec::new();
         for (agent, host) in context.agent_ids().zip(hosts) {
-            let discipline = if links.thin.contains(&agent) { THIN_LINK } else { "pfifo" };
+            let discipline = if links.rate_limited_hosts.contains(&agent) { RATE_LIMIT_QDISC } else { "pfifo" };
             host.run(context, TC, &format!("qdisc replace dev eth0 root {discipline}\n"))?;
             ports.push(format!("qdisc replace dev port{} root {discipline}\n", agent.0));
         }

@@ -1,6 +1,6 @@
 //! The payloads of KV values and broadcasts. Each is derived from a number, so a reader can verify it.
 
-/// Returns the payload of a number. Most are short; one in 16 needs several datagrams.
+/// Returns a payload that encodes `number`. Most payloads are short, but one in 16 needs several datagrams.
 pub(super) fn encode(number: u64) -> String {
     let repeats = match number % 16 {
         0 => 800,

@@ -11,8 +11,8 @@ use super::control;
 use crate::oracle::{AgentId, Change, Event, Time};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout of a roster change. It exceeds the time that an agent waits for the previous change, so that a
-/// request cannot take effect after the test has abandoned it.
+/// The timeout of a roster change request. It is longer than the agent's own timeout for committing the
+/// previous change, so that a request cannot take effect after the test has abandoned it.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -44,8 +44,8 @@ fn converge(context: &Context, voter: AgentId, vote: &Value, deadline: Time) {
     }
 }
 
-/// Returns whether the agent's roster lists `vote` for `voter`. Otherwise requests that change, which only
-/// the leader accepts.
+/// Returns whether `voter` has the voting status `vote` in the agent's roster. If not, asks the agent to
+/// change the roster, which succeeds only on the leader.
 fn ensure_vote(context: &Context, agent: AgentId, voter: AgentId, vote: &Value) -> bool {
     let mut response =
         control::call(context, agent, &json!({"do": "roster"}), READ_TIMEOUT).unwrap_or_default();

@@ -82,8 +82,8 @@ impl Runner {
 
     fn steady_phase(&mut self, schedule: &mut Schedule) -> io::Result<()> {
         self.context.log("steady phase");
-        // Refill the broadcast caches that restarts have emptied. They must be full before the time limits
-        // for progress start.
+        // Refill the broadcast caches that restarts have emptied, so that this phase tests progress with full
+        // caches.
         *lock(&self.context.flood_bytes) = FLOOD_BYTES;
         let flooded =
             |runner: &Self| *lock(&runner.context.flood_bytes) == 0 || runner.context.now() >= runner.end;
@@ -92,8 +92,8 @@ impl Runner {
 
         let Some(step) = schedule.steady() else { return self.wait(schedule.steady_duration()) };
         if matches!(step.fault, Fault::Network(fault) if fault.is_single_link()) {
-            // Let the cluster settle first. The oracle then also checks that the broken link causes no lost
-            // lock or query response.
+            // Let the cluster settle before breaking the link. Only in a settled cluster does the oracle
+            // check that no lock or query response is lost.
             self.wait(settled.saturating_sub(self.context.now()))?;
         }
         self.execute(&step)
@@ -115,13 +115,13 @@ impl Runner {
         self.wait_until(limit, |runner| runner.context.oracle().has_progressed(since))?;
 
         self.context.writes_enabled.store(false, Ordering::Relaxed);
-        // Writes that are in flight must complete before the final listings.
+        // Allow one lease duration for in-flight writes to complete before comparing the agents' KV stores.
         let since = self.context.now() + self.context.limits.lease;
         self.context.record(Event::WritesEnded);
         self.wait_until(limit, |runner| runner.context.oracle().has_converged(since))?;
 
-        // Allow for a worker that was killed repeatedly: it backs off for up to 64 lease durations after its
-        // locks have expired.
+        // Allow extra time for the shards to balance. A worker that was killed repeatedly backs off for up to
+        // 64 lease durations after its locks have expired.
         let backoff = self.context.limits.lease * (4 + 64);
         self.wait_until(backoff + self.context.limits.progress, |runner| {
             runner.context.oracle().are_shards_balanced()
@@ -222,7 +222,7 @@ impl Runner {
         self.context.record(Event::Changed(Change::Network(links.clone())));
         self.network.apply(&self.context, &links)?;
 
-        if !links.thin.is_empty() {
+        if !links.rate_limited_hosts.is_empty() {
             *lock(&self.context.flood_bytes) = BURST_BYTES;
         }
         Ok(())

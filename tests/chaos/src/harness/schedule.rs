@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::random::Random;
 use crate::oracle::{AgentId, Limits, Links, Scope};
 
-/// A network fault. It applies to the first agents of a [`Step`]'s order.
+/// A network fault. "First", "second" and "third" refer to positions in the `order` list of a [`Step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NetworkFault {
     /// This many agents are separated from the others.
@@ -42,7 +42,7 @@ impl NetworkFault {
             Self::OneWayIn => [(order[1], order[0])].into(),
             Self::Loss(loss_percent) => return Links { loss_percent, ..Links::default() },
             Self::ThinLinks(hosts) => {
-                return Links { thin: order[..hosts].iter().copied().collect(), ..Links::default() };
+                return Links { rate_limited_hosts: order[..hosts].iter().copied().collect(), ..Links::default() };
             }
         };
         Links { blocked, ..Links::default() }
@@ -73,12 +73,12 @@ pub(super) enum Fault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) fault: Fault,
-    /// The fault affects the first agents in this order.
+    /// All agents, shuffled. A fault that affects n agents takes the first n.
     pub(super) order: Vec<AgentId>,
-    /// Whether the present leader moves to the front of the order.
+    /// Whether to move the current leader to the front of `order`, so that the fault affects it.
     pub(super) targets_leader: bool,
-    /// Whether the fault first waits until locks are granted. Otherwise frequent failovers would leave most
-    /// faults without a job to disturb.
+    /// Whether to delay the fault until jobs are running under locks. Without the delay, failovers would be
+    /// so frequent that most faults would hit no job.
     pub(super) awaits_jobs: bool,
     pub(super) duration: Duration,
     /// The time until the next step.
@@ -125,8 +125,8 @@ pub(super) struct Schedule {
     agents: usize,
     limits: Limits,
     network_faults: Vec<Fault>,
-    storm_deck: Vec<Fault>,
-    steady_deck: Vec<Option<Fault>>,
+    remaining_storm_faults: Vec<Fault>,
+    remaining_steady_faults: Vec<Option<Fault>>,
 }
 
 impl Schedule {
@@ -138,8 +138,8 @@ impl Schedule {
             agents,
             limits,
             network_faults: Vec::new(),
-            storm_deck: Vec::new(),
-            steady_deck: Vec::new(),
+            remaining_storm_faults: Vec::new(),
+            remaining_steady_faults: Vec::new(),
         }
     }
 
@@ -152,15 +152,15 @@ impl Schedule {
     }
 
     fn storm_step(&mut self) -> Step {
-        if self.storm_deck.is_empty() {
+        if self.remaining_storm_faults.is_empty() {
             let faults = [&PROCESS_FAULTS[..], &self.storm_disk_faults(), &self.network_faults].concat();
-            self.storm_deck = self.random.shuffled(faults);
+            self.remaining_storm_faults = self.random.shuffled(faults);
         }
 
         let lease = self.limits.lease;
-        let fault = self.storm_deck.pop().expect("the deck has been refilled");
-        // A lock expires after about four lease durations. A fault that kills no process must often last
-        // longer than that, so that locks expire.
+        let fault = self.remaining_storm_faults.pop().expect("the deck has been refilled");
+        // Faults that kill no process last longer, so that they often make locks expire. Expiry takes about
+        // four lease durations.
         let is_long =
             matches!(fault, Fault::Pause(_) | Fault::Network(_) | Fault::SlowDisks(..) | Fault::RosterChange);
         let longest = if is_long { lease * 8 } else { lease * 3 };
@@ -175,26 +175,27 @@ impl Schedule {
         }
     }
 
-    /// Returns two disk faults that are too slow for progress: one on two hosts, and one on all hosts.
+    /// Returns two faults that make disks too slow for the cluster to make progress. One affects two hosts,
+    /// and the other affects all hosts.
     fn storm_disk_faults(&self) -> [Fault; 2] {
         [Fault::SlowDisks(2, self.limits.lease * 2), Fault::SlowDisks(self.agents, self.limits.lease / 2)]
     }
 
-    /// Returns the fault for the next steady phase, in which one lasting fault tests progress. On loopback,
-    /// half of these phases have no fault.
+    /// Returns the fault for the next steady phase. Such a phase checks that the cluster makes progress
+    /// during a single long fault. On loopback, half of these phases have no fault.
     pub(super) fn steady(&mut self) -> Option<Step> {
-        if self.steady_deck.is_empty() {
+        if self.remaining_steady_faults.is_empty() {
             let mut faults: Vec<_> = self.network_faults.iter().copied().map(Some).collect();
             if faults.is_empty() {
                 faults.push(None);
             }
-            faults.push(Some(Fault::SlowDisks(self.agents, self.limits.tolerated_write())));
-            self.steady_deck = self.random.shuffled(faults);
+            faults.push(Some(Fault::SlowDisks(self.agents, self.limits.tolerated_write_time())));
+            self.remaining_steady_faults = self.random.shuffled(faults);
         }
 
         let duration = self.steady_duration();
         Some(Step {
-            fault: self.steady_deck.pop().flatten()?,
+            fault: self.remaining_steady_faults.pop().flatten()?,
             order: self.order(),
             targets_leader: true,
             awaits_jobs: true,
@@ -203,7 +204,8 @@ impl Schedule {
         })
     }
 
-    /// Returns a phase duration that is long enough for the oracle to detect an overdue task.
+    /// Returns the length of a steady phase (one long fault). It exceeds the time limit for operations, so
+    /// that the oracle can detect a stuck operation.
     pub(super) fn steady_duration(&self) -> Duration {
         self.limits.progress + Duration::from_secs(8)
     }

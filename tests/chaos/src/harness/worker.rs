@@ -1,7 +1,8 @@
 //! Runs the service of the `shards` example as a separate member on each agent's host.
 
 mod audit;
-// A symbolic link to the example, which `cargo package` replaces with the file.
+// This module is a symbolic link to the sharded service example. `cargo package` replaces the link with a
+// copy.
 mod service;
 
 use std::os::unix::process::ExitStatusExt;
@@ -17,7 +18,7 @@ use signal_hook::consts::SIGTERM;
 
 use super::context::{Context, monotonic, open_log};
 use super::disks;
-use super::job::ShardWitness;
+use super::job::ShardFlockGuard;
 use super::network::Network;
 use super::processes::signal;
 use super::settings::KEY_FILE;
@@ -55,11 +56,11 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
     let storage = dir.join("shards");
     fs::create_dir_all(&storage)?;
     service::run((bruit.clone(), notices), &shards, &storage, &stop, |shard, token, _| {
-        // The process may have been paused since the service checked the token, so check it again at a known
-        // time.
+        // Record the time, and then check the fencing token again. The service has already checked it, but
+        // the process may have been paused since.
         let launch = Launch { at: monotonic(), ttl };
         let is_valid = audit::valid_token(&bruit, shard) == Some(token);
-        is_valid.then(|| or_exit(ShardWitness::start(dir, agent, shard, token, launch)))
+        is_valid.then(|| or_exit(ShardFlockGuard::start(dir, agent, shard, token, launch)))
     })
 }
 

@@ -8,9 +8,9 @@ use super::{AgentId, Check, Report, Time};
 /// The broadcasts from one sender to one receiver.
 #[derive(Debug, Default)]
 struct Stream {
-    /// The time of the first delivery since the sender or the receiver last started. That delivery proves
-    /// that both had joined.
-    established: Option<Time>,
+    /// When the first broadcast was delivered, which proves that the sender and the receiver have both
+    /// joined. Reset when either agent stops.
+    first_delivery_at: Option<Time>,
     delivered: BTreeSet<Time>,
     /// The messages that must still be delivered.
     pending: BTreeSet<Time>,
@@ -27,12 +27,12 @@ impl Broadcasts {
         self.streams.retain(|&(_, receiver), _| receiver != agent);
     }
 
-    /// Stops requiring deliveries from and to a stopped agent, which may have held the only copy of its
-    /// messages.
+    /// Stops expecting the broadcasts to and from an agent that has stopped. That agent may have held the
+    /// only copy of the messages that it sent.
     pub(super) fn on_stop(&mut self, agent: AgentId) {
         for (&(sender, receiver), stream) in &mut self.streams {
             if sender == agent || receiver == agent {
-                stream.established = None;
+                stream.first_delivery_at = None;
                 stream.pending.clear();
             }
         }
@@ -40,9 +40,9 @@ impl Broadcasts {
 
     pub(super) fn on_send(&mut self, world: &World, agent: AgentId, message: Time) {
         for (&(sender, receiver), stream) in &mut self.streams {
-            let Some(established) = stream.established else { continue };
-            let is_same_boot = |agent| world.is_same_boot(agent, established);
-            let is_due = established < message && is_same_boot(sender) && is_same_boot(receiver);
+            let Some(first_delivery_at) = stream.first_delivery_at else { continue };
+            let is_same_boot = |agent| world.is_same_boot(agent, first_delivery_at);
+            let is_due = first_delivery_at < message && is_same_boot(sender) && is_same_boot(receiver);
             if sender == agent && is_due && !stream.delivered.contains(&message) {
                 stream.pending.insert(message);
             }
@@ -60,7 +60,7 @@ impl Broadcasts {
     ) {
         let stream = self.streams.entry((sender, receiver)).or_default();
         if world.is_same_boot(sender, message) && world.is_same_boot(receiver, message) {
-            stream.established.get_or_insert(at);
+            stream.first_delivery_at.get_or_insert(at);
         }
 
         stream.pending.remove(&message);

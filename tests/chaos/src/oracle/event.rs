@@ -36,10 +36,10 @@ pub(crate) struct Links {
     pub(crate) blocked: BTreeSet<(AgentId, AgentId)>,
     pub(crate) loss_percent: u8,
     /// The hosts whose link has a low rate in both directions.
-    pub(crate) thin: BTreeSet<AgentId>,
+    pub(crate) rate_limited_hosts: BTreeSet<AgentId>,
 }
 
-/// One run of a command under a lock, or the work on a shard during one ownership.
+/// One run of a command under a lock, or one period in which a worker owns a shard.
 #[derive(Clone, Debug)]
 pub(crate) struct Job {
     pub(crate) lock: String,
@@ -50,8 +50,8 @@ pub(crate) struct Job {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Launch {
-    /// A time just before the last check that the lock was held. If the host is paused, the job can start
-    /// much later.
+    /// A time just before the lock was last verified on behalf of the job. The job itself can start much
+    /// later if its host is paused in between.
     pub(crate) at: Time,
     pub(crate) ttl: Duration,
 }
@@ -106,12 +106,13 @@ pub(crate) enum Change {
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     Changed(Change),
-    /// Describes the grant of a job that is about to start.
+    /// A job is about to start. Carries the TTL of its lock, and the time at which the lock was verified.
     Launched(Job, Launch),
     JobStarted(Job),
     /// A job still runs.
     JobRunning(Job),
-    /// A worker read the token `recorded` from the log, and its node then considered a lower token valid.
+    /// A worker's node considered its fencing token valid, although the job log already contained the higher
+    /// token `recorded`.
     StaleToken {
         job: Job,
         recorded: u64,
@@ -149,8 +150,8 @@ pub(crate) enum Event {
     Healthy(AgentId),
     /// The test has subscribed to the agent's broadcasts, and may have missed earlier ones.
     Listening(AgentId),
-    /// A broadcast was sent. It is identified by its sender and by `message`, the time just before it was
-    /// sent.
+    /// A broadcast was sent. `message` is a timestamp taken just before sending, which identifies the
+    /// broadcast among those of `sender`.
     Sent {
         sender: AgentId,
         message: Time,

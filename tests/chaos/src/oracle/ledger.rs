@@ -17,23 +17,23 @@ struct Write {
     kind: WriteKind,
     confirmed: Option<(AgentId, Time)>,
     /// The agents that are known to have the write, each with the time at which that was first observed.
-    witnesses: BTreeMap<AgentId, Time>,
+    observed_on: BTreeMap<AgentId, Time>,
     /// Whether the write has already been reported in a finding.
     reported: bool,
 }
 
 impl Write {
-    /// Returns the check that fails if `agent` lacks this write at time `at`, together with the evidence.
-    /// Returns `None` if the agent is allowed to lack the write.
-    fn obligation(&self, world: &World, agent: AgentId, at: Time) -> Option<(Check, String)> {
-        if let Some(&seen) = self.witnesses.get(&agent) {
+    /// Decides whether `agent` must have this write at time `at`. If so, returns the check that a missing
+    /// write violates, and the evidence.
+    fn violation_if_missing(&self, world: &World, agent: AgentId, at: Time) -> Option<(Check, String)> {
+        if let Some(&seen) = self.observed_on.get(&agent) {
             return (seen < at).then(|| (Check::WriteLost, format!("it had the write at {seen:.2?}")));
         }
 
         let is_source = |&(&witness, &seen): &(&AgentId, &Time)| {
             world.is_overdue(seen, at) && world.are_connected(witness, agent)
         };
-        let (witness, seen) = self.witnesses.iter().find(is_source)?;
+        let (witness, seen) = self.observed_on.iter().find(is_source)?;
         Some((
             Check::WriteNotReplicated,
             format!("{witness} has had it since {seen:.2?}; {}", world.describe()),
@@ -41,8 +41,8 @@ impl Write {
     }
 }
 
-/// Returns how many of a key's writes an agent has applied, given the value that it lists. Returns `None` if
-/// no write set that value.
+/// Infers how many of a key's `writes` an agent has applied from the agent's current `value`. Returns `None`
+/// if no write set that value.
 fn applied(writes: &[Write], value: Option<u64>) -> Option<usize> {
     match value {
         Some(number) => writes.iter().position(|write| write.number == number).map(|index| index + 1),
@@ -53,18 +53,19 @@ fn applied(writes: &[Write], value: Option<u64>) -> Option<usize> {
 }
 
 /// Records that `agent` has the last of `writes`, as its KV listing shows.
-fn add_witness(writes: &mut [Write], agent: AgentId, at: Time) {
+fn record_observation(writes: &mut [Write], agent: AgentId, at: Time) {
     let Some((last, earlier)) = writes.split_last_mut() else { return };
-    // A missing key shows that the agent has applied a delete only if the agent had the key before.
-    if last.kind == WriteKind::Put || earlier.iter().any(|write| write.witnesses.contains_key(&agent)) {
-        last.witnesses.entry(agent).or_insert(at);
+    // A missing key can also mean that the agent never received the key. It therefore proves a delete only if
+    // the agent is known to have had the key.
+    if last.kind == WriteKind::Put || earlier.iter().any(|write| write.observed_on.contains_key(&agent)) {
+        last.observed_on.entry(agent).or_insert(at);
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     keys: BTreeMap<u64, Vec<Write>>,
-    /// Each agent's latest table, and when it was requested.
+    /// For each agent, when its KV contents were last requested, and those contents.
     tables: BTreeMap<AgentId, (Time, Table)>,
 }
 
@@ -72,7 +73,7 @@ impl Ledger {
     /// Returns the keys whose last write is a put that all `agents` have, oldest first.
     pub(crate) fn replicated_keys(&self, agents: usize) -> impl Iterator<Item = u64> {
         let is_replicated =
-            move |write: &Write| write.kind == WriteKind::Put && write.witnesses.len() == agents;
+            move |write: &Write| write.kind == WriteKind::Put && write.observed_on.len() == agents;
         self.keys
             .iter()
             .filter(move |(_, writes)| writes.last().is_some_and(is_replicated))
@@ -80,7 +81,7 @@ impl Ledger {
     }
 
     pub(super) fn on_start(&mut self, key: u64, number: u64, kind: WriteKind) {
-        let write = Write { number, kind, confirmed: None, witnesses: BTreeMap::new(), reported: false };
+        let write = Write { number, kind, confirmed: None, observed_on: BTreeMap::new(), reported: false };
         self.keys.entry(key).or_default().push(write);
     }
 
@@ -97,7 +98,7 @@ impl Ledger {
         write.confirmed = Some((agent, period.end));
 
         if !world.has_lost_state_since(agent, period.start) {
-            write.witnesses.entry(agent).or_insert(period.end);
+            write.observed_on.entry(agent).or_insert(period.end);
         }
     }
 
@@ -132,9 +133,9 @@ impl Ledger {
                 continue;
             };
 
-            add_witness(&mut writes[..applied], agent, period.end);
+            record_observation(&mut writes[..applied], agent, period.end);
             for write in writes[applied..].iter_mut().filter(|write| !write.reported) {
-                let Some((check, reason)) = write.obligation(world, agent, period.start) else { continue };
+                let Some((check, reason)) = write.violation_if_missing(world, agent, period.start) else { continue };
                 let missing = format!("write {} ({:?} of key {key})", write.number, write.kind);
                 report.add_finding(period.end, check, format!("{agent} is missing {missing}, but {reason}"));
                 write.reported = true;
@@ -144,14 +145,14 @@ impl Ledger {
         self.tables.insert(agent, (period.start, table));
     }
 
-    /// Forgets that `agent` has the writes that it may have received after `time`.
+    /// Stops assuming that `agent` has the writes that were first observed there after `time`.
     pub(super) fn forget_after(&mut self, agent: AgentId, time: Time) {
         for write in self.keys.values_mut().flatten() {
-            write.witnesses.retain(|&witness, &mut seen| witness != agent || seen <= time);
+            write.observed_on.retain(|&witness, &mut seen| witness != agent || seen <= time);
         }
     }
 
-    /// Returns whether all agents have listed the same table since `since`.
+    /// Returns whether all agents have reported identical KV contents after the time `since`.
     pub(super) fn has_converged(&self, world: &World, since: Time) -> bool {
         let is_recent = |agent| self.tables.get(&agent).is_some_and(|&(requested, _)| requested > since);
         world.agents().all(is_recent) && self.difference().is_none()
@@ -177,7 +178,7 @@ impl Ledger {
                 self.tables.values().filter_map(|(_, table)| applied(writes, table.get(key).copied()));
             for write in writes[applied.max().unwrap_or(0)..].iter().filter(|write| !write.reported) {
                 let Some((writer, at)) = write.confirmed else { continue };
-                if write.witnesses.is_empty() {
+                if write.observed_on.is_empty() {
                     report.excuse(Excuse::UnreplicatedWrite);
                 } else {
                     let evidence =

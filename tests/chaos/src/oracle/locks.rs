@@ -12,13 +12,13 @@ use super::{AgentId, Check, Job, Launch, Report, Time};
 
 #[derive(Debug, Default)]
 pub(super) struct Locks {
-    /// For each lock, the job whose token the next job must exceed.
+    /// The latest job of each lock. The lock's next job must have a higher fencing token.
     latest: BTreeMap<String, Job>,
     /// The launch of each job, keyed by lock and token.
     launches: BTreeMap<(String, u64), Launch>,
     /// The lock and token of each job whose violation was tolerated because the job was paused. These jobs
     /// must end soon after they resume.
-    excused: BTreeSet<(String, u64)>,
+    tolerated_jobs: BTreeSet<(String, u64)>,
 }
 
 impl Locks {
@@ -65,27 +65,28 @@ impl Locks {
         );
     }
 
-    /// Reports a job that outlived its lock during a pause, if it keeps running for too long after it
-    /// resumes. Each job is reported once.
+    /// Checks a job that is still running. If its lock expired during a pause, the job must stop soon after
+    /// it resumes. Otherwise it is reported, once.
     pub(super) fn on_running(&mut self, world: &World, report: &mut Report, at: Time, job: &Job) {
-        if !world.was_paused(job, at) && self.excused.remove(&job.grant()) {
+        if !world.was_paused(job, at) && self.tolerated_jobs.remove(&job.grant()) {
             let evidence = format!("{}: {job} kept running after its pause, on an expired grant", job.lock);
             report.add_finding(at, Check::OverlappingJobs, evidence);
         }
     }
 
     fn excuse(&mut self, report: &mut Report, stale: &Job) {
-        self.excused.insert(stale.grant());
+        self.tolerated_jobs.insert(stale.grant());
         report.excuse(Excuse::PausedJob);
     }
 
-    /// Returns whether a pause explains why `stale` runs at `at`, although `successor` has started.
+    /// Returns whether the lock of the job `stale` may have expired while that job was paused. This would
+    /// explain why it still runs at time `at`, after `successor` has started.
     fn has_expired_in_pause(&self, world: &World, stale: &Job, successor: &Job, at: Time) -> bool {
         let default = Launch { at: stale.started, ttl: world.limits.default_ttl() };
         let launch = self.launches.get(&stale.grant()).unwrap_or(&default);
 
-        // A paused host cannot launch jobs, so a job that was launched before the pause ended was launched
-        // before it began.
+        // The job must have been launched before the pause. Comparing with the end of the pause is enough,
+        // because a paused host launches no jobs.
         let explains = |pause: &Pause| {
             launch.at < pause.period.end && successor.started >= earliest_takeover(pause, launch.ttl)
         };
@@ -101,9 +102,9 @@ fn earliest_takeover(pause: &Pause, ttl: Duration) -> Time {
         return pause.period.start + ttl;
     }
 
-    // The lock may have been lost before the pause, but the job had not been killed yet. SIGKILL is due a
-    // sixth of the TTL (at most a second) before the lock can be granted again. Require only half of that
-    // margin, to allow for a busy machine.
+    // The host may have lost the lock before the pause. However, the job was still running, so its SIGKILL
+    // was not yet due. The lock stays reserved for a sixth of the TTL (at most a second) after SIGKILL is
+    // due. Count only half of that time, to allow for a busy machine.
     pause.period.start + (ttl / 6).min(Duration::from_secs(1)) / 2
 }
 

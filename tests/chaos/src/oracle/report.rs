@@ -29,7 +29,7 @@ pub(crate) enum Check {
     RosterProgress,
 }
 
-/// A documented limit of bruit's guarantees, because of which a failed check is tolerated.
+/// A reason to tolerate a failed check. Each reason is a documented limit of bruit's guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Excuse {
     PausedJob,

@@ -11,8 +11,8 @@ pub(super) struct Shards {
     /// The jobs that have started and not logged their end, keyed by shard and token. Includes jobs of killed
     /// workers.
     running: BTreeMap<(String, u64), Job>,
-    /// For each shard that has had an owner, the time at which work on it last ended. Reporting the shard as
-    /// overdue resets this time.
+    /// When the work on each shard last ended. The time is reset when the shard is reported as unowned for
+    /// too long. A shard that never had an owner has no entry.
     idle_since: BTreeMap<String, Time>,
 }
 

@@ -114,7 +114,7 @@ impl History {
         self.event(at, Event::QueryEnded { requester: A, responders, started: secs(at) })
     }
 
-    /// Checks the time limits at a moment when all tasks except the `stuck` ones have just succeeded.
+    /// Records a success at time `at` for every task that is not in `stuck`, and then checks the time limits.
     fn check(mut self, at: u64, stuck: &[Task]) -> Self {
         for task in progress::required(&self.0.world, &[]).into_iter().filter(|task| !stuck.contains(task)) {
             self.0.progress.succeeded(secs(at), task);

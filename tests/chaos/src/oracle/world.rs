@@ -22,9 +22,10 @@ struct Host {
     booted_at: Option<Time>,
     /// The last time that the agent lost its memory or its disk.
     state_lost_at: Time,
-    /// The agent's disk contains everything that the agent had at this time.
+    /// The time up to which the agent's state is known to be on disk.
     durable_until: Time,
-    /// The start of the current period without faults of the agent, the voters or the links between them.
+    /// Since when the agent, the voters and the links between them have been free of faults. `None` during
+    /// such a fault.
     undisturbed_since: Option<Time>,
     pauses: Vec<Pause>,
 }
@@ -36,9 +37,8 @@ pub(super) struct World {
     links: Links,
     /// How long one write takes on the slowest disk.
     write_time: Duration,
-    /// The start of the current period in which the disks keep up with the load, or `Time::MAX` if they do
-    /// not.
-    disks_keep_up_since: Time,
+    /// Since when all disks have been fast enough for the load. `Time::MAX` while a disk is too slow.
+    disks_fast_since: Time,
     /// The voter that the test is temporarily making a non-voter.
     demoted: Option<AgentId>,
     last_change: Time,
@@ -54,7 +54,7 @@ impl World {
             hosts,
             links: Links::default(),
             write_time: Duration::ZERO,
-            disks_keep_up_since: Time::ZERO,
+            disks_fast_since: Time::ZERO,
             demoted: None,
             last_change: Time::ZERO,
             intact_since: None,
@@ -64,7 +64,7 @@ impl World {
     pub(super) fn apply(&mut self, at: Time, change: &Change) {
         let persisted = at.saturating_sub(self.limits.persist);
         for host in &mut self.hosts {
-            if host.running_since.is_some_and(|since| since.max(self.disks_keep_up_since) <= persisted) {
+            if host.running_since.is_some_and(|since| since.max(self.disks_fast_since) <= persisted) {
                 host.durable_until = persisted;
             }
         }
@@ -105,8 +105,8 @@ impl World {
             Change::Network(ref links) => self.links = links.clone(),
             Change::SlowDisks(write_time) => {
                 self.write_time = write_time;
-                self.disks_keep_up_since =
-                    if self.do_disks_keep_up() { self.disks_keep_up_since.min(at) } else { Time::MAX };
+                self.disks_fast_since =
+                    if self.are_disks_fast_enough() { self.disks_fast_since.min(at) } else { Time::MAX };
             }
             Change::Demoted(voter) => self.demoted = voter,
             Change::Stalled => {
@@ -126,24 +126,25 @@ impl World {
 
     fn is_intact(&self) -> bool {
         let broken = self.pairs().filter(|&(a, b)| a < b && !self.are_linked(a, b)).count();
-        self.agents().all(|agent| self.is_running(agent)) && !self.has_general_fault() && broken <= 1
+        self.agents().all(|agent| self.is_running(agent)) && !self.has_cluster_wide_fault() && broken <= 1
     }
 
-    fn do_disks_keep_up(&self) -> bool {
-        self.write_time <= self.limits.tolerated_write()
+    fn are_disks_fast_enough(&self) -> bool {
+        self.write_time <= self.limits.tolerated_write_time()
     }
 
-    /// Returns whether an active fault may cause any member to lose its locks.
-    fn has_general_fault(&self) -> bool {
-        self.links.loss_percent > 0 || !self.do_disks_keep_up() || self.demoted.is_some()
+    /// Returns whether a fault is active that can affect every member's locks: packet loss, a slow disk or a
+    /// demoted voter.
+    fn has_cluster_wide_fault(&self) -> bool {
+        self.links.loss_percent > 0 || !self.are_disks_fast_enough() || self.demoted.is_some()
     }
 
-    /// Returns whether no active fault affects the agent. A fault of another non-voter counts only if the
-    /// agent may need that member to bypass a broken link.
+    /// Returns whether no active fault affects the agent. The failure of another non-voter matters only while
+    /// a link is broken, because the agent may then need that non-voter as a relay.
     fn is_undisturbed(&self, agent: AgentId) -> bool {
         let needed = || (0..VOTERS).map(AgentId).chain([agent]);
         let are_all_linked = needed().all(|a| needed().all(|b| self.are_linked(a, b)));
-        self.is_intact() || (are_all_linked && !self.has_general_fault())
+        self.is_intact() || (are_all_linked && !self.has_cluster_wide_fault())
     }
 
     /// Returns whether the agent has been free of faults for long enough that it must keep its locks.
@@ -180,17 +181,19 @@ impl World {
         voters.filter(|&voter| self.are_connected(agent, voter)).count() > VOTERS / 2
     }
 
-    /// Returns whether work that has been due since `since` has exceeded the time limit for progress.
+    /// Returns whether an operation that became due at the time `since` has exceeded its time limit.
     pub(super) fn is_overdue(&self, since: Time, now: Time) -> bool {
         now > since.max(self.last_change) + self.limits.progress
     }
 
-    /// Returns whether the cluster had settled by `at`, and has had at most one broken link since.
+    /// Returns whether the current fault-free period began at least `limits.settle` before the time `at`. One
+    /// broken link does not count as a fault.
     pub(super) fn is_settled(&self, at: Time) -> bool {
         self.intact_since.is_some_and(|since| at >= since + self.limits.settle)
     }
 
-    /// Returns whether the agent has been the same process since `since`. A pause does not end a process.
+    /// Returns whether the agent has run without a restart from the time `since` until now. A pause is not a
+    /// restart.
     pub(super) fn is_same_boot(&self, agent: AgentId, since: Time) -> bool {
         self.hosts[agent.0].booted_at.is_some_and(|booted_at| booted_at <= since)
     }
@@ -203,8 +206,8 @@ impl World {
         self.hosts[agent.0].durable_until
     }
 
-    /// Returns the pauses that affect `job`. Every pause on its host affects a shard job, because every pause
-    /// suspends the worker process.
+    /// Returns the pauses that affect `job`. For work on a shard, these are all pauses on its host, because
+    /// pausing an agent also pauses its worker process.
     pub(super) fn pauses_of(&self, job: &Job) -> impl Iterator<Item = &Pause> {
         self.hosts[job.agent.0].pauses.iter().filter(|pause| pause.scope == Scope::Host || job.is_shard())
     }
@@ -221,9 +224,9 @@ impl World {
         let blocked: Vec<_> = self.links.blocked.iter().map(|(from, to)| format!("{from}>{to}")).collect();
         let blocked = blocked.join(" ");
         let loss = self.links.loss_percent;
-        let thin = self.links.thin.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+        let rate_limited_hosts = self.links.rate_limited_hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         format!(
-            "last fault change at {:.2?}, blocked links [{blocked}], thin links [{thin}], {loss}% loss, \
+            "last fault change at {:.2?}, blocked links [{blocked}], thin links [{rate_limited_hosts}], {loss}% loss, \
              disk delay {:?}",
             self.last_change, self.write_time
         )

@@ -25,7 +25,7 @@ const UTF16_BYTES_MAX: u64 = 256 << 20;
 /// The maximum number of unknown fields that get a warning.
 const WARNINGS_MAX: usize = 8;
 
-const EXAMPLE: &str = r#"{"key":"flags/dark","value":"on"}"#;
+const EXAMPLE_LINE: &str = r#"{"key":"flags/dark","value":"on"}"#;
 
 /// One line of a backup.
 #[derive(Deserialize)]
@@ -77,13 +77,13 @@ impl Backup {
         }
         if line.trim_start().starts_with('[') {
             return Err(format!(
-                "a JSON array is not a backup: write one object per line, such as {EXAMPLE}; convert text \
+                "a JSON array is not a backup: write one object per line, such as {EXAMPLE_LINE}; convert text \
                  values from Consul with jq -c '.[] | {{key, value: (.value | @base64d)}}'"
             ));
         }
 
         let Record { key, value, life_ms, others } = serde_json::from_str(line)
-            .map_err(|error| format!("invalid backup entry: {error}; a valid line is {EXAMPLE}"))?;
+            .map_err(|error| format!("invalid backup entry: {error}; a valid line is {EXAMPLE_LINE}"))?;
         if key.is_empty() {
             return Err("the key is empty".to_owned());
         }
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn string_values_are_imported_from_utf8_and_utf16() {
-        let text = format!("\u{feff}{EXAMPLE}\r\n\r\n{EXAMPLE}\r{EXAMPLE}");
+        let text = format!("\u{feff}{EXAMPLE_LINE}\r\n\r\n{EXAMPLE_LINE}\r{EXAMPLE_LINE}");
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes(), &utf16] {
             let values = Backup::read(bytes).expect("valid").writes.into_iter().map(|write| write.value);
@@ -216,7 +216,7 @@ mod tests {
         for (text, reason) in [
             ("\n{\"key\":\"k\"}", "line 2: the value is missing"),
             ("{\"key\":\"k\",\"value\":1}", "must be a string"),
-            ("{", EXAMPLE),
+            ("{", EXAMPLE_LINE),
             ("[\n{}]", "line 1: a JSON array is not a backup"),
         ] {
             assert!(read(text).is_err_and(|error| error.contains(reason)), "{text}");

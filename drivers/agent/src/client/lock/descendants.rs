@@ -6,13 +6,13 @@ use std::fs;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::hidden;
-use crate::base::process::Stat;
+use crate::base::process::ProcessStat;
 
 /// Sends `signals` to all descendants, except the subtrees rooted at `excluded`. Returns the ids of the
 /// descendants that were running.
 ///
-/// The newest process is signalled first and without delay, to catch a process that forks and exits in a
-/// loop.
+/// The newest process is signalled first and without delay. Otherwise a process could escape by repeatedly
+/// forking and exiting.
 pub(super) fn signal(signals: &[Signal], excluded: &BTreeSet<i32>) -> BTreeSet<i32> {
     // List the processes before sending any signal, so that cleanup commands started by the job's signal
     // handlers are not signalled.
@@ -29,7 +29,7 @@ pub(super) fn signal(signals: &[Signal], excluded: &BTreeSet<i32>) -> BTreeSet<i
     let mut running = BTreeSet::new();
     // Signals a process if its parent is already in `tree`. Otherwise returns `true`, so that the process is
     // visited again.
-    let mut visit = |pid: i32, stat: Stat| {
+    let mut visit = |pid: i32, stat: ProcessStat| {
         if !tree.contains(&stat.parent) {
             return true;
         }
@@ -43,7 +43,7 @@ pub(super) fn signal(signals: &[Signal], excluded: &BTreeSet<i32>) -> BTreeSet<i
         false
     };
 
-    let stat = |pid| Stat::of(pid).or_else(|| hidden.get(&pid).copied());
+    let stat = |pid| ProcessStat::of(pid).or_else(|| hidden.get(&pid).copied());
     let read = candidates.into_iter().filter_map(|pid| Some((pid, stat(pid)?)));
     let mut unresolved: Vec<_> = read.filter(|(pid, stat)| visit(*pid, *stat)).collect();
 

@@ -5,7 +5,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::{env, fs};
 
-use super::internal::{Inherited, JOB, MARKER, SUPERVISOR};
+use super::internal::{InheritedFds, JOB, INTERNAL_FLAG, SUPERVISOR};
 #[cfg(target_os = "linux")]
 use super::{internal::WITNESS, witness};
 use super::{job, supervisor};
@@ -14,7 +14,7 @@ use crate::base::failure::Failure;
 /// Runs an internal process if the arguments select one, and otherwise returns `None`.
 pub(crate) fn run_internal() -> Option<Result<(), Failure>> {
     let mut args = env::args_os().skip(1);
-    let name = args.next().filter(|marker| marker == MARKER).and(args.next())?.into_string().ok()?;
+    let name = args.next().filter(|marker| marker == INTERNAL_FLAG).and(args.next())?.into_string().ok()?;
     let run = match name.as_str() {
         JOB => return Some(job::exec(args)),
         SUPERVISOR => supervisor::run,
@@ -24,7 +24,7 @@ pub(crate) fn run_internal() -> Option<Result<(), Failure>> {
     };
 
     let _ = fs::write("/proc/self/comm", &name);
-    let inherited = Inherited::list().unwrap_or_default();
+    let inherited = InheritedFds::list().unwrap_or_default();
     let wrapper = stdin().as_fd().try_clone_to_owned().map(UnixStream::from);
     Some(wrapper.and_then(|wrapper| run(wrapper, inherited)).map_err(Failure::refused))
 }

@@ -12,10 +12,10 @@ use nix::sys::signal::SigSet;
 use rustix::process::{Pid, Signal};
 use signal_hook::iterator::Signals;
 
-use super::internal::Inherited;
+use super::internal::InheritedFds;
 use super::scope::Scope;
 use super::session::Session;
-use super::signals::{FORWARDED, InitSignals, not_ignored};
+use super::signals::{FORWARDED_SIGNALS, Pid1SignalGuard, not_ignored};
 use super::supervisor::{self, Report};
 use super::terminal::Terminal;
 use super::timer::{self, now};
@@ -27,8 +27,8 @@ const POLL_INTERVAL_MS: u8 = 20;
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the job under a supervisor, and returns once its process group is gone.
-pub(super) fn run(session: Session, job: Job, init_signals: InitSignals) -> Outcome {
-    let (socket, mut signals, mut child) = match start(&session, job, init_signals) {
+pub(super) fn run(session: Session, job: Job, pid1_guard: Pid1SignalGuard) -> Outcome {
+    let (socket, mut signals, mut child) = match start(&session, job, pid1_guard) {
         Ok(started) => started,
         Err(error) => {
             session.release_unused();
@@ -39,7 +39,7 @@ pub(super) fn run(session: Session, job: Job, init_signals: InitSignals) -> Outc
     let outcome = match Report::read(&socket) {
         Some(Report::Started(group)) => {
             let terminal = Terminal::open(group);
-            Inherited::default().close();
+            InheritedFds::default().close();
             let outcome = supervise(&socket, &mut signals, terminal.as_ref());
             if let (None, Some(group)) = (&outcome, Pid::from_raw(group)) {
                 kill(group);
@@ -57,9 +57,9 @@ pub(super) fn run(session: Session, job: Job, init_signals: InitSignals) -> Outc
     })
 }
 
-fn start(session: &Session, job: Job, init_signals: InitSignals) -> io::Result<(UnixStream, Signals, Child)> {
-    let signals = Signals::new(not_ignored(FORWARDED))?;
-    drop(init_signals);
+fn start(session: &Session, job: Job, pid1_guard: Pid1SignalGuard) -> io::Result<(UnixStream, Signals, Child)> {
+    let signals = Signals::new(not_ignored(FORWARDED_SIGNALS))?;
+    drop(pid1_guard);
     let (socket, child) = supervisor::spawn(&job, Scope::Group)?;
     supervisor::set_up(&socket, session, job, Scope::Group, &SigSet::thread_get_mask()?)?;
     Ok((socket, signals, child))

@@ -11,18 +11,19 @@ use std::path::Path;
 use rustix::io::Errno;
 use rustix::process::{Pid, WaitId, WaitIdOptions, test_kill_process, waitid};
 
-use crate::base::process::Stat;
+use crate::base::process::ProcessStat;
 
-/// Returns false if `/proc` hides processes and the kernel has no `children` files (`CONFIG_PROC_CHILDREN`).
+/// Returns whether all descendants can be found. If `/proc` hides processes, finding them requires the
+/// kernel's `children` files (`CONFIG_PROC_CHILDREN`).
 pub(super) fn is_discovery_supported() -> bool {
     let has_hidepid = |mount: &str| mount.contains(" /proc ") && mount.contains("hidepid=");
     Path::new("/proc/thread-self/children").exists()
         || !fs::read_to_string("/proc/self/mounts").unwrap_or_default().lines().any(has_hidepid)
 }
 
-/// Returns the processes that `/proc` hides, among the children of this process and of its visible
-/// descendants.
-pub(super) fn descendants() -> BTreeMap<i32, Stat> {
+/// Returns the descendants that `/proc` hides. A hidden process is found only if its parent is this process
+/// or a visible descendant.
+pub(super) fn descendants() -> BTreeMap<i32, ProcessStat> {
     let own_pid = std::process::id().cast_signed();
     let mut hidden = BTreeMap::new();
     let mut seen = BTreeSet::new();
@@ -30,19 +31,19 @@ pub(super) fn descendants() -> BTreeMap<i32, Stat> {
     let mut parents = vec![own_pid];
     while let Some(parent) = parents.pop() {
         for child in children(parent).into_iter().filter(|child| seen.insert(*child)) {
-            if Stat::of(child).is_some() {
+            if ProcessStat::of(child).is_some() {
                 parents.push(child);
             } else {
-                hidden.insert(child, Stat { parent, is_running: may_run(child) });
+                hidden.insert(child, ProcessStat { parent, is_running: may_run(child) });
             }
         }
     }
 
-    // This process has adopted the children of any process that exited during the search. These orphans count
-    // as running, so that the caller repeats the search and finds their children.
+    // If a descendant exited during the search, this process has adopted its children. Report these orphans
+    // as running, so that the caller searches again and finds their children too.
     for orphan in children(own_pid) {
-        if !seen.contains(&orphan) && Stat::of(orphan).is_none() {
-            hidden.insert(orphan, Stat { parent: own_pid, is_running: true });
+        if !seen.contains(&orphan) && ProcessStat::of(orphan).is_none() {
+            hidden.insert(orphan, ProcessStat { parent: own_pid, is_running: true });
         }
     }
     hidden

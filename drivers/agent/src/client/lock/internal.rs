@@ -16,7 +16,7 @@ pub(super) const SUPERVISOR: &str = "lock-supervisor";
 #[cfg(target_os = "linux")]
 pub(super) const WITNESS: &str = "lock-witness";
 pub(super) const JOB: &str = "lock-job";
-pub(super) const MARKER: &str = "--internal";
+pub(super) const INTERNAL_FLAG: &str = "--internal";
 const OWN_EXECUTABLE: &str = "/proc/self/exe";
 
 /// Returns a command that starts the internal process with this name.
@@ -31,7 +31,7 @@ pub(super) fn command(name: &str) -> Command {
         let first_argument = |_| env::args_os().next().unwrap_or_default().into();
         command = Command::new(env::current_exe().unwrap_or_else(first_argument));
     }
-    command.args([MARKER, name]);
+    command.args([INTERNAL_FLAG, name]);
     command
 }
 
@@ -48,18 +48,18 @@ fn loader_arguments() -> Vec<OsString> {
 
 /// Starts an internal process that inherits exactly the current signal dispositions.
 pub(super) fn spawn(command: impl Fn() -> io::Result<Command>) -> io::Result<Child> {
-    // Setting the group id makes std use `fork` instead of glibc's `posix_spawn`, which would leave two
-    // signals ignored. That fails in a user namespace without a mapping for the group id, so retry without
-    // the id.
+    // glibc's `posix_spawn` would leave two signals ignored in the child, so set the group id, which makes
+    // std use `fork` instead. Setting the id fails in a user namespace that does not map it. In that case,
+    // spawn again without setting the id.
     command()?.gid(rustix::process::getegid().as_raw()).spawn().or_else(|_| command()?.spawn())
 }
 
-/// The descriptors above standard error that this process has inherited. Only the job should keep them, so
-/// that a reader sees the end of a pipe as soon as the job closes it.
+/// The file descriptors above 2 that this process has inherited. Only the job should keep them open.
+/// Otherwise the reader of a pipe would not see end of file when the job closes that pipe.
 #[derive(Debug, Default)]
-pub(super) struct Inherited(Vec<RawFd>);
+pub(super) struct InheritedFds(Vec<RawFd>);
 
-impl Inherited {
+impl InheritedFds {
     /// Lists the inherited descriptors. Must be called before the process opens anything. Returns `None`
     /// unless `/proc` is mounted for this PID namespace.
     pub(super) fn list() -> Option<Self> {

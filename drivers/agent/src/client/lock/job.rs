@@ -8,12 +8,12 @@ use nix::sys::signal::{self, SigSet, Signal};
 use nix::unistd;
 use rustix::process::{Pid, getppid};
 
-use super::{Job, LOCK_REFUSED, internal, not_runnable};
+use super::{Job, EXIT_LOCK_REFUSED, internal, not_runnable};
 use crate::base::failure::Failure;
 
 /// The signal that tells the supervisor that the command could not be executed. The exit codes 126 and 127
 /// are not enough, because a command that has run can return them too.
-pub(super) const EXEC_FAILED: Signal = Signal::SIGALRM;
+pub(super) const EXEC_FAILED_SIGNAL: Signal = Signal::SIGALRM;
 
 /// Returns the command that starts a job as a child of this process. `blocked` are the caller's blocked
 /// signals.
@@ -36,10 +36,11 @@ pub(super) fn exec(mut args: impl Iterator<Item = OsString>) -> Result<(), Failu
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .map_err(Failure::refused)?;
-    // The supervisor may have died before the parent-death signal was set.
+    // Check that the supervisor is still the parent, because it may have died before the parent-death signal
+    // was set.
     let program = match args.next() {
         Some(program) if supervisor == [Pid::as_raw(getppid())] => program,
-        Some(_) | None => return Err(Failure::Exit(LOCK_REFUSED, String::new())),
+        Some(_) | None => return Err(Failure::Exit(EXIT_LOCK_REFUSED, String::new())),
     };
 
     let unblocked: SigSet =
@@ -48,7 +49,7 @@ pub(super) fn exec(mut args: impl Iterator<Item = OsString>) -> Result<(), Failu
 
     let error = Command::new(&program).args(args).exec();
     if supervisor == [Pid::as_raw(getppid())] {
-        let _ = signal::kill(unistd::getppid(), EXEC_FAILED);
+        let _ = signal::kill(unistd::getppid(), EXEC_FAILED_SIGNAL);
     }
     Err(not_runnable(&program, &error))
 }

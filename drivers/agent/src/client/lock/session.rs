@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::stderr::warn_if_writable;
 use super::timer::{self, Timer, now};
-use super::{BUSY, LOCK_REFUSED};
+use super::{EXIT_BUSY, EXIT_LOCK_REFUSED};
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
 use crate::client::connection::{Agent, connect, send};
@@ -25,13 +25,14 @@ use crate::protocol::{Reply, Request, Response};
 
 /// How long to wait for the agent to confirm a lock release or the registration of a process group.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// The margin by which the client's timeout exceeds `--wait`, which the agent enforces.
+/// How much longer than `--wait` the client waits. The agent enforces `--wait`, so the client's timeout is
+/// only a fallback.
 const WAIT_MARGIN: Duration = Duration::from_secs(1);
 /// The client's timeout for `--try`. It exceeds the three seconds for which the agent may wait for the
 /// leader.
 const TRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The agent counts as unresponsive if it has not confirmed the lock for this long. If the grant's kill delay
-/// (`ends_ms`) is shorter, that delay applies instead.
+/// The agent counts as unresponsive if it has not confirmed the lock for this long. The threshold is capped
+/// at `ends_ms`, the time from the loss of the lock until the job is killed.
 const SILENCE_THRESHOLD: Duration = Duration::from_millis(1_500);
 
 /// A held lock.
@@ -87,8 +88,8 @@ impl Session {
             return Err(Failure::Refused(text.to_owned()));
         }
 
-        // Release 0.1.1 has no `inside` field for enclosing locks, so the client itself must detect that it
-        // already runs under this lock.
+        // An agent of release 0.1.1 cannot detect a nested request for the same lock, because it lacks the
+        // `inside` field. The client therefore makes that check itself.
         let variable = std::env::var_os;
         let is_same_agent = variable("BRUIT_CONTROL").map(PathBuf::from) == state.control;
         if is_same_agent && variable("BRUIT_LOCK").is_some_and(|name| name == *request.name) {
@@ -123,9 +124,9 @@ impl Session {
         }
 
         Err(match session.state.last.clone() {
-            Some(Response::Ok(Reply::LockBusy { text })) => Failure::Exit(BUSY, text),
+            Some(Response::Ok(Reply::LockBusy { text })) => Failure::Exit(EXIT_BUSY, text),
             Some(Response::Refused(Refusal { text, .. })) => Failure::Refused(text),
-            Some(Response::Ok(_)) | None => Failure::Exit(LOCK_REFUSED, session.release_unused()),
+            Some(Response::Ok(_)) | None => Failure::Exit(EXIT_LOCK_REFUSED, session.release_unused()),
         })
     }
 
@@ -157,8 +158,8 @@ impl Session {
         self.state.is_legacy
     }
 
-    /// Processes all pending responses, so that the caller cannot overlook a queued report that the lock is
-    /// lost. Returns whether the lock is still held or awaited. The result `false` is final.
+    /// Processes all pending responses, because any of them may report that the lock is lost. Returns whether
+    /// the client still holds the lock or waits for it. Once it has returned `false`, it always does.
     pub(super) fn update(&mut self) -> bool {
         let mut buffer = [0; 4_096];
         while !self.state.is_closed {
@@ -206,8 +207,8 @@ impl Session {
         }
     }
 
-    /// Asks the agent to keep the lock while a process group exists. Otherwise the agent keeps the lock of a
-    /// disconnected client only for the grace period.
+    /// Asks the agent to keep the lock for as long as the job's process group exists. Without this request,
+    /// the agent releases the lock one grace period after the client disconnects.
     pub(super) fn register_group(&self, group: Option<i32>) {
         let request = Request::GuardLock { user: self.grant().user, group };
         let _ = connect(self.state.control.clone())
@@ -220,7 +221,7 @@ impl Session {
         self.release_and_close(&Request::ReleaseLock { unused: false })
     }
 
-    /// Releases the lock without having started the command, which cancels `--min-hold`. Returns the message
+    /// Releases a lock whose command was never started, so `--min-hold` does not apply. Returns the message
     /// to print if the lock was lost or was granted too late.
     pub(super) fn release_unused(self) -> String {
         let is_late = self.is_overdue();
@@ -287,9 +288,9 @@ fn connect_with_deadline(
     Some(connected)
 }
 
-/// The failure of a request that was not decided within its time limit.
+/// Returns the failure for a lock request that the agent has neither granted nor refused in time.
 fn timeout_failure(request: &LockRequest) -> Failure {
-    let (code, option) = if request.attempt { (LOCK_REFUSED, "--try") } else { (BUSY, "--wait") };
+    let (code, option) = if request.attempt { (EXIT_LOCK_REFUSED, "--try") } else { (EXIT_BUSY, "--wait") };
     let text = format!(
         "cannot take lock {}: timed out ({option}); the agent or this process may be stopped or overloaded, so \
          check `bruit health`",

@@ -11,7 +11,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use crate::base::process::is_ignored;
 
 /// The signals that `bruit lock` forwards to the job.
-pub(super) const FORWARDED: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2];
+pub(super) const FORWARDED_SIGNALS: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2];
 
 /// Filters out the signals that this process inherited as ignored, because they must not get a handler.
 pub(super) fn not_ignored(signals: impl IntoIterator<Item = i32>) -> impl Iterator<Item = i32> {
@@ -23,15 +23,15 @@ pub(super) fn is_init() -> bool {
     std::process::id() == 1
 }
 
-/// A guard that makes PID 1 exit with 128 + the signal number when a signal in `FORWARDED` arrives. This
+/// A guard that makes PID 1 exit with 128 + the signal number when a signal in `FORWARDED_SIGNALS` arrives. This
 /// emulates the default action, which the kernel skips for PID 1.
-pub(super) struct InitSignals(Arc<AtomicBool>);
+pub(super) struct Pid1SignalGuard(Arc<AtomicBool>);
 
-impl InitSignals {
+impl Pid1SignalGuard {
     pub(super) fn install() -> io::Result<Self> {
         let is_active = Arc::new(AtomicBool::new(true));
         if is_init() {
-            for signal in not_ignored(FORWARDED) {
+            for signal in not_ignored(FORWARDED_SIGNALS) {
                 signal_hook::flag::register_conditional_shutdown(
                     signal,
                     128 + signal,
@@ -43,7 +43,7 @@ impl InitSignals {
     }
 }
 
-impl Drop for InitSignals {
+impl Drop for Pid1SignalGuard {
     fn drop(&mut self) {
         self.0.store(false, Ordering::SeqCst);
     }

@@ -23,7 +23,7 @@ use rustix::net::{
 use rustix::process::{self, Pid, Signal, WaitOptions};
 use serde::{Deserialize, Serialize};
 
-use super::internal::{self, Inherited};
+use super::internal::{self, InheritedFds};
 use super::scope::{Scope, group_exists};
 use super::session::{Session, State};
 use super::signals::SignalPipe;
@@ -91,8 +91,8 @@ pub(super) fn spawn(job: &Job, scope: Scope) -> io::Result<(UnixStream, Child)> 
             .stdin(OwnedFd::from(child_socket.try_clone()?))
             .envs(job.variables.iter().map(|(k, v)| (k, v)));
         if scope == Scope::Group {
-            // The supervisor stays in the session. Otherwise the job's process group would be orphaned, and
-            // could not be suspended.
+            // Give the supervisor its own process group, but not its own Unix session. A new session would
+            // orphan the job's process group, and an orphaned group cannot be suspended.
             command.process_group(0);
         }
         Ok(command)
@@ -144,9 +144,10 @@ fn receive_setup(wrapper: &UnixStream) -> io::Result<(Setup, [OwnedFd; 2])> {
     Ok((serde_json::from_slice(&line)?, descriptors))
 }
 
-pub(super) fn run(wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
+pub(super) fn run(wrapper: UnixStream, inherited: InheritedFds) -> io::Result<()> {
     signal::Signal::iterator().collect::<SigSet>().thread_block()?;
-    // Without a handler, an ignored SIGCHLD would discard the job's exit status.
+    // The handler also keeps SIGCHLD from being ignored, in which case the kernel would discard the job's
+    // exit status.
     let exits = SignalPipe::new([signal_hook::consts::SIGCHLD])?;
     let timer = Timer::new()?;
     #[cfg(target_os = "linux")]
@@ -160,7 +161,8 @@ pub(super) fn run(wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
         return Ok(());
     }
 
-    // This uses nix because rustix assumes a positive id, but a group outside the PID namespace has id 0.
+    // Call `getpgrp` through the nix crate. It returns 0 for a process group outside the PID namespace, and
+    // rustix assumes a positive id.
     let group = unistd::getpgrp();
     let job = start_job(&job, scope, &blocked, stdin)?;
     inherited.close_with_stderr();
@@ -168,8 +170,8 @@ pub(super) fn run(wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
     // Install the signal handler only after the job has started, so that the job inherits the original signal
     // disposition.
     let exec_failed = Arc::new(AtomicBool::new(false));
-    signal_hook::flag::register(job::EXEC_FAILED as i32, Arc::clone(&exec_failed))?;
-    (signal::Signal::SIGCHLD | job::EXEC_FAILED).thread_unblock()?;
+    signal_hook::flag::register(job::EXEC_FAILED_SIGNAL as i32, Arc::clone(&exec_failed))?;
+    (signal::Signal::SIGCHLD | job::EXEC_FAILED_SIGNAL).thread_unblock()?;
 
     Report::Started(job.as_raw_nonzero().get()).send(&wrapper);
     wrapper.set_nonblocking(true)?;
@@ -238,7 +240,8 @@ struct Supervisor {
     /// The job's first process.
     job: Pid,
     scope: Scope,
-    /// The process group in which the supervisor was started: the caller's, except for [`Scope::Group`].
+    /// The process group in which the supervisor was started. This is the caller's group unless the scope is
+    /// [`Scope::Group`].
     group: unistd::Pid,
     exit: Option<Exit>,
     /// The socket to the wrapper (the `bruit lock` process), or `None` once that process has exited.

@@ -10,8 +10,8 @@ use nix::sys::signal::{self, SigSet, SigmaskHow, Signal};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
 use rustix::fs::{FileType, fstat};
 
-/// The interval at which the job retries its access to the terminal. It applies if the caller's process group
-/// is orphaned, and therefore cannot be suspended.
+/// The delay before resuming a job that was suspended for accessing the terminal. It prevents a busy loop if
+/// the caller's process group is orphaned, and so cannot be suspended along with the job.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The controlling terminal. Dropping this value moves the caller's process group back to the foreground.
@@ -36,8 +36,8 @@ impl Terminal {
         Some(terminal)
     }
 
-    /// Handles the suspension of the job. If the job just needs the terminal, it moves to the foreground.
-    /// Otherwise the caller's process group is suspended too, and this method returns after `fg` or `bg`.
+    /// Handles the suspension of the job. If the job only needs the terminal, this method moves the job to
+    /// the foreground. Otherwise it suspends the caller's process group too, and returns after `fg` or `bg`.
     pub(super) fn on_stop(&self, signal: i32) {
         match Signal::try_from(signal) {
             Ok(Signal::SIGTSTP) if self.is_foreground(self.job) => self.stop_caller(Signal::SIGTSTP),

@@ -43,7 +43,8 @@ impl Timer {
     ) {
         use std::os::fd::AsFd as _;
 
-        // A timerfd is used because the timeout of `poll` pauses during suspend. A zero value disarms it.
+        // Use a timerfd, because the timeout of `poll` does not advance while the system is suspended. A time
+        // of zero disarms the timerfd.
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
         let it_value = deadline.and_then(|deadline| deadline.try_into().ok()).unwrap_or(zero);
         let setting = Itimerspec { it_interval: zero, it_value };

@@ -13,7 +13,7 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use rustix::process::{self, Pid, kill_process};
 
-use super::internal::{self, Inherited, WITNESS};
+use super::internal::{self, InheritedFds, WITNESS};
 use super::timer;
 
 /// How long the witness process waits for its own copy of a signal. The copy can be late, because a service
@@ -31,7 +31,7 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    /// Starts the witness process. It inherits a signal mask that blocks the signals in `FORWARDED`.
+    /// Starts the witness process. It inherits a signal mask that blocks the signals in `FORWARDED_SIGNALS`.
     pub(super) fn start() -> io::Result<Self> {
         let (socket, child_socket) = UnixStream::pair()?;
         socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
@@ -57,7 +57,7 @@ impl Drop for Witness {
 }
 
 /// Responds to each signal number with the same number if that signal is pending, and with 0 otherwise.
-pub(super) fn run(mut wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
+pub(super) fn run(mut wrapper: UnixStream, inherited: InheritedFds) -> io::Result<()> {
     inherited.close_with_stderr();
     let mut request = [0];
     while wrapper.read_exact(&mut request).is_ok() {

@@ -16,10 +16,10 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use rustix::io::Errno;
 use rustix::process::{self, Signal, WaitId, WaitIdOptions};
 
-use super::internal::Inherited;
+use super::internal::InheritedFds;
 use super::scope::Scope;
 use super::session::Session;
-use super::signals::FORWARDED;
+use super::signals::FORWARDED_SIGNALS;
 use super::supervisor::{self, Report};
 use super::witness::Witness;
 use super::{Job, Outcome, descendants, timer};
@@ -27,7 +27,7 @@ use super::{Job, Outcome, descendants, timer};
 const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs the job under a supervisor, and returns once none of its processes is left.
-pub(super) fn run(session: Session, job: Job, inherited: Inherited) -> Outcome {
+pub(super) fn run(session: Session, job: Job, inherited: InheritedFds) -> Outcome {
     let excluded = earlier_descendants();
     let (supervised, mut child) = match start(&session, job) {
         Ok((socket, signals, child)) => (supervise(socket, &signals, inherited), Some(child)),
@@ -60,7 +60,7 @@ fn earlier_descendants() -> BTreeSet<i32> {
 
 fn start(session: &Session, job: Job) -> io::Result<(UnixStream, SignalFd, Child)> {
     process::set_child_subreaper(Some(process::getpid()))?;
-    let forwarded: SigSet = FORWARDED.into_iter().flat_map(signal::Signal::try_from).collect();
+    let forwarded: SigSet = FORWARDED_SIGNALS.into_iter().flat_map(signal::Signal::try_from).collect();
     let blocked = forwarded.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
     let signals = SignalFd::with_flags(&forwarded, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
 
@@ -78,7 +78,7 @@ fn start(session: &Session, job: Job) -> io::Result<(UnixStream, SignalFd, Child
 fn supervise(
     mut supervisor: UnixStream,
     signals: &SignalFd,
-    inherited: Inherited,
+    inherited: InheritedFds,
 ) -> Result<Outcome, Outcome> {
     let outcome = |report| match report {
         Some(Report::Ended(outcome)) => Ok(outcome),
@@ -90,7 +90,8 @@ fn supervise(
         return outcome(first);
     }
 
-    // The witness starts after the job, so every group signal that reaches the witness also reaches the job.
+    // The witness process detects signals that are sent to the whole process group. It starts after the job,
+    // so that the job has received every signal that the witness detects.
     let mut witness = Witness::start().ok();
     inherited.close();
 

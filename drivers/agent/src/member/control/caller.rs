@@ -18,11 +18,12 @@ use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Resp
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which a waiting thread checks its connection.
 pub(crate) const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-pub(crate) const DISCONNECTED: &str = "the client has disconnected";
+pub(crate) const DISCONNECTED_MESSAGE: &str = "the client has disconnected";
 
 const READ_BYTES: usize = 8 * 1_024;
 
-/// A connection between two requests, with the bytes that were read but not yet parsed.
+/// A client connection that is waiting for its next request, with any bytes that were read but not yet
+/// parsed.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) stream: UnixStream,
@@ -105,7 +106,8 @@ impl<'a> Caller<'a> {
         Ok(None)
     }
 
-    /// Refuses a connection that cannot get a thread. The send buffer is still empty, so this does not block.
+    /// Refuses a connection for which no thread is available. Sending the refusal cannot block, because the
+    /// send buffer is still empty.
     pub(super) fn refuse(self, text: String) {
         let _ = self.read(RecvFlags::DONTWAIT);
         let first = self.take_line(0).unwrap_or_default();
@@ -182,7 +184,7 @@ impl Subscription<'_> {
             match notices.recv_timeout(LIVENESS_CHECK_INTERVAL) {
                 Ok(notice) => return Ok(Some(notice)),
                 Err(RecvError::Timeout) if self.caller.is_connected() => {}
-                Err(RecvError::Timeout) => return Err(DISCONNECTED.into()),
+                Err(RecvError::Timeout) => return Err(DISCONNECTED_MESSAGE.into()),
                 Err(RecvError::Ended) => return Ok(None),
             }
         }

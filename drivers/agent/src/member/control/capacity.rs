@@ -8,7 +8,7 @@ use std::time::Duration;
 pub(crate) const CALLERS_MAX: usize = 256;
 /// The maximum number of streaming connections, such as those of `bruit watch` and `bruit listen`.
 pub(crate) const SUBSCRIPTIONS_MAX: usize = 256;
-/// How long a connection above the limit waits for a thread before it is refused.
+/// How long a new connection waits for a free slot when the connection limit is reached. It is then refused.
 const ADMISSION_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]

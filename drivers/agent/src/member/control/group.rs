@@ -9,12 +9,12 @@ use nix::unistd::Group;
 use crate::base::failure::Failure;
 use crate::base::label::quoted;
 
-/// The id of the group of `--control-group`.
+/// The id of the Unix group that `--control-group` names.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SocketGroup(u32);
 
 impl SocketGroup {
-    /// Resolves the option, which is a name or a number. `control` is the value of `--control`.
+    /// Resolves `--control-group`, which is a group name or id. `control` is the value of `--control`.
     pub(crate) fn resolve(group: Option<&str>, control: Option<&Path>) -> Result<Option<Self>, Failure> {
         let Some(group) = group.filter(|group| !group.is_empty()) else { return Ok(None) };
         if control.is_none() {
@@ -40,7 +40,8 @@ impl SocketGroup {
         }
     }
 
-    /// Lets the group open a socket. The mode is widened last, so that no other group ever has access.
+    /// Gives the group access to a socket. The socket's group is changed before its permissions, so that no
+    /// other group ever has access.
     pub(crate) fn grant(self, socket: &Path) -> Result<(), Failure> {
         lchown(socket, None, Some(self.0))
             .and_then(|()| fs::set_permissions(socket, Permissions::from_mode(0o660)))

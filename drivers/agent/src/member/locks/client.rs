@@ -16,7 +16,7 @@ use crate::protocol::{Reply, Request, Response};
 /// The maximum size of a request on a connection that is dedicated to a lock. Valid requests are only a few
 /// bytes long.
 const REQUEST_BYTES_MAX: usize = 4_096;
-/// No request is read while this many bytes of responses are queued, which bounds the queue.
+/// The limit on unsent response bytes. At this limit, the agent stops reading the client's requests.
 const UNSENT_BYTES_MAX: usize = 16 * 1_024;
 
 /// An event that wakes a lock task.
@@ -24,7 +24,7 @@ const UNSENT_BYTES_MAX: usize = 16 * 1_024;
 pub(super) enum Event {
     Accept,
     Release,
-    /// A release by a client that has not started its job.
+    /// The client releases the lock without having started its job.
     ReleaseUnused,
     /// The connection is closed. This is reported once.
     Closed,
@@ -74,8 +74,8 @@ impl Client {
         self.unsent.drain(..written);
     }
 
-    /// Sends a status reply, which later replies supersede. To bound the queue, the reply is dropped while
-    /// the client is lagging.
+    /// Sends a reply about the lock's status. If the client is slow to read, the reply is dropped to bound
+    /// the queue. That is safe, because a later reply supersedes it.
     pub(super) fn send_status(&mut self, reply: Reply) {
         if self.unsent.is_empty() {
             self.send(&Response::Ok(reply));
@@ -183,8 +183,8 @@ impl Client {
         Poll::Ready(())
     }
 
-    /// Detaches the connection. Its queued responses are sent, and it returns to the server if another
-    /// request arrives.
+    /// Detaches the connection from this lock request. Queued responses are still sent. If the client sends
+    /// another request, the control server takes the connection back.
     pub(super) fn finish(&mut self) {
         let mut detached = Self {
             open: self.open.take(),

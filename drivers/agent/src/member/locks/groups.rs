@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 
 use super::lock_mutex;
 
-/// The known state of the job that runs under a grant.
+/// What the agent knows about the job (the client's command) that runs under a granted lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
     Unknown,
@@ -58,8 +58,10 @@ impl Groups {
         lock_mutex(&self.jobs).get(&grant_id).copied().unwrap_or(Job::Ended)
     }
 
-    /// Registers a job's process group. `None` reports that the job has exited. The group leader must be a
-    /// child of `caller`, because the same id means a different process in another PID namespace.
+    /// Registers a job's process group. A `group` of `None` means that the job has exited.
+    ///
+    /// The group leader must be a child of `caller`. This check rejects ids from another PID namespace, which
+    /// would refer to unrelated processes here.
     pub(crate) fn register(
         &self,
         grant_id: u64,
@@ -69,7 +71,7 @@ impl Groups {
         let job = match group {
             None => Job::Ended,
             Some(group) => {
-                // Signalling process group 1 would signal all processes.
+                // Reject process group 1, because signalling it would signal all processes.
                 let group = if group > 1 && is_child_of(group, caller) { Pid::from_raw(group) } else { None };
                 Job::Group(group.ok_or("the agent cannot see this process group")?)
             }
@@ -81,10 +83,11 @@ impl Groups {
 
 #[cfg(target_os = "linux")]
 fn is_child_of(pid: i32, parent: Option<i32>) -> bool {
-    crate::base::process::Stat::of(pid).is_some_and(|stat| Some(stat.parent) == parent)
+    crate::base::process::ProcessStat::of(pid).is_some_and(|stat| Some(stat.parent) == parent)
 }
 
-/// Skips the check, because only Linux has PID namespaces.
+/// Always returns `true`. The parent check guards against ids from other PID namespaces, which exist only on
+/// Linux.
 #[cfg(not(target_os = "linux"))]
 const fn is_child_of(_: i32, _: Option<i32>) -> bool {
     true

@@ -23,10 +23,11 @@ use crate::protocol::{Reply, Response};
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval for polling the registered process group of a disconnected client.
 const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The safety margin around the end of a job's grace period. The job gets SIGKILL this long before the end,
-/// and a leaving agent waits until this long after the end. A short TTL reduces the margin.
+/// The safety margin for stopping a job after its lock is lost. The job gets SIGKILL this long before its
+/// grace period ends. A leaving agent waits for the grace period plus this margin. A short TTL reduces the
+/// margin.
 const KILL_MARGIN: Duration = Duration::from_secs(1);
-/// The maximum time that the response to `ReleaseLock` waits for the node to send the release.
+/// How long the agent waits for the node to send a lock release before it responds to `ReleaseLock`.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A lock that is held for a client. Dropping it releases the lock.
@@ -36,16 +37,17 @@ pub(super) struct Grant<'a> {
     token: u64,
     /// The grant id, with which the client may register a process group.
     id: u64,
-    /// The time at which the client accepted the lock. Until then, the time at which the lock was offered.
+    /// When the client accepted the lock, or when the lock was offered if the client has not accepted it yet.
     pub(super) started: Time,
     /// The lock's expiry time, as most recently confirmed by the leader.
     deadline: Time,
-    /// Delays the agent's leave. This field is dropped after `lock`, so that the lock is released first.
+    /// A guard that keeps the agent from leaving. It is declared after `lock`, so that the lock is released
+    /// before the agent can leave.
     _counted: CountedGrant<'a>,
 }
 
 impl<'a> Grant<'a> {
-    /// Returns `None`, and releases the lock, if the agent is leaving.
+    /// Creates the grant. If the agent is leaving, releases the lock and returns `None` instead.
     pub(super) fn new(locks: &'a Locks, lock: Lock, token: u64) -> Option<Self> {
         let counted = locks.count_grant()?;
         let started = locks.bruit.clock().now();
@@ -236,8 +238,8 @@ impl Task<'_> {
     }
 }
 
-/// Waits until the node has sent the lock release, which it does only after the leader has confirmed the
-/// lock. No notice reports the release, so this function polls the node.
+/// Waits until the node has sent the lock release to the leader. The node delays a release until the leader
+/// has confirmed the lock. This function polls, because no notice reports that the release was sent.
 async fn await_release(locks: &Locks, name: &str) {
     let is_releasing = |node: &Node| node.locks().releasing().any(|lock| lock == name);
     let started = Instant::now();

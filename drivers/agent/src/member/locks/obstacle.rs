@@ -12,7 +12,7 @@ use crate::base::voters::is_voter;
 use crate::member::errors;
 use crate::protocol::warnings;
 
-pub(super) const NO_LEASES: &str =
+pub(super) const NO_LEASES_MESSAGE: &str =
     "the voters grant no leases; start them with --voters, or with --elect lease";
 
 /// The kinds of reason why a lock is not granted yet. The kind decides how `--try` and `--wait` fail.
@@ -32,8 +32,8 @@ pub(super) enum Kind {
 #[derive(Debug)]
 pub(super) struct Obstacle {
     pub(super) kind: Kind,
-    /// The message for the client. It omits the remaining time, because every change of this text is reported
-    /// again.
+    /// The message for the client. It omits the remaining time, because the message is sent again whenever
+    /// its text changes.
     pub(super) reason: String,
     /// A suffix for `reason` that states the remaining time. Empty if that time is unknown.
     remaining: String,
@@ -52,7 +52,7 @@ impl Obstacle {
         format!("{}{}", self.reason, self.remaining)
     }
 
-    /// Returns the obstacle for a lock that this agent keeps because of `--min-hold`.
+    /// Returns the reason to report while this agent keeps the lock for an earlier client's `--min-hold`.
     pub(super) fn min_hold(remaining: Duration) -> Self {
         Self::new(Kind::Held, "the --min-hold of an earlier command keeps it")
             .with_time(" for another", remaining)
@@ -63,8 +63,8 @@ impl Obstacle {
     pub(super) fn of(node: &Node, name: &str, state: Option<LockState>, now: Time, uptime: Duration) -> Self {
         let locks = node.locks();
         let member_state = locks.state(name);
-        // This request is queued behind another local client. If the node has no request for the lock, that
-        // client has lost the lock and is stopping its job.
+        // Another client of this agent is ahead in the queue. It counts as the holder even if the node no
+        // longer has the lock, because that client is then still stopping its job.
         if state.is_none() && !matches!(member_state, Some(LockState::Waiting { .. })) {
             return Self::new(Kind::Held, "another client of this agent holds it");
         }
@@ -131,7 +131,7 @@ pub(super) fn unavailability_reason(node: &Node, voters: &[String]) -> Option<St
         _ if node.me().is_none() || quorum.reason() == Reason::NotJoined => {
             Some(errors::explain_rejection(node, &Rejected::NotJoined))
         }
-        Some(roster) => (!roster.leased).then(|| NO_LEASES.to_owned()),
+        Some(roster) => (!roster.leased).then(|| NO_LEASES_MESSAGE.to_owned()),
         None if voters.is_empty() => None,
         None => {
             let missing = warnings::voters(node, voters).map(|missing| missing.text);

@@ -10,15 +10,15 @@ use tokio::time::Instant;
 
 use super::client::Event;
 use super::hold::Grant;
-use super::obstacle::{Kind, NO_LEASES, Obstacle, no_voters_message, unavailability_reason};
+use super::obstacle::{Kind, NO_LEASES_MESSAGE, Obstacle, no_voters_message, unavailability_reason};
 use super::{Task, lock_mutex};
 use crate::base::label::harmless;
 use crate::member::errors;
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::{Reply, Response};
 
-/// The delay before a client is notified that it is waiting. A free lock is granted within this time, and so
-/// causes no notification.
+/// How long a lock request waits before the agent tells the client why. A free lock is granted sooner, so its
+/// client gets no such message.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_millis(400);
 /// A leader that has not responded for this long is reported as unreachable.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -120,7 +120,8 @@ impl<'a> Task<'a> {
         })
     }
 
-    /// Converts a temporary rejection into an obstacle, and a permanent rejection into the final response.
+    /// Returns the reason to keep waiting if the node's rejection is temporary. If it is permanent, fails
+    /// with the response for the client.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few rejections need their own text")]
     fn classify_rejection(&self, rejected: &Rejected) -> Result<Obstacle, Response> {
         let (is_temporary, text) = self.locks.bruit.read(|node| match rejected {
@@ -128,7 +129,7 @@ impl<'a> Task<'a> {
             Rejected::NoRoster => {
                 (self.request.wait_ms.is_some() && node.member_count() > 1, no_voters_message(node))
             }
-            Rejected::NoLeases => (false, NO_LEASES.to_owned()),
+            Rejected::NoLeases => (false, NO_LEASES_MESSAGE.to_owned()),
             other => {
                 let is_temporary =
                     matches!(other, Rejected::NotStarted | Rejected::NotJoined | Rejected::TooMany { .. });
@@ -143,7 +144,8 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// Fails the request or reports why it is waiting. Returns when to check again if no notice arrives.
+    /// Handles a request that cannot be granted yet: either fails it, or tells the client why it must wait.
+    /// Returns the time of the next check, unless a notice triggers one earlier.
     fn on_obstacle(&mut self, obstacle: Obstacle, wait: &mut Wait) -> Result<Option<Instant>, Response> {
         let now = Instant::now();
         let is_unanswered = obstacle.kind == Kind::NoResponse;
@@ -178,7 +180,8 @@ impl<'a> Task<'a> {
     }
 
     /// Offers the lock to the client. Withdraws the offer if the client does not accept it in time, for
-    /// example because the client is suspended. In that case, returns `None` once the client runs again.
+    /// example because the client is suspended. After a withdrawal, returns `None` when the late acceptance
+    /// arrives.
     async fn offer(&mut self, mut grant: Grant<'a>) -> Result<Option<Grant<'a>>, Response> {
         self.client.send(&Response::Ok(Reply::Locked(grant.view())));
         if !self.request.accept {
@@ -193,8 +196,8 @@ impl<'a> Task<'a> {
             event = self.client.next(Some(deadline)).await;
         }
 
-        // Only a prompt acceptance counts. The client measures its deadline from just before it sent
-        // `AcceptLock`, so a delay would shorten its time with the lock.
+        // Ignore a late `AcceptLock`. The client measures the lock's validity from just before it sent that
+        // request, so any delay shortens the time for which it can use the lock.
         if event == Event::Accept && clock.now().since(grant.started) <= within {
             grant.started = clock.now();
             return Ok(Some(grant));

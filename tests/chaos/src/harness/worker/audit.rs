@@ -12,7 +12,8 @@ use crate::harness::job::{self, JobLog};
 use crate::oracle::{AgentId, Event, SHARD_PREFIX};
 
 pub(super) const SET: &str = "chaos";
-/// The audit interval. It is shorter than any pause, so an audit runs immediately after each resume.
+/// The interval at which the worker's fencing tokens are checked. It is shorter than any injected pause, so a
+/// check runs as soon as the worker resumes.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the node's fencing token for a shard, if the node currently allows writes to that shard.
@@ -29,8 +30,8 @@ pub(super) fn run(bruit: &Bruit, dir: &Path, agent: AgentId) -> io::Result<()> {
     let mut highest = BTreeMap::new();
 
     while !bruit.is_stopped() {
-        // Read the log before querying the node. A pause between the two steps can then make the node's token
-        // expire, but cannot make it wrongly appear stale.
+        // Read the logged tokens before asking the node for its token. In the opposite order, a pause between
+        // the two steps could make a token appear stale although it was valid when the node returned it.
         read_tokens(&mut log, &mut highest)?;
         for (&shard, &recorded) in &highest {
             if let Some(token) = valid_token(bruit, shard).filter(|&token| token < recorded) {
