@@ -191,7 +191,7 @@ mod tests {
         lan.nodes[&1].readiness(lan.now)
     }
 
-    // Rule D15: when a member is ready.
+    // Rule D15: readiness and leaving protect KV data.
     #[test]
     fn last_member_after_scale_down_is_ready_despite_earlier_crash() {
         let leave = Command::Leave { within: Duration::from_secs(5) };

@@ -138,7 +138,7 @@ fn steady_state_cluster_does_not_allocate() {
 /// The heap limit that `Config::small` documents.
 const SMALL_HEAP: isize = 64_000;
 
-/// Runs the workload, which checks the deliveries, and returns the peak heap of a node.
+/// Broadcasts for `seconds`, checks the deliveries, and returns the peak heap usage of a node.
 fn heap_peak(config: &Config, seconds: usize, payload_bytes: usize) -> isize {
     let mut cluster = Cluster::new(config, None, |heap, work| {
         HEAP.set(*heap);
@@ -164,8 +164,8 @@ fn small_preset_stays_within_a_heap_limit_that_the_lan_preset_exceeds() {
     }
     assert!(heap_peak(&Config::lan("test"), 4, 64) > SMALL_HEAP);
 
-    // At this rate, the preset caches its largest payloads for only 250 ms, which can be too short for
-    // repair.
+    // Enlarge the cache. At this send rate, the small preset evicts its largest payloads after only 250 ms,
+    // which can be too soon to retransmit lost messages.
     let mut config = Config::small("test");
     config.broadcast.cache_bytes_max *= 4;
     heap_peak(&config, 8, 256);

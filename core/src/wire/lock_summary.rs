@@ -30,7 +30,8 @@ impl<'a> LeaseTrailer<'a> {
         Some(Self { cookie: u64::from_le_bytes(*cookie), summary })
     }
 
-    /// Appends the message that `encode` writes, and extends it by this trailer.
+    /// Calls `encode` to append a message to `out`, then appends this trailer and updates the message's
+    /// length.
     pub(super) fn encode_after(&self, encode: impl FnOnce(&mut Vec<u8>), out: &mut Vec<u8>) {
         let start = out.len();
         encode(out);
@@ -54,12 +55,14 @@ impl fmt::Display for LeaseTrailer<'_> {
 pub(crate) struct Counter {
     /// The number of locks that may be held, up to [`SATURATED`](Self::SATURATED).
     pub(crate) count: u8,
-    /// The longest reservation of these locks, rounded up to 1 to 4 lease durations.
+    /// The longest time for which one of these locks stays reserved for its holder, in lease durations. It is
+    /// rounded up, and ranges from 1 to 4.
     pub(crate) leases: u8,
 }
 
 impl Counter {
-    /// The saturated count. It represents this or any greater number, and is therefore never decremented.
+    /// The maximum count. The true number of locks may be higher, so a counter at this value is never
+    /// decremented.
     pub(crate) const SATURATED: u8 = 63;
 
     const fn to_byte(self) -> u8 {
@@ -71,8 +74,8 @@ impl Counter {
     }
 }
 
-/// A summary of the held locks, as one counter per hash bucket of lock names. The counters are kept in their
-/// dense encoding, so that the leader need not encode them again after each change.
+/// A summary of the held locks, as one counter per hash bucket of lock names. The counters are stored as on
+/// the wire, one byte each, so that the leader need not encode them again after each change.
 ///
 /// Trailing zeros are omitted, which gives equal summaries equal bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

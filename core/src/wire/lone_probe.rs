@@ -4,8 +4,8 @@ use super::kind::Kind;
 use super::probe::{self, KvSummary};
 use super::sizes::TABLES;
 
-/// A ping, or an ack with root hashes, that is the only message in its datagram. In steady state, this
-/// applies to nearly all probes.
+/// A ping or an ack that carries root hashes and is the only message in its datagram. In steady state, nearly
+/// all probes have this form.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoneProbe {
     pub(crate) is_ping: bool,

@@ -96,8 +96,8 @@ impl<'a> Body<'a> for Alive<'a> {
 }
 
 impl Verdict {
-    /// Encodes the body as a fixed array, for speed: each datagram carries many verdicts while members are
-    /// failing.
+    /// Encodes the body into a fixed-size array. Speed matters here, because each datagram carries many
+    /// `Verdict` messages while members are failing.
     #[inline]
     pub(super) fn body(&self) -> [u8; VERDICT_BYTES] {
         let mut body = [0; VERDICT_BYTES];

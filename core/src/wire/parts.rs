@@ -44,7 +44,7 @@ impl RecordBuffer {
     }
 }
 
-/// The maximum length of an Alive message before the member's name.
+/// The maximum number of bytes that precede the member's name in an Alive message.
 const PREFIX_BYTES_MAX: usize = MESSAGE_BYTES + RECORD_FIXED_BYTES + 19 + 1;
 
 /// Encodes an IPv4 address for a record.

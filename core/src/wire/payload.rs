@@ -15,7 +15,7 @@ use crate::base::id::{Incarnation, MessageId, NodeId};
 pub(crate) enum Payload {
     /// An application's broadcast.
     Broadcast(MessageId),
-    /// A member map segment or a batch of KV entries.
+    /// A batch of member map entries or of KV entries.
     StoreWrite(StoreWrite),
 }
 

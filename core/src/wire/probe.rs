@@ -40,8 +40,10 @@ pub struct Ack {
     pub kv: Option<u64>,
 }
 
-/// The summary of the sender's KV store in a ping or an ack. It is encoded as an optional number: a root is
-/// even, and an odd number means that the store may be incomplete (rules D12 and D13).
+/// The state of the sender's KV store, as reported in a ping or an ack (rules D12 and D13).
+///
+/// On the wire, it is an optional root hash. Root hashes are even, so the lowest bit is free to signal that
+/// the store may be incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KvSummary {
     /// No information: the sender has no KV store, or is responding to a ping without a KV root hash.
@@ -65,7 +67,8 @@ impl KvSummary {
         }
     }
 
-    /// Returns the `kv` field for an ack, which is omitted unless the ping had the field (rule F6).
+    /// Returns the `kv` field for an ack. The field is omitted if the ping lacked it, so that the ack is no
+    /// larger than the ping (rule F6).
     pub(crate) const fn for_ack(self, ping_had_kv: bool) -> Option<u64> {
         match self {
             Self::Unused if ping_had_kv => Some(0),
@@ -179,8 +182,8 @@ impl Body<'_> for Ack {
 
 const PROBE_BODY_BYTES: usize = PROBE_BYTES - MESSAGE_BYTES;
 
-/// Decodes the body of a ping or a full ack: the sequence number, three root hashes and the optional KV root
-/// hash.
+/// Decodes the body of a ping, or of an ack with root hashes. Returns the sequence number, the three root
+/// hashes and the optional KV root hash.
 #[inline]
 pub(super) fn decode_probe(body: &[u8]) -> Result<(u32, [u64; TABLES], Option<u64>), DecodeError> {
     let (body, rest) = body.split_first_chunk::<PROBE_BODY_BYTES>().ok_or(DecodeError::Truncated)?;
@@ -190,7 +193,7 @@ pub(super) fn decode_probe(body: &[u8]) -> Result<(u32, [u64; TABLES], Option<u6
     Ok((u32::from_le_bytes(*seq), core::array::from_fn(|table| u64::from_le_bytes(roots[table])), kv))
 }
 
-/// Encodes the fixed part of the body of a ping or a full ack.
+/// Encodes the sequence number and the root hashes of a ping or an ack.
 #[inline]
 fn encode_probe(seq: u32, roots: [u64; TABLES]) -> [u8; PROBE_BODY_BYTES] {
     let mut body = [0; PROBE_BODY_BYTES];

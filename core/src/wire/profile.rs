@@ -174,7 +174,7 @@ struct Extensions {
 }
 
 impl Extensions {
-    /// Skips the reserved key ids, and decodes the extensions that follow.
+    /// Decodes a record's extensions, after skipping the unused list of key ids that precedes them.
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let key_count = usize::from(reader.u8()?);
         reader.bytes(4 * key_count)?;

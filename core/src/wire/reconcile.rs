@@ -117,7 +117,7 @@ impl<'a> Compare<'a> {
         Self { table, credit, bytes }
     }
 
-    /// Returns the fingerprints of the root's sub-ranges, if the first range is the root.
+    /// If this message's first range is the whole key space, returns the fingerprints of its sub-ranges.
     pub(crate) fn parts(self) -> Option<[u64; SUB_RANGES]> {
         self.ranges().next().filter(|(range, _)| *range == KeyRange::ROOT).map(|(_, parts)| parts)
     }

@@ -96,8 +96,8 @@ impl RecordFields<'_> {
         self.encode_with(Capabilities(bits))
     }
 
-    /// Encodes the record with `capabilities` instead of the three capability fields. A new capability cannot
-    /// get its own field, because that would break this struct's public API.
+    /// Encodes the record with the given `capabilities`, ignoring this struct's three capability booleans.
+    /// New capabilities must be passed this way, because adding a field would break the public API.
     pub(crate) fn encode_with(&self, capabilities: Capabilities) -> Vec<u8> {
         let mut out = Vec::with_capacity(
             RECORD_FIXED_BYTES
@@ -130,7 +130,7 @@ impl RecordFields<'_> {
         out.put(self.meta);
         put_prefixed(&mut out, self.tags);
 
-        // The reserved list of key ids is always empty. `KeyIds` uses an extension instead.
+        // The format has a list of key ids here, but it is always empty. Key ids are sent in an extension.
         out.put_u8(0);
         if self.candidacy.leads != 0 {
             out.put_u8(LEADER_TAG);

@@ -75,7 +75,7 @@ impl<'a> Runs<'a> {
     }
 }
 
-/// Appends one run.
+/// Appends one run (a range of consecutive message ids).
 pub(crate) fn put_run(out: &mut Vec<u8>, run: Run) {
     out.put_id(run.origin);
     out.put_u64(run.epoch);

@@ -216,8 +216,8 @@ struct EntryReader<'a> {
     stamp: u64,
 }
 
-/// The value code of a deleted key. A value of `len` bytes has the code `2 * len + 1` if it has a TTL, and `2
-/// * len + 2` otherwise.
+/// The code that marks an entry as deleted. Any other code gives the length `len` of the entry's value:
+/// `2 * len + 1` for a value with a TTL, and `2 * len + 2` for a value without one.
 const DELETED: u64 = 0;
 
 impl<'a> EntryReader<'a> {
@@ -264,8 +264,8 @@ impl SegmentWriter {
         self.entries.len()
     }
 
-    /// Removes all entries after the first `len` bytes. The caller must not push further entries, because
-    /// their differences would refer to a removed entry.
+    /// Removes all entries after the first `len` bytes. The caller must not push further entries, because the
+    /// next entry would be delta-encoded against a removed entry.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.entries.truncate(len);
     }

@@ -64,10 +64,12 @@ pub(crate) fn nonce(header: &[u8]) -> [u8; 12] {
     *number.first_chunk().expect("16 bytes are more than 12")
 }
 
-/// Erases the fields of a decrypted datagram that must not be replayed (rule F5).
+/// Makes a possibly replayed datagram safe to handle, after its decryption (rule F5).
 ///
-/// Without its incarnation, the sender counts as stale, so only its requests are handled. Without its cookie,
-/// a Join validates no address. Returns false for a JoinEcho, which is a response and must be dropped.
+/// Zeroes the sender's incarnation, so that the node handles only the requests in the datagram. Also zeroes
+/// the cookie of a Join, so that a replay cannot validate a source address.
+///
+/// Returns false if the datagram is a join response (`JoinEcho`), which the caller must drop.
 pub(crate) fn mark_stale(datagram: &mut [u8]) -> bool {
     datagram[INCARNATION].fill(0);
 

@@ -7,8 +7,8 @@ use crate::base::limits::{
     QUERY_BYTES_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX,
 };
 
-/// The number of tables whose root hashes are in each ping and ack: members, map versions and high-water
-/// marks.
+/// The number of tables whose root hashes are in each ping and ack. The tables hold the members, the versions
+/// of the member maps, and each member's highest broadcast sequence number.
 pub(crate) const TABLES: usize = 3;
 /// The number of sub-ranges into which reconciliation divides a range.
 pub(crate) const SUB_RANGES: usize = 16;
@@ -32,19 +32,19 @@ const ADDR_BYTES_MAX: usize = 1 + 2 + 16;
 /// An incarnation: epoch, counter.
 const INCARNATION_BYTES: usize = 8 + 4;
 
-/// A ping, or an ack with roots: tag, length, seq, roots.
+/// The size of a ping, or of an ack with root hashes: tag, length, sequence number, root hashes.
 pub(crate) const PROBE_BYTES: usize = MESSAGE_BYTES + SHORT_ACK_BYTES + 8 * TABLES;
 
 /// The bytes of a [`LeaseAsk`](super::LeaseAsk), with its length and kind.
 pub(crate) const LEASE_ASK_BYTES: usize = MESSAGE_BYTES + 1 + 6 * 8;
-/// The body of an ack without roots: seq.
+/// The body size of an ack without root hashes, which contains only the sequence number.
 pub(crate) const SHORT_ACK_BYTES: usize = 4;
-/// The body of a verdict: id, incarnation, code, age, author.
+/// The body size of a `Verdict` message: id, incarnation, member state, age, author.
 pub(super) const VERDICT_BYTES: usize = 8 + INCARNATION_BYTES + 1 + 4 + 8;
-/// The body of an Accused: incarnation, code, boot.
+/// The body size of an `Accused` message: incarnation, member state, boot number.
 pub(crate) const ACCUSED_BYTES: usize = INCARNATION_BYTES + 1 + 8;
-// The response to a ping from an unvalidated sender (an ack plus an Accused message) must be no larger than
-// that ping (rules A4 and F6).
+// To prevent amplification, the response to a ping from an unvalidated address must be no larger than the
+// ping. That response is an ack plus an `Accused` message (rules A4 and F6).
 const _: () = assert!(MESSAGE_BYTES + SHORT_ACK_BYTES + MESSAGE_BYTES + ACCUSED_BYTES <= PROBE_BYTES);
 
 /// The size of a `Rank`, which resolves id conflicts: seniority, reseed count, boot number.
@@ -60,7 +60,8 @@ const ADDR_BYTES_MIN: usize = 1 + 2 + 4;
 const RECORD_BYTES_MIN: usize = RECORD_FIXED_BYTES + ADDR_BYTES_MIN + 1 + 1 + 2 + 1 + 1;
 /// The shortest Join: tag, length, cookie, a one-byte cluster name, the shortest record.
 const JOIN_BYTES_MIN: usize = MESSAGE_BYTES + 8 + 1 + 1 + RECORD_BYTES_MIN;
-/// The longest JoinEcho: cookie, seen address, code, and the holder: incarnation, boot, seniority, address.
+/// The maximum size of a join response (`JoinEcho`). It contains a cookie, the joiner's observed address and
+/// a status code. It also describes the process that holds the id: incarnation, boot, seniority, address.
 const JOIN_ECHO_BYTES_MAX: usize =
     MESSAGE_BYTES + 8 + ADDR_BYTES_MAX + 1 + INCARNATION_BYTES + 8 + 8 + ADDR_BYTES_MAX;
 // The response to an unknown joiner must be no larger than its request (rule F6).
@@ -84,7 +85,7 @@ const _: () = assert!(
         <= EXTENSION_BYTES_MAX
 );
 
-/// The maximum length of the reserved list of key ids, which precedes a record's extensions.
+/// The maximum number of entries in the unused list of key ids that precedes a record's extensions.
 pub(super) const RESERVED_KEY_IDS_MAX: usize = 4;
 /// The longest record.
 pub(crate) const RECORD_BYTES_MAX: usize = RECORD_FIXED_BYTES
@@ -105,7 +106,7 @@ const _: () = assert!(LEAVE_BYTES_MAX <= MESSAGE_SPACE_MIN);
 
 /// A key range: prefix, depth.
 pub(super) const RANGE_BYTES: usize = 4 + 1;
-/// A Compare, an Items or a Want without its list: tag, length, table, credit.
+/// The size of the fields that start each `Compare`, `Items` and `Want` message: tag, length, table, credit.
 pub(crate) const RECONCILE_BYTES: usize = MESSAGE_BYTES + 1 + 4;
 /// One range of a Compare: the key range and the fingerprints of its sub-ranges.
 pub(crate) const COMPARE_RANGE_BYTES: usize = RANGE_BYTES + 8 * SUB_RANGES;
@@ -114,29 +115,29 @@ pub(crate) const ITEM_BYTES: usize = 8 + 8;
 
 /// A broadcast's content with an empty topic and payload: flags, and the lengths of both.
 pub(super) const CONTENT_BYTES_MIN: usize = 1 + 1 + 4;
-/// One run of message ids: origin, epoch, first, last.
+/// The size of one range of message ids: origin, epoch, first and last sequence number.
 pub(crate) const RUN_BYTES: usize = 8 + 8 + 8 + 8;
-/// A Request without its runs: tag, length, age, flags, fragments.
+/// The size of a `Request` message without its ranges of message ids: tag, length, age, flags, fragments.
 pub(crate) const REQUEST_BYTES: usize = MESSAGE_BYTES + 4 + 1 + 16;
 /// One map version: owner, epoch, version, fingerprint.
 pub(crate) const FRONTIER_BYTES: usize = 4 * 8;
 /// The size of one entry of a Pull message: owner, epoch, floor, version.
 pub(crate) const PULL_BYTES: usize = 4 * 8;
-/// The maximum number of gaps listed in a broadcast state. A flag indicates further gaps.
+/// The maximum number of ranges of missing broadcasts that a `State` lists. A flag indicates further ranges.
 pub(crate) const STATE_GAPS_MAX: usize = 16;
 /// The maximum size of an encoded broadcast `State`. Its fields are `origin`, `epoch`, `before`, `low`,
 /// `top`, `idle`, the gap count, `from` and the gaps.
 const STATE_BYTES_MAX: usize = 6 * 8 + 4 + 1 + 16 * STATE_GAPS_MAX;
 const _: () = assert!(MESSAGE_BYTES + 5 + STATE_BYTES_MAX <= MESSAGE_SPACE_MIN);
-/// The longest Publish without its content: tag, length, id, hops, code, relay tag, arc, fragment index and
-/// count.
+/// The maximum overhead of a `Publish` message: tag, length, id, hops, code, relay tag, ring arc, fragment
+/// index and fragment count.
 pub(crate) const PUBLISH_BYTES: usize = MESSAGE_BYTES + 24 + 1 + 1 + 4 + 16 + 1 + 1;
 const _: () = assert!(PUBLISH_BYTES + FRAGMENT_BYTES <= MESSAGE_SPACE_MIN);
 /// The longest response to a query: tag, length, epoch, seq, code, bytes.
 const RESPONSE_BYTES_MAX: usize = MESSAGE_BYTES + 8 + 8 + 1 + QUERY_BYTES_MAX;
 const _: () = assert!(RESPONSE_BYTES_MAX <= MESSAGE_SPACE_MIN);
 
-/// The size of the larger of the two forwarding envelopes: tag, length, sender, boot.
+/// The maximum overhead of forwarding a message through another member: tag, length, sender, boot number.
 pub(crate) const FORWARDED_BYTES: usize = MESSAGE_BYTES + 8 + 8;
 /// The space that a lease renewal reserves for the summary of the held locks.
 const LEASE_SUMMARY_BYTES: usize = 1_033;

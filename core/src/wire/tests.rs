@@ -352,7 +352,7 @@ fn ping_and_ack_encode_the_kv_root_hash_identically() {
     }
 }
 
-// Rule G5.
+// Rule G5: records are relayed byte for byte.
 #[test]
 fn unknown_record_extensions_are_relayed_unchanged() {
     let mut bytes = fields().encode();

@@ -13,8 +13,8 @@ use bruit_sim::{Delay, Filter, Index, Link, Memory, NetworkConfig, Partition, Vi
 use super::group::{BroadcastCluster, config_with, presets};
 use crate::support::{Checked, ROUND_TRIP, link, millis, secs};
 
-/// Starts a cluster with only the resource limit check (CB7). These tests make stricter assertions
-/// themselves.
+/// Starts a cluster in which the simulator checks only resource limits (CB7). The tests in this file replace
+/// the other checks with stricter assertions.
 fn cluster_with_limit_check(seed: u64, members: u32, config: &Config) -> Result<BroadcastCluster, Violation> {
     BroadcastCluster::with_checks(seed, members, config, Checks::new(config, ROUND_TRIP, 0).only(&["CB7"]))
 }
@@ -56,7 +56,7 @@ fn no_message_is_lost_at_thousands_per_second() -> Checked {
     Ok(())
 }
 
-// Rule C7: each missing message is requested once at a time.
+// Rule C7: at most one request is in flight for each missing message.
 #[test]
 #[ignore = "long"]
 fn origin_restarted_twice_causes_no_retransmission_storm() -> Checked {
@@ -170,7 +170,8 @@ fn origin_order_delivers_old_epoch_before_new_epoch() -> Checked {
         let config = config_with(BroadcastConfig { order: Order::Origin, ..broadcast });
         let mut group = cluster_with_limit_check(7, 8, &config)?;
 
-        // Send one message first, because a member waits for an epoch's messages only if it knows that epoch.
+        // Send one message first, so that all members learn the sender's current epoch. They would not wait
+        // for messages from an epoch that they have never seen.
         let first = group.broadcast_text(0, "first")?;
         group.until_delivered(&[first], secs(60))?;
 

@@ -146,7 +146,8 @@ fn flood_from_first(
 #[test]
 #[ignore = "deep"]
 fn frequently_paused_member_loses_nothing_in_flood() -> Checked {
-    // With 16 KiB payloads, the measured redundancy is between 0.5 and 0.8, depending on the seed.
+    // The 16 KiB case has a higher limit, because its ratio of duplicates is 0.5 to 0.8, depending on the
+    // seed.
     let cases = [(64, 8, 0.5), (1_000, 30, 0.5), (16 << 10, 30, 0.9), (65_000, 30, 0.5)];
     for (bytes, pauses, redundancy_max) in cases {
         let mut group = low_latency_cluster(3, BroadcastConfig::relay())?;

@@ -216,7 +216,7 @@ impl BroadcastCluster {
         indices.filter(|index| self.deliveries.times(index.0, id).len() == 1).count()
     }
 
-    /// Runs without faults until all time bounds have passed, then runs the final checks.
+    /// Runs without faults until all broadcasts must have been delivered, then runs the final checks.
     pub(super) fn finish(mut self) -> Checked {
         let members = u32::try_from(self.lan.sim.cluster().len()).expect("the count fits");
         let bounds = self.lan.bounds().broadcast;

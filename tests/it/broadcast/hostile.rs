@@ -33,7 +33,8 @@ fn encode_run(origin: u64, epoch: u64, first: u64, last: u64) -> Vec<u8> {
     words(&[origin, epoch, first, last])
 }
 
-/// Encodes a Publish from its raw code, forward task fields and content.
+/// Encodes a `Publish` message from raw parts. `forward_task` holds the fields that tell the receiver how to
+/// forward the broadcast.
 fn publish(id: [u64; 3], code: u8, forward_task: &[u8], content: &[u8]) -> Vec<u8> {
     let mut body = words(&id);
     body.extend([1, code]);
@@ -42,7 +43,7 @@ fn publish(id: [u64; 3], code: u8, forward_task: &[u8], content: &[u8]) -> Vec<u
     message(PUBLISH, &body)
 }
 
-/// Encodes an unfragmented Publish without a forward task.
+/// Encodes an unfragmented `Publish` message that the receiver is not asked to forward.
 fn plain_publish(origin: u64, epoch: u64, seq: u64, payload: &[u8]) -> Vec<u8> {
     publish([origin, epoch, seq], 4, &[0; 4], &encode_item(payload))
 }
@@ -148,7 +149,7 @@ fn unknown_sender_causes_no_delivery_or_amplification() {
     }
 }
 
-// Rule C12: forged forward tasks have a bounded cost.
+// Rule C12: forged requests to forward a broadcast have a bounded cost.
 #[test]
 fn spoofed_source_address_causes_no_amplification() {
     // A forged datagram can combine a member's id and epoch with a victim's source address.
@@ -195,7 +196,7 @@ fn request_to_forward_is_ignored_if_its_source_address_is_unvalidated() {
     assert!(bench.sent.iter().all(|(_, to, _)| *to != virtual_addr(3)), "the message is not relayed");
 }
 
-// Rule C12: forged forward tasks have a bounded cost.
+// Rule C12: forged requests to forward a broadcast have a bounded cost.
 #[test]
 fn repair_responses_use_at_most_quarter_of_rate_limit() {
     let mut bench = pair(BroadcastConfig { rate_bytes_max: 1 << 20, ..BroadcastConfig::bimodal() });
@@ -241,7 +242,7 @@ fn out_of_range_numbers_and_unknown_epochs_are_ignored() {
     assert_eq!(local_highest(bench.node(1)), Some(50), "no other member changes its own numbers");
 }
 
-// Rule C12: forged forward tasks have a bounded cost.
+// Rule C12: forged requests to forward a broadcast have a bounded cost.
 #[test]
 fn forged_high_water_mark_does_not_block_later_messages() {
     for order in [Order::Arrival, Order::Origin] {
@@ -257,8 +258,8 @@ fn forged_high_water_mark_does_not_block_later_messages() {
 
         let lost = bench.notices.iter().filter(|(_, notice)| matches!(notice, Notice::Lost { .. })).count();
         assert_eq!(delivered(&bench), 2 * 60, "{order:?}");
-        // The origin starts a new epoch when it learns of sequence numbers that it never used. The new epoch
-        // closes the forged gap.
+        // When n2 learns of sequence numbers that it never used, it starts a new epoch. Its later messages
+        // therefore do not wait for the forged sequence numbers.
         assert!(lost <= 2, "{lost}, {order:?}");
         assert!(bench.node(1).usage().gaps <= 1, "{:?}", bench.node(1).usage());
     }

@@ -11,7 +11,8 @@ use crate::support::{Checked, link, millis, secs};
 #[test]
 #[ignore = "deep"]
 fn last_message_of_idle_origin_is_repaired_after_partition() -> Checked {
-    // No later message reveals the gap, and the announcements have stopped by the time of the heal (rule C3).
+    // The receiver must discover the missing message through anti-entropy: no later message reveals the gap,
+    // and members stop announcing the message before the partition heals (rule C3).
     for (name, broadcast) in presets() {
         let mut group = BroadcastCluster::of(320, 6, broadcast)?;
         group.lan.sim.run_for(secs(5))?;
@@ -33,8 +34,9 @@ fn last_message_of_idle_origin_is_repaired_after_partition() -> Checked {
 #[test]
 #[ignore = "deep"]
 fn last_message_of_isolated_origin_is_repaired_at_any_cluster_size() -> Checked {
-    // Only the origin has the newer high-water mark (rules B9 and C3). At these cluster sizes, one of the 16
-    // fingerprint ranges contains more than eight members, of which only one differs between the sides.
+    // Only the sender knows its latest sequence number, so anti-entropy must find a single differing entry
+    // (rules B9 and C3). These cluster sizes put that entry among more than eight members in one of the 16
+    // hash ranges that anti-entropy compares.
     for members in 28..=47 {
         let mut group = BroadcastCluster::of(330 + u64::from(members), members, BroadcastConfig::relay())?;
         let others: Vec<MessageId> =
@@ -190,8 +192,8 @@ fn unanswered_requests_do_not_mark_message_lost() -> Checked {
     group.lan.sim.run_for(millis(500))?;
     group.lan.sim.heal(partition)?;
 
-    // The peers have the message, but their responses are dropped. A missing response must not count as a
-    // refusal.
+    // The peers have the message, but their responses are dropped. The requester must not conclude from the
+    // silence that the message is unavailable.
     group.lan.sim.set_filter(Some(Filter::without(&[Kind::Publish])));
     group.lan.sim.run_for(secs(20))?;
     assert!(
