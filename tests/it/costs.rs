@@ -57,7 +57,7 @@ fn ping(node: &Node, to: u64) -> Vec<u8> {
     forge::datagram(&header, &[Ping { seq: 1, roots: node.roots(), kv: None }.into()])
 }
 
-// Rule B4: fingerprints exclude local state.
+// Rule B4: the hash of a member table excludes node-local state.
 #[test]
 #[ignore = "deep"]
 fn comparing_equal_member_tables_takes_32_bytes_per_ping_at_any_size() {
@@ -98,7 +98,7 @@ fn one_changed_record_among_10_000_is_found_in_4_round_trips_and_2_kb() {
     let mut queue = Vec::new();
     let mut until = bench.now;
     while queue.is_empty() {
-        // Reconciliation starts once the root hashes have differed for longer than gossip needs to spread.
+        // Wait for anti-entropy, which starts only after gossip has had time to resolve the difference.
         until = until + bruit_core::Estimate::new(&lan(), 10_002).spread;
         bench.now = until;
         let request = ping(bench.node(1), 2);

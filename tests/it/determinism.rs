@@ -146,8 +146,8 @@ fn broadcast_traces_match_their_golden_hashes() -> Checked {
     golden("golden-broadcast.txt", 700..740, hash_of_broadcasts)
 }
 
-/// The seeds whose traces are pinned. Together their plans contain every generated operation. Most have few
-/// members, because the running time grows with the size of the cluster.
+/// The seeds whose trace hashes are stored as golden values. Together, their fault plans contain every kind
+/// of operation that can be generated. Most plans use few members, to keep the test fast.
 const PINNED_SEEDS: [(Generator, &[u64]); 8] = [
     (Generator::Only(Plans::Basic), &[13, 15, 32]),
     (Generator::Only(Plans::Wide), &[3, 106, 140]),
@@ -203,7 +203,8 @@ fn pinned_plans_are_distinct() {
     }
 }
 
-/// Runs the pinned plans with all checks, and compares their traces.
+/// Runs the fault plans of `PINNED_SEEDS` with all checks, and compares the trace hashes with the stored
+/// values.
 #[test]
 #[ignore = "long"]
 fn fault_plan_traces_match_their_golden_hashes() {

@@ -68,8 +68,8 @@ fn code_fragments_in_the_docs_appear_in_the_sources() {
     }
 }
 
-/// Each tutorial step ends with a link to its program. By then, the page must have shown every line of that
-/// program, and no other code.
+/// Each tutorial step ends with a link to its complete program. The code blocks before that link must contain
+/// every line of the program, and no other code.
 #[test]
 fn tutorial_steps_match_their_programs() {
     let service = root().join("docs/examples/service");

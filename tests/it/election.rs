@@ -31,8 +31,10 @@ fn voters(ids: impl IntoIterator<Item = u64>) -> RosterChange {
     RosterChange::Replace(Roster { nodes: ids.into_iter().map(seat).collect(), ..Roster::default() })
 }
 
-/// Starts a cluster with only the lease checks, and returns it with its first leader. In lease mode, all
-/// members vote if there are at most five, and otherwise the first three.
+/// Starts a cluster with only the simulator's lease checks enabled, and returns it with its first leader.
+///
+/// In lease mode, all members are voters in a cluster of up to five. In a larger cluster, the first three
+/// are.
 fn elected_cluster(seed: u64, members: u32, config: &Config) -> Result<(Lan, u32), Violation> {
     let node_config = config.clone();
     elected_cluster_with(seed, members, config, move |_| node_config.clone())
@@ -62,8 +64,7 @@ fn elected_cluster_with(
     Ok((lan, leader.0))
 }
 
-/// Returns the leader and its token, if `side` has exactly one leader and all its other members follow that
-/// leader.
+/// Returns the leader and its fencing token, if the members in `side` all agree on one of them as the leader.
 fn agreed_leader(cluster: &Cluster<Node>, side: Range<u32>) -> Option<(u32, u64)> {
     let nodes = || side.clone().filter_map(|index| Some((index, cluster.node(Index(index))?)));
     let mut leaders = nodes().filter_map(|(index, node)| {

@@ -9,11 +9,11 @@ use bruit_sim::faults::trial::Verdict;
 use bruit_sim::scenario::{self, Scenario};
 use bruit_sim::{App, Check, Cluster, Happening, Violation};
 
-const TERM: Duration = Duration::from_secs(1);
+const LEASE_TERM: Duration = Duration::from_secs(1);
 
 fn extended() -> ExtendedConfig {
     let mut extended = ExtendedConfig::default();
-    extended.election.lease_term = Some(TERM);
+    extended.election.lease_term = Some(LEASE_TERM);
     extended
 }
 
@@ -25,34 +25,34 @@ const fn term(node: &Node) -> Option<Duration> {
 fn blocking_builder_passes_the_settings_to_the_node() {
     let builder = bruit_udp::Builder::new("a", Config::lan("test")).extended_config(extended());
     let (bruit, _notices) = builder.start("127.0.0.1:0").expect("the node starts");
-    assert_eq!(bruit.read(term), Some(TERM));
+    assert_eq!(bruit.read(term), Some(LEASE_TERM));
 }
 
 #[tokio::test]
 async fn tokio_builder_passes_the_settings_to_the_node() {
     let builder = bruit_tokio::Builder::new("a", Config::lan("test")).extended_config(extended());
     let (bruit, _notices) = builder.start("127.0.0.1:0").await.expect("the node starts");
-    assert_eq!(bruit.read(term), Some(TERM));
+    assert_eq!(bruit.read(term), Some(LEASE_TERM));
 }
 
 #[test]
 fn application_test_harness_forwards_the_settings_to_its_nodes() {
     #[derive(Debug)]
-    struct Idle;
-    impl App for Idle {}
+    struct IdleApp;
+    impl App for IdleApp {}
 
-    bruit_sim::check(|| Idle)
+    bruit_sim::check(|| IdleApp)
         .nodes(1..=1)
         .seeds(0..1)
         .extended_config(extended())
-        .finally("the term", |cluster| cluster.nodes().any(|(_, node)| term(node) == Some(TERM)))
+        .finally("the term", |cluster| cluster.nodes().any(|(_, node)| term(node) == Some(LEASE_TERM)))
         .run();
 }
 
-/// Records the latest term of each node.
-struct Terms(Rc<RefCell<Vec<Option<Duration>>>>);
+/// Records each node's latest `lease_term` setting.
+struct LeaseTermRecorder(Rc<RefCell<Vec<Option<Duration>>>>);
 
-impl Check<Cluster<Node>> for Terms {
+impl Check<Cluster<Node>> for LeaseTermRecorder {
     fn observe(&mut self, _: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
         *self.0.borrow_mut() = cluster.nodes().map(|(_, node)| term(node)).collect();
         Ok(())
@@ -75,7 +75,7 @@ fn per_member_setting_overrides_cluster_wide_setting() {
     let scenario = Scenario::parse(text).expect("the input is valid");
     let terms = Rc::default();
 
-    let outcome = scenario::run(&scenario, 1, vec![Box::new(Terms(Rc::clone(&terms)))]);
+    let outcome = scenario::run(&scenario, 1, vec![Box::new(LeaseTermRecorder(Rc::clone(&terms)))]);
     assert_eq!(outcome.verdict, Verdict::Passed);
-    assert_eq!(terms.take(), [Some(TERM), Some(TERM * 2), None]);
+    assert_eq!(terms.take(), [Some(LEASE_TERM), Some(LEASE_TERM * 2), None]);
 }

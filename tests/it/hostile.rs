@@ -41,7 +41,7 @@ fn pair() -> BareCluster {
 
 #[test]
 fn merging_a_record_with_a_verdict_is_order_independent() {
-    // Rule B2: content and verdict are merged separately, so the new address is accepted in any order.
+    // A member's record and its state are merged separately, so the new address wins in any order (rule B2).
     let old = record(9, at(5, 0), 90);
     let new = record(9, at(7, 0), 91);
     let records = [Record::read(&old), Record::read(&new)].map(|record| record.expect("the record is valid"));
@@ -66,7 +66,7 @@ fn merging_a_record_with_a_verdict_is_order_independent() {
 
 #[test]
 fn gossiped_down_verdict_is_treated_as_a_suspicion() {
-    // Rule B1: a second-hand Down is only a suspicion.
+    // Rule B1: a Down report from another member only starts a suspicion.
     let mut bench = pair();
     let bytes = record(9, at(1, 0), 9);
     inject(&mut bench, &[Alive(Record::read(&bytes).expect("the record is valid")).into()]);
@@ -169,11 +169,11 @@ fn requests_to_reconcile_unknown_tables_are_ignored() {
         header.incarnation = bench.node(2).incarnation();
         header.boot = bench.node(2).boot();
 
-        // A Compare for the whole table: the credit, then the root range with 16 fingerprints.
+        // A `Compare` message for the whole table: its `credit` field, then one key range with 16 hashes.
         let mut body = vec![32, 138, 0, table, 0, 0, 1, 0];
         body.extend([0; 5]);
         body.extend([1; 128]);
-        // An empty Items, a Want for id 1, and a Delta.
+        // The other three anti-entropy messages: an empty `Items`, a `Want` for id 1, and a `Delta`.
         body.extend([33, 5, 0, table, 0, 0, 1, 0]);
         body.extend([34, 13, 0, table, 0, 0, 1, 0, 1, 0, 0, 0, 0, 0, 0, 0]);
         body.extend([35, 1, 0, table]);

@@ -8,10 +8,10 @@ use bruit_sim::{Cluster, Epochs, Index, Memory, NetworkConfig, Op, Partition, Re
 use crate::support::{Checked, Lan, all_views_match, lan, link, millis, secs, state};
 
 /// The process that originally owns [`ID`].
-const OLD: Index = Index(3);
+const ORIGINAL: Index = Index(3);
 const ID: NodeId = NodeId(4);
 /// The process that is started, or resumed, under the same id.
-const NEW: Index = Index(4);
+const DUPLICATE: Index = Index(4);
 
 /// Starts four members with wall-clock epochs. The tests duplicate the id of the last member.
 fn four_members(seed: u64) -> Result<Lan, bruit_sim::Violation> {
@@ -48,7 +48,7 @@ fn observed_record(cluster: &Cluster<Node>, observer: u32) -> Option<(SocketAddr
 fn all_see_id_at(cluster: &Cluster<Node>, process: Index) -> bool {
     let addr = Some(cluster.addr(process));
     let has_addr = |observer| observed_record(cluster, observer).map(|(addr, _)| addr) == addr;
-    (0..3).all(|observer| has_addr(observer) && state(cluster, observer, OLD.0) == Some(MemberState::Alive))
+    (0..3).all(|observer| has_addr(observer) && state(cluster, observer, ORIGINAL.0) == Some(MemberState::Alive))
 }
 
 fn is_conflict(notice: &Notice<'_>) -> bool {
@@ -61,10 +61,10 @@ fn check_duplicate_stops(seed: u64, clock: WallClock, loss_ppm: u32) -> Checked 
     let mut lan = four_members(seed)?;
     lan.sim.set_network(NetworkConfig::uniform(link().with_loss(loss_ppm)))?;
     lan.sim.run_for(secs(2))?;
-    let epoch = lan.node(OLD.0).incarnation().epoch;
+    let epoch = lan.node(ORIGINAL.0).incarnation().epoch;
     let original = observed_record(lan.sim.cluster(), 0).expect("the views have converged");
 
-    lan.sim.apply(Op::Clone { node: OLD, clock })?;
+    lan.sim.apply(Op::Clone { node: ORIGINAL, clock })?;
     let case = format!("seed {seed}, clock {clock:?}, {loss_ppm} ppm of loss");
     let wait = lan.config.membership.name_wait + lan.config.membership.probe_interval * 10;
     lan.until(wait, |cluster| {
@@ -74,17 +74,17 @@ fn check_duplicate_stops(seed: u64, clock: WallClock, loss_ppm: u32) -> Checked 
             // Under packet loss, the original process may increase its incarnation to refute a suspicion.
             assert!(incarnation == original.1 || loss_ppm > 0, "{case}: n{}", observer + 1);
         }
-        assert!(!is_running(cluster, NEW), "{case}");
-        phase(cluster, NEW) == Some(Phase::Ended)
+        assert!(!is_running(cluster, DUPLICATE), "{case}");
+        phase(cluster, DUPLICATE) == Some(Phase::Ended)
     })?;
 
-    let boot = lan.node(OLD.0).boot();
+    let boot = lan.node(ORIGINAL.0).boot();
     let is_name_held = |notice: &Notice<'_>| matches!(notice, Notice::NameHeld { addr, boot: by, .. } if (*addr, *by) == (original.0, boot));
-    assert!(lan.notices.has(NEW.0, is_name_held), "{case}");
+    assert!(lan.notices.has(DUPLICATE.0, is_name_held), "{case}");
     let is_name_taken = |notice: &Notice<'_>| matches!(notice, Notice::NameTaken { addr, boot: by, .. } if (*addr, *by) == (original.0, boot));
-    assert!(lan.notices.has(NEW.0, is_name_taken), "{case}");
-    assert!(is_running(lan.sim.cluster(), OLD) && !lan.notices.has(OLD.0, is_conflict), "{case}");
-    assert_eq!(lan.node(OLD.0).incarnation().epoch, epoch, "{case}");
+    assert!(lan.notices.has(DUPLICATE.0, is_name_taken), "{case}");
+    assert!(is_running(lan.sim.cluster(), ORIGINAL) && !lan.notices.has(ORIGINAL.0, is_conflict), "{case}");
+    assert_eq!(lan.node(ORIGINAL.0).incarnation().epoch, epoch, "{case}");
     Ok(())
 }
 
@@ -109,16 +109,16 @@ fn duplicate_cannot_take_id_of_running_process() -> Checked {
 fn waiting_duplicate_takes_over_when_original_leaves() -> Checked {
     for seed in 510..520 {
         let mut lan = four_members(seed)?;
-        lan.sim.clone_process(OLD)?;
+        lan.sim.clone_process(ORIGINAL)?;
         lan.sim.run_for(secs(5))?;
-        assert_eq!(lan.node(NEW.0).phase(), Phase::Waiting, "seed {seed}");
+        assert_eq!(lan.node(DUPLICATE.0).phase(), Phase::Waiting, "seed {seed}");
 
-        lan.command(OLD.0, Command::Leave { within: secs(5) })?.expect("the leave is accepted");
-        lan.until(secs(1), |cluster| is_running(cluster, NEW))?;
-        lan.until(secs(1), |cluster| all_see_id_at(cluster, NEW))?;
+        lan.command(ORIGINAL.0, Command::Leave { within: secs(5) })?.expect("the leave is accepted");
+        lan.until(secs(1), |cluster| is_running(cluster, DUPLICATE))?;
+        lan.until(secs(1), |cluster| all_see_id_at(cluster, DUPLICATE))?;
 
         assert_eq!(lan.notices.downs(), [], "seed {seed}");
-        assert!(!lan.notices.has(NEW.0, is_conflict), "seed {seed}");
+        assert!(!lan.notices.has(DUPLICATE.0, is_conflict), "seed {seed}");
         lan.finish()?;
     }
     Ok(())
@@ -130,22 +130,22 @@ fn waiting_duplicate_takes_over_when_original_leaves() -> Checked {
 fn waiting_duplicate_takes_over_when_original_is_down() -> Checked {
     for seed in 520..530 {
         let mut lan = four_members(seed)?;
-        lan.sim.clone_process(OLD)?;
+        lan.sim.clone_process(ORIGINAL)?;
         lan.sim.run_for(secs(5))?;
 
-        lan.sim.crash(OLD)?;
+        lan.sim.crash(ORIGINAL)?;
         let is_down =
-            |cluster: &Cluster<Node>, observer| state(cluster, observer, OLD.0) == Some(MemberState::Down);
+            |cluster: &Cluster<Node>, observer| state(cluster, observer, ORIGINAL.0) == Some(MemberState::Down);
         lan.until(secs(20), |cluster| {
-            assert!(!is_running(cluster, NEW), "seed {seed}: the original is not Down yet");
+            assert!(!is_running(cluster, DUPLICATE), "seed {seed}: the original is not Down yet");
             (0..3).any(|observer| is_down(cluster, observer))
         })?;
 
-        // Allow time for the duplicate's next request to the members, and for two challenges to the
-        // original's address.
+        // Allow time for the duplicate to ask the members about the id again, and to check twice that the
+        // original no longer responds.
         let within = lan.config.membership.probe_interval + lan.config.membership.probe_timeout + millis(100);
-        lan.until(within, |cluster| is_running(cluster, NEW))?;
-        lan.until(secs(1), |cluster| all_see_id_at(cluster, NEW))?;
+        lan.until(within, |cluster| is_running(cluster, DUPLICATE))?;
+        lan.until(secs(1), |cluster| all_see_id_at(cluster, DUPLICATE))?;
         lan.finish()?;
     }
     Ok(())
@@ -154,7 +154,8 @@ fn waiting_duplicate_takes_over_when_original_is_down() -> Checked {
 /// Checks that exactly one of two duplicates survives, that all members consider the survivor alive, and that
 /// the stopped process has reported the conflict.
 fn check_single_survivor(mut lan: Lan, first: Index, second: Index, case: &str) -> Checked {
-    // A copy challenges itself after `heal_interval`, and the other copy a second later.
+    // Wait for the copies to find each other. After `heal_interval`, a copy sends an id challenge to itself.
+    // A second later, it sends one to the other copy.
     let within = lan.config.membership.heal_interval * 2 + secs(5);
     lan.sim.run_for(within)?;
 
@@ -181,42 +182,42 @@ fn exactly_one_snapshot_copy_survives() -> Checked {
     for seed in 530..540 {
         // The original keeps running, and the copy is notified of its new address.
         let mut lan = four_members(seed)?;
-        lan.sim.save(OLD)?;
+        lan.sim.save(ORIGINAL)?;
         lan.sim.run_for(secs(3))?;
-        lan.sim.copy(OLD)?;
-        check_single_survivor(lan, OLD, NEW, &format!("seed {seed}, beside the original"))?;
+        lan.sim.copy(ORIGINAL)?;
+        check_single_survivor(lan, ORIGINAL, DUPLICATE, &format!("seed {seed}, beside the original"))?;
 
         // The original has changed its record since the snapshot.
         let mut lan = four_members(seed)?;
-        lan.sim.save(OLD)?;
-        lan.command(OLD.0, Command::SetMeta(b"later".to_vec()))?.expect("the metadata fits");
+        lan.sim.save(ORIGINAL)?;
+        lan.command(ORIGINAL.0, Command::SetMeta(b"later".to_vec()))?.expect("the metadata fits");
         lan.sim.run_for(secs(3))?;
-        lan.sim.copy(OLD)?;
-        check_single_survivor(lan, OLD, NEW, &format!("seed {seed}, beside a changed original"))?;
+        lan.sim.copy(ORIGINAL)?;
+        check_single_survivor(lan, ORIGINAL, DUPLICATE, &format!("seed {seed}, beside a changed original"))?;
 
         // The original crashes. Its snapshot is resumed at both the same address and a new address.
         let mut lan = four_members(seed)?;
-        lan.sim.save(OLD)?;
+        lan.sim.save(ORIGINAL)?;
         lan.sim.run_for(secs(3))?;
-        lan.sim.crash(OLD)?;
-        lan.sim.restart(OLD, Memory::Snapshot)?;
-        lan.sim.copy(OLD)?;
-        check_single_survivor(lan, OLD, NEW, &format!("seed {seed}, resumed twice"))?;
+        lan.sim.crash(ORIGINAL)?;
+        lan.sim.restart(ORIGINAL, Memory::Snapshot)?;
+        lan.sim.copy(ORIGINAL)?;
+        check_single_survivor(lan, ORIGINAL, DUPLICATE, &format!("seed {seed}, resumed twice"))?;
 
         // Both copies resume at new addresses. They publish the same incarnation until one copy updates its
         // record.
         let mut lan = four_members(seed)?;
-        lan.sim.save(OLD)?;
+        lan.sim.save(ORIGINAL)?;
         lan.sim.run_for(secs(3))?;
-        lan.sim.crash(OLD)?;
-        lan.sim.move_to_new_address(OLD)?;
-        lan.sim.copy(OLD)?;
+        lan.sim.crash(ORIGINAL)?;
+        lan.sim.move_to_new_address(ORIGINAL)?;
+        lan.sim.copy(ORIGINAL)?;
         lan.sim.run_for(millis(700))?;
-        lan.sim.restart(OLD, Memory::Snapshot)?;
+        lan.sim.restart(ORIGINAL, Memory::Snapshot)?;
         lan.sim.run_for(secs(1))?;
-        let updater = if seed % 2 == 0 { OLD } else { NEW };
+        let updater = if seed % 2 == 0 { ORIGINAL } else { DUPLICATE };
         lan.command(updater.0, Command::SetMeta(b"later".to_vec()))?.expect("the metadata fits");
-        check_single_survivor(lan, OLD, NEW, &format!("seed {seed}, both elsewhere"))?;
+        check_single_survivor(lan, ORIGINAL, DUPLICATE, &format!("seed {seed}, both elsewhere"))?;
     }
     Ok(())
 }
@@ -227,26 +228,26 @@ fn exactly_one_snapshot_copy_survives() -> Checked {
 fn only_one_process_survives_when_an_id_is_duplicated_during_a_partition() -> Checked {
     for seed in 540..550 {
         let mut lan = four_members(seed)?;
-        let split = Partition::Split { groups: vec![vec![OLD]] };
+        let split = Partition::Split { groups: vec![vec![ORIGINAL]] };
         lan.sim.partition(&split)?;
         lan.until(secs(30), |cluster| {
-            (0..3).all(|observer| state(cluster, observer, OLD.0) == Some(MemberState::Down))
+            (0..3).all(|observer| state(cluster, observer, ORIGINAL.0) == Some(MemberState::Down))
         })?;
 
-        lan.sim.clone_process(OLD)?;
-        lan.until(secs(5), |cluster| is_running(cluster, NEW))?;
+        lan.sim.clone_process(ORIGINAL)?;
+        lan.until(secs(5), |cluster| is_running(cluster, DUPLICATE))?;
         lan.sim.run_for(secs(60))?;
-        assert!(is_running(lan.sim.cluster(), OLD), "seed {seed}: it is alone");
+        assert!(is_running(lan.sim.cluster(), ORIGINAL), "seed {seed}: it is alone");
 
         lan.sim.heal_all()?;
         lan.notices.clear();
         let case = format!("seed {seed}, after a cut");
-        lan.until(secs(30), |cluster| phase(cluster, OLD) == Some(Phase::Ended))?;
+        lan.until(secs(30), |cluster| phase(cluster, ORIGINAL) == Some(Phase::Ended))?;
 
         let is_new_epoch = |notice: &Notice<'_>| matches!(notice, Notice::Reincarnated { incarnation } if incarnation.counter == 0);
         let epochs = lan.notices.all().iter().filter(|(_, _, notice)| is_new_epoch(notice)).count();
         assert!(epochs <= 3, "{case}: {epochs} epochs until the conflict was settled");
-        check_single_survivor(lan, OLD, NEW, &case)?;
+        check_single_survivor(lan, ORIGINAL, DUPLICATE, &case)?;
     }
     Ok(())
 }
@@ -260,26 +261,26 @@ fn crashed_process_rejoins_when_resumed_from_a_snapshot() -> Checked {
             for down in [false, true] {
                 let case = format!("seed {seed}, elsewhere {elsewhere}, down {down}");
                 let mut lan = four_members(seed)?;
-                lan.sim.save(OLD)?;
+                lan.sim.save(ORIGINAL)?;
 
                 // After the snapshot, the process refutes a suspicion, changes its record, and crashes.
-                lan.sim.pause(OLD)?;
+                lan.sim.pause(ORIGINAL)?;
                 lan.until(secs(10), |cluster| {
-                    (0..3).any(|observer| state(cluster, observer, OLD.0) == Some(MemberState::Suspect))
+                    (0..3).any(|observer| state(cluster, observer, ORIGINAL.0) == Some(MemberState::Suspect))
                 })?;
-                lan.sim.resume(OLD, Release::InboxFirst)?;
-                lan.command(OLD.0, Command::SetMeta(b"later".to_vec()))?.expect("the metadata fits");
+                lan.sim.resume(ORIGINAL, Release::InboxFirst)?;
+                lan.command(ORIGINAL.0, Command::SetMeta(b"later".to_vec()))?.expect("the metadata fits");
                 lan.sim.run_for(secs(5))?;
-                lan.sim.crash(OLD)?;
+                lan.sim.crash(ORIGINAL)?;
                 if down {
                     lan.until(secs(30), |cluster| {
-                        all_views_match(cluster, OLD.0, |state| state == Some(MemberState::Down))
+                        all_views_match(cluster, ORIGINAL.0, |state| state == Some(MemberState::Down))
                     })?;
                 }
 
-                let resumed = if elsewhere { lan.sim.copy(OLD)? } else { OLD };
+                let resumed = if elsewhere { lan.sim.copy(ORIGINAL)? } else { ORIGINAL };
                 if !elsewhere {
-                    lan.sim.restart(OLD, Memory::Snapshot)?;
+                    lan.sim.restart(ORIGINAL, Memory::Snapshot)?;
                 }
                 lan.until(secs(30), |cluster| {
                     assert!(is_running(cluster, resumed), "{case}");
@@ -297,7 +298,7 @@ fn crashed_process_rejoins_when_resumed_from_a_snapshot() -> Checked {
     Ok(())
 }
 
-// Rule B14: flap damping.
+// Rule B14: a member that restarts repeatedly is temporarily hidden (flap damping).
 #[test]
 fn flap_damping_applies_to_third_quick_restart_unless_disabled() -> Checked {
     for (probation_returns, expected) in [(3, [false, false, true]), (0, [false; 3])] {
@@ -305,11 +306,11 @@ fn flap_damping_applies_to_third_quick_restart_unless_disabled() -> Checked {
         config.membership.probation_returns = probation_returns;
         let mut lan = Lan::configured(1, 4, &config)?;
 
-        let mut process = OLD;
+        let mut process = ORIGINAL;
         for (restart, is_damped) in (0..).zip(expected) {
             lan.sim.apply(Op::Clone { node: process, clock: WallClock::default() })?;
             lan.sim.apply(Op::Crash { node: process })?;
-            process = Index(NEW.0 + restart);
+            process = Index(DUPLICATE.0 + restart);
             lan.until(secs(30), |cluster| is_running(cluster, process))?;
             lan.sim.run_for(secs(1))?;
 

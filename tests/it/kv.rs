@@ -132,11 +132,11 @@ fn key_outlives_its_writer() -> Checked {
     lan.finish()
 }
 
-/// The maximum time until a confirmed write reaches a second member, without overload: the link delay, plus
-/// the 5 ms interval between store payloads.
+/// The maximum time for an accepted write to reach a second member when there is no overload. It covers the
+/// link delay and the 5 ms for which the writer batches writes.
 const FIRST_REPLICA_DELAY: Duration = millis(10 + 5 + 1);
 
-// Rule D3: out-of-order segments are buffered.
+// Rule D3: batches of writes that arrive out of order are buffered.
 #[test]
 #[ignore = "long"]
 fn unreachable_members_do_not_delay_replication() -> Checked {
@@ -162,7 +162,7 @@ fn unreachable_members_do_not_delay_replication() -> Checked {
     Ok(())
 }
 
-// Rule D3: out-of-order segments are buffered.
+// Rule D3: batches of writes that arrive out of order are buffered.
 #[test]
 #[ignore = "long"]
 fn write_survives_writer_crash_while_members_are_unreachable() -> Checked {

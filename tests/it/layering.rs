@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The modules of `core/src`, the lowest first.
-const ORDER: [&str; 20] = [
+const CORE_LAYERS: [&str; 20] = [
     "base",
     "status",
     "wire",
@@ -30,18 +30,18 @@ const ORDER: [&str; 20] = [
     "placement",
     "shards",
 ];
-/// The modules that combine the subsystems. They are above all modules in [`ORDER`].
-const TOP: [&str; 4] = ["subsystems", "node", "explain", "readiness"];
+/// The modules that combine the subsystems. They are above all modules in [`CORE_LAYERS`].
+const TOP_MODULES: [&str; 4] = ["subsystems", "node", "explain", "readiness"];
 
 /// The modules of the agent, the lowest first.
-const AGENT: [&str; 8] = ["base", "cli", "config", "protocol", "member", "client", "top", "offline"];
+const AGENT_LAYERS: [&str; 8] = ["base", "cli", "config", "protocol", "member", "client", "top", "offline"];
 
 #[test]
 fn modules_import_only_lower_layers() {
-    let core = [&ORDER[..], &TOP].concat();
+    let core = [&CORE_LAYERS[..], &TOP_MODULES].concat();
     let mut errors = Vec::new();
     for (root, crate_root, order) in
-        [("core/src", "lib.rs", &core[..]), ("drivers/agent/src", "main.rs", &AGENT)]
+        [("core/src", "lib.rs", &core[..]), ("drivers/agent/src", "main.rs", &AGENT_LAYERS)]
     {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(root);
         let others = ["packaging", "unsupported"];
@@ -62,14 +62,14 @@ fn import_from_a_higher_layer_is_detected() {
     let source = "use crate::{id::NodeId, quorum::{Quorum, roster}};\nfn f() -> crate::node::Node { g() }";
     let imports = imports(source, "crate::");
     assert_eq!(imports, ["id", "node", "quorum"].map(String::from).into());
-    assert!(layer(&ORDER, "quorum") > layer(&ORDER, "membership"));
+    assert!(layer(&CORE_LAYERS, "quorum") > layer(&CORE_LAYERS, "membership"));
 }
 
 #[test]
 fn files_within_module_have_no_import_cycles() {
     let mut cycles = Vec::new();
     for (root, modules) in
-        [("../core/src", &[&ORDER[..], &TOP].concat()[..]), ("../drivers/agent/src", &AGENT)]
+        [("../core/src", &[&CORE_LAYERS[..], &TOP_MODULES].concat()[..]), ("../drivers/agent/src", &AGENT_LAYERS)]
     {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(root);
         for module in modules {

@@ -9,14 +9,16 @@ use Coverage::{Sweep, Test};
 /// The kind of test that makes the code reach a limit.
 #[derive(Clone, Copy, Debug)]
 enum Coverage {
-    /// A counter in `sim/src/kernel/applied.rs`.
+    /// The simulator's random runs reach the limit, as the named counter in `sim/src/kernel/applied.rs`
+    /// shows.
     Sweep(&'static str),
     /// A test in `core/src` or `tests/it` that asserts the behaviour at the limit.
     Test(&'static str),
 }
 
-/// The coverage of each limit in `core/src/base/limits.rs`. The key is the name of a constant, or the first
-/// column of that file's table. A limit with several effects may have several entries.
+/// Maps each limit in `core/src/base/limits.rs` to the test or counter that covers it. A limit is named by
+/// its constant, or by the first column of the table in that file. A limit with several effects may have
+/// several entries.
 #[rustfmt::skip]
 const COVERAGE: &[(&str, Coverage)] = &[
     ("MTU_MIN", Test("mtu_outside_its_limits_is_refused")),

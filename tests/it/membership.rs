@@ -28,8 +28,8 @@ fn crash_is_detected_by_all_members() -> Checked {
     let mut lan = Lan::of(2, 3)?;
     lan.sim.crash(Index(0))?;
 
-    // Detection takes one probe period until the probe starts, one until it fails, and two for the suspicion
-    // timeout with three members. The final pings add to that.
+    // With three members, detection takes about four probe intervals: one until the probe starts, one until
+    // it fails, and two for the suspicion timeout. The last pings to the suspect take additional time.
     let elapsed =
         lan.until(secs(8), |cluster| all_views_match(cluster, 0, |state| state == Some(MemberState::Down)))?;
     assert!(elapsed > millis(1_900), "{elapsed:?} is less than the suspicion lasts");
@@ -212,7 +212,7 @@ fn restart_with_reused_epoch_raises_incarnation() -> Checked {
     lan.finish()
 }
 
-// Rules A1 and G2.
+// Each boot must use a new epoch (rule A1), even if the state that the driver restores (rule G2) is stale.
 #[test]
 fn member_rejoins_with_stale_disk() -> Checked {
     let mut lan = Lan::of(14, 4)?;
@@ -229,7 +229,8 @@ fn member_rejoins_with_stale_disk() -> Checked {
 #[test]
 #[ignore = "long"]
 fn cluster_converges_after_mass_restart() -> Checked {
-    // All tables contain the previous boots of all members, and gossip about them stopped long ago (rule A4).
+    // After the restart, each member is still listed with its previous boot, and gossip about those records
+    // has long stopped (rule A4).
     let mut lan = Lan::of(15, 20)?;
     lan.sim.run_for(secs(60))?;
 
@@ -325,8 +326,8 @@ fn clusters_with_different_names_do_not_merge() -> Checked {
 
 #[test]
 fn members_with_an_incompatible_protocol_version_are_hidden_from_the_view() -> Checked {
-    // Tables store and relay all members, and only the view is filtered. A node issues no verdicts about
-    // members of other versions (rule B5).
+    // A node stores and relays the records of incompatible members, but hides them from its view. It never
+    // suspects them or marks them Down (rule B5).
     let new = |id: NodeId| [3, 5].contains(&id.0);
     let config = move |id| {
         let mut config = lan();
@@ -351,7 +352,7 @@ fn members_with_an_incompatible_protocol_version_are_hidden_from_the_view() -> C
     Ok(())
 }
 
-// Rule B5: filters apply to the view, not the table.
+// Rule B5: a member that is hidden from the view stays in the replicated member table.
 #[test]
 fn veto_hides_a_member_without_changing_the_root_hashes() -> Checked {
     let uses_admission = |id: NodeId| id == NodeId(1);
@@ -386,7 +387,7 @@ fn veto_hides_a_member_without_changing_the_root_hashes() -> Checked {
     Ok(())
 }
 
-// Rule B5: filters apply to the view, not the table.
+// Rule B5: a member that is hidden from the view stays in the replicated member table.
 #[test]
 fn member_is_admitted_when_its_admission_request_times_out() -> Checked {
     let mut config = lan();

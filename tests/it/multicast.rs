@@ -23,7 +23,7 @@ fn count(capture: &Capture, kind: Kind) -> usize {
     capture.datagrams().iter().map(|datagram| kinds(&datagram.bytes)).sum()
 }
 
-// Rule B15: responses to multicast Joins are sampled.
+// Rule B15: only a sample of the members responds to a multicast join.
 #[test]
 #[ignore = "deep"]
 fn five_members_discover_each_other_within_2_s() -> Checked {
@@ -52,7 +52,7 @@ fn late_member_joins_at_25_percent_loss() -> Checked {
     Ok(())
 }
 
-// Rule B15: responses to multicast Joins are sampled.
+// Rule B15: only a sample of the members responds to a multicast join.
 #[test]
 #[ignore = "deep"]
 fn partition_heals_after_sides_have_forgotten_each_other() -> Checked {
@@ -81,7 +81,7 @@ fn large_cluster(seed: u64) -> Result<Lan, Violation> {
     Lan::with_checks(seed, &config.clone(), move |_| config.clone(), checks)
 }
 
-// Rule B15: responses to multicast Joins are sampled.
+// Rule B15: only a sample of the members responds to a multicast join.
 #[test]
 #[ignore = "deep"]
 fn few_members_respond_to_joiner_at_any_cluster_size() -> Checked {
@@ -107,7 +107,7 @@ fn few_members_respond_to_joiner_at_any_cluster_size() -> Checked {
     Ok(())
 }
 
-// Rule B15: responses to multicast Joins are sampled.
+// Rule B15: only a sample of the members responds to a multicast join.
 #[test]
 #[ignore = "deep"]
 fn simultaneous_start_of_200_members_needs_few_join_responses() -> Checked {
@@ -117,7 +117,7 @@ fn simultaneous_start_of_200_members_needs_few_join_responses() -> Checked {
     start(&mut lan, 200)?;
     lan.until_converged(secs(5))?;
 
-    // If every member responded to every join, each round would have 40,000 echoes.
+    // If every member responded to every join, each round would have 40,000 responses.
     let echoes = count(&capture, Kind::JoinEcho);
     assert!(echoes < 15_000, "{echoes} echoes");
     Ok(())

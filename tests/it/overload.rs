@@ -18,12 +18,12 @@ use bruit_sim::{
 use crate::support::{Checked, ROUND_TRIP, lan, millis, secs};
 
 const MEMBERS: u32 = 5;
-const KBIT: u32 = 1_000;
-const BYTES_PER_SECOND: f64 = KBIT as f64 * 125.0;
+const LINK_KBIT_PER_SECOND: u32 = 1_000;
+const BYTES_PER_SECOND: f64 = LINK_KBIT_PER_SECOND as f64 * 125.0;
 const QUEUE_BYTES: u32 = 64 << 10;
 const PAYLOAD_BYTES: u32 = 1_000;
 const LOAD_TIME: Duration = secs(30);
-const SAMPLE: Duration = millis(100);
+const SAMPLE_INTERVAL: Duration = millis(100);
 
 /// The traffic and events since the warm-up, and the current shard ownership.
 #[derive(Default)]
@@ -73,7 +73,8 @@ impl Check<Cluster<Node>> for Recorder {
     }
 }
 
-/// The total durations for which the first leader did not lead, a lock was not held, or a shard was unowned.
+/// The total time for which each service was interrupted: the first leader's leadership, the locks and the
+/// shards.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Outages {
     leader: Duration,
@@ -102,7 +103,8 @@ const fn put(node: Index, key: u32) -> Op {
 }
 
 impl Voters {
-    /// Starts a cluster without limits, in which each member holds one lock and its share of the shards.
+    /// Starts a cluster with unlimited bandwidth, in which each member holds one lock and its share of the
+    /// shards.
     fn new(shards: u16) -> Result<Self, Violation> {
         let mut config = lan();
         config.election.mode = ElectionMode::Lease;
@@ -132,7 +134,7 @@ impl Voters {
         Ok(voters)
     }
 
-    /// Limits all links, and restarts the traffic counts.
+    /// Limits the bandwidth of all links to `kbit` kbit/s, and resets the traffic counters.
     fn limit_links(&mut self, kbit: u32) -> Checked {
         self.log.borrow_mut().egress.clear();
         self.log.borrow_mut().ingress.clear();
@@ -160,7 +162,7 @@ impl Voters {
     /// Runs the cluster, and records its outages.
     fn run_for(&mut self, mut left: Duration) -> Checked {
         while !left.is_zero() {
-            let step = left.min(SAMPLE);
+            let step = left.min(SAMPLE_INTERVAL);
             self.sim.run_for(step)?;
             left -= step;
 
@@ -175,7 +177,7 @@ impl Voters {
     }
 
     /// Calls `submit` with consecutive numbers at this rate, for [`LOAD_TIME`].
-    fn offer(&mut self, per_second: f64, mut submit: impl FnMut(&mut Self, u32) -> Checked) -> Checked {
+    fn offer_load(&mut self, per_second: f64, mut submit: impl FnMut(&mut Self, u32) -> Checked) -> Checked {
         let end = self.sim.now() + LOAD_TIME;
         let mut number = 0;
         while self.sim.now() < end {
@@ -199,10 +201,14 @@ enum Workload {
     Kv,
 }
 
-/// Runs a workload at `load` times the link capacity. Returns whether all targets were met: no outage, a
-/// goodput of at least `goodput_min`, and at most 1.05 times its rate offered to each link.
+/// Runs a workload at `load` times the link capacity, and returns whether it met all of these targets:
+///
+/// - There is no outage.
+/// - The goodput is at least `goodput_min`.
+/// - The traffic sent into each link exceeds the link's bandwidth by at most 5%.
 fn meets_targets(workload: Workload, senders: u32, load: f64, goodput_min: f64) -> Result<bool, Violation> {
-    // The capacity is the rate at which a sender's link carries one copy, with headers, to each receiver.
+    // Compute the capacity in messages per second. Each message crosses the sender's link once per receiver,
+    // with headers.
     let copy_bytes = match workload {
         Workload::Broadcast => f64::from(PAYLOAD_BYTES + 132),
         Workload::Kv => f64::from(PAYLOAD_BYTES + 30) * 1.13,
@@ -211,8 +217,8 @@ fn meets_targets(workload: Workload, senders: u32, load: f64, goodput_min: f64) 
     let capacity = BYTES_PER_SECOND / copy_bytes / receivers * f64::from(senders);
 
     let mut voters = Voters::new(64)?;
-    voters.limit_links(KBIT)?;
-    voters.offer(capacity * load, |voters, number| {
+    voters.limit_links(LINK_KBIT_PER_SECOND)?;
+    voters.offer_load(capacity * load, |voters, number| {
         let node = Index((voters.leader.0 + number % senders) % MEMBERS);
         match workload {
             Workload::Broadcast => voters.sim.broadcast(node, PAYLOAD_BYTES as usize),
@@ -267,10 +273,11 @@ fn overload_from_32_senders_causes_no_failover_or_false_down() -> Checked {
     voters.sim.spawn_many(SENDERS - MEMBERS)?;
     voters.sim.run_for(secs(15))?;
 
-    // Each link can deliver this many copies per second, and a message needs one for each other member.
+    // Compute how many message copies the links can deliver per second. Each broadcast needs one copy per
+    // receiver.
     let copies = BYTES_PER_SECOND / f64::from(PAYLOAD_BYTES + 132) * f64::from(SENDERS);
-    voters.limit_links(KBIT)?;
-    voters.offer(2.0 * copies / f64::from(SENDERS - 1), |voters, number| {
+    voters.limit_links(LINK_KBIT_PER_SECOND)?;
+    voters.offer_load(2.0 * copies / f64::from(SENDERS - 1), |voters, number| {
         voters.sim.broadcast(Index(number % SENDERS), PAYLOAD_BYTES as usize)
     })?;
 
@@ -286,15 +293,15 @@ fn overload_from_32_senders_causes_no_failover_or_false_down() -> Checked {
 #[test]
 #[ignore = "long"]
 fn flood_of_lock_requests_on_slow_members_causes_no_outage() -> Checked {
-    // Each event takes 200 times as long as in a release build, for a nominal capacity of 200 locks per
-    // second.
+    // Simulate slow CPUs: each event takes 200 times as long as in a release build. The cluster can then
+    // handle about 200 locks per second.
     let mut voters = Voters::new(64)?;
     for node in members() {
         voters.sim.set_event_cost(node, Duration::from_micros(800))?;
     }
 
     let mut completed = 0;
-    voters.offer(2_000.0, |voters, number| {
+    voters.offer_load(2_000.0, |voters, number| {
         let granted = core::mem::take(&mut voters.log.borrow_mut().granted);
         for (node, name) in granted {
             completed += 1;
@@ -330,7 +337,7 @@ fn elected_leader_survives_round_trip_of_2_s() -> Checked {
 #[ignore = "long"]
 fn traffic_of_a_join_over_a_slow_link_barely_exceeds_the_store_size() -> Checked {
     const KEYS: u32 = 3_000;
-    for kbit in [10 * KBIT, KBIT] {
+    for kbit in [10 * LINK_KBIT_PER_SECOND, LINK_KBIT_PER_SECOND] {
         let mut voters = Voters::new(64)?;
         for key in 0..KEYS {
             voters.sim.apply(put(voters.leader, key))?;
@@ -364,7 +371,7 @@ fn shard_ownership_recovers_from_a_bandwidth_shortage() -> Checked {
 
     voters.limit_links(50)?;
     voters.run_for(secs(30))?;
-    voters.limit_links(KBIT)?;
+    voters.limit_links(LINK_KBIT_PER_SECOND)?;
     let restored = voters.sim.now();
     while !voters.has_shards() {
         assert!(voters.sim.now().since(restored) < secs(120), "the shards do not return");
@@ -374,7 +381,7 @@ fn shard_ownership_recovers_from_a_bandwidth_shortage() -> Checked {
     Ok(())
 }
 
-// Rule E31: responses pace lock requests.
+// Rule E31: a member sends lock requests only as fast as the leader responds.
 #[test]
 #[ignore = "long"]
 fn slow_members_keep_their_shards_across_a_broken_link() -> Checked {

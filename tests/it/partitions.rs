@@ -29,7 +29,7 @@ fn partition_of_25_hours_heals_through_seed() -> Checked {
 #[test]
 #[ignore = "deep"]
 fn long_partition_causes_no_false_down_within_either_side() -> Checked {
-    // Rule B1: a second-hand Down is only a suspicion.
+    // Rule B1: a Down report from another member only starts a suspicion.
     for seed in 101..105 {
         let mut lan = Lan::of(seed, 20)?;
         split_at(&mut lan, 10)?;
@@ -49,7 +49,7 @@ fn long_partition_causes_no_false_down_within_either_side() -> Checked {
     Ok(())
 }
 
-// Rule B1: a second-hand Down is only a suspicion.
+// Rule B1: a Down report from another member only starts a suspicion.
 #[test]
 #[ignore = "deep"]
 fn sides_merge_within_30_s_after_a_partition_of_10_minutes() -> Checked {
@@ -77,7 +77,7 @@ fn no_member_is_marked_down_during_a_short_partition() -> Checked {
     lan.finish()
 }
 
-// Rule B6: an isolated node postpones verdicts for a bounded time.
+// Rule B6: an isolated node waits for a bounded time before it marks members Down.
 #[test]
 fn isolated_member_rejoins_after_being_marked_down() -> Checked {
     let mut lan = Lan::of(107, 3)?;
@@ -96,7 +96,8 @@ fn isolated_member_rejoins_after_being_marked_down() -> Checked {
 #[test]
 #[ignore = "long"]
 fn member_that_resumes_with_a_full_inbox_does_not_mark_peers_down() -> Checked {
-    // Rule B7 must hold even if the driver fires its timers before it reads the socket.
+    // A late wake-up must extend the probe deadlines (rule B7), even if the driver fires its timers before it
+    // reads the socket.
     for (seed, release) in [(108, Release::TimersFirst), (109, Release::InboxFirst), (110, Release::Random)] {
         let mut lan = Lan::of(seed, 20)?;
         lan.sim.set_inbox(Index(7), 212_992);
@@ -171,7 +172,7 @@ fn staggered_tombstone_expiry_keeps_root_hashes_equal() -> Checked {
     lan.finish()
 }
 
-// Rule B1: a second-hand Down is only a suspicion.
+// Rule B1: a Down report from another member only starts a suspicion.
 #[test]
 #[ignore = "long"]
 fn no_member_is_marked_down_when_a_link_flaps() -> Checked {

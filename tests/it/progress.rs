@@ -5,7 +5,7 @@ use bruit_sim::faults::trial::Verdict;
 use bruit_sim::scenario::{self, Scenario};
 
 /// The steps that turn leases on, with three voters. `n3` becomes the leader.
-const LEASES: &str = r#"
+const ENABLE_LEASES_STEPS: &str = r#"
     { at = "0s", op = "set", setting = "election.mode", value = "lease" },
     { at = "0s", op = "set", setting = "election.lease", value = "2s" },
     { at = "2s", op = "roster", node = "n1", voters = 3 },
@@ -74,7 +74,7 @@ fn member_can_use_locks_without_a_direct_link_to_the_leader() {
             {{ at = "40s", op = "expect", within = "2s", that = {{ holds = {{ node = "n4", name = "y" }} }} }},
             {{ at = "60s", op = "expect", that = {{ holds = {{ node = "n4", name = "x" }} }} }},"#
         );
-        assert_eq!(verdict("nodes = 4\nfor = '70s'", &[LEASES, &steps]), Verdict::Passed, "{link}");
+        assert_eq!(verdict("nodes = 4\nfor = '70s'", &[ENABLE_LEASES_STEPS, &steps]), Verdict::Passed, "{link}");
     }
 }
 
@@ -86,7 +86,7 @@ fn voters_that_reach_each_other_only_through_a_non_voter_have_a_leader() {
         { at = "15s", op = "break-link", from = "n1", to = "n3", until = "80s" },
         { at = "15s", op = "break-link", from = "n2", to = "n3", until = "80s" },
         { at = "40s", op = "expect", that = { leaders = 1 } },"#;
-    assert_eq!(verdict("nodes = 4\nfor = '70s'", &[LEASES, steps]), Verdict::Passed);
+    assert_eq!(verdict("nodes = 4\nfor = '70s'", &[ENABLE_LEASES_STEPS, steps]), Verdict::Passed);
 }
 
 #[test]
@@ -100,7 +100,8 @@ fn frequently_written_key_does_not_starve_a_later_key() {
     assert_eq!(verdict(header, &[steps]), Verdict::Passed);
 }
 
-// The slow member reads its socket for 10 ms in every 200 ms, so the flood runs at its pace (rule C13).
+// The slow member reads its socket for only 10 ms in every 200 ms. Flow control slows the flood of broadcasts
+// to that member's pace (rule C13).
 #[test]
 #[ignore = "long"]
 fn small_writes_do_not_wait_behind_a_flood_with_a_slow_member() {
@@ -122,12 +123,13 @@ fn small_writes_do_not_wait_behind_a_flood_with_a_slow_member() {
     assert_eq!(verdict("nodes = 4\nfor = '25s'", &[flood, &writes]), Verdict::Passed);
 }
 
-/// Runs four members under one check, so that no other check can catch a mutant first.
+/// Runs four members with only the check `id` enabled. In mutation testing, this proves that this particular
+/// check catches the injected bug.
 fn verdict_of_check(id: &str, duration: &str, steps: &str) -> Verdict {
     let others: Vec<&str> = checks::promises().map(|(other, _)| other).filter(|other| *other != id).collect();
     verdict(
         &format!("nodes = 4\npreset = 'local'\nfor = '{duration}'\nwithout = {others:?}"),
-        &[LEASES, steps],
+        &[ENABLE_LEASES_STEPS, steps],
     )
 }
 
@@ -165,5 +167,5 @@ fn crash_loop_fault_stays_on_the_original_leader_after_a_failover() {
         { at = "9s", op = "expect", that = { leads = "n2" } },
         { at = "19s", op = "expect", that = { leads = "n2" } },
     "#;
-    assert_eq!(verdict("nodes = 3\npreset = 'local'\nfor = '20s'", &[LEASES, steps]), Verdict::Passed);
+    assert_eq!(verdict("nodes = 3\npreset = 'local'\nfor = '20s'", &[ENABLE_LEASES_STEPS, steps]), Verdict::Passed);
 }

@@ -136,7 +136,8 @@ fn quorum_is_kept_when_one_of_three_voters_leaves() -> Checked {
 
 #[test]
 fn clusters_with_different_version_names_do_not_merge() -> Checked {
-    // The cluster name replaces both the cluster id and the gossip version of libopenstorage/gossip.
+    // The libopenstorage/gossip library separates clusters by a cluster id and a gossip version. In bruit,
+    // the cluster name serves both purposes.
     let config_for = |id: u64| Config { cluster: format!("test/v{}", 1 + id % 2), ..config() };
     let config = config();
     let mut lan = Lan::mixed(603, &config, move |boot| config_for(boot.id.0))?;
@@ -323,7 +324,7 @@ fn members_of_a_failed_zone_are_suspected_before_being_marked_down() -> Checked 
     Ok(())
 }
 
-// Rule E15: dormant nodes can be reactivated.
+// Rule E15: the nodes of an inactive domain rejoin when it is reactivated.
 #[test]
 #[ignore = "long"]
 fn deactivating_failed_zones_restores_the_quorum() -> Checked {
@@ -334,7 +335,8 @@ fn deactivating_failed_zones_restores_the_quorum() -> Checked {
     for index in 0..4 {
         lan.sim.crash(Index(index))?;
     }
-    // Detection is slow: two nodes detect four failures in sequence, while their local health degrades.
+    // Allow extra time: two nodes must detect four failures one by one, and each failed probe lengthens their
+    // timeouts.
     lan.until_quorum_state(DETECTION_TIME * 2, 4..6, SuspectNotInQuorum)?;
     lan.until_quorum_state(secs(31), 4..6, NotInQuorum)?;
     lan.sim.run_for(secs(120))?;
@@ -347,7 +349,7 @@ fn deactivating_failed_zones_restores_the_quorum() -> Checked {
     lan.change_roster(4, zone(1, false))?;
     lan.until_quorum_state(secs(2), 4..6, Up)?;
 
-    // The restarted nodes learn that their zones are inactive, and become dormant.
+    // The restarted nodes learn that their zones are inactive, and stop taking part in the cluster.
     for index in 0..4 {
         lan.sim.restart(Index(index), Memory::Disk)?;
     }

@@ -183,7 +183,8 @@ fn replayed_traffic_does_not_affect_restarted_member() -> Checked {
     lan.until_converged(within)?;
 
     lan.sim.crash(Index(4))?;
-    // Check CF5 fails if a replay changes a view, and CM1 fails if replays keep the crashed member alive.
+    // The simulator fails the run if a replay changes a view (check CF5) or keeps the crashed member alive
+    // (check CM1).
     for _ in 0..200 {
         lan.sim.replay(100)?;
         lan.sim.run_for(millis(500))?;

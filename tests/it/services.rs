@@ -52,7 +52,7 @@ fn the_scheduler_skips_no_job() {
     scheduler_test(false).seeds(0..2).check(PrintTrace::default).run();
 }
 
-/// Runs the test above in a new process, and returns its distinct traces.
+/// Runs the scheduler test in a new process, and returns the distinct trace hashes that it prints.
 fn traces_of_a_process(seeds: usize) -> Vec<String> {
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--ignored", "--show-output", "--exact", "services::the_scheduler_skips_no_job"])

@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use bruit_core::{Config, ConfigError, ExtendedConfig};
 use serde_json::{Map, Value, json};
 
-const BEGIN: &str = "<!-- made by tests/it/settings.rs -->\n";
+const GENERATED_TEXT_MARKER: &str = "<!-- made by tests/it/settings.rs -->\n";
 /// The parts of [`Config`] with the types and the files that define them.
-const PARTS: [(&str, &str, &str); 6] = [
+const CONFIG_SECTIONS: [(&str, &str, &str); 6] = [
     ("", "Config", "config.rs"),
     ("membership", "MembershipConfig", "config.rs"),
     ("broadcast", "BroadcastConfig", "config/broadcast.rs"),
@@ -23,9 +23,9 @@ const PARTS: [(&str, &str, &str); 6] = [
     ("quorum", "QuorumConfig", "config/quorum.rs"),
     ("election", "ElectionConfig", "config/election.rs"),
 ];
-/// The sections of [`ExtendedConfig`]. A section that also exists in [`Config`] is appended to the same
-/// table.
-const EXTENDED_PARTS: [(&str, &str, &str); 1] =
+/// The sections of [`ExtendedConfig`]. If [`Config`] has a section of the same name, the two share one table
+/// on the settings page.
+const EXTENDED_SECTIONS: [(&str, &str, &str); 1] =
     [("election", "ExtendedElectionConfig", "config/extended.rs")];
 
 /// The settings of a preset, with the defaults of [`ExtendedConfig`] in the same sections.
@@ -47,14 +47,14 @@ fn root() -> PathBuf {
 fn settings_page_matches_code() {
     let path = root().join("docs/settings.md");
     let page = std::fs::read_to_string(&path).expect("the page exists");
-    let (introduction, list) = page.split_once(BEGIN).expect("the page has a list");
+    let (introduction, list) = page.split_once(GENERATED_TEXT_MARKER).expect("the page has a list");
     let generated = list_of_settings();
     let meanings = meanings(&generated);
     let example = root().join("drivers/agent/src/config/settings.tsv");
 
     if std::env::var_os("BRUIT_WRITE").is_some() {
         std::fs::write(&example, &meanings).expect("the meanings can be written");
-        std::fs::write(&path, format!("{introduction}{BEGIN}{generated}")).expect("the page can be written");
+        std::fs::write(&path, format!("{introduction}{GENERATED_TEXT_MARKER}{generated}")).expect("the page can be written");
         return;
     }
 
@@ -83,7 +83,7 @@ fn meanings(list: &str) -> String {
 #[test]
 fn settings_named_in_the_page_introduction_exist() {
     let page = std::fs::read_to_string(root().join("docs/settings.md")).expect("the page exists");
-    let (introduction, _) = page.split_once(BEGIN).expect("the page has a list");
+    let (introduction, _) = page.split_once(GENERATED_TEXT_MARKER).expect("the page has a list");
     let lan = all_settings(&Config::lan("any"));
     let rows = introduction.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let missing = |name: &&str| lan.pointer(&format!("/{}", name.replace('.', "/"))).is_none();
@@ -105,8 +105,8 @@ fn list_of_settings() -> String {
     let presets =
         [Config::lan("any"), Config::local("any"), Config::wan("any")].map(|preset| all_settings(&preset));
     let mut text = String::new();
-    let mut parts = [&PARTS[..], &EXTENDED_PARTS].concat();
-    parts.sort_by_key(|(part, ..)| PARTS.iter().position(|(other, ..)| other == part).unwrap_or(PARTS.len()));
+    let mut parts = [&CONFIG_SECTIONS[..], &EXTENDED_SECTIONS].concat();
+    parts.sort_by_key(|(part, ..)| CONFIG_SECTIONS.iter().position(|(other, ..)| other == part).unwrap_or(CONFIG_SECTIONS.len()));
 
     let mut previous = None;
     for (part, name, file) in parts {
@@ -125,7 +125,7 @@ fn list_of_settings() -> String {
             let pointer = format!("/{}", path.replace('.', "/"));
             let [lan, local, wan] =
                 presets.each_ref().map(|preset| preset.pointer(&pointer).expect("a setting"));
-            if PARTS.iter().any(|(part, ..)| *part == path) {
+            if CONFIG_SECTIONS.iter().any(|(part, ..)| *part == path) {
                 continue;
             }
 

@@ -13,10 +13,10 @@ use bruit_sim::{Check, Cluster, Happening, Index, Memory, Op, Spawn, Violation};
 
 use crate::support::{Checked, Lan, ROUND_TRIP, lan, millis, secs};
 
-const SET: &str = "orders";
-/// The longest time for which a moving shard has no owner. Confirming the release, sending it and granting
-/// the shard take four messages of at most 10 ms each.
-const GAP_MAX: Duration = millis(40);
+const SHARD_SET_NAME: &str = "orders";
+/// The longest time for which a moving shard has no owner. A move takes four messages of at most 10 ms each:
+/// two to confirm the release with the leader, the release itself, and the grant.
+const UNOWNED_TIME_MAX: Duration = millis(40);
 
 /// The shard moves and traffic since the last [`Workers::take`].
 #[derive(Debug, Default)]
@@ -92,7 +92,7 @@ impl Workers {
         core::mem::take(&mut self.moves.lock().expect("no thread panicked"))
     }
 
-    /// Runs until all shards have an owner and the shares are exact. Returns how long that took.
+    /// Runs until all shards have an owner and each member owns exactly its share. Returns the elapsed time.
     #[track_caller]
     fn until_balanced(&mut self, within: Duration) -> Result<Duration, Violation> {
         let start = self.lan.sim.now();
@@ -104,7 +104,7 @@ impl Workers {
     }
 
     fn owned(&self, index: Index) -> usize {
-        self.lan.node(index.0).shards(SET).map_or(0, |set| set.owned().count())
+        self.lan.node(index.0).shards(SHARD_SET_NAME).map_or(0, |set| set.owned().count())
     }
 
     fn leader(&self) -> Index {
@@ -117,7 +117,7 @@ impl Workers {
         let is_drained = |cluster: &Cluster<Node>| {
             cluster
                 .node(node)
-                .and_then(|node| node.shards(SET))
+                .and_then(|node| node.shards(SHARD_SET_NAME))
                 .is_some_and(|set| set.state() == ShardsState::Drained)
         };
         self.lan.until(secs(7), is_drained)?;
@@ -147,7 +147,7 @@ fn is_balanced(cluster: &Cluster<Node>) -> bool {
 #[ignore = "long"]
 fn adding_or_draining_a_member_moves_the_minimum_number_of_shards() -> Checked {
     for seed in 0..3 {
-        let mut workers = Workers::new(seed, 6, &[(SET, 64)], None)?;
+        let mut workers = Workers::new(seed, 6, &[(SHARD_SET_NAME, 64)], None)?;
         workers.lan.sim.spawn(Spawn::new())?;
         let joined = workers.until_balanced(millis(11_500))?;
         let join = workers.take();
@@ -162,7 +162,7 @@ fn adding_or_draining_a_member_moves_the_minimum_number_of_shards() -> Checked {
         assert_eq!((join.gained, drain.gained), (joined_share, share));
         let longest = join.gaps.iter().chain(&drain.gaps).max();
         println!("join after {joined:?}; longest gap {longest:?}");
-        assert!(longest <= Some(&GAP_MAX), "{longest:?}");
+        assert!(longest <= Some(&UNOWNED_TIME_MAX), "{longest:?}");
         workers.lan.finish()?;
     }
     Ok(())
@@ -171,9 +171,10 @@ fn adding_or_draining_a_member_moves_the_minimum_number_of_shards() -> Checked {
 #[test]
 #[ignore = "long"]
 fn shards_move_only_if_their_owner_crashes_rather_than_pauses_briefly() -> Checked {
-    // After an election, the time for which the shards stay reserved is rounded up to whole lease durations.
+    // A new leader waits longer before it reassigns a crashed owner's shards, because it rounds their expiry
+    // up to whole lease durations.
     for (ttl, expiry, leases) in [(None, millis(20_420), 4), (Some(secs(9)), millis(12_260), 3)] {
-        let mut workers = Workers::new(1, 6, &[(SET, 64)], ttl)?;
+        let mut workers = Workers::new(1, 6, &[(SHARD_SET_NAME, 64)], ttl)?;
         workers.lan.sim.pause(Index(4))?;
         workers.lan.sim.run_for(ttl.unwrap_or(secs(15)) * 2 / 3)?;
         workers.lan.sim.resume(Index(4), bruit_sim::Release::InboxFirst)?;
@@ -194,7 +195,7 @@ fn shards_move_only_if_their_owner_crashes_rather_than_pauses_briefly() -> Check
 
 /// Restarts all members in turn. Returns the moves per shard, and the sorted durations without an owner.
 fn rolling_restart(seed: u64, members: u32, pause: Duration) -> Result<(f64, Vec<Duration>), Violation> {
-    let mut workers = Workers::new(seed, members, &[(SET, 64)], None)?;
+    let mut workers = Workers::new(seed, members, &[(SHARD_SET_NAME, 64)], None)?;
     for node in (0..members).map(Index) {
         workers.stop(node)?;
         workers.lan.sim.restart(node, Memory::Disk)?;
@@ -246,7 +247,7 @@ fn rolling_restarts_leave_no_shard_unowned_for_long() -> Checked {
 #[ignore = "deep"]
 fn leader_traffic_is_at_most_70_kb_per_second_for_the_largest_shard_set() -> Checked {
     for members in [5, 100] {
-        let mut workers = Workers::new(1, members, &[(SET, 4_096)], None)?;
+        let mut workers = Workers::new(1, members, &[(SHARD_SET_NAME, 4_096)], None)?;
         workers.lan.sim.run_for(secs(10))?;
         let rate = workers.take().bytes_sent[&workers.leader()] / 10;
         println!("{members} members: the leader sends {rate} B/s");
@@ -258,7 +259,7 @@ fn leader_traffic_is_at_most_70_kb_per_second_for_the_largest_shard_set() -> Che
 #[test]
 #[ignore = "deep"]
 fn three_large_sets_rebalance_after_leader_leaves() -> Checked {
-    let mut workers = Workers::new(1, 5, &[(SET, 2_048), ("users", 2_048), ("mail", 2_048)], None)?;
+    let mut workers = Workers::new(1, 5, &[(SHARD_SET_NAME, 2_048), ("users", 2_048), ("mail", 2_048)], None)?;
     workers.stop(workers.leader())?;
     workers.until_balanced(secs(1))?;
     assert!(workers.take().gained <= 3 * 410);
@@ -268,7 +269,7 @@ fn three_large_sets_rebalance_after_leader_leaves() -> Checked {
 #[test]
 #[ignore = "deep"]
 fn about_half_of_unrelated_locks_are_delayed_when_a_leader_with_shards_crashes() -> Checked {
-    let mut workers = Workers::new(1, 5, &[(SET, 4_096)], None)?;
+    let mut workers = Workers::new(1, 5, &[(SHARD_SET_NAME, 4_096)], None)?;
     workers.lan.sim.crash(workers.leader())?;
     workers.lan.sim.run_for(secs(10))?;
 

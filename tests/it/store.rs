@@ -108,7 +108,7 @@ fn large_map_does_not_delay_sync_of_small_maps() -> Checked {
 
 /// The members write 25% more than their rate limit for 30 s. The replicas fall behind, and redundant traffic
 /// must not keep them from catching up.
-// Rule D3: out-of-order segments are buffered.
+// Rule D3: batches of writes that arrive out of order are buffered.
 #[test]
 #[ignore = "deep"]
 fn replicas_catch_up_after_write_overload() -> Checked {
@@ -136,10 +136,11 @@ fn replicas_catch_up_after_write_overload() -> Checked {
     Ok(())
 }
 
-/// Each member reaches only its nearest neighbours on a ring, which form a majority. Writes from the
-/// remaining members therefore arrive late. A member must not mistake this delay for overload: after the
-/// partition heals, it requests missing writes as soon as it learns of them.
-// Rule D3: out-of-order segments are buffered.
+/// During the partition, each member reaches only its nearest neighbours on a ring, which are a majority.
+/// Writes from more distant members therefore arrive late.
+///
+/// A member must not mistake that delay for overload. After the heal, it must request missing writes at once.
+// Rule D3: batches of writes that arrive out of order are buffered.
 #[test]
 #[ignore = "deep"]
 fn writes_delayed_by_partition_arrive_soon_after_heal() -> Checked {

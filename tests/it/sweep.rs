@@ -12,8 +12,10 @@ use bruit_sim::scenario::{self, Scenario};
 /// The seeds of the basic fault plans that are tested here. `bruit-sim sweep` covers other plans and seeds.
 const SEEDS: core::ops::Range<u64> = 0..150;
 
-/// Regression seeds for basic plans, each with the cause of its failure. Basic plans never change. Wide plans
-/// change when a fault kind is added, so their regressions are stored as complete plans in `tests/it/plans`.
+/// Seeds of the basic fault plan generator that once failed, each with the cause of the failure.
+///
+/// A seed is enough because that generator never changes. The wide generator changes with each new fault
+/// kind, so its failures are stored as complete plans in `tests/it/plans`.
 const REGRESSION_SEEDS: [(u64, &str); 5] = [
     (206, "a random choice may miss the one member that could answer, so healing is round-robin"),
     (
@@ -61,8 +63,8 @@ fn generated_basic_plans_pass() {
     assert!(idle.len() < 3, "runs in which a kind of fault had no effect: {idle:?}");
 }
 
-/// The wide, generation, topology, store and lock plans together contain every fault kind, and each kind has
-/// an effect. `bruit-sim sweep` evaluates the checks for these plans.
+/// Checks that every fault kind occurs and has an effect in the plans of five generators: wide, generation,
+/// topology, store and lock. Running these plans with the correctness checks is left to `bruit-sim sweep`.
 #[test]
 #[ignore = "deep"]
 fn every_fault_kind_has_an_effect() {
@@ -121,9 +123,9 @@ fn assert_plan_passes(path: &Path) {
     assert!(!matches!(verdict, Verdict::Violated(_)), "{}: {verdict:?}", path.display());
 }
 
-/// Scenarios with faults that random plans rarely time correctly. Each file is named after the bug that it
-/// found.
-// Rules B24, E4, E27, E28 and E30.
+/// Runs scripted scenarios whose faults need a timing that random plans rarely produce. Each file is named
+/// after the bug that it found.
+// Rules B24, E4, E27, E28 and E30: forwarding around broken links, lease expiry and failover.
 #[test]
 #[ignore = "long"]
 fn regression_scenarios_pass() {

@@ -360,7 +360,7 @@ fn report_of_a_mutual_exclusion_violation_identifies_the_lock_holders() {
     assert!(text.matches("holds the lock \"job\"").count() > 1 && !text.contains("Tally"), "{text}");
 }
 
-/// Counts the shutdowns of a run, and drains for a second before it leaves.
+/// An application that counts its shutdowns, and takes a second to finish its work before it leaves.
 #[derive(Debug)]
 struct Draining(Arc<AtomicU32>);
 

@@ -186,9 +186,9 @@ impl fmt::Display for RosterVersion {
 }
 
 // The flags of an encoded roster entry.
-const VOTER: u8 = 1;
-const REMOVED: u8 = 2;
-const INACTIVE: u8 = 4;
+const VOTER_FLAG: u8 = 1;
+const REMOVED_FLAG: u8 = 2;
+const INACTIVE_FLAG: u8 = 4;
 const HAS_ADDR: u8 = 8;
 
 impl Roster {
@@ -354,9 +354,9 @@ impl Roster {
             let flag = |is_set: bool, flag| if is_set { flag } else { 0 };
             out.put_id(*id);
             out.put_u8(
-                flag(seat.voter, VOTER)
-                    | flag(seat.removed, REMOVED)
-                    | flag(self.inactive.contains(&seat.domain), INACTIVE)
+                flag(seat.voter, VOTER_FLAG)
+                    | flag(seat.removed, REMOVED_FLAG)
+                    | flag(self.inactive.contains(&seat.domain), INACTIVE_FLAG)
                     | flag(seat.addr.is_some(), HAS_ADDR),
             );
 
@@ -398,11 +398,11 @@ impl Roster {
             let name = name?;
             let domain = domain?;
 
-            if flags & INACTIVE != 0 {
+            if flags & INACTIVE_FLAG != 0 {
                 roster.inactive.insert(domain.clone());
             }
-            let voter = flags & VOTER != 0;
-            let removed = flags & REMOVED != 0;
+            let voter = flags & VOTER_FLAG != 0;
+            let removed = flags & REMOVED_FLAG != 0;
             roster.nodes.insert(id, Seat { name, voter, domain, addr, removed });
         }
 

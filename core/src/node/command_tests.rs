@@ -22,7 +22,7 @@ use crate::{
 
 /// The size of each kind of argument.
 #[derive(Clone, Copy, Debug)]
-struct Sizes {
+struct ArgumentSizes {
     name: usize,
     payload: usize,
     items: usize,
@@ -30,17 +30,17 @@ struct Sizes {
     time: Duration,
 }
 
-const EMPTY: Sizes = Sizes { name: 0, payload: 0, items: 0, number: 0, time: Duration::ZERO };
-const ORDINARY_SIZES: Sizes =
-    Sizes { name: 1, payload: 1, items: 1, number: 2, time: Duration::from_secs(3) };
-const MAXIMAL_SIZES: Sizes = Sizes {
+const ZERO_SIZES: ArgumentSizes = ArgumentSizes { name: 0, payload: 0, items: 0, number: 0, time: Duration::ZERO };
+const ORDINARY_SIZES: ArgumentSizes =
+    ArgumentSizes { name: 1, payload: 1, items: 1, number: 2, time: Duration::from_secs(3) };
+const MAXIMAL_SIZES: ArgumentSizes = ArgumentSizes {
     name: KEY_BYTES_MAX,
     payload: META_BYTES_MAX,
     items: SEEDS_MAX,
     number: u64::MAX,
     time: Duration::MAX,
 };
-const EXCESSIVE_SIZES: Sizes = Sizes {
+const EXCESSIVE_SIZES: ArgumentSizes = ArgumentSizes {
     name: KEY_BYTES_MAX + 1,
     payload: WRITE_BYTES_MAX + 1,
     items: SEEDS_MAX * 2,
@@ -50,24 +50,24 @@ const EXCESSIVE_SIZES: Sizes = Sizes {
 
 /// Returns test cases that each set one kind of argument to a boundary size. The other arguments stay valid,
 /// so that their rejection cannot hide a bug.
-fn all_sizes() -> Vec<Sizes> {
+fn all_sizes() -> Vec<ArgumentSizes> {
     let around = |limits: &'static [usize]| limits.iter().flat_map(|&limit| [limit, limit + 1]).chain([0]);
     let names = around(&[ZONE_BYTES_MAX, NAME_BYTES_MAX, TAG_BYTES_MAX, KEY_BYTES_MAX]);
     let payloads = around(&[META_BYTES_MAX, QUERY_BYTES_MAX, WRITE_BYTES_MAX]);
     let times = [Duration::ZERO, QUERY_TIME_MAX, Duration::from_nanos(u64::MAX), Duration::MAX];
 
     let mut all = vec![ORDINARY_SIZES];
-    all.extend(names.map(|name| Sizes { name, ..ORDINARY_SIZES }));
-    all.extend(payloads.map(|payload| Sizes { payload, ..ORDINARY_SIZES }));
-    all.extend(around(&[SEEDS_MAX]).map(|items| Sizes { items, ..ORDINARY_SIZES }));
-    all.extend([0, u64::MAX].map(|number| Sizes { number, ..ORDINARY_SIZES }));
-    all.extend(times.map(|time| Sizes { time, ..ORDINARY_SIZES }));
+    all.extend(names.map(|name| ArgumentSizes { name, ..ORDINARY_SIZES }));
+    all.extend(payloads.map(|payload| ArgumentSizes { payload, ..ORDINARY_SIZES }));
+    all.extend(around(&[SEEDS_MAX]).map(|items| ArgumentSizes { items, ..ORDINARY_SIZES }));
+    all.extend([0, u64::MAX].map(|number| ArgumentSizes { number, ..ORDINARY_SIZES }));
+    all.extend(times.map(|time| ArgumentSizes { time, ..ORDINARY_SIZES }));
     all
 }
 
 /// Returns every command, in the order of declaration.
-fn commands(sizes: Sizes, open_query: MessageId) -> Vec<Command> {
-    let Sizes { number, time, .. } = sizes;
+fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
+    let ArgumentSizes { number, time, .. } = sizes;
     let id = NodeId(number);
     let int = u32::try_from(number).unwrap_or(u32::MAX);
     let short = u16::try_from(number).unwrap_or(u16::MAX);
@@ -205,7 +205,7 @@ fn sample_commands_include_every_command_variant() {
     let variants: Vec<&str> = error.split('`').skip(3).step_by(2).collect();
 
     let query = MessageId { origin: NodeId(1), epoch: 1, seq: 1 };
-    assert_eq!(commands(EMPTY, query).iter().map(variant).collect::<Vec<_>>(), variants);
+    assert_eq!(commands(ZERO_SIZES, query).iter().map(variant).collect::<Vec<_>>(), variants);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn oversized_arguments_are_rejected() {
 
 #[test]
 fn no_command_panics_with_empty_maximal_or_oversized_arguments() {
-    run_all_commands(&[EMPTY, MAXIMAL_SIZES, EXCESSIVE_SIZES]);
+    run_all_commands(&[ZERO_SIZES, MAXIMAL_SIZES, EXCESSIVE_SIZES]);
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn no_command_panics_at_the_limit_of_any_one_argument() {
 }
 
 /// Gives each command to the leader and to the follower, each time in a fresh copy of the cluster.
-fn run_all_commands(all_sizes: &[Sizes]) {
+fn run_all_commands(all_sizes: &[ArgumentSizes]) {
     let (lan, query) = cluster();
     let mut tested = Vec::new();
 

@@ -118,8 +118,8 @@ impl<'a> Body<'a> for Join<'a> {
 }
 
 // The response codes for a joiner whose id is unknown. Every other code encodes a `MemberState`.
-const NOT_JOINED: u8 = 0x41;
-const UNKNOWN: u8 = 0x40;
+const NOT_JOINED_CODE: u8 = 0x41;
+const UNKNOWN_ID_CODE: u8 = 0x40;
 
 impl Body<'_> for JoinEcho {
     fn decode(mut body: Reader<'_>) -> Result<Self, DecodeError> {
@@ -127,8 +127,8 @@ impl Body<'_> for JoinEcho {
         let seen = body.addr()?;
 
         let name = match body.u8()? {
-            NOT_JOINED => NameState::NotJoined,
-            UNKNOWN => NameState::Unknown,
+            NOT_JOINED_CODE => NameState::NotJoined,
+            UNKNOWN_ID_CODE => NameState::Unknown,
             byte => NameState::Held(Holder {
                 state: decode_state(byte)?.0,
                 incarnation: body.incarnation()?,
@@ -145,8 +145,8 @@ impl Body<'_> for JoinEcho {
         out.put_addr(self.seen);
 
         match self.name {
-            NameState::NotJoined => out.put_u8(NOT_JOINED),
-            NameState::Unknown => out.put_u8(UNKNOWN),
+            NameState::NotJoined => out.put_u8(NOT_JOINED_CODE),
+            NameState::Unknown => out.put_u8(UNKNOWN_ID_CODE),
             NameState::Held(holder) => {
                 out.put_u8(encode_state(holder.state, false));
                 out.put_incarnation(holder.incarnation);

@@ -58,7 +58,7 @@ pub struct Accused {
 }
 
 /// The bit of an encoded state that is set if an operator removed the member.
-const REMOVED: u8 = 0x80;
+const REMOVED_FLAG: u8 = 0x80;
 
 pub(super) const fn encode_state(state: MemberState, removed: bool) -> u8 {
     let state = match state {
@@ -67,7 +67,7 @@ pub(super) const fn encode_state(state: MemberState, removed: bool) -> u8 {
         MemberState::Down => 2,
         MemberState::Left => 3,
     };
-    if removed { state | REMOVED } else { state }
+    if removed { state | REMOVED_FLAG } else { state }
 }
 
 pub(super) const fn decode_state(byte: u8) -> Result<(MemberState, bool), DecodeError> {
@@ -78,7 +78,7 @@ pub(super) const fn decode_state(byte: u8) -> Result<(MemberState, bool), Decode
         3 => MemberState::Left,
         _ => return Err(DecodeError::Invalid("state")),
     };
-    Ok((state, byte & REMOVED != 0))
+    Ok((state, byte & REMOVED_FLAG != 0))
 }
 
 impl<'a> Body<'a> for Alive<'a> {

@@ -111,8 +111,8 @@ pub struct PingReq {
 }
 
 // The bits of the optional flags byte of a `PingReq`.
-const PING_BACK: u8 = 1;
-const RELAYED: u8 = 1 << 1;
+const PING_BACK_FLAG: u8 = 1;
+const RELAYED_FLAG: u8 = 1 << 1;
 
 /// Reports that the target of an indirect probe has not responded yet, which proves that the helper is
 /// reachable. A missing nack lowers the prober's local health (Lifeguard).
@@ -209,13 +209,13 @@ impl Body<'_> for PingReq {
         let seq = body.u32()?;
         let target = body.id()?;
         let flags = body.u8().unwrap_or(0);
-        Ok(Self { seq, target, calls: flags & PING_BACK != 0, relayed: flags & RELAYED != 0 })
+        Ok(Self { seq, target, calls: flags & PING_BACK_FLAG != 0, relayed: flags & RELAYED_FLAG != 0 })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.put_u32(self.seq);
         out.put_id(self.target);
-        let flags = if self.calls { PING_BACK } else { 0 } | if self.relayed { RELAYED } else { 0 };
+        let flags = if self.calls { PING_BACK_FLAG } else { 0 } | if self.relayed { RELAYED_FLAG } else { 0 };
         if flags != 0 {
             out.put_u8(flags);
         }

@@ -218,7 +218,7 @@ struct EntryReader<'a> {
 
 /// The code that marks an entry as deleted. Any other code gives the length `len` of the entry's value:
 /// `2 * len + 1` for a value with a TTL, and `2 * len + 2` for a value without one.
-const DELETED: u64 = 0;
+const DELETED_CODE: u64 = 0;
 
 impl<'a> EntryReader<'a> {
     fn read(&mut self) -> Result<Part<'a>, DecodeError> {
@@ -233,7 +233,7 @@ impl<'a> EntryReader<'a> {
         let code = reader.varint()?;
         let mut value = None;
         let mut ttl_ms = None;
-        if code != DELETED {
+        if code != DELETED_CODE {
             let len = usize::try_from((code >> 1) - (1 - (code & 1))).map_err(|_| DecodeError::Truncated)?;
             value = Some(reader.bytes(len)?);
             ttl_ms = if code & 1 == 1 { Some(reader.varint()?) } else { None };
@@ -282,7 +282,7 @@ impl SegmentWriter {
         out.put_u8(u8::try_from(part.key.len()).expect("a key has at most 255 bytes"));
         out.put(part.key.as_bytes());
 
-        let Some(value) = part.value else { return out.put_varint(DELETED) };
+        let Some(value) = part.value else { return out.put_varint(DELETED_CODE) };
         let len = value.len() as u64;
         match part.life {
             None => out.put_varint((len + 1) << 1),

@@ -152,10 +152,10 @@ fn partly_reassembled_message_is_requested_again_after_eviction() -> Checked {
 #[test]
 #[ignore = "long"]
 fn large_messages_are_delivered_over_a_slow_link_with_a_short_queue() -> Checked {
-    const QUEUE: usize = 27;
+    const QUEUED_FRAGMENTS_MAX: usize = 27;
     let mut group = BroadcastCluster::of(351, 3, BroadcastConfig::relay())?;
 
-    let free_slots = Arc::new(AtomicUsize::new(QUEUE));
+    let free_slots = Arc::new(AtomicUsize::new(QUEUED_FRAGMENTS_MAX));
     let left = Arc::clone(&free_slots);
     group.lan.sim.set_filter(Some(Filter::new(move |passing| {
         let take = || left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
@@ -166,7 +166,7 @@ fn large_messages_are_delivered_over_a_slow_link_with_a_short_queue() -> Checked
     // The link needs 4.4 s to carry all fragments.
     for _ in 0..1_500 {
         group.lan.sim.run_for(millis(10))?;
-        free_slots.store((free_slots.load(Ordering::Relaxed) + 2).min(QUEUE), Ordering::Relaxed);
+        free_slots.store((free_slots.load(Ordering::Relaxed) + 2).min(QUEUED_FRAGMENTS_MAX), Ordering::Relaxed);
     }
 
     assert_eq!(ids.iter().filter(|id| group.deliveries.has(2, **id)).count(), ids.len());

@@ -11,7 +11,7 @@ use super::group::{BroadcastCluster, config_with, presets};
 use crate::support::{Checked, ROUND_TRIP, link, millis, secs};
 
 const MEMBERS: u32 = 20;
-const HEALTHY: u32 = 15;
+const HEALTHY_MEMBERS: u32 = 15;
 
 /// The fault that affects the last quarter of the members.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -33,12 +33,12 @@ fn deliveries(broadcast: BroadcastConfig, fault: Fault) -> Result<usize, Violati
     let mut group = BroadcastCluster::with_checks(370, MEMBERS, &config, checks)?;
 
     // Warm up with one broadcast from each healthy member.
-    for index in 0..HEALTHY {
+    for index in 0..HEALTHY_MEMBERS {
         group.broadcast_text(index, "warm")?;
         group.lan.sim.run_for(millis(200))?;
     }
 
-    for index in HEALTHY..MEMBERS {
+    for index in HEALTHY_MEMBERS..MEMBERS {
         if fault == Fault::Paused {
             group.lan.sim.pause(Index(index))?;
         }
@@ -49,7 +49,7 @@ fn deliveries(broadcast: BroadcastConfig, fault: Fault) -> Result<usize, Violati
 
     let mut sent: Vec<(Time, MessageId)> = Vec::new();
     for number in 0..250 {
-        let id = group.broadcast_text(number % HEALTHY, "a word")?;
+        let id = group.broadcast_text(number % HEALTHY_MEMBERS, "a word")?;
         sent.push((group.lan.sim.now(), id));
         group.lan.sim.run_for(millis(20))?;
     }
@@ -62,7 +62,7 @@ fn deliveries(broadcast: BroadcastConfig, fault: Fault) -> Result<usize, Violati
             .first()
             .is_some_and(|delivered_at| delivered_at.since(at) <= DEADLINE)
     };
-    Ok(sent.iter().map(|(at, id)| (0..HEALTHY).filter(|index| in_time(*index, *at, *id)).count()).sum())
+    Ok(sent.iter().map(|(at, id)| (0..HEALTHY_MEMBERS).filter(|index| in_time(*index, *at, *id)).count()).sum())
 }
 
 fn faulty_network(fault: Fault) -> NetworkConfig {
@@ -71,7 +71,7 @@ fn faulty_network(fault: Fault) -> NetworkConfig {
         _ => Link { loss: Loss::Independent { ppm: 800_000 }, ..link() },
     };
 
-    let pairs = (0..MEMBERS).flat_map(|a| (HEALTHY..MEMBERS).map(move |b| (a, b))).filter(|(a, b)| a != b);
+    let pairs = (0..MEMBERS).flat_map(|a| (HEALTHY_MEMBERS..MEMBERS).map(move |b| (a, b))).filter(|(a, b)| a != b);
     let both = pairs.flat_map(|(a, b)| [(a, b), (b, a)]);
     let links = both.map(|(a, b)| PairLink { from: Index(a), to: Index(b), link: bad.clone() }).collect();
     NetworkConfig { links, ..NetworkConfig::uniform(link()) }
@@ -82,7 +82,7 @@ fn faulty_network(fault: Fault) -> NetworkConfig {
 fn faulty_members_do_not_delay_healthy_members() -> Checked {
     for (name, broadcast) in presets() {
         let baseline = deliveries(broadcast.clone(), Fault::None)?;
-        assert!(baseline >= 250 * HEALTHY as usize * 9 / 10, "{name}: {baseline} without trouble");
+        assert!(baseline >= 250 * HEALTHY_MEMBERS as usize * 9 / 10, "{name}: {baseline} without trouble");
         for fault in [Fault::Paused, Fault::Lossy, Fault::Slow] {
             let timely = deliveries(broadcast.clone(), fault)?;
             assert!(timely * 10 >= baseline * 9, "{name}: {timely} of {baseline} with a quarter {fault:?}");

@@ -10,12 +10,13 @@ use bruit_sim::{Delay, Filter, Index, Link, NetworkConfig, Violation};
 use super::group::{BroadcastCluster, DELIVERY_TIME, gossip};
 use crate::support::{Capture, Checked, link, millis, secs};
 
-/// Returns the push preset without repair rounds. High-water marks are still reconciled.
+/// Returns the push preset without its periodic repair rounds. Anti-entropy still compares each sender's
+/// highest sequence number.
 fn push_only() -> BroadcastConfig {
     BroadcastConfig { repair: Repair::None, ..BroadcastConfig::push_ack() }
 }
 
-/// Returns the numbers of acknowledging and contacted members from each `Pushed` notice.
+/// Returns a pair for each `Pushed` notice: how many members acknowledged, and how many were contacted.
 fn pushed(group: &BroadcastCluster) -> Vec<(u8, u8)> {
     let counts = |notice: &Notice<'static>| match notice {
         Notice::Pushed { acked, contacted, .. } => Some((*acked, *contacted)),

@@ -68,7 +68,7 @@ fn loss_is_reported_when_round_trip_exceeds_request_timeout() -> Checked {
     Ok(())
 }
 
-// Rule C5: the cache is bounded by bytes, not rounds.
+// Rule C5: the cache is limited by its size in bytes, not by a number of gossip rounds.
 #[test]
 fn next_message_in_order_is_accepted_when_reorder_buffer_is_full() -> Checked {
     let mut group = group(61, 4, &config_with(with_small_caches(Order::Origin)))?;

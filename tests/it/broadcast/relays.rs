@@ -37,7 +37,7 @@ fn relay_redundancy_is_at_most_2_percent() -> Checked {
     group.finish()
 }
 
-// Rule C10: forward tasks are acknowledged twice.
+// Rule C10: a relay acknowledges a message on receipt, and again when all its targets have the message.
 #[test]
 #[ignore = "deep"]
 fn messages_are_only_briefly_delayed_when_relays_crash() -> Checked {
@@ -56,7 +56,7 @@ fn messages_are_only_briefly_delayed_when_relays_crash() -> Checked {
 }
 
 /// The first member cannot reach the last two members, so other members must forward its messages to them.
-// Rule B17: nodes remember which helper reaches a member.
+// Rule B17: a node remembers which peer can reach a member that it cannot reach directly.
 #[test]
 #[ignore = "long"]
 fn message_is_forwarded_around_broken_links() -> Checked {
@@ -81,8 +81,9 @@ fn message_is_forwarded_around_broken_links() -> Checked {
     group.finish()
 }
 
-/// KV writes have no sequence numbers that would reveal a gap, so anti-entropy alone would take seconds.
-// Rule B17: nodes remember which helper reaches a member.
+/// Without forwarding, the write would take seconds to arrive. KV writes have no sequence numbers, so only
+/// anti-entropy would notice that one is missing.
+// Rule B17: a node remembers which peer can reach a member that it cannot reach directly.
 #[test]
 #[ignore = "long"]
 fn kv_write_is_forwarded_around_undetected_broken_link() -> Checked {
@@ -144,8 +145,8 @@ fn zone_preference_reduces_cross_zone_traffic() -> Checked {
 #[test]
 #[ignore = "deep"]
 fn broadcast_reaches_1000_members_within_40_ms() -> Checked {
-    // Targets: the first message takes at most 40 ms and 300 bytes per member, or 500 ms at 25% loss. The
-    // report takes at most 80 ms, or 250 ms at 5% loss.
+    // The first message must reach all members within 40 ms, at a cost of at most 300 bytes per member. At
+    // 25% loss, it may take 500 ms. The delivery report must arrive within 80 ms, or 250 ms at 5% loss.
     let config = config_with(BroadcastConfig::relay());
     let checks = bruit_sim::checks::Checks::new(&config, millis(20), 0).only(&["CB1", "CB2", "CB7"]);
     let node_config = config.clone();

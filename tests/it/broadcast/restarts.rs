@@ -59,7 +59,8 @@ fn durable_seen_set_prevents_redelivery() -> Checked {
 #[test]
 #[ignore = "long"]
 fn restart_without_seen_set_redelivers_messages() -> Checked {
-    // This is the negative control for the previous test: without a seen set, redelivery does occur.
+    // This is the negative control for the previous test. A member that does not persist the ids of delivered
+    // messages delivers them again.
     let never = BroadcastConfig { persist_seen: PersistSeen::Never, ..BroadcastConfig::relay() };
     assert_eq!(deliveries_after_restart(never, Memory::Disk)?, [2; 10]);
     let wiped = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
@@ -91,8 +92,8 @@ fn crash_between_persisting_and_delivering_causes_no_duplicate() -> Checked {
 #[test]
 #[ignore = "deep"]
 fn origin_starts_a_new_epoch_after_reusing_an_old_one() -> Checked {
-    // The clock is set back, so the origin reuses its first epoch, whose sequence numbers are already in
-    // every seen set (rule A1).
+    // The sender restarts with its clock set back, so it reuses its first epoch. Unless it moves to a new
+    // epoch, all members would discard its new messages as duplicates (rule A1).
     for (name, broadcast) in presets() {
         let mut group = BroadcastCluster::of(331, 5, broadcast)?;
         let mut ids: Vec<MessageId> = Vec::new();

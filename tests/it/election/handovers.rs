@@ -20,8 +20,8 @@ fn resigning_leader_hands_over_within_three_round_trips() -> Checked {
     Ok(())
 }
 
-/// The hand-over must work even if members learn of the leave before the lease is released. Such members
-/// ignore further messages from the former leader.
+/// Members ignore messages from a member that has left. The handover must therefore work even if they learn
+/// of the leader's leave before they receive its lease release.
 // Rule E16: a released lease ends promptly.
 #[test]
 fn leader_hands_over_its_lease_when_it_leaves() -> Checked {

@@ -28,7 +28,8 @@ fn change(lan: &mut Lan, by: u32, change: &RosterChange) -> Result<Result<Answer
     }
 }
 
-/// A voter with a shorter lease duration would vote again while the leader still holds the lease.
+/// The risk: a voter that is configured with a shorter lease could elect a second leader while the first
+/// leader's lease is still valid.
 // Rule E3: a restarted voter waits for one lease.
 #[test]
 fn mismatched_lease_durations_do_not_cause_two_leaders() -> Checked {
@@ -66,8 +67,9 @@ fn member_with_elections_off_cannot_change_roster() -> Checked {
     lan.sim.run_for(secs(15))
 }
 
-/// One of three voters is isolated, and a second voter's disk rejects writes. The leader adds a fourth and a
-/// fifth voter. A partition then puts the two faulty voters on the same side, with the first roster.
+/// The leader tries to add two voters while one of the three original voters is isolated and another cannot
+/// write to disk. Those two faulty voters then form one side of a partition. They are a majority of the
+/// original roster, so they could elect a second leader.
 // Rule E2: rosters change one voter at a time.
 #[test]
 fn voter_with_failing_disk_does_not_count_towards_roster_commit() -> Checked {
@@ -121,7 +123,7 @@ fn roster_change_with_too_few_voters_is_rejected() -> Checked {
     assert_eq!(change(&mut lan, leader, &none)?, Err(Rejected::TooFewVoters));
     assert!(lan.leads(leader));
 
-    // The leader is in the domain "west", so it hands over before the deactivation makes it dormant.
+    // Deactivating "west" takes the leader itself out of the cluster, so it must hand over first.
     change(&mut lan, leader, &deactivate("west"))?.expect("a majority stays");
     let elapsed = lan.until(secs(30), |cluster| cluster.leaders().any(|index| index.0 != leader))?;
     assert!(elapsed < secs(20), "{elapsed:?}");

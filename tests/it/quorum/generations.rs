@@ -49,8 +49,8 @@ impl Lan {
     }
 }
 
-/// Depending on the seed, the foreign disk contains a closed roster, or a roster that deactivates the
-/// member's domain.
+/// The disk from the other cluster holds a harmful roster. Depending on the seed, that roster hides unlisted
+/// members or deactivates the member's domain.
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
 fn disk_from_another_cluster_does_not_affect_the_running_cluster() -> Checked {
@@ -257,7 +257,8 @@ fn merging_clusters_keep_one_generation_and_one_leader() -> Checked {
         let mut lan = Lan::configured(seed, 6, &config)?;
         lan.split(3..6)?;
 
-        // Each leader is also a voter in the other roster, so only the generation change can end its lease.
+        // Make each side's leader a voter in both rosters. The losing leader must then step down because the
+        // generation changes, not because it loses its vote.
         lan.set_roster(0, voters([0, 1, 2, 4, 5]))?;
         lan.set_roster(3, voters([1, 2, 3, 4, 5]))?;
         lan.until(secs(30), |cluster| cluster.leaders().count() == 2)?;

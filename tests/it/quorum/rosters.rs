@@ -110,7 +110,7 @@ fn toggle_zone(seed: u64, wait: Duration) -> Checked {
     Ok(())
 }
 
-// Rule E15: dormant nodes can be reactivated.
+// Rule E15: the nodes of an inactive domain rejoin when it is reactivated.
 #[test]
 #[ignore = "long"]
 fn zone_can_be_reactivated_at_any_stage_of_deactivation() -> Checked {
@@ -120,7 +120,7 @@ fn zone_can_be_reactivated_at_any_stage_of_deactivation() -> Checked {
     Ok(())
 }
 
-// Rule E15: dormant nodes can be reactivated.
+// Rule E15: the nodes of an inactive domain rejoin when it is reactivated.
 #[test]
 fn dormant_node_is_reactivated_with_its_zone_even_after_a_rejoin() -> Checked {
     let mut lan = Lan::configured(624, 6, &config())?;
@@ -176,7 +176,7 @@ fn dormant_node_rejects_roster_changes_except_reactivation() -> Checked {
     let answer = lan.command(2, Command::ChangeRoster(add(90)))?;
     assert_eq!(answer, Err(Rejected::InactiveDomain));
 
-    // If all zones are inactive, a dormant node must be able to reactivate them.
+    // If all zones are inactive, a node must be able to reactivate them although it is inactive itself.
     lan.change_roster(0, zone(2, false))?;
     lan.change_roster(0, zone(0, false))?;
     lan.sim.run_for(secs(30))?;
@@ -232,7 +232,8 @@ fn inactive_zone_can_be_reactivated_after_members_restart_or_forget_it() -> Chec
     check_reactivation(627, without_addrs, |lan| lan.sim.run_for(secs(1_800)).map(|()| 0))?;
 
     check_reactivation(628, zones(), |lan| {
-        // In the dormant zone's latest roster, the members that will reactivate it are themselves inactive.
+        // Zone 2 will reactivate zone 1, although the last roster that zone 1 has seen lists zone 2 as
+        // inactive.
         lan.change_roster(0, zone(2, false))?;
         lan.sim.run_for(secs(30))?;
         restart(lan, &[2, 3])?;
@@ -245,7 +246,7 @@ fn inactive_zone_can_be_reactivated_after_members_restart_or_forget_it() -> Chec
 }
 
 /// After its domain is deactivated, a node keeps running briefly so that other members can fetch the roster.
-// Rule E15: dormant nodes can be reactivated.
+// Rule E15: the nodes of an inactive domain rejoin when it is reactivated.
 #[test]
 fn node_becomes_dormant_despite_a_join_during_zone_deactivation() -> Checked {
     let mut lan = Lan::configured(629, 6, &config())?;

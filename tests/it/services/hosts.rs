@@ -173,8 +173,9 @@ fn deployment_faults_are_injected_after_the_warm_up() {
 #[test]
 #[ignore = "long"]
 fn the_simulator_finds_the_leader_among_nodes_that_services_started() {
-    // n1 starts last so that it does not lead, because a fault that finds no leader hits n1 by default. The
-    // delay also makes each node start later than its process.
+    // A fault aimed at the leader falls back to n1 if the simulator finds no leader. To tell the two cases
+    // apart, n1 starts last and so does not lead. The delay also makes each node start later than its
+    // process.
     let service = |host: Host, ()| async move {
         sleep(secs(if host.index() == Index(0) { 9 } else { 3 })).await;
         let bruit = start(&host).await;

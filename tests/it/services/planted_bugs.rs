@@ -10,12 +10,12 @@ use super::invoices::{self, Behaviour, Ledger};
 use super::scheduler::Db;
 use super::scheduler_test;
 
-const NO_REPEAT: &str = "a graceful shutdown repeats no job";
-const NO_DUPLICATE: &str = "no number is issued twice";
+const NO_REPEATED_JOB: &str = "a graceful shutdown repeats no job";
+const NO_DUPLICATE_NUMBER: &str = "no number is issued twice";
 
 fn aborted_workers(has_bug: bool) -> Test<Db> {
     let test = scheduler_test(has_bug).faults([Kind::Leaves, Kind::LateJoins]);
-    test.always(NO_REPEAT, |run| run.state().0.lock().unwrap().repeated == 0)
+    test.always(NO_REPEATED_JOB, |run| run.state().0.lock().unwrap().repeated == 0)
 }
 
 fn ignored_token(has_bug: bool) -> Test<Arc<Mutex<Ledger>>> {
@@ -29,8 +29,8 @@ fn early_drop(has_bug: bool) -> Test<Arc<Mutex<Ledger>>> {
     test.faults([Kind::Leaves, Kind::Crashes, Kind::Split, Kind::Loss, Kind::FullStops])
 }
 
-/// Finds the bug without shrinking it, and runs the correct service with the same seed. The search starts at
-/// `first_seed` to save time.
+/// Searches for a seed at which the buggy service violates `property`, then checks that the correct service
+/// passes with that seed. To save time, the search starts at `first_seed` and the failure is not shrunk.
 fn find<S: 'static>(test: fn(bool) -> Test<S>, property: &str, first_seed: u64) {
     let failure = test(true)
         .seeds(first_seed..100)
@@ -55,35 +55,35 @@ fn find_and_shrink<S: 'static>(test: fn(bool) -> Test<S>, property: &str, cause:
 #[test]
 #[ignore = "long"]
 fn a_shutdown_that_aborts_its_workers_is_found() {
-    find(aborted_workers, NO_REPEAT, 0);
+    find(aborted_workers, NO_REPEATED_JOB, 0);
 }
 
 #[test]
 #[ignore = "deep"]
 fn the_failing_run_is_shrunk_when_a_shutdown_aborts_its_workers() {
-    find_and_shrink(aborted_workers, NO_REPEAT, "signal");
+    find_and_shrink(aborted_workers, NO_REPEATED_JOB, "signal");
 }
 
 #[test]
 #[ignore = "long"]
 fn a_write_that_ignores_its_token_is_found() {
-    find(ignored_token, NO_DUPLICATE, 23);
+    find(ignored_token, NO_DUPLICATE_NUMBER, 23);
 }
 
 #[test]
 #[ignore = "deep"]
 fn the_failing_run_is_shrunk_when_a_write_ignores_its_fencing_token() {
-    find_and_shrink(ignored_token, NO_DUPLICATE, "pause");
+    find_and_shrink(ignored_token, NO_DUPLICATE_NUMBER, "pause");
 }
 
 #[test]
 #[ignore = "long"]
 fn a_guard_that_is_dropped_too_early_is_found() {
-    find(early_drop, NO_DUPLICATE, 3);
+    find(early_drop, NO_DUPLICATE_NUMBER, 3);
 }
 
 #[test]
 #[ignore = "deep"]
 fn the_failing_run_is_shrunk_when_a_lock_guard_is_dropped_too_early() {
-    find_and_shrink(early_drop, NO_DUPLICATE, "signal");
+    find_and_shrink(early_drop, NO_DUPLICATE_NUMBER, "signal");
 }
