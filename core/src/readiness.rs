@@ -193,7 +193,7 @@ mod tests {
 
     // Rule D15: readiness and leaving protect KV data.
     #[test]
-    fn last_member_after_scale_down_is_ready_despite_earlier_crash() {
+    fn a_member_stays_ready_when_its_last_live_peer_leaves() {
         let leave = Command::Leave { within: Duration::from_secs(5) };
         assert_eq!(readiness_after(&[3], 2, leave), Readiness::Ready);
     }

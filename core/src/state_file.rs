@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn restoring_a_state_file_is_equivalent_to_restoring_its_content() {
+    fn restoring_a_state_file_yields_its_original_content() {
         let content = |slot| (slot == Slot::Epoch).then(|| vec![9; 8]);
         let mut from_files = boot(1, 1);
         let mut from_contents = boot(1, 1);

@@ -325,12 +325,18 @@ impl Plan {
             nodes
         };
 
-        ops.extend(targets(paused_node).into_iter().map(|node| Op::Resume { node, release: Release::InboxFirst }));
+        ops.extend(
+            targets(paused_node).into_iter().map(|node| Op::Resume { node, release: Release::InboxFirst }),
+        );
         ops.extend(targets(node_with_clock_drift).into_iter().map(|node| Op::ClockRate { node, ppm: 0 }));
-        ops.extend(targets(node_with_late_ticks).into_iter().map(|node| Op::LateTicks { node, by: Duration::ZERO }));
+        ops.extend(
+            targets(node_with_late_ticks).into_iter().map(|node| Op::LateTicks { node, by: Duration::ZERO }),
+        );
         ops.extend(targets(node_with_disk_fault).into_iter().map(|node| Op::Disk { node, fails: false }));
         ops.extend(
-            targets(node_with_slow_disk).into_iter().map(|node| Op::DiskDelay { node, delay: Duration::ZERO }),
+            targets(node_with_slow_disk)
+                .into_iter()
+                .map(|node| Op::DiskDelay { node, delay: Duration::ZERO }),
         );
         for node in targets(node_with_resource_limit) {
             ops.push(Op::LinkRate { node, kbit: 0, queue_bytes: QUEUE_BYTES });

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_simulate_an_older_version_do_not_know_their_generation() {
+    fn simulated_older_version_does_not_know_the_cluster_generation() {
         /// Asserts that every member has the roster, and knows the cluster generation if and only if the flag
         /// is true.
         struct KnowsGeneration(bool);

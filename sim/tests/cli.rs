@@ -111,7 +111,7 @@ fn without_colours(text: &str) -> String {
 
 #[test]
 #[ignore = "long"]
-fn tour_fits_80_by_50_terminal() {
+fn tour_output_fits_in_80_columns_and_50_rows() {
     for seed in ["1", "2", "18446744073709551614"] {
         let plain = tour(seed);
         let wide: Vec<&str> = plain.lines().filter(|line| line.chars().count() > 80).collect();
@@ -401,7 +401,7 @@ fn json_output_has_one_object_per_line() {
 
 #[test]
 #[ignore = "long"]
-fn paper_command_supports_every_output_format() {
+fn paper_subcommand_supports_every_output_format() {
     let figure = std::env::temp_dir().join(format!("bruit-sim-{}.svg", std::process::id()));
     let path = figure.to_str().expect("the path is UTF-8");
     let small = ["paper", "bimodal", "--members", "8", "--broadcasts", "16", "--svg", path];

@@ -54,7 +54,7 @@ fn page(name: &str, text: &str, code: i32) -> String {
 
 #[test]
 #[ignore = "long"]
-fn replay_writes_report() {
+fn replay_command_can_write_an_html_report() {
     let file = temp_path("replay.html");
     let output = bruit_sim(&["replay", "5", "--report", file.to_str().expect("the text is UTF-8")]);
     assert!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");

@@ -157,7 +157,7 @@ fn small_preset_delivers_broadcasts_within_heap_limit() {
 
 #[test]
 #[ignore = "long"]
-fn small_preset_stays_within_a_heap_limit_that_the_lan_preset_exceeds() {
+fn small_preset_stays_within_its_heap_limit_under_sustained_load() {
     for (seconds, payload_bytes) in [(40, 64), (12, 0)] {
         let peak = heap_peak(&Config::small("test"), seconds, payload_bytes);
         assert!(peak < SMALL_HEAP, "{peak} bytes with payloads of {payload_bytes}");

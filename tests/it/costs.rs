@@ -60,7 +60,7 @@ fn ping(node: &Node, to: u64) -> Vec<u8> {
 // Rule B4: the hash of a member table excludes node-local state.
 #[test]
 #[ignore = "deep"]
-fn comparing_equal_member_tables_takes_32_bytes_per_ping_at_any_size() {
+fn comparing_equal_member_tables_has_a_constant_cost() {
     for members in [10, 10_000] {
         let mut bench = tables(members);
 
@@ -83,7 +83,7 @@ fn comparing_equal_member_tables_takes_32_bytes_per_ping_at_any_size() {
 // Rule B9: reconciliation (anti-entropy) is triggered by root hashes.
 #[test]
 #[ignore = "deep"]
-fn one_changed_record_among_10_000_is_found_in_4_round_trips_and_2_kb() {
+fn anti_entropy_finds_one_change_among_10_000_records_cheaply() {
     let mut bench = tables(10_000);
     let changed = record(4_711, 1);
     let header = forge::header("test", RECORD_SOURCE, NodeId(1));

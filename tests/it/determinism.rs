@@ -176,7 +176,7 @@ fn operations(generator: Generator, seed: u64) -> BTreeSet<&'static str> {
 }
 
 #[test]
-fn pinned_plans_contain_every_generated_operation() {
+fn golden_fault_plans_cover_every_kind_of_operation() {
     let mut pinned = BTreeSet::new();
     for (generator, seeds) in PINNED_SEEDS {
         pinned.extend(seeds.iter().flat_map(|seed| operations(generator, *seed)));
@@ -192,7 +192,7 @@ fn pinned_plans_contain_every_generated_operation() {
 }
 
 #[test]
-fn pinned_plans_are_distinct() {
+fn golden_fault_plans_are_distinct() {
     let mut plans = Vec::new();
     for (generator, seeds) in PINNED_SEEDS {
         for &seed in seeds {

@@ -141,7 +141,7 @@ fn single_member_elects_itself_within_2_s() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn bully_elects_highest_member_without_repeated_notices() -> Checked {
+fn bully_mode_elects_the_highest_ranked_member() -> Checked {
     for members in [3, 5, 20] {
         let mut lan = Lan::new(u64::from(702 + members), &config(ElectionMode::Bully))?;
         lan.sim.spawn_many(members)?;
@@ -319,7 +319,7 @@ fn voters_with_one_way_or_flapping_links_do_not_unseat_leader() -> Checked {
 // Rule E6: pre-vote protects the current leader.
 #[test]
 #[ignore = "long"]
-fn leader_that_was_marked_down_keeps_its_lease_if_it_returns_before_expiry() -> Checked {
+fn a_leader_survives_an_isolation_shorter_than_its_lease() -> Checked {
     let mut config = config(ElectionMode::Lease);
     config.election.lease = secs(12);
     for seed in 754..759 {

@@ -113,7 +113,7 @@ impl Cluster {
 }
 
 #[test]
-fn lock_request_made_before_joining_waits_for_the_named_voters() {
+fn a_lock_requested_before_the_roster_exists_is_eventually_granted() {
     let mut cluster = Cluster::new(true);
     cluster.nodes = (0..3).map(|index| cluster.boot(index).expect("a new disk")).collect();
     for index in 0..3 {

@@ -40,7 +40,7 @@ fn pair() -> BareCluster {
 }
 
 #[test]
-fn merging_a_record_with_a_verdict_is_order_independent() {
+fn member_updates_give_the_same_result_in_any_order() {
     // A member's record and its state are merged separately, so the new address wins in any order (rule B2).
     let old = record(9, at(5, 0), 90);
     let new = record(9, at(7, 0), 91);
@@ -81,7 +81,7 @@ fn gossiped_down_verdict_is_treated_as_a_suspicion() {
 }
 
 #[test]
-fn down_verdict_for_unknown_member_blocks_older_records() {
+fn a_stale_record_cannot_revive_a_member_first_seen_as_down() {
     // A stale Alive that arrives after the verdict must not revive the member (rule B2, check CM3).
     let mut bench = pair();
     inject(&mut bench, &[verdict(9, at(4, 2), MemberState::Down)]);

@@ -48,7 +48,9 @@ fn observed_record(cluster: &Cluster<Node>, observer: u32) -> Option<(SocketAddr
 fn all_see_id_at(cluster: &Cluster<Node>, process: Index) -> bool {
     let addr = Some(cluster.addr(process));
     let has_addr = |observer| observed_record(cluster, observer).map(|(addr, _)| addr) == addr;
-    (0..3).all(|observer| has_addr(observer) && state(cluster, observer, ORIGINAL.0) == Some(MemberState::Alive))
+    (0..3).all(|observer| {
+        has_addr(observer) && state(cluster, observer, ORIGINAL.0) == Some(MemberState::Alive)
+    })
 }
 
 fn is_conflict(notice: &Notice<'_>) -> bool {
@@ -134,8 +136,9 @@ fn waiting_duplicate_takes_over_when_original_is_down() -> Checked {
         lan.sim.run_for(secs(5))?;
 
         lan.sim.crash(ORIGINAL)?;
-        let is_down =
-            |cluster: &Cluster<Node>, observer| state(cluster, observer, ORIGINAL.0) == Some(MemberState::Down);
+        let is_down = |cluster: &Cluster<Node>, observer| {
+            state(cluster, observer, ORIGINAL.0) == Some(MemberState::Down)
+        };
         lan.until(secs(20), |cluster| {
             assert!(!is_running(cluster, DUPLICATE), "seed {seed}: the original is not Down yet");
             (0..3).any(|observer| is_down(cluster, observer))
@@ -178,7 +181,7 @@ fn check_single_survivor(mut lan: Lan, first: Index, second: Index, case: &str) 
 // Rule A2c: cloned processes reseed.
 #[test]
 #[ignore = "deep"]
-fn exactly_one_snapshot_copy_survives() -> Checked {
+fn exactly_one_copy_of_a_cloned_process_survives() -> Checked {
     for seed in 530..540 {
         // The original keeps running, and the copy is notified of its new address.
         let mut lan = four_members(seed)?;
@@ -300,7 +303,7 @@ fn crashed_process_rejoins_when_resumed_from_a_snapshot() -> Checked {
 
 // Rule B14: a member that restarts repeatedly is temporarily hidden (flap damping).
 #[test]
-fn flap_damping_applies_to_third_quick_restart_unless_disabled() -> Checked {
+fn flap_damping_hides_a_member_after_its_third_quick_restart() -> Checked {
     for (probation_returns, expected) in [(3, [false, false, true]), (0, [false; 3])] {
         let mut config = bruit_core::Config::local("test");
         config.membership.probation_returns = probation_returns;

@@ -212,7 +212,7 @@ fn rolling_restart_without_disks_loses_no_key() -> Checked {
 // Rule D15: readiness and leaving protect KV data.
 #[test]
 #[ignore = "long"]
-fn rolling_replacement_loses_no_key_if_each_step_waits_for_readiness() -> Checked {
+fn rolling_replacement_that_waits_for_readiness_loses_no_key() -> Checked {
     let mut lan = Lan::of(614, 3)?;
     lan.until_all_synced()?;
     for key in 0..100 {
@@ -386,7 +386,7 @@ fn expired_value_stays_expired_after_restart() -> Checked {
 
 // Rule D9: the last of concurrent KV writes wins.
 #[test]
-fn write_conflicts_are_resolved_with_the_new_time_after_a_wall_clock_change() -> Checked {
+fn write_timestamps_follow_a_change_of_the_wall_clock() -> Checked {
     let mut lan = Lan::new(610, &lan())?;
     lan.sim.set_epochs(Epochs::Clock);
     lan.sim.spawn_many(2)?;

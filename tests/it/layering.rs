@@ -68,9 +68,10 @@ fn import_from_a_higher_layer_is_detected() {
 #[test]
 fn files_within_module_have_no_import_cycles() {
     let mut cycles = Vec::new();
-    for (root, modules) in
-        [("../core/src", &[&CORE_LAYERS[..], &TOP_MODULES].concat()[..]), ("../drivers/agent/src", &AGENT_LAYERS)]
-    {
+    for (root, modules) in [
+        ("../core/src", &[&CORE_LAYERS[..], &TOP_MODULES].concat()[..]),
+        ("../drivers/agent/src", &AGENT_LAYERS),
+    ] {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(root);
         for module in modules {
             find_cycles(&root.join(module).with_extension("rs"), &mut cycles);

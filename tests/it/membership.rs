@@ -354,7 +354,7 @@ fn members_with_an_incompatible_protocol_version_are_hidden_from_the_view() -> C
 
 // Rule B5: a member that is hidden from the view stays in the replicated member table.
 #[test]
-fn veto_hides_a_member_without_changing_the_root_hashes() -> Checked {
+fn a_vetoed_member_is_hidden_only_from_the_local_view() -> Checked {
     let uses_admission = |id: NodeId| id == NodeId(1);
     let checks = bruit_sim::checks::Checks::new(&lan(), ROUND_TRIP, DECLARED_LOSS_PPM).only(&["CM2", "CM9"]);
     let config_of = move |boot: &bruit_core::Boot| {

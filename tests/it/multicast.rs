@@ -84,7 +84,7 @@ fn large_cluster(seed: u64) -> Result<Lan, Violation> {
 // Rule B15: only a sample of the members responds to a multicast join.
 #[test]
 #[ignore = "deep"]
-fn few_members_respond_to_joiner_at_any_cluster_size() -> Checked {
+fn a_multicast_join_gets_few_responses_even_in_a_large_cluster() -> Checked {
     for (seed, members) in (940..948).map(|seed| (seed, 200)).chain([(942, 1_000)]) {
         let mut lan = large_cluster(seed)?;
         // These members use the first member as their seed.

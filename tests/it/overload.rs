@@ -335,7 +335,7 @@ fn elected_leader_survives_round_trip_of_2_s() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn traffic_of_a_join_over_a_slow_link_barely_exceeds_the_store_size() -> Checked {
+fn initial_sync_over_a_slow_link_has_little_overhead() -> Checked {
     const KEYS: u32 = 3_000;
     for kbit in [10 * LINK_KBIT_PER_SECOND, LINK_KBIT_PER_SECOND] {
         let mut voters = Voters::new(64)?;

@@ -138,7 +138,7 @@ fn no_member_is_marked_down_during_short_pauses() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn staggered_tombstone_expiry_keeps_root_hashes_equal() -> Checked {
+fn member_tables_stay_in_sync_while_a_tombstone_expires() -> Checked {
     // The members, including two late joiners, learn of a crash at different times. All must eventually drop
     // the tombstone (rule B3).
     let mut config = lan();
@@ -193,7 +193,7 @@ fn no_member_is_marked_down_when_a_link_flaps() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn member_that_receives_nothing_does_not_get_healthy_members_marked_down() -> Checked {
+fn healthy_members_stay_up_when_one_member_cannot_receive() -> Checked {
     // All datagrams to n10 are dropped for ten minutes. The other members may mark only n10 Down.
     let mut lan = Lan::of(114, 10)?;
     lan.sim.partition(&Partition::Ingress { nodes: vec![Index(9)] })?;

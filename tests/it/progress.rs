@@ -74,13 +74,17 @@ fn member_can_use_locks_without_a_direct_link_to_the_leader() {
             {{ at = "40s", op = "expect", within = "2s", that = {{ holds = {{ node = "n4", name = "y" }} }} }},
             {{ at = "60s", op = "expect", that = {{ holds = {{ node = "n4", name = "x" }} }} }},"#
         );
-        assert_eq!(verdict("nodes = 4\nfor = '70s'", &[ENABLE_LEASES_STEPS, &steps]), Verdict::Passed, "{link}");
+        assert_eq!(
+            verdict("nodes = 4\nfor = '70s'", &[ENABLE_LEASES_STEPS, &steps]),
+            Verdict::Passed,
+            "{link}"
+        );
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn voters_that_reach_each_other_only_through_a_non_voter_have_a_leader() {
+fn voters_have_a_leader_when_only_a_non_voter_connects_them() {
     let steps = r#"
         { at = "15s", op = "break-link", from = "n1", to = "n2", until = "80s" },
         { at = "15s", op = "break-link", from = "n1", to = "n3", until = "80s" },
@@ -104,7 +108,7 @@ fn frequently_written_key_does_not_starve_a_later_key() {
 // to that member's pace (rule C13).
 #[test]
 #[ignore = "long"]
-fn small_writes_do_not_wait_behind_a_flood_with_a_slow_member() {
+fn a_broadcast_backlog_does_not_delay_small_kv_writes() {
     let flood = r#"
         { at = "10s", op = "every", period = "10ms", until = "22s", do = [{ op = "broadcast", node = "n1", bytes = 16000, count = 4 }] },
         { at = "10s", op = "every", period = "200ms", until = "22s", do = [{ op = "pause", node = "n4" }] },
@@ -146,7 +150,7 @@ fn isolated_lock_holder_stops_before_next_holder_starts() {
 }
 
 #[test]
-fn requests_already_in_a_full_lock_table_are_still_served() {
+fn existing_waiters_are_served_when_the_lock_table_is_full() {
     let steps = r#"
         { at = "0s", op = "tiny-limits" },
         { at = "15s", op = "toggle-lock", node = "n4", name = "job" },
@@ -161,11 +165,14 @@ fn requests_already_in_a_full_lock_table_are_still_served() {
 }
 
 #[test]
-fn crash_loop_fault_stays_on_the_original_leader_after_a_failover() {
+fn an_injected_crash_loop_keeps_its_target_after_a_failover() {
     let steps = r#"
         { at = "0s", op = "await-leader", within = "9s", then = { op = "crash-loop", count = 3, down = "3s", up = "1s" } },
         { at = "9s", op = "expect", that = { leads = "n2" } },
         { at = "19s", op = "expect", that = { leads = "n2" } },
     "#;
-    assert_eq!(verdict("nodes = 3\npreset = 'local'\nfor = '20s'", &[ENABLE_LEASES_STEPS, steps]), Verdict::Passed);
+    assert_eq!(
+        verdict("nodes = 3\npreset = 'local'\nfor = '20s'", &[ENABLE_LEASES_STEPS, steps]),
+        Verdict::Passed
+    );
 }

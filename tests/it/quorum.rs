@@ -135,7 +135,7 @@ fn quorum_is_kept_when_one_of_three_voters_leaves() -> Checked {
 }
 
 #[test]
-fn clusters_with_different_version_names_do_not_merge() -> Checked {
+fn clusters_whose_names_differ_in_a_version_suffix_do_not_merge() -> Checked {
     // The libopenstorage/gossip library separates clusters by a cluster id and a gossip version. In bruit,
     // the cluster name serves both purposes.
     let config_for = |id: u64| Config { cluster: format!("test/v{}", 1 + id % 2), ..config() };
@@ -154,7 +154,7 @@ fn clusters_with_different_version_names_do_not_merge() -> Checked {
 }
 
 #[test]
-fn node_added_to_the_roster_has_never_seen_status_until_it_starts() -> Checked {
+fn a_listed_node_is_reported_as_unseen_until_it_starts() -> Checked {
     let mut lan = Lan::of_voters(604, 2)?;
     lan.set_roster(0, Roster { closed: true, ..voters(0..3) })?;
     lan.sim.run_for(secs(2))?;

@@ -140,7 +140,7 @@ fn enabling_and_disabling_encryption_causes_no_false_down() -> Checked {
 
 // Rule F3: each pair of members uses a shared key.
 #[test]
-fn member_without_a_key_remains_in_the_cluster_until_encryption_is_enforced() -> Checked {
+fn a_keyless_member_stays_connected_until_encryption_is_enforced() -> Checked {
     let config = lan();
     // Skip the membership checks, because the member without the key ends up isolated.
     let checks = Checks::new(&config, ROUND_TRIP, DECLARED_LOSS_PPM).only(&["CF1", "CF2"]);
@@ -160,7 +160,7 @@ fn member_without_a_key_remains_in_the_cluster_until_encryption_is_enforced() ->
 
 #[test]
 #[ignore = "long"]
-fn member_that_was_down_during_key_rollout_rejoins_with_key_file() -> Checked {
+fn the_key_file_lets_a_member_rejoin_after_a_missed_rollout() -> Checked {
     let mut lan = Lan::of(33, 6)?;
     lan.sim.crash(Index(5))?;
     roll_out_key_file(&mut lan, &[0, 1, 2, 3, 4, 5], &[0], true)?;

@@ -54,7 +54,8 @@ fn settings_page_matches_code() {
 
     if std::env::var_os("BRUIT_WRITE").is_some() {
         std::fs::write(&example, &meanings).expect("the meanings can be written");
-        std::fs::write(&path, format!("{introduction}{GENERATED_TEXT_MARKER}{generated}")).expect("the page can be written");
+        std::fs::write(&path, format!("{introduction}{GENERATED_TEXT_MARKER}{generated}"))
+            .expect("the page can be written");
         return;
     }
 
@@ -106,7 +107,9 @@ fn list_of_settings() -> String {
         [Config::lan("any"), Config::local("any"), Config::wan("any")].map(|preset| all_settings(&preset));
     let mut text = String::new();
     let mut parts = [&CONFIG_SECTIONS[..], &EXTENDED_SECTIONS].concat();
-    parts.sort_by_key(|(part, ..)| CONFIG_SECTIONS.iter().position(|(other, ..)| other == part).unwrap_or(CONFIG_SECTIONS.len()));
+    parts.sort_by_key(|(part, ..)| {
+        CONFIG_SECTIONS.iter().position(|(other, ..)| other == part).unwrap_or(CONFIG_SECTIONS.len())
+    });
 
     let mut previous = None;
     for (part, name, file) in parts {

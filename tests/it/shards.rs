@@ -170,7 +170,7 @@ fn adding_or_draining_a_member_moves_the_minimum_number_of_shards() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn shards_move_only_if_their_owner_crashes_rather_than_pauses_briefly() -> Checked {
+fn shards_move_only_after_the_locks_of_their_owner_expire() -> Checked {
     // A new leader waits longer before it reassigns a crashed owner's shards, because it rounds their expiry
     // up to whole lease durations.
     for (ttl, expiry, leases) in [(None, millis(20_420), 4), (Some(secs(9)), millis(12_260), 3)] {
@@ -245,7 +245,7 @@ fn rolling_restarts_leave_no_shard_unowned_for_long() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn leader_traffic_is_at_most_70_kb_per_second_for_the_largest_shard_set() -> Checked {
+fn leader_traffic_stays_bounded_with_the_largest_shard_set() -> Checked {
     for members in [5, 100] {
         let mut workers = Workers::new(1, members, &[(SHARD_SET_NAME, 4_096)], None)?;
         workers.lan.sim.run_for(secs(10))?;
@@ -259,7 +259,8 @@ fn leader_traffic_is_at_most_70_kb_per_second_for_the_largest_shard_set() -> Che
 #[test]
 #[ignore = "deep"]
 fn three_large_sets_rebalance_after_leader_leaves() -> Checked {
-    let mut workers = Workers::new(1, 5, &[(SHARD_SET_NAME, 2_048), ("users", 2_048), ("mail", 2_048)], None)?;
+    let mut workers =
+        Workers::new(1, 5, &[(SHARD_SET_NAME, 2_048), ("users", 2_048), ("mail", 2_048)], None)?;
     workers.stop(workers.leader())?;
     workers.until_balanced(secs(1))?;
     assert!(workers.take().gained <= 3 * 410);
@@ -268,7 +269,7 @@ fn three_large_sets_rebalance_after_leader_leaves() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn about_half_of_unrelated_locks_are_delayed_when_a_leader_with_shards_crashes() -> Checked {
+fn failover_with_4096_shards_delays_about_half_of_new_locks() -> Checked {
     let mut workers = Workers::new(1, 5, &[(SHARD_SET_NAME, 4_096)], None)?;
     workers.lan.sim.crash(workers.leader())?;
     workers.lan.sim.run_for(secs(10))?;

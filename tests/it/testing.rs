@@ -68,7 +68,7 @@ fn failing_run_is_shrunk_to_the_fault_that_caused_it() {
 
 #[test]
 #[ignore = "long"]
-fn check_passes_when_the_fault_that_triggers_the_bug_is_absent() {
+fn a_buggy_application_passes_without_the_triggering_fault() {
     votes().without(Kind::Crashes).run();
 }
 
@@ -350,7 +350,7 @@ fn cluster_started_with_named_voters_grants_a_lock() {
 
 #[test]
 #[ignore = "deep"]
-fn report_of_a_mutual_exclusion_violation_identifies_the_lock_holders() {
+fn the_failure_report_identifies_concurrent_lock_holders() {
     let test = check(|| Worker { ignores_lock_loss: true, is_working: false }).voters(3).seeds(0..400);
     let test = test.config(Config::local("careless")).shrink_for(secs(5));
     let test =

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generation_slot_is_decoded_only_if_its_length_is_correct() {
+    fn stored_generation_with_the_wrong_length_is_rejected() {
         let generations = Lives {
             map: Life(7 << FORCE_COUNT_BITS | 2),
             rosters: vec![(RosterVersion(9), Life(7 << FORCE_COUNT_BITS)), (RosterVersion(10), Life(3))],
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn forcing_a_generation_changes_only_its_force_count() {
+    fn forced_roster_starts_a_new_generation_of_the_same_cluster() {
         let random = Life::from_random(0xABCD_EF01);
         let derived = Life::derived_from(RosterVersion(7), b"roster");
         assert!(!random.is_derived() && derived.is_derived() && Life::UNKNOWN.is_derived());
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn maximum_generation_cannot_be_forced() {
+    fn the_maximum_generation_has_no_successor() {
         assert_eq!(Life(u64::MAX).forced(), None);
     }
 }

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn roster_with_a_derived_generation_matches_any_roster_of_the_same_version() {
+    fn rosters_match_by_version_if_one_generation_was_computed_from_content() {
         let derived = Life::derived_from(RosterVersion(8), b"roster");
         assert!(
             unverified(PROD, 8).supersedes(verified(derived, 8))
@@ -254,7 +254,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn roster_precedence_is_asymmetric(a in any_ref(), b in any_ref()) {
+        fn two_rosters_never_supersede_each_other(a in any_ref(), b in any_ref()) {
             prop_assert!(!(a.supersedes(b) && b.supersedes(a)));
             let are_distinct = a != b && (a.is_some() || b.is_some());
             if are_distinct && a.is_verified && b.is_verified {

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn lookup_serialisation_is_independent_of_insertion_order() {
+    fn hash_map_serialisation_is_independent_of_insertion_order() {
         let mut ascending = Lookup::new(7);
         let mut descending = Lookup::new(7);
         for id in 0..100_u64 {

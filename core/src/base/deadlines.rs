@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn arm_by_never_postpones_a_deadline() {
+    fn setting_an_upper_bound_never_postpones_a_deadline() {
         let mut deadlines = Deadlines::new();
         let now = Time::from_secs(5);
         deadlines.arm('a', Time::from_secs(9), now);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn postpone_moves_only_matching_deadlines() {
+    fn only_the_selected_deadlines_are_postponed() {
         let mut deadlines = Deadlines::new();
         deadlines.set(1, Time::from_secs(1));
         deadlines.set(2, Time::from_secs(2));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn delay_until_affects_only_selected_deadlines_before_the_given_time() {
+    fn selected_deadlines_are_delayed_only_if_they_are_too_early() {
         let mut deadlines = Deadlines::new();
         for key in 1..=4 {
             deadlines.set(key, Time::from_secs(key));

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn decode_normalises_text_with_a_byte_order_mark_or_crlf() {
+    fn decoded_text_has_no_byte_order_mark_or_carriage_return() {
         for text in ["a\nb\n", "\u{feff}a\nb\n", "a\r\nb\r\n", "a\rb\r"] {
             assert_eq!(decode(text.as_bytes()).as_deref(), Ok("a\nb\n"), "{text:?}");
         }

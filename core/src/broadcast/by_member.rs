@@ -113,7 +113,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn operations_match_btree_map(steps in prop::collection::vec((1..9_u64, 0..4_u8), 0..200)) {
+        fn map_behaves_like_a_btree_map(steps in prop::collection::vec((1..9_u64, 0..4_u8), 0..200)) {
             let mut map = ByMember::<u32>::default();
             let mut model = BTreeMap::<NodeId, u32>::new();
 

@@ -206,7 +206,8 @@ impl Broadcast {
             }
             (ForwardTask::Collect, Some(handle)) => {
                 let first = bcx.settings().first;
-                let every = if let FirstPhase::Collect { every } = first { every } else { DEFAULT_BATCH_INTERVAL };
+                let every =
+                    if let FirstPhase::Collect { every } = first { every } else { DEFAULT_BATCH_INTERVAL };
                 parts.collector.add(id, handle, every, bcx);
             }
             (ForwardTask::Push { .. } | ForwardTask::Collect | ForwardTask::Keep { .. }, _) => {}

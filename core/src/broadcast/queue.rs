@@ -25,7 +25,7 @@ use crate::config::BroadcastConfig;
 use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::wire::{ForwardTask, Message, Progress, PublishAck, put_progress};
-use peer::{UNBLOCKED_AFTER, MarkerTags, PeerQueue};
+use peer::{MarkerTags, PeerQueue, UNBLOCKED_AFTER};
 
 pub(super) use peer::{Transmission, TransmissionStatus};
 

@@ -48,7 +48,7 @@ fn store_replicates_while_broadcasts_fill_cache() {
 
 // Rule C5.
 #[test]
-fn store_updates_do_not_evict_cached_broadcasts() {
+fn writing_to_the_store_does_not_evict_cached_broadcasts() {
     let (mut lan, _) = cluster();
     broadcast(&mut lan, 40, 8_000);
     let cached = lan.nodes[&2].recent("").count();

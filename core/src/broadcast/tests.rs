@@ -96,7 +96,7 @@ fn every_preset_delivers_exactly_once_to_all_members() {
 }
 
 #[test]
-fn even_the_first_message_is_relayed_only_once_to_each_member() {
+fn relay_sends_each_member_exactly_one_copy() {
     let mut lan = lan(20, BroadcastConfig::relay());
     let copies = |lan: &Lan| lan.nodes.values().map(|node| node.stats().broadcasts_received).sum::<u64>();
     // Do not count the requests for earlier messages that the members sent when they joined.
@@ -150,7 +150,7 @@ fn relay_bypasses_crashed_members() {
 
 // Rule C10.
 #[test]
-fn lost_ack_barely_delays_the_delivery_report_of_a_slow_relay() {
+fn lost_final_ack_delays_a_delivery_report_by_only_milliseconds() {
     // Returns the millisecond in which the report completes, if the origin receives nothing at `lost_at`.
     let completed_at = |lost_at: Option<u64>| {
         let mut lan = lan(20, BroadcastConfig::relay());
@@ -274,7 +274,7 @@ fn failing_repair_requests_are_paced() {
 }
 
 #[test]
-fn delayed_request_does_not_skip_messages_sent_after_join() {
+fn new_member_gets_a_missed_message_although_its_request_is_delayed() {
     let broadcast = BroadcastConfig { history: History::SinceJoin, ..BroadcastConfig::bimodal() };
     let mut lan = lan(3, broadcast.clone());
     lan.start(boot(4, 1), &config(broadcast));
@@ -366,7 +366,7 @@ fn late_joiner_receives_history_only_if_configured() {
 
 // Rule C4.
 #[test]
-fn join_time_of_a_lone_member_is_its_first_contact_with_a_peer() {
+fn lone_member_counts_as_joined_only_once_it_meets_a_peer() {
     for (history, expected) in
         [(History::Cached, vec!["after", "before"]), (History::SinceJoin, vec!["after"])]
     {
@@ -460,7 +460,7 @@ fn persisted_seen_set_prevents_redelivery_after_restart() {
 
 // Rule C3.
 #[test]
-fn anti_entropy_ignores_a_restored_origin_until_it_rejoins() {
+fn anti_entropy_ignores_a_sender_that_is_known_only_from_disk() {
     let broadcast = BroadcastConfig {
         persist_seen: PersistSeen::Every(Duration::from_secs(1)),
         ..BroadcastConfig::relay()
@@ -490,7 +490,7 @@ fn anti_entropy_ignores_a_restored_origin_until_it_rejoins() {
 
 // Rule A1.
 #[test]
-fn restarted_origin_raises_its_epoch_above_the_one_that_a_peer_persisted() {
+fn restarted_sender_raises_its_epoch_if_a_peer_remembers_a_higher_one() {
     let broadcast = BroadcastConfig {
         persist_seen: PersistSeen::Every(Duration::from_secs(1)),
         ..BroadcastConfig::relay()
@@ -580,7 +580,7 @@ fn delivery_report_announces_the_majority_before_the_final_result() {
 }
 
 #[test]
-fn delivery_report_waits_until_receivers_have_persisted_the_message_as_seen() {
+fn delivery_report_waits_for_the_disk_writes_of_the_receivers() {
     let broadcast = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
     let mut lan = lan(3, broadcast);
     lan.command(1, Command::Broadcast(Broadcast::new("t", "a").report(Duration::from_secs(9))));
@@ -644,7 +644,7 @@ fn delivery_report_completes_despite_lost_acks() {
 }
 
 #[test]
-fn push_with_too_few_acks_is_offered_to_more_members() {
+fn unacknowledged_message_is_announced_to_more_members() {
     let mut lan = lan(10, BroadcastConfig { repair: Repair::None, ..BroadcastConfig::push_ack() });
     lan.dropped_kinds.push(Kind::PublishAck);
     lan.send_text(1, "a");
@@ -753,7 +753,7 @@ fn lagging_member_throttles_a_sender_that_has_no_rate_limit() {
 
 // Rule C13.
 #[test]
-fn sender_waits_briefly_before_evicting_messages_that_a_paused_member_lacks() {
+fn sender_briefly_keeps_messages_cached_for_a_paused_member() {
     let mut lan = lan(
         3,
         BroadcastConfig { cache_bytes_max: 1 << 19, pending_bytes_max: 1 << 17, ..BroadcastConfig::relay() },

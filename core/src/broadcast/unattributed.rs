@@ -80,7 +80,11 @@ impl UnknownOriginBuffer {
     }
 
     /// Removes and returns an origin's messages whose epochs satisfy `is_known`, oldest first.
-    pub(super) fn take(&mut self, origin: NodeId, is_known: impl Fn(u64) -> bool) -> VecDeque<BufferedMessage> {
+    pub(super) fn take(
+        &mut self,
+        origin: NodeId,
+        is_known: impl Fn(u64) -> bool,
+    ) -> VecDeque<BufferedMessage> {
         let all = core::mem::take(&mut self.oldest_first);
         let ready = |waiting: &BufferedMessage| {
             let (issuer, epoch) = waiting.id.issued_by();

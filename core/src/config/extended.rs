@@ -82,7 +82,7 @@ mod tests {
     use crate::{Node, Time};
 
     #[test]
-    fn lease_term_must_be_between_the_patience_and_lease_settings() {
+    fn lease_term_outside_its_allowed_range_is_rejected() {
         let config = Config::lan("test");
         let ElectionConfig { patience, lease, .. } = config.election;
         let start = |lease_term| {

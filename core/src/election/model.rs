@@ -481,7 +481,15 @@ fn correct_world(size: &str) -> World {
     let steps = [next(), next()];
     let restarts = next();
     let lease = next().into();
-    World { lease, grant: lease, abstention: lease, steps, restarts, has_short_renewals: false, has_expiring_promises: false }
+    World {
+        lease,
+        grant: lease,
+        abstention: lease,
+        steps,
+        restarts,
+        has_short_renewals: false,
+        has_expiring_promises: false,
+    }
 }
 
 // Rules E1, E4 and E5.
@@ -507,7 +515,7 @@ fn leases_never_overlap_when_renewals_request_different_durations() {
 // Rule E3.
 #[test]
 #[ignore = "long"]
-fn two_leaders_are_possible_if_voters_grant_or_abstain_too_briefly() {
+fn leases_can_overlap_if_the_voter_timeouts_are_too_short() {
     let correct_world = correct_world("1,1,1,1");
     for world in [
         World { grant: correct_world.lease - 1, ..correct_world },

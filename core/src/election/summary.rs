@@ -296,7 +296,7 @@ mod tests {
 
     // Rule E24.
     #[test]
-    fn new_leader_inherits_no_lock_summary_if_one_vote_lacks_it() {
+    fn new_leader_inherits_a_lock_summary_only_if_every_vote_carries_one() {
         let summary = LockSummary::default().encode();
         for votes in [[&summary[..], &[]], [&[], &summary]] {
             let mut promises = Promises::default();

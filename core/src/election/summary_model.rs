@@ -506,7 +506,7 @@ fn search(world: World) {
 // Rule E24.
 #[test]
 #[ignore = "long"]
-fn new_leader_learns_of_a_held_lock_from_a_voter_that_refused_the_old_leader() {
+fn held_lock_survives_failover_even_if_a_voter_refused_lease_renewals() {
     for (late_deliveries, restarts, elections) in [(1, 1, 1), (1, 0, 2)] {
         let budget = Budget { renewals: 2, late_deliveries, restarts, elections };
         search(World { rosters: &[0b111], legacy_nodes: 0, refusing_voters: 0b100, budget });
@@ -523,7 +523,7 @@ fn successor_inherits_held_lock_despite_restarts_and_late_requests() {
 // Rule E24.
 #[test]
 #[ignore = "long"]
-fn held_lock_is_inherited_between_leaders_of_different_releases() {
+fn held_lock_survives_failover_between_different_software_versions() {
     check(&[0b111], 0, [2, 0, 1, 2]);
     check(&[0b111], 0b010, [1, 1, 0, 2]);
 }

@@ -92,7 +92,7 @@ fn bully_mode_elects_the_highest_ranked_member() {
 }
 
 #[test]
-fn bully_leader_stays_when_lower_members_join() {
+fn bully_leader_keeps_leading_when_lower_ranked_members_join() {
     let mut lan = bully_cluster(1);
     lan.command(1, Command::SetPriority(1));
     for id in 2..5 {

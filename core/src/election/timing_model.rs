@@ -138,7 +138,8 @@ impl World {
         let now = state.now;
         let Node { acceptor, summary_store, .. } = &mut state.nodes[to];
 
-        let times = GrantTimes { term: vote_request.term.unwrap_or(LEASE), whole: self.promise_expires_after };
+        let times =
+            GrantTimes { term: vote_request.term.unwrap_or(LEASE), whole: self.promise_expires_after };
         let vote = acceptor.on_request(owner(from), vote_request, times, now);
         let is_granted = vote.is_some_and(|vote| vote.granted);
         if is_granted && vote_request.round < acceptor.promised {
@@ -459,8 +460,9 @@ fn new_leader_inherits_a_held_lock_regardless_of_election_timing() {
 // Rules E29 and E30.
 #[test]
 #[ignore = "long"]
-fn expiring_promises_or_ageing_lock_summaries_too_early_is_unsafe() {
+fn model_finds_a_violation_if_voters_wait_less_than_one_lease() {
     let correct = world([5, 1, 0, 0, 2]);
     explore(World { summary_ages_after: TICK, ..correct }).assert_any_discovery("age is not overstated");
-    explore(World { promise_expires_after: Duration::ZERO, ..correct }).assert_any_discovery("age is not overstated");
+    explore(World { promise_expires_after: Duration::ZERO, ..correct })
+        .assert_any_discovery("age is not overstated");
 }

@@ -72,8 +72,9 @@ impl Kv {
     /// Responds to a peer's stale values with the tombstones of their keys. Sends only the tombstones that
     /// anti-entropy excludes (rule D10).
     pub(super) fn send_excluded_tombstones(&mut self, to: NodeId, stale_keys: Vec<Key>, cx: &mut Ctx<'_>) {
-        let is_excluded =
-            |key: &Key| self.table.get(key.as_str()).is_some_and(|entry| self.table.is_old_tombstone(key, entry));
+        let is_excluded = |key: &Key| {
+            self.table.get(key.as_str()).is_some_and(|entry| self.table.is_old_tombstone(key, entry))
+        };
         let deletes: Vec<NodeId> =
             stale_keys.iter().filter(|key| is_excluded(key)).map(table::id_of).collect();
         let entries = deletes.into_iter().flat_map(|id| self.table.of_id(id));

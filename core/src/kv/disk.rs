@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::dirty::{DirtyKeys, ChangesSince};
+use super::dirty::{ChangesSince, DirtyKeys};
 use super::entry::{Entry, State, TIMESTAMP_END};
 use super::table::id_of;
 use super::{Kv, Timer};

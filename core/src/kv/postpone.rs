@@ -50,7 +50,7 @@ mod tests {
 
     // Rule C17.
     #[test]
-    fn anti_entropy_runs_periodically_even_if_backlog_and_repair_postpone_it_in_turn() {
+    fn anti_entropy_cannot_be_postponed_indefinitely() {
         let mut postponement = Postponement::default();
         let runs = (0..70).filter(|second| {
             let reason = if second % 10 < 5 { Reason::Backlog } else { Reason::Repair };

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 
 use super::entry::State;
-use super::send::{RequestedEntry, RESPONSE_BYTES_MAX};
+use super::send::{RESPONSE_BYTES_MAX, RequestedEntry};
 use super::table::Table;
 use crate::base::id::NodeId;
 use crate::base::time::Time;

@@ -226,7 +226,7 @@ fn new_member_rejects_conditional_writes_until_synced() {
 }
 
 #[test]
-fn lone_member_rejects_conditional_writes_after_peer_is_added() {
+fn adding_a_peer_restarts_the_initial_sync_of_a_lone_member() {
     let mut lan = Lan::with(1, &config());
     lan.start(boot(2, 1), &config());
     lan.nodes.remove(&2);
@@ -346,7 +346,7 @@ fn initial_sync_with_legacy_peers_waits_for_anti_entropy() {
 
 // Rule D12.
 #[test]
-fn syncing_members_do_not_complete_each_others_sync() {
+fn initial_sync_is_not_completed_by_an_unsynced_peer() {
     let mut lan = lan(4);
     lan.kv(1, [Write::put("flag", "on")]);
     lan.run(3_000);
@@ -396,7 +396,7 @@ fn leaving_member_hands_over_unreplicated_keys() {
 
 // Rule D15.
 #[test]
-fn only_the_last_member_to_leave_reports_that_no_peer_took_its_keys() {
+fn only_the_last_member_to_leave_reports_a_failed_key_handover() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("k", "a")]);
     lan.run(100);
@@ -482,7 +482,7 @@ fn watcher_can_resume_only_from_a_valid_cursor() {
 }
 
 #[test]
-fn expiry_is_reported_if_delete_arrives_before_tick() {
+fn delete_of_a_just_expired_value_is_reported_as_a_change() {
     let mut lan = lan(2);
     lan.kv(1, [Write::put("k", "a").ttl(Duration::from_millis(50))]);
     lan.run(20);
@@ -642,7 +642,7 @@ const YEAR_NANOS: u64 = 365 * 24 * 3_600 * 1_000_000_000;
 
 // Rule D9.
 #[test]
-fn reverted_clock_jump_does_not_affect_later_conflicts() {
+fn last_write_still_wins_after_a_clock_jump_is_corrected() {
     let mut lan = lan(2);
     lan.command(1, Command::SetWallClock { nanos: YEAR_NANOS });
     lan.run(1_000);
@@ -660,7 +660,7 @@ fn reverted_clock_jump_does_not_affect_later_conflicts() {
 
 // Rule D9.
 #[test]
-fn timestamps_keep_increasing_after_write_during_clock_jump() {
+fn value_written_during_a_clock_jump_can_be_overwritten() {
     for jump in [YEAR_NANOS, u64::MAX] {
         let mut lan = lan(2);
         lan.command(1, Command::SetWallClock { nanos: jump });

@@ -188,7 +188,7 @@ mod tests {
 
     // Rule G6.
     #[test]
-    fn small_datagrams_do_not_reduce_the_bytes_that_a_class_has_carried_over() {
+    fn traffic_class_keeps_its_unused_share_after_a_small_datagram() {
         let rooms = || [100, 20].into_iter().cycle().take(400);
         let sent = fill_varying(rooms(), [90, 1], |_, _| true);
         assert!(sent[0] > 0, "{sent:?}");
@@ -205,7 +205,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn none_of_two_classes_starves(lens in prop::array::uniform2(1_usize..=100)) { check_fairness(lens)? }
+        fn neither_of_two_traffic_classes_starves(lens in prop::array::uniform2(1_usize..=100)) { check_fairness(lens)? }
         #[test]
         fn none_of_three_classes_starves(lens in prop::array::uniform3(1_usize..=100)) { check_fairness(lens)? }
         #[test]
@@ -214,7 +214,7 @@ mod tests {
         fn none_of_six_classes_starves(lens in prop::array::uniform6(1_usize..=100)) { check_fairness(lens)? }
 
         #[test]
-        fn allowances_never_exceed_the_free_space(
+        fn traffic_classes_never_send_more_bytes_than_fit(
             rooms in prop::collection::vec(0_usize..1_500, 1..60),
             lens in prop::array::uniform5(1_usize..=1_500),
             present in any::<u64>(),

@@ -88,7 +88,10 @@ impl Counters {
         let mut counters = Self { has_changed: true, ..Self::default() };
         match summary {
             Some(summary) => counters.unclaimed.extend(summary.counters().map(unclaimed)),
-            None => counters.holders_unknown_until = Some(now + duration_of_leases(RESERVATION_LEASES_MAX, settings)),
+            None => {
+                counters.holders_unknown_until =
+                    Some(now + duration_of_leases(RESERVATION_LEASES_MAX, settings))
+            }
         }
         counters
     }

@@ -30,7 +30,7 @@ use crate::context::{Ctx, Signal};
 use crate::error::{Misbehavior, Rejected};
 use crate::reconcile::Partner;
 use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameState, Swim, Trust};
-use identity::{Answer, CHALLENGE_TIMEOUT, Reaction, Route, UpdateWithBoot, Step};
+use identity::{Answer, CHALLENGE_TIMEOUT, Reaction, Route, Step, UpdateWithBoot};
 use waiting::{Next, WaitContext, Waiting};
 
 /// The exclusive upper bound for the epoch that members may report for this node's id before the node has

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn received_down_verdict_is_only_a_suspicion_without_local_evidence() {
+    fn uncorroborated_down_report_is_treated_as_a_suspicion() {
         check("alive 1", "down 1", "suspect 1");
         check("alive 1", "down 2", "suspect 2");
         check("suspect 1", "down 1", "suspect 1");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn verdict_is_classed_as_repeated_only_if_it_equals_the_stored_tombstone() {
+    fn identical_down_or_left_report_is_recognised_as_a_repeat() {
         let outcome = |text| merge(claim(text), claim(text), Evidence::Silence);
         assert_eq!(["alive 1", "down 1", "left 1"].map(outcome), {
             [Outcome::Ignored, Outcome::Repeated, Outcome::Repeated]
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_accepts_only_greater_claims() {
+    fn member_state_is_replaced_only_by_one_with_higher_precedence() {
         let all = ["alive 1", "suspect 1", "down 1", "left 1", "alive 2", "suspect 2", "down 2", "left 2"];
         for (stored, received) in
             all.iter().flat_map(|stored| all.iter().map(move |received| (stored, received)))

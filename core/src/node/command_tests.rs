@@ -30,7 +30,8 @@ struct ArgumentSizes {
     time: Duration,
 }
 
-const ZERO_SIZES: ArgumentSizes = ArgumentSizes { name: 0, payload: 0, items: 0, number: 0, time: Duration::ZERO };
+const ZERO_SIZES: ArgumentSizes =
+    ArgumentSizes { name: 0, payload: 0, items: 0, number: 0, time: Duration::ZERO };
 const ORDINARY_SIZES: ArgumentSizes =
     ArgumentSizes { name: 1, payload: 1, items: 1, number: 2, time: Duration::from_secs(3) };
 const MAXIMAL_SIZES: ArgumentSizes = ArgumentSizes {
@@ -225,7 +226,7 @@ fn no_command_panics_with_empty_maximal_or_oversized_arguments() {
 
 #[test]
 #[ignore = "long"]
-fn no_command_panics_at_the_limit_of_any_one_argument() {
+fn commands_do_not_panic_on_boundary_values() {
     run_all_commands(&all_sizes());
 }
 

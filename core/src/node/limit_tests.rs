@@ -86,7 +86,7 @@ fn seeds_and_peers_above_their_shared_limit_are_refused() {
 }
 
 #[test]
-fn ping_above_limit_is_refused_until_earlier_pings_complete() {
+fn a_ping_is_refused_while_too_many_are_in_flight() {
     let mut lan = Lan::new(1);
     let ping = || Command::Ping { id: NodeId(2), addr: addr(2) };
     for _ in 0..PINGS_MAX {

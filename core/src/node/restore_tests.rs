@@ -28,7 +28,7 @@ fn restored_ballot_near_overflow_is_refused() {
 }
 
 #[test]
-fn restored_seen_set_with_out_of_range_sequence_number_is_refused() {
+fn out_of_range_broadcast_sequence_number_on_disk_is_refused() {
     let seen = |top: u64, missing: &[u64]| {
         let mut bytes = vec![2];
         bytes.put_u64s([2, 5, top]);

@@ -119,7 +119,8 @@ impl Queries {
 
     /// Returns whether this node or a previous process can have started this direct query.
     pub(super) fn has_started(&self, id: MessageId, peers: Peers<'_>) -> bool {
-        (id.epoch, (id.seq - MessageId::DIRECT) / SLOTS as u64) <= (peers.epoch(), self.direct_queries_started)
+        (id.epoch, (id.seq - MessageId::DIRECT) / SLOTS as u64)
+            <= (peers.epoch(), self.direct_queries_started)
     }
 
     /// Sends each direct query whose transmission is due. Members that have already responded are skipped.

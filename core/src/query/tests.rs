@@ -209,7 +209,7 @@ fn query_reaches_only_members_matching_zone_and_tags() {
 }
 
 #[test]
-fn member_of_a_release_without_queries_is_reported_as_unable_to_respond() {
+fn member_without_query_support_is_reported_as_unable_to_respond() {
     let mut lan = lan(2);
     let legacy =
         Node::new(boot(3, 1), Config::lan("test"), lan.now).expect("a valid configuration").without_kv();

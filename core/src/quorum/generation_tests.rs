@@ -166,7 +166,7 @@ fn restored_roster_takes_effect_only_when_voters_of_its_generation_return() {
 /// The voter with the stale disk is needed for a majority, so the other members' restored roster cannot take
 /// effect either.
 #[test]
-fn stale_map_is_archived_even_if_all_rosters_are_unverified() {
+fn stale_member_map_is_archived_even_without_a_quorum() {
     let mut staging = cluster(2, &voters([1, 2]), 3);
     staging.command(2, Command::Write(std::vec![Write::put("db", "staging")]));
     staging.run(1_000);
@@ -288,7 +288,7 @@ fn state_is_restored_from_a_disk_that_predates_generations() {
 
 /// Node 3 has missed a roster change, and too few voters have restarted to verify any roster.
 #[test]
-fn map_from_a_disk_that_predates_generations_is_kept_while_no_roster_is_verified() {
+fn member_map_from_a_legacy_disk_is_kept_while_voters_are_missing() {
     let mut lan = cluster(3, &voters([1, 2, 4, 5]), 0);
     lan.command(3, Command::Write(std::vec![Write::put("k", "v")]));
     lan.run(1_000);
@@ -371,7 +371,7 @@ fn both_sides_are_notified_when_clusters_with_the_same_name_merge() {
 
 // Rule E17.
 #[test]
-fn roster_fetched_from_legacy_member_gets_generation_from_other_members() {
+fn generation_is_learned_even_if_a_legacy_member_supplies_the_roster() {
     for epoch in 1..12 {
         let mut lan = Lan::with(1, &config());
         for id in 2..=5 {
@@ -397,7 +397,7 @@ fn roster_fetched_from_legacy_member_gets_generation_from_other_members() {
 
 // Rule E17.
 #[test]
-fn node_with_the_roster_of_another_cluster_cannot_become_a_voter_in_lease_mode() {
+fn node_from_another_cluster_cannot_become_a_voter_in_lease_mode() {
     let disk = cluster(2, &voters([1, 2]), 3).disk(2);
     let mut config = config();
     config.election.mode = crate::config::ElectionMode::Lease;
@@ -441,7 +441,7 @@ fn restored_roster_is_advertised_before_it_is_verified() {
 }
 
 #[test]
-fn quorum_warning_is_emitted_only_for_a_leave_that_ends_the_quorum() {
+fn leaving_voter_warns_only_if_the_cluster_loses_its_quorum() {
     let mut lan = cluster(5, &voters([1, 2, 3]), 0);
     for id in [1, 4, 2, 3] {
         lan.command(id, Command::Leave { within: core::time::Duration::from_secs(1) });

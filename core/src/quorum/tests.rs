@@ -327,7 +327,7 @@ fn forged_join_does_not_reactivate_dormant_node() {
 }
 
 #[test]
-fn roster_set_by_hidden_member_reaches_all_members() {
+fn roster_change_from_a_hidden_member_reaches_all_members() {
     let mut lan = lan(4);
     lan.set_roster(1, Roster { closed: true, ..voters([1, 2]) });
     lan.run(1_000);
@@ -408,7 +408,7 @@ fn closed_roster_hides_unlisted_members() {
 }
 
 #[test]
-fn adding_or_removing_nodes_keeps_quorum_size() {
+fn add_and_remove_commands_cannot_change_the_quorum_size() {
     let mut lan = lan(4);
     lan.set_roster(1, voters([1, 2, 3]));
     let (id, voter) = seat(4, true, "");
@@ -424,7 +424,7 @@ fn adding_or_removing_nodes_keeps_quorum_size() {
 }
 
 #[test]
-fn roster_commands_return_results_before_join_and_after_leave() {
+fn roster_commands_are_answered_while_the_node_is_not_running() {
     let mut node = Node::new(boot(1, 1), Config::lan("test"), Time::ZERO).expect("a valid configuration");
     assert_eq!((node.quorum().quorum_state(), node.quorum().reason()), (NotInQuorum, Reason::NotRunning));
 
@@ -506,7 +506,7 @@ proptest! {
 }
 
 #[test]
-fn roster_holder_count_includes_only_members_with_the_current_version() {
+fn only_members_with_the_current_version_count_as_having_the_roster() {
     let mut lan = Lan::new(4);
     lan.run(3_000);
     lan.command(1, Command::ChangeRoster(RosterChange::Replace(voters([1, 2, 3]))));

@@ -133,7 +133,7 @@ mod tests {
 
     // Rule H7.
     #[test]
-    fn leftover_shard_is_assigned_by_largest_remainder_regardless_of_its_owner() {
+    fn leftover_shard_goes_to_the_member_with_the_largest_remainder() {
         assert_eq!(targets(AssignmentRules::Current, "s", &members(&[1, 1_000]), &[Some(0)]), [Some(1)]);
         assert_eq!(apportion("s", &members(&[1, 1_000, 1_000]), 8), [0, 4, 4]);
     }

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn shard_drops_are_forgotten_after_a_long_working_or_idle_period() {
+    fn drop_count_of_a_shard_is_reset_after_a_long_time() {
         for (idle, work) in [(1, DROP_COUNT_RESET_LEASES), (FAILURE_RETENTION_LEASES + 1, 0)] {
             let mut backoff = Backoff::default();
             fail(&mut backoff, Time::ZERO);

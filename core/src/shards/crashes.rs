@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::backoff::{FAILURE_RETENTION_LEASES, FAILURE_COUNT_RESET_LEASES};
+use super::backoff::{FAILURE_COUNT_RESET_LEASES, FAILURE_RETENTION_LEASES};
 use super::extension::{CRASHES_MAX, Crash};
 use super::record::Record;
 use crate::base::id::NodeId;

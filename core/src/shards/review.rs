@@ -174,7 +174,8 @@ impl OpenSet {
             self.review_by(expiry, cx.now);
         }
 
-        let is_new = self.leader_since.is_none_or(|since| cx.now.since(since) < lease * CRASH_INHERITANCE_LEASES);
+        let is_new =
+            self.leader_since.is_none_or(|since| cx.now.since(since) < lease * CRASH_INHERITANCE_LEASES);
         if !is_new || self.options.weight == 0 || !self.backoff.may_inherit() {
             return;
         }

@@ -12,7 +12,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::assignment::AssignmentRules;
-use super::backoff::{self, DropAction, Backoff};
+use super::backoff::{self, Backoff, DropAction};
 use super::crashes::CrashLog;
 use super::{Services, ShardChange, ShardSet, ShardsState, record};
 use crate::api::action::Notice;

@@ -207,7 +207,7 @@ fn member_with_zero_weight_reports_a_shard_count_mismatch() {
 // Rule H7.
 #[test]
 #[ignore = "long"]
-fn small_shard_sets_are_spread_over_members_that_start_a_minute_apart() {
+fn small_shard_sets_are_balanced_despite_staggered_member_starts() {
     let mut lan = Lan::new(0);
     for id in 1..=3 {
         start(&mut lan, id);

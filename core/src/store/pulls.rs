@@ -61,8 +61,15 @@ impl Pulls {
     ) {
         let due = cx.now + wait;
         let since = Some(cx.now);
-        let new =
-            MissingVersions { epoch, version, source: Some(source), requested_from: None, since, due, attempts: 0 };
+        let new = MissingVersions {
+            epoch,
+            version,
+            source: Some(source),
+            requested_from: None,
+            since,
+            due,
+            attempts: 0,
+        };
         let missing = self.missing.entry(owner).or_insert_with(|| new.clone());
         if (epoch, version) > (missing.epoch, missing.version) {
             missing.epoch = epoch;

@@ -209,7 +209,7 @@ fn mass_expiry_does_not_block_replication() {
 
 // Rule D5.
 #[test]
-fn expired_value_is_reported_when_rewritten_after_restart() {
+fn rewriting_an_expired_value_after_a_restart_is_reported_as_a_change() {
     let mut lan = lan(3);
     let lease = || [Write::put("lease", "up").ttl(Duration::from_secs(4))];
     lan.write(2, lease());
@@ -316,7 +316,7 @@ fn map_outlives_its_owner_unless_the_owner_leaves_gracefully() {
 
 // Rule D1.
 #[test]
-fn partitioned_member_learns_of_a_delete_even_after_the_tombstone_is_purged() {
+fn missed_delete_is_replicated_even_after_its_tombstone_is_purged() {
     let mut config = config();
     config.store.grace = Duration::from_secs(2);
     let mut lan = Lan::with(4, &config);
@@ -440,7 +440,7 @@ fn watcher_can_resume_only_from_a_valid_cursor() {
 
 // Rule D6.
 #[test]
-fn latest_value_follows_causal_order() {
+fn causally_later_write_wins_across_member_maps() {
     let mut lan = lan(3);
     lan.put(3, "k", "first");
     lan.put(3, "other", "");

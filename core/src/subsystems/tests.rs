@@ -240,7 +240,7 @@ fn reconciliation_of_an_unknown_table_is_ignored() {
 }
 
 #[test]
-fn record_is_counted_as_reconciled_only_if_it_follows_a_member_table_delta() {
+fn only_records_received_by_anti_entropy_are_counted_as_reconciled() {
     let lan = cluster(BroadcastConfig::bimodal());
     let header = header_of(&lan.nodes[&4], 1);
     let record = sample_messages().into_iter().find(|body| body[0] == 6).expect("an Alive message");
@@ -420,7 +420,7 @@ fn serialising_and_resuming_nodes_does_not_change_behaviour() {
 }
 
 #[test]
-fn node_sends_nothing_when_its_seen_set_is_stored_after_it_has_left() {
+fn departed_node_sends_nothing_when_a_disk_write_completes() {
     let broadcast =
         BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::bimodal() };
     let mut lan = cluster(broadcast);

@@ -308,8 +308,11 @@ impl UpperLayers {
         // change the summary again.
         while lease.is_some() {
             self.pass_lock_summary_to_election(cx);
-            let version =
-                if self.supports_lock_summaries { self.election.publish_summary(peers, cx) } else { u64::MAX };
+            let version = if self.supports_lock_summaries {
+                self.election.publish_summary(peers, cx)
+            } else {
+                u64::MAX
+            };
             if !self.locks_mut(cx).on_acknowledged(version, peers, cx) {
                 break;
             }

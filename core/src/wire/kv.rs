@@ -315,7 +315,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn all_kv_entries_that_decode_survive_a_round_trip(
+        fn decodable_kv_entries_survive_a_round_trip(
             bytes in prop::collection::vec(any::<u8>(), 0..200),
         ) {
             let bytes = [&[0; 4][..], &bytes].concat();

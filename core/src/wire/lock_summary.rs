@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn earlier_decoders_ignore_the_nine_bytes_of_an_empty_lock_summary() {
+    fn older_releases_ignore_a_lock_summary_appended_to_a_vote() {
         let vote = Election::LeaseVote(LeaseVote { ticket: 1, granted: true, promised: 2, wait: 0 });
         let summary = LockSummary::default().encode();
         let with_summary = Message::WithSummary(vote, LeaseTrailer { cookie: 7, summary: &summary });

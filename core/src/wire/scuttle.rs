@@ -317,7 +317,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn segment_entry_has_four_bytes_of_overhead() {
+    fn encoded_map_entry_has_four_bytes_of_overhead() {
         let mut writer = SegmentWriter::new(6);
         let part = |version, value| Part { version, stamp: version + 90, key: "k", value, life: None };
         writer.push(&part(7, Some(&b"v"[..])));

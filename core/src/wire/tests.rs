@@ -292,7 +292,7 @@ fn segment_matches_golden_bytes() {
 }
 
 #[test]
-fn wire_format_page_matches_the_message_table() {
+fn documented_message_kinds_match_the_code() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/wire-format.md");
     let page = fs::read_to_string(page).expect("the repository has a page on the format");
     let (_, section) = page.split_once("## 2. Messages").expect("the page has a section on messages");
@@ -369,7 +369,7 @@ fn unknown_record_extensions_are_relayed_unchanged() {
 
 proptest! {
     #[test]
-    fn every_message_that_decodes_survives_a_round_trip(tag: u8, body in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn every_decodable_message_survives_a_round_trip(tag: u8, body in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Ok(message) = Message::decode(tag, &body) {
             if !matches!(message, Message::Unknown { .. }) {
                 let bytes = encoded(&message);

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn error_names_the_setting_and_its_value() {
+    fn invalid_setting_is_reported_with_its_name_and_value() {
         assert_rejected("mtv = 1", &["no setting mtv", "mtu"]);
         assert_rejected("[membership]\nprobe = '1s'", &["no setting membership.probe;", "probe_interval"]);
         assert_rejected("[membership]\nprobe_interval = 5", &["membership.probe_interval is 5", "duration"]);

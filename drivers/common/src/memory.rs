@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_isolates_another_group_until_the_network_is_healed() {
+    fn partitioned_sockets_cannot_communicate_until_the_network_heals() {
         let network = MemoryNetwork::new();
         let sockets = [(); 5].map(|()| network.socket());
         network.partition(sockets[..2].iter().map(addr));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn full_queue_rejects_datagrams_until_read() {
+    fn a_full_receive_queue_rejects_datagrams() {
         for (len, capacity) in [(0, QUEUE_MAX), (1 << 15, QUEUE_BYTES_MAX >> 15)] {
             let socket = MemoryNetwork::new().socket();
             let send = || socket.try_send_to(&vec![0; len], addr(&socket)).map_err(|error| error.kind());

@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn lookup_backoff_grows_up_to_a_limit_until_a_peer_responds() {
+    fn the_dns_lookup_interval_grows_while_no_peer_responds() {
         let mut names = DnsCache::default();
         names.set(["a:1"].into_iter());
 

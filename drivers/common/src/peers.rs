@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn valid_lines_are_reloaded_when_the_file_changes() {
+    fn the_peers_file_is_reloaded_when_it_changes() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("peers");
         let mut file = PeersFile::new(path.clone());

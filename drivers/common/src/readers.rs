@@ -80,7 +80,7 @@ mod tests {
     const JOINED: DriverNotice = DriverNotice::Node(Notice::Joined { via: NodeId(1) });
 
     #[test]
-    fn readers_receive_filtered_notices_until_closed() {
+    fn a_reader_receives_only_the_notices_that_match_its_filter() {
         let mut readers = Readers::default();
         let all = readers.add(9, |_| true);
         let none = readers.add(9, |_| false);

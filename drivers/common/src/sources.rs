@@ -239,7 +239,8 @@ impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
 
         let mut state = self.shared.lock();
         state.shown = shown;
-        let answered = self.names.have_answered() && self.file.as_ref().is_none_or(PeersFile::last_read_succeeded);
+        let answered =
+            self.names.have_answered() && self.file.as_ref().is_none_or(PeersFile::last_read_succeeded);
         // The initial lookup does not count as a change, because `Feed::LookedUp` reports it.
         let has_changed = state.looked_up && answered != state.answered;
         let republish = std::mem::take(&mut state.republish) || has_changed;

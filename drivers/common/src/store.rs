@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn the_retry_delay_of_a_member_map_grows_unless_the_map_shrinks() {
+    fn failed_member_map_writes_are_retried_with_backoff() {
         let start = Instant::now();
         let mut pending = PendingWrites::default();
         pending.add(Slot::Map, 1, vec![0; 100]);
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_write_gets_one_immediate_retry_when_the_queue_is_closed() {
+    fn a_failed_write_is_retried_once_at_shutdown() {
         let now = Instant::now();
         let mut pending = PendingWrites::default();
         pending.requeue(Slot::Map, 1, vec![], now);
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_failed_at_startup_is_retried_without_notifying_the_node() {
+    fn a_write_that_failed_at_startup_is_retried_silently() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
         state.write_later(Slot::Epoch, b"epoch");
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_ballot_is_written_even_while_the_member_map_cannot_be_written() {
+    fn a_failing_member_map_write_does_not_block_ballot_writes() {
         let dir = tempfile::tempdir().expect("a directory");
         let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
         std::fs::create_dir(dir.path().join("map.new")).expect("created");
@@ -643,7 +643,7 @@ mod tests {
     }
 
     #[test]
-    fn generation_is_archived_before_it_is_overwritten() {
+    fn the_previous_generations_files_are_archived_before_being_overwritten() {
         let dir = tempfile::tempdir().expect("a directory");
         let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
         state.write(Slot::Roster, b"old").expect("written");
@@ -668,7 +668,7 @@ mod tests {
     }
 
     #[test]
-    fn the_directory_stays_locked_when_closing_gives_up_on_a_hung_writer() {
+    fn a_hung_write_keeps_the_state_directory_locked() {
         let dir = tempfile::tempdir().expect("a directory");
         let open = || StateDir::open(dir.path(), NodeId(1));
         let (_release, hung) = channel::<()>();

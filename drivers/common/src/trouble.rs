@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_message_about_archived_state_mentions_the_option_that_restores_it() {
+    fn the_archive_warning_explains_how_to_restore_the_state() {
         let message = |roster, keys| {
             let former = "staging".to_owned();
             let cluster = "prod".to_owned();

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn datagram_round_trips_through_line() {
+    fn a_datagram_survives_encoding_as_a_json_line() {
         let text = datagram("n1", "n2", b"foo");
         assert_eq!(text, r#"{"src":"n1","dest":"n2","body":{"type":"bruit","says":"","data":"Zm9v"}}"#);
         assert_eq!(extract_datagram(&text).as_deref(), Some(b"foo".as_slice()));

@@ -34,7 +34,7 @@ async fn cluster_of_two() -> [(Bruit, Notices); 2] {
 }
 
 #[tokio::test]
-async fn a_status_watch_follows_the_status_until_the_node_stops() {
+async fn a_status_watch_reports_changes_until_the_node_stops() {
     let (a, _a_notices) = start("a").await;
     let mut watch = a.watch();
     assert_eq!((watch.latest().phase, watch.latest().members), (Phase::Idle, 0));

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_grow_with_cluster_size_and_loss() {
+    fn time_limits_are_longer_in_larger_or_lossier_clusters() {
         let config = Config::lan("bounds");
         let bounds = |members, loss| Bounds::new(&config, members, Duration::from_millis(30), loss);
         assert!(bounds(10, 0).completeness < bounds(100, 0).completeness);

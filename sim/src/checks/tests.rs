@@ -61,7 +61,7 @@ fn evaluations(scenario: &str, id: &str) -> u64 {
 }
 
 #[test]
-fn leave_check_evaluates_the_view_of_every_remaining_member() {
+fn every_remaining_view_is_checked_after_a_member_leaves() {
     let leave = r#"
         name = "leave"
         about = "One of four leaves."
@@ -77,7 +77,7 @@ fn leave_check_evaluates_the_view_of_every_remaining_member() {
 }
 
 #[test]
-fn crash_check_evaluates_the_view_of_every_surviving_member() {
+fn every_remaining_view_is_checked_after_a_member_crashes() {
     let crash = r#"
         name = "crash"
         about = "One of four crashes."

@@ -26,8 +26,11 @@ pub(crate) fn generate(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], 
     let nodes = u32::try_from(nodes).expect("the value fits in u32");
     let safety = Duration::from_secs(random.between(15, 40));
 
-    let mut kinds: Vec<Kind> =
-        faults.iter().copied().filter(|kind| random.chance(likelihood(*kind, FAULT_PROBABILITY_PPM))).collect();
+    let mut kinds: Vec<Kind> = faults
+        .iter()
+        .copied()
+        .filter(|kind| random.chance(likelihood(*kind, FAULT_PROBABILITY_PPM)))
+        .collect();
     if kinds.contains(&Kind::Bursts) {
         kinds.retain(|kind| *kind != Kind::Loss);
     }

@@ -84,7 +84,10 @@ impl PlanBuilder {
         let node = self.node();
         let by = Duration::from_secs(self.random.between(1, 60));
         let clock = if self.random.chance(500_000) { WallClock::Ahead(by) } else { WallClock::Behind(by) };
-        self.add_temporary_fault(Op::WallClock { node, clock }, Op::WallClock { node, clock: WallClock::Right });
+        self.add_temporary_fault(
+            Op::WallClock { node, clock },
+            Op::WallClock { node, clock: WallClock::Right },
+        );
     }
 
     fn limit_bandwidth(&mut self) {

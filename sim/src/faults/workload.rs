@@ -109,8 +109,13 @@ fn random_u32(random: &mut Random, low: u64, high: u64) -> u32 {
 
 impl WorkloadBuilder {
     fn fill(&mut self) {
-        let mut patterns =
-            [Self::add_single_broadcasts, Self::bursts, Self::add_large_broadcasts, Self::add_simultaneous_broadcasts, Self::last_broadcasts];
+        let mut patterns = [
+            Self::add_single_broadcasts,
+            Self::bursts,
+            Self::add_large_broadcasts,
+            Self::add_simultaneous_broadcasts,
+            Self::last_broadcasts,
+        ];
         self.random.shuffle(&mut patterns);
         let count = 1 + self.random.position(patterns.len());
         for pattern in &patterns[..count] {
@@ -123,8 +128,8 @@ impl WorkloadBuilder {
     }
 
     fn random_start(&mut self) -> Duration {
-        let window =
-            u64::try_from(self.fault_period.saturating_sub(WARM_UP).as_millis()).expect("a plan lasts minutes");
+        let window = u64::try_from(self.fault_period.saturating_sub(WARM_UP).as_millis())
+            .expect("a plan lasts minutes");
         WARM_UP + Duration::from_millis(self.random.below(window))
     }
 

@@ -18,8 +18,12 @@ struct WritesBuilder {
 
 /// Generates the writes. A third of the plans has none.
 pub(super) fn generate(seed: u64, nodes: u32, fault_period: Duration) -> Vec<Act> {
-    let mut builder =
-        WritesBuilder { random: Random::of(seed, Purpose::Workload, 2), nodes, fault_period, acts: Vec::new() };
+    let mut builder = WritesBuilder {
+        random: Random::of(seed, Purpose::Workload, 2),
+        nodes,
+        fault_period,
+        acts: Vec::new(),
+    };
     if !builder.random.chance(333_000) {
         let mut patterns = [
             WritesBuilder::add_single_writes,

@@ -715,7 +715,7 @@ mod tests {
     use super::Op;
 
     #[test]
-    fn operation_parsed_from_an_alias_is_serialized_with_its_canonical_name() {
+    fn operation_alias_is_serialized_as_the_canonical_name() {
         let parse = |text: &str| serde_json::from_str::<Op>(text).expect("the operation is valid");
         let partition = r#"{"op": "cut", "cut": {"isolate": {"nodes": "n1"}}}"#;
 

@@ -67,8 +67,9 @@ impl<P: Process> Sim<P> {
     pub(crate) fn finish_restarts(&mut self) -> Result<(), Violation> {
         self.applier = |sim, op| if matches!(op, Op::Leave { .. }) { Ok(()) } else { sim.apply(op) };
 
-        let all_run =
-            |cluster: &Cluster<P>| cluster.running().count() == cluster.len() && !cluster.is_shutdown_in_progress();
+        let all_run = |cluster: &Cluster<P>| {
+            cluster.running().count() == cluster.len() && !cluster.is_shutdown_in_progress()
+        };
         self.run_until(RESTARTS_TIMEOUT, all_run).map(drop)
     }
 }

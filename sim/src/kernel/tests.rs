@@ -340,7 +340,7 @@ fn traffic_crosses_a_flapping_partition_while_the_link_is_up() {
 }
 
 #[test]
-fn resumed_process_receives_its_queued_datagrams_with_a_single_tick() {
+fn paused_process_receives_its_queued_datagrams_when_it_resumes() {
     let mut sim = with_link(6, 2, constant(1));
     run(&mut sim, 1);
     let index = Index(1);

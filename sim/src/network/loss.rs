@@ -10,7 +10,13 @@ pub(super) struct Bursts {
 }
 
 impl Bursts {
-    pub(super) fn loses(&mut self, profile: &LinkProfile, from: Index, to: Index, random: &mut Random) -> bool {
+    pub(super) fn loses(
+        &mut self,
+        profile: &LinkProfile,
+        from: Index,
+        to: Index,
+        random: &mut Random,
+    ) -> bool {
         let Some(burst) = profile.burst else { return profile.loss.hits(random.next_u64()) };
 
         // The probability that a link starts in a burst equals its long-run loss rate.

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn cone_nat_admits_only_contacted_peers_until_the_mapping_expires() {
+    fn cone_nat_accepts_datagrams_only_from_recently_contacted_peers() {
         let mut cone = Nat::new(Translation::Cone);
         let port = cone.map_outgoing(Time::ZERO, SOCKET_PORT, peer(1));
         assert_eq!(cone.map_incoming(Time::ZERO, port, peer(2)), None);

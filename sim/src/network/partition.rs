@@ -327,7 +327,13 @@ impl Partitions {
 
     /// Applies all partitions to a datagram. Every partition that affects the datagram records a hit.
     /// Otherwise, a partition that overlaps another could be reported as having no effect.
-    pub(super) fn passage(&mut self, now: Time, from: Index, to: Index, random: &mut Random) -> PartitionEffect {
+    pub(super) fn passage(
+        &mut self,
+        now: Time,
+        from: Index,
+        to: Index,
+        random: &mut Random,
+    ) -> PartitionEffect {
         let mut blocked = false;
         let mut extra_delay = 0;
         for partition in &self.active {

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::Time;
 
 use super::address::{AddressBook, AddressNumber, SOCKET_PORT};
-use super::endpoint::{Endpoint, Lan, EndpointKind};
+use super::endpoint::{Endpoint, EndpointKind, Lan};
 use super::nat::{Nat, PUBLISHED_PORT, Translation};
 use crate::base::{Index, mix};
 

@@ -8,7 +8,7 @@ fn last_response(requests: &[&str]) -> serde_json::Value {
 }
 
 #[test]
-fn url_reproduces_interactive_run() {
+fn loading_the_url_reproduces_an_interactive_run() {
     let clicked = last_response(&[
         "open nodes=8&seed=7",
         "run 9007",

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn local_deadline_converts_to_the_earliest_simulator_time_that_reaches_it() {
+    fn local_deadline_is_rounded_up_when_converted_to_simulator_time() {
         let mut clock = Clock::EXACT;
         for ppm in [-333_333, -7, 0, 1, 77_777] {
             clock.set_rate(Time::from_millis(3), ppm);

@@ -208,7 +208,9 @@ impl Io<'_> {
     /// node, which must behave identically.
     fn handle(&mut self, node: &mut Node, event: Event<'_>, now: Time, out: &mut Outbox) {
         self.engine.events += 1;
-        if self.engine.determinism_check_interval > 0 && self.engine.events.is_multiple_of(self.engine.determinism_check_interval) {
+        if self.engine.determinism_check_interval > 0
+            && self.engine.events.is_multiple_of(self.engine.determinism_check_interval)
+        {
             self.handle_twice(node, event, now, out);
         } else {
             node.handle_into(event, now, out);

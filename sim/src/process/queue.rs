@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn entries_are_popped_in_time_order_however_far_ahead_they_are() {
+    fn near_and_distant_events_are_popped_in_time_order() {
         let mut queue = Queue::default();
         let mut random = Random::new(5, 100, 0);
         let mut now = Time::ZERO;

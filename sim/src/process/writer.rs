@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn latest_ballot_is_written_before_other_queued_writes() {
+    fn urgent_disk_write_overtakes_other_queued_writes() {
         let mut writer = Writer::default();
         writer.add(Slot::Kv, 1);
         assert_eq!(writer.start_next(), Some(1));

@@ -63,7 +63,8 @@ impl Axis {
 
 /// The smallest step of 1, 2 or 5 times a power of ten that is at least `min`.
 fn step(min: f64) -> f64 {
-    let power = AXIS_EXPONENTS.rev().map(|power| 10_f64.powi(power)).find(|power| *power <= min).unwrap_or(1.0);
+    let power =
+        AXIS_EXPONENTS.rev().map(|power| 10_f64.powi(power)).find(|power| *power <= min).unwrap_or(1.0);
     let fitting = [1.0, 2.0, 5.0].iter().map(|factor| factor * power).find(|step| *step >= min);
     fitting.unwrap_or(10.0 * power)
 }

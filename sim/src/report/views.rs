@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partition_has_row_ranges_only_when_its_groups_are_contiguous() {
+    fn partition_sides_are_drawn_only_if_their_rows_are_contiguous() {
         let group = |indices: &[u32]| indices.iter().copied().map(Index).collect::<Vec<_>>();
         assert_eq!(row_ranges(&[group(&[1, 0])], 4), [0..2, 2..4]);
         assert_eq!(row_ranges(&[group(&[0, 1]), group(&[2, 3])], 4), [0..2, 2..4]);

@@ -39,7 +39,7 @@ mod tests {
     use crate::base::Index;
 
     #[test]
-    fn violations_that_differ_only_in_names_and_times_have_the_same_reason() {
+    fn names_and_times_are_ignored_when_violations_are_compared() {
         let down = |node, text: &str| Violation::new("CM2", Time::from_secs(node), text);
         let reason = Reason::of(&down(3, "n3 holds n2@1.0 Down after 1.5s"));
         assert_eq!(reason, Reason::of(&down(9, "n7 holds n1@4.1 Down after 300ms")));

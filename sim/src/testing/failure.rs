@@ -68,7 +68,8 @@ impl<P: Process + 'static> Runner<'_, P> {
             return self.explain(seed, shrunk);
         }
 
-        let text = format!("{}\n  The first run failed with: {violation}", self.target.nondeterminism_message());
+        let text =
+            format!("{}\n  The first run failed with: {violation}", self.target.nondeterminism_message());
         Failure::unexplained(plan, Violation::new(DETERMINISM_CHECK, bruit_core::Time::ZERO, text))
     }
 

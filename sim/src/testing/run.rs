@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nondeterminism_is_detected_in_passing_test() {
+    fn nondeterminism_is_reported_even_if_all_seeds_pass() {
         #[derive(Debug)]
         struct NondeterministicApp(&'static AtomicU64, u64);
         impl crate::App for NondeterministicApp {
@@ -237,7 +237,10 @@ mod tests {
 
         static RUNS: AtomicU64 = AtomicU64::new(0);
         let changes = |step| {
-            crate::check(move || NondeterministicApp(&RUNS, step)).nodes(1..=1).runner().first_nondeterministic_seed(5..9)
+            crate::check(move || NondeterministicApp(&RUNS, step))
+                .nodes(1..=1)
+                .runner()
+                .first_nondeterministic_seed(5..9)
         };
         assert_eq!([changes(0), changes(1)], [None, Some(5)]);
     }

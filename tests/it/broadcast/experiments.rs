@@ -59,7 +59,7 @@ fn no_message_is_lost_at_thousands_per_second() -> Checked {
 // Rule C7: at most one request is in flight for each missing message.
 #[test]
 #[ignore = "long"]
-fn origin_restarted_twice_causes_no_retransmission_storm() -> Checked {
+fn restarting_a_sender_twice_causes_no_retransmission_storm() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = cluster_with_limit_check(50, 5, &config_with(broadcast))?;
         for _ in 0..50 {
@@ -86,7 +86,7 @@ fn origin_restarted_twice_causes_no_retransmission_storm() -> Checked {
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
-fn partition_longer_than_forget_after_causes_no_duplicates() -> Checked {
+fn no_message_is_redelivered_after_partitioned_members_forget_each_other() -> Checked {
     for (name, broadcast) in presets() {
         let mut config = config_with(broadcast);
         config.membership.forget_after = secs(600);
@@ -145,7 +145,7 @@ fn concurrent_joiners_see_no_loss_or_delay() -> Checked {
 
 // Rule C4: messages from before a join are not reported lost.
 #[test]
-fn existing_members_receive_the_first_messages_even_if_history_is_disabled() -> Checked {
+fn disabling_history_does_not_skip_messages_sent_after_the_join() -> Checked {
     for (name, broadcast) in presets() {
         for seed in 0..5 {
             let config = config_with(BroadcastConfig { history: History::SinceJoin, ..broadcast.clone() });
@@ -165,7 +165,7 @@ fn existing_members_receive_the_first_messages_even_if_history_is_disabled() -> 
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
-fn origin_order_delivers_old_epoch_before_new_epoch() -> Checked {
+fn messages_stay_in_order_across_a_restart_of_their_sender() -> Checked {
     for (name, broadcast) in presets() {
         let config = config_with(BroadcastConfig { order: Order::Origin, ..broadcast });
         let mut group = cluster_with_limit_check(7, 8, &config)?;
@@ -198,7 +198,7 @@ fn origin_order_delivers_old_epoch_before_new_epoch() -> Checked {
 
 // Rule C6: delivery reports identify the members.
 #[test]
-fn pending_delivery_report_gets_exactly_one_timeout_after_a_leave() -> Checked {
+fn a_delivery_timeout_is_reported_once_if_the_sender_leaves() -> Checked {
     let mut group = cluster_with_limit_check(29, 4, &config_with(BroadcastConfig::relay()))?;
     group.lan.sim.partition(&Partition::Isolate { nodes: vec![Index(0)] })?;
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
@@ -307,7 +307,7 @@ fn rate_limited_repair_loses_no_message_silently() -> Checked {
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
-fn refused_repair_request_for_one_origin_does_not_affect_another_origin() -> Checked {
+fn a_message_is_not_reported_lost_while_a_peer_caches_it() -> Checked {
     for (name, broadcast) in presets() {
         for seed in 6_009..6_020 {
             let mut group = cluster_with_limit_check(seed, 6, &config_with(broadcast.clone()))?;
@@ -384,7 +384,7 @@ fn cache_stays_within_its_limit_while_the_disk_fails() -> Checked {
 }
 
 #[test]
-fn payload_above_pending_limit_is_sent_alone() -> Checked {
+fn payloads_larger_than_the_send_buffer_are_accepted_one_at_a_time() -> Checked {
     let small = BroadcastConfig { pending_bytes_max: 32 << 10, ..BroadcastConfig::relay() };
     let mut group = cluster_with_limit_check(700, 3, &config_with(small))?;
     let id = group.broadcast_bytes(0, 60_000)?;

@@ -54,7 +54,7 @@ fn flood(
 
 #[test]
 #[ignore = "deep"]
-fn flood_from_one_origin_does_not_evict_other_origins() -> Checked {
+fn a_flooding_sender_does_not_evict_the_messages_of_other_senders() -> Checked {
     for preset in presets() {
         check_single_origin_flood(preset)?;
     }

@@ -100,7 +100,7 @@ fn oversized_payload_and_invalid_topic_are_rejected() -> Checked {
 }
 
 #[test]
-fn relay_with_smaller_mtu_serves_every_fragment() -> Checked {
+fn a_member_with_a_smaller_mtu_can_retransmit_every_fragment() -> Checked {
     // The fragment size is a protocol constant, independent of the MTU (rule C8).
     let config = super::group::config_with(BroadcastConfig::relay());
     let smaller = bruit_core::Config { mtu: 1_200, ..config.clone() };
@@ -166,7 +166,8 @@ fn large_messages_are_delivered_over_a_slow_link_with_a_short_queue() -> Checked
     // The link needs 4.4 s to carry all fragments.
     for _ in 0..1_500 {
         group.lan.sim.run_for(millis(10))?;
-        free_slots.store((free_slots.load(Ordering::Relaxed) + 2).min(QUEUED_FRAGMENTS_MAX), Ordering::Relaxed);
+        free_slots
+            .store((free_slots.load(Ordering::Relaxed) + 2).min(QUEUED_FRAGMENTS_MAX), Ordering::Relaxed);
     }
 
     assert_eq!(ids.iter().filter(|id| group.deliveries.has(2, **id)).count(), ids.len());

@@ -244,7 +244,7 @@ fn history_setting_decides_whether_joiner_receives_cached_messages() -> Checked 
 
 #[test]
 #[ignore = "long"]
-fn origin_order_is_preserved_under_loss() -> Checked {
+fn per_sender_order_is_preserved_under_packet_loss() -> Checked {
     for (name, broadcast) in presets() {
         let config = config_with(BroadcastConfig { order: Order::Origin, ..broadcast });
         let mut group = BroadcastCluster::configured(303, 6, &config)?;

@@ -244,7 +244,7 @@ fn out_of_range_numbers_and_unknown_epochs_are_ignored() {
 
 // Rule C12: forged requests to forward a broadcast have a bounded cost.
 #[test]
-fn forged_high_water_mark_does_not_block_later_messages() {
+fn a_forged_sequence_number_does_not_block_later_messages() {
     for order in [Order::Arrival, Order::Origin] {
         let config = BroadcastConfig { lost_after: secs(2), order, ..BroadcastConfig::relay() };
         let mut bench = pair(config);
@@ -303,7 +303,7 @@ fn replayed_publish_causes_no_delivery_or_response() {
 }
 
 #[test]
-fn requests_for_forged_gap_eventually_stop() {
+fn a_node_eventually_stops_requesting_messages_that_never_existed() {
     let config = BroadcastConfig { lost_after: secs(2), ..BroadcastConfig::relay() };
     let mut bench = pair(config);
     bench.dispatch(2, Event::Command(Command::Broadcast(Broadcast::new("", "true"))));

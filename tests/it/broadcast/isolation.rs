@@ -62,7 +62,10 @@ fn deliveries(broadcast: BroadcastConfig, fault: Fault) -> Result<usize, Violati
             .first()
             .is_some_and(|delivered_at| delivered_at.since(at) <= DEADLINE)
     };
-    Ok(sent.iter().map(|(at, id)| (0..HEALTHY_MEMBERS).filter(|index| in_time(*index, *at, *id)).count()).sum())
+    Ok(sent
+        .iter()
+        .map(|(at, id)| (0..HEALTHY_MEMBERS).filter(|index| in_time(*index, *at, *id)).count())
+        .sum())
 }
 
 fn faulty_network(fault: Fault) -> NetworkConfig {
@@ -71,7 +74,8 @@ fn faulty_network(fault: Fault) -> NetworkConfig {
         _ => Link { loss: Loss::Independent { ppm: 800_000 }, ..link() },
     };
 
-    let pairs = (0..MEMBERS).flat_map(|a| (HEALTHY_MEMBERS..MEMBERS).map(move |b| (a, b))).filter(|(a, b)| a != b);
+    let pairs =
+        (0..MEMBERS).flat_map(|a| (HEALTHY_MEMBERS..MEMBERS).map(move |b| (a, b))).filter(|(a, b)| a != b);
     let both = pairs.flat_map(|(a, b)| [(a, b), (b, a)]);
     let links = both.map(|(a, b)| PairLink { from: Index(a), to: Index(b), link: bad.clone() }).collect();
     NetworkConfig { links, ..NetworkConfig::uniform(link()) }

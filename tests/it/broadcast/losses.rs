@@ -10,7 +10,7 @@ use crate::support::{Checked, link, millis, secs};
 
 #[test]
 #[ignore = "deep"]
-fn last_message_of_idle_origin_is_repaired_after_partition() -> Checked {
+fn last_message_of_an_idle_sender_arrives_after_a_partition() -> Checked {
     // The receiver must discover the missing message through anti-entropy: no later message reveals the gap,
     // and members stop announcing the message before the partition heals (rule C3).
     for (name, broadcast) in presets() {
@@ -33,7 +33,7 @@ fn last_message_of_idle_origin_is_repaired_after_partition() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn last_message_of_isolated_origin_is_repaired_at_any_cluster_size() -> Checked {
+fn message_sent_during_isolation_is_recovered_at_any_cluster_size() -> Checked {
     // Only the sender knows its latest sequence number, so anti-entropy must find a single differing entry
     // (rules B9 and C3). These cluster sizes put that entry among more than eight members in one of the 16
     // hash ranges that anti-entropy compares.
@@ -56,7 +56,7 @@ fn last_message_of_isolated_origin_is_repaired_at_any_cluster_size() -> Checked 
 
 #[test]
 #[ignore = "long"]
-fn last_message_of_crashed_origin_is_repaired_after_partition() -> Checked {
+fn last_message_of_a_crashed_sender_arrives_after_a_partition() -> Checked {
     let mut group = BroadcastCluster::of(321, 6, BroadcastConfig::relay())?;
     let partition = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
     let id = group.broadcast_text(0, "the last")?;
@@ -167,7 +167,7 @@ fn all_messages_are_delivered_at_25_percent_loss() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn reconciling_high_water_marks_is_enough_to_deliver_messages() -> Checked {
+fn anti_entropy_on_sequence_numbers_is_enough_to_deliver_messages() -> Checked {
     let marks = BroadcastConfig {
         first: bruit_core::broadcast::FirstPhase::None,
         repair: Repair::None,

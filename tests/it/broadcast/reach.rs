@@ -70,7 +70,7 @@ fn loss_is_reported_when_round_trip_exceeds_request_timeout() -> Checked {
 
 // Rule C5: the cache is limited by its size in bytes, not by a number of gossip rounds.
 #[test]
-fn next_message_in_order_is_accepted_when_reorder_buffer_is_full() -> Checked {
+fn a_full_reorder_buffer_still_accepts_the_next_expected_message() -> Checked {
     let mut group = group(61, 4, &config_with(with_small_caches(Order::Origin)))?;
     let is_first = |message: &Message<'_>| {
         let Message::Gossip(Gossip::Publish(publish)) = message else { return false };
@@ -143,7 +143,7 @@ fn sender_respects_rate_limit() -> Checked {
 
 // Rule C16: one congestion window for each member.
 #[test]
-fn message_stops_being_pending_even_if_no_flow_control_marker_is_echoed() -> Checked {
+fn a_broadcast_does_not_stay_pending_if_every_copy_is_lost() -> Checked {
     let mut group = group(61, 4, &config_with(with_small_caches(Order::Origin)))?;
     let is_publish = |message: &Message<'_>| matches!(message, Message::Gossip(Gossip::Publish(_)));
     group.lan.sim.set_filter(Some(Filter::new(move |passing| !is_publish(&passing.message))));

@@ -25,7 +25,7 @@ fn broadcast_round_robin(
 
 #[test]
 #[ignore = "deep"]
-fn relay_redundancy_is_at_most_2_percent() -> Checked {
+fn relaying_sends_at_most_2_percent_duplicates() -> Checked {
     let mut group = BroadcastCluster::of(390, 50, BroadcastConfig::relay())?;
     group.costs.clear();
     let ids = broadcast_round_robin(&mut group, &[0, 7, 23], 60)?;

@@ -43,7 +43,7 @@ fn deliveries_after_restart(
 
 #[test]
 #[ignore = "deep"]
-fn durable_seen_set_prevents_redelivery() -> Checked {
+fn persisting_delivered_ids_prevents_redelivery_after_a_restart() -> Checked {
     for (name, broadcast) in presets() {
         for persist_seen in [PersistSeen::BeforeDelivery, PersistSeen::Every(millis(500))] {
             for order in [Order::Arrival, Order::Origin] {
@@ -58,7 +58,7 @@ fn durable_seen_set_prevents_redelivery() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn restart_without_seen_set_redelivers_messages() -> Checked {
+fn messages_are_redelivered_if_their_ids_were_not_persisted() -> Checked {
     // This is the negative control for the previous test. A member that does not persist the ids of delivered
     // messages delivers them again.
     let never = BroadcastConfig { persist_seen: PersistSeen::Never, ..BroadcastConfig::relay() };
@@ -91,7 +91,7 @@ fn crash_between_persisting_and_delivering_causes_no_duplicate() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn origin_starts_a_new_epoch_after_reusing_an_old_one() -> Checked {
+fn a_sender_abandons_an_epoch_that_an_earlier_boot_used() -> Checked {
     // The sender restarts with its clock set back, so it reuses its first epoch. Unless it moves to a new
     // epoch, all members would discard its new messages as duplicates (rule A1).
     for (name, broadcast) in presets() {

@@ -72,7 +72,7 @@ fn member_with_elections_off_cannot_change_roster() -> Checked {
 /// original roster, so they could elect a second leader.
 // Rule E2: rosters change one voter at a time.
 #[test]
-fn voter_with_failing_disk_does_not_count_towards_roster_commit() -> Checked {
+fn a_voter_with_a_failing_disk_cannot_confirm_a_roster_change() -> Checked {
     let mut config = config(ElectionMode::Lease);
     config.election.durable = true;
     let node_config = config.clone();

@@ -161,7 +161,7 @@ fn rebuilt_cluster(seed: u64, old: Roster) -> Result<Lan, bruit_sim::Violation> 
 
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
-fn rebuilt_cluster_keeps_its_generation_when_the_old_voters_return_together() -> Checked {
+fn former_voters_cannot_take_over_a_rebuilt_cluster() -> Checked {
     let mut lan = rebuilt_cluster(740, voters(2..5))?;
     let generation = lan.generations(1)[0];
     for index in 2..5 {
@@ -177,7 +177,7 @@ fn rebuilt_cluster_keeps_its_generation_when_the_old_voters_return_together() ->
 }
 
 #[test]
-fn stale_closed_roster_hides_no_member() -> Checked {
+fn a_roster_from_a_stale_disk_cannot_hide_members() -> Checked {
     let mut lan = rebuilt_cluster(741, Roster { closed: true, ..voters(2..5) })?;
     lan.notices.clear();
     lan.sim.restart(Index(4), Memory::Disk)?;
@@ -193,7 +193,7 @@ fn stale_closed_roster_hides_no_member() -> Checked {
 }
 
 #[test]
-fn stale_inactive_domain_does_not_prevent_join() -> Checked {
+fn a_member_joins_although_its_stale_roster_deactivates_its_domain() -> Checked {
     let mut zones = Roster { rule: Rule::ActiveDomains, ..voters(0..5) };
     for (id, seat) in &mut zones.nodes {
         seat.domain = if id.0 == 5 { "old" } else { "new" }.into();
@@ -250,7 +250,7 @@ fn forced_roster_wins_over_restored_roster() -> Checked {
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "long"]
-fn merging_clusters_keep_one_generation_and_one_leader() -> Checked {
+fn two_clusters_have_a_single_leader_after_they_merge() -> Checked {
     let mut config = config();
     config.election.mode = ElectionMode::Lease;
     for seed in 750..756 {

@@ -73,7 +73,7 @@ fn long_partition_heals_through_roster_addresses() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn closed_roster_hides_forgotten_member_that_rejoins() -> Checked {
+fn an_unlisted_member_stays_hidden_when_it_rejoins_after_being_forgotten() -> Checked {
     let mut config = config();
     config.membership.forget_after = secs(300);
     let mut lan = Lan::configured(623, 4, &config)?;
@@ -122,7 +122,7 @@ fn zone_can_be_reactivated_at_any_stage_of_deactivation() -> Checked {
 
 // Rule E15: the nodes of an inactive domain rejoin when it is reactivated.
 #[test]
-fn dormant_node_is_reactivated_with_its_zone_even_after_a_rejoin() -> Checked {
+fn a_rejoin_in_an_inactive_zone_takes_effect_on_reactivation() -> Checked {
     let mut lan = Lan::configured(624, 6, &config())?;
     lan.set_roster(0, zones())?;
     lan.until_roster_converged()?;
@@ -166,7 +166,7 @@ fn joiner_on_minority_side_has_no_quorum() -> Checked {
 }
 
 #[test]
-fn dormant_node_rejects_roster_changes_except_reactivation() -> Checked {
+fn an_inactive_node_rejects_all_roster_changes_except_reactivation() -> Checked {
     let mut lan = Lan::configured(625, 6, &config())?;
     lan.set_roster(0, zones())?;
     lan.until_roster_converged()?;
@@ -223,7 +223,7 @@ fn restart(lan: &mut Lan, nodes: &[u32]) -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn inactive_zone_can_be_reactivated_after_members_restart_or_forget_it() -> Checked {
+fn a_zone_can_be_reactivated_after_its_members_were_forgotten() -> Checked {
     let mut without_addrs = zones();
     for seat in without_addrs.nodes.values_mut() {
         seat.addr = None;
@@ -248,7 +248,7 @@ fn inactive_zone_can_be_reactivated_after_members_restart_or_forget_it() -> Chec
 /// After its domain is deactivated, a node keeps running briefly so that other members can fetch the roster.
 // Rule E15: the nodes of an inactive domain rejoin when it is reactivated.
 #[test]
-fn node_becomes_dormant_despite_a_join_during_zone_deactivation() -> Checked {
+fn a_join_command_does_not_cancel_the_deactivation_of_a_node() -> Checked {
     let mut lan = Lan::configured(629, 6, &config())?;
     lan.set_roster(0, zones())?;
     lan.until_roster_converged()?;

@@ -71,7 +71,7 @@ fn the_test_fails_if_a_task_never_yields() {
 }
 
 #[test]
-fn the_failure_report_suggests_tokio_unstable_only_if_select_is_unseeded() {
+fn a_failure_report_suggests_the_tokio_unstable_flag_if_it_is_missing() {
     let service = |host: Host, ()| async move {
         for _ in 0..64 {
             host.note(tokio::select! { () = async {} => "heads", () = async {} => "tails" });
@@ -172,7 +172,7 @@ fn deployment_faults_are_injected_after_the_warm_up() {
 
 #[test]
 #[ignore = "long"]
-fn the_simulator_finds_the_leader_among_nodes_that_services_started() {
+fn a_fault_can_target_the_leader_of_a_simulated_service() {
     // A fault aimed at the leader falls back to n1 if the simulator finds no leader. To tell the two cases
     // apart, n1 starts last and so does not lead. The delay also makes each node start later than its
     // process.

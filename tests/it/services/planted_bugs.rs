@@ -54,7 +54,7 @@ fn find_and_shrink<S: 'static>(test: fn(bool) -> Test<S>, property: &str, cause:
 
 #[test]
 #[ignore = "long"]
-fn a_shutdown_that_aborts_its_workers_is_found() {
+fn the_simulator_catches_a_shutdown_that_aborts_its_workers() {
     find(aborted_workers, NO_REPEATED_JOB, 0);
 }
 
@@ -66,7 +66,7 @@ fn the_failing_run_is_shrunk_when_a_shutdown_aborts_its_workers() {
 
 #[test]
 #[ignore = "long"]
-fn a_write_that_ignores_its_token_is_found() {
+fn the_simulator_catches_a_write_that_ignores_its_fencing_token() {
     find(ignored_token, NO_DUPLICATE_NUMBER, 23);
 }
 
@@ -78,7 +78,7 @@ fn the_failing_run_is_shrunk_when_a_write_ignores_its_fencing_token() {
 
 #[test]
 #[ignore = "long"]
-fn a_guard_that_is_dropped_too_early_is_found() {
+fn the_simulator_catches_a_lock_guard_that_is_dropped_early() {
     find(early_drop, NO_DUPLICATE_NUMBER, 3);
 }
 

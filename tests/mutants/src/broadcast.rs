@@ -37,7 +37,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "            let before",
         )],
         by: By::Unit(
-            "broadcast::tests::polls::repair_requests_are_paced_again_after_a_nearly_lost_message_arrives",
+            "broadcast::tests::polls::repair_requests_stay_rate_limited_after_an_overdue_message_arrives",
         ),
     },
     Mutant {
@@ -61,7 +61,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        epochs.insert(index, opened);\n",
             "        epochs.clear();\n        epochs.insert(0, opened);\n        let _ = index;\n",
         )],
-        by: By::Unit("broadcast::log::tests::opening_a_third_epoch_closes_the_oldest_epoch"),
+        by: By::Unit("broadcast::log::tests::only_the_last_two_epochs_of_a_sender_are_tracked"),
     },
     Mutant {
         name: "an-absent-origin-is-forgotten",
@@ -71,7 +71,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        if self.absent.len() > ABSENT_MAX\n",
             "        if !self.absent.is_empty()\n",
         )],
-        by: By::Scenario("broadcast::experiments::partition_longer_than_forget_after_causes_no_duplicates"),
+        by: By::Scenario(
+            "broadcast::experiments::no_message_is_redelivered_after_partitioned_members_forget_each_other",
+        ),
     },
     Mutant {
         name: "lost-without-a-word",
@@ -101,9 +103,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        if now.since(poll.started_at) > duration_max {\n",
             "        if now.since(poll.started_at) > duration_max * 10_000 {\n",
         )],
-        by: By::Unit(
-            "broadcast::tests::polls::members_are_asked_again_when_the_poll_for_a_missing_message_is_slow",
-        ),
+        by: By::Unit("broadcast::tests::polls::message_is_not_declared_lost_on_outdated_responses"),
     },
     Mutant {
         name: "the-order-of-the-origin-is-ignored",

@@ -150,7 +150,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "if !durable || self.disk.has(roster_ref.version) {",
             "if true {",
         )],
-        by: By::Scenario("election::rosters::voter_with_failing_disk_does_not_count_towards_roster_commit"),
+        by: By::Scenario("election::rosters::a_voter_with_a_failing_disk_cannot_confirm_a_roster_change"),
     },
     Mutant {
         name: "voters-answer-a-candidate-with-another-lease",
@@ -169,7 +169,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "self.prepare(now)",
             ),
         ],
-        by: By::Scenario("election::leader_that_was_marked_down_keeps_its_lease_if_it_returns_before_expiry"),
+        by: By::Scenario("election::a_leader_survives_an_isolation_shorter_than_its_lease"),
     },
     Mutant {
         name: "a-lower-bully-stays",

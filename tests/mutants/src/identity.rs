@@ -64,7 +64,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "                cx.out.notify(Notice::IdentityConflict { other: duplicate, stopped: true });\n",
             "",
         )],
-        by: By::Scenario("identity::exactly_one_snapshot_copy_survives"),
+        by: By::Scenario("identity::exactly_one_copy_of_a_cloned_process_survives"),
     },
     Mutant {
         name: "a-question-comes-back-as-a-claim",

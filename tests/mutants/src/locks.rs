@@ -19,7 +19,7 @@ const TTL_MODEL: By = By::Model("locks::model::lock_is_exclusive_with_mixed_ttls
 const VOTERS_MODEL: By =
     By::Model("election::summary_model::successor_inherits_held_lock_despite_restarts_and_late_requests");
 const VERSIONS_MODEL: By =
-    By::Model("election::summary_model::held_lock_is_inherited_between_leaders_of_different_releases");
+    By::Model("election::summary_model::held_lock_survives_failover_between_different_software_versions");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -221,7 +221,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.queues.get_mut(name)?",
             "self.queues.get_mut(name).filter(|_| self.len < self.limits.entries)?",
         )],
-        by: By::Scenario("progress::requests_already_in_a_full_lock_table_are_still_served"),
+        by: By::Scenario("progress::existing_waiters_are_served_when_the_lock_table_is_full"),
     },
     Mutant {
         name: "a-successor-ignores-the-summary",

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn key_change_preserves_unrelated_lines() {
+    fn editing_a_key_file_preserves_unrelated_lines() {
         let [one, two, new] = [1, 2, 3].map(key);
         let [text_one, text_two] = [&one, &two].map(Key::reveal);
         let file = format!("# ours\n{text_one} # old\n{text_two}, unsealed # both\n");

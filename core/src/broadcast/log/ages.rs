@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn samples_map_between_sequence_numbers_and_ages() {
+    fn age_of_a_sequence_number_is_the_time_since_it_became_known() {
         let mut ages = Ages::default();
         ages.record(20, secs(60), Time::from_secs(10), &BroadcastConfig::relay());
         ages.record(21, secs(0), Time::from_secs(10), &BroadcastConfig::relay());
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn estimated_ages_reach_the_repair_timeouts_with_a_small_cache() {
+    fn missing_messages_still_time_out_with_a_small_cache() {
         let mut ages = Ages::default();
         let settings = crate::Config::small("test").broadcast;
         for seq in 1..=100_000 {

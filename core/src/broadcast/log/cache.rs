@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn local_message_is_pending_until_all_holds_are_released() {
+    fn local_message_is_pending_until_its_last_reference_is_released() {
         let (mut cache, handles) = cache(&[1]);
         cache.begin(handles[0]);
         cache.hold(handles[0]);

@@ -236,7 +236,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ranges_match_btree_set(steps in prop::collection::vec((any::<bool>(), 1..60_u64, 0..9_u64), 0..60)) {
+        fn range_set_behaves_like_a_btree_set(steps in prop::collection::vec((any::<bool>(), 1..60_u64, 0..9_u64), 0..60)) {
             let mut ranges = Ranges::default();
             let mut set = std::collections::BTreeSet::new();
 

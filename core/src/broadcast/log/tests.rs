@@ -142,7 +142,7 @@ fn loss_is_reported_before_later_messages_are_delivered() {
 }
 
 #[test]
-fn announced_messages_are_missing_until_received() {
+fn message_announced_by_a_peer_counts_as_missing_until_it_arrives() {
     let mut harness = Harness::new(Order::Arrival);
     harness.insert(1, 1);
     assert!(harness.learn(1, 3, 0));
@@ -168,7 +168,7 @@ fn loss_of_messages_before_join_is_not_reported() {
 }
 
 #[test]
-fn opening_a_third_epoch_closes_the_oldest_epoch() {
+fn only_the_last_two_epochs_of_a_sender_are_tracked() {
     let mut harness = Harness::new(Order::Arrival);
     for (epoch, seq) in [(1, 1), (1, 3), (2, 1), (1, 2), (2, 3)] {
         assert!(harness.insert(epoch, seq));
@@ -199,7 +199,7 @@ fn ordered_delivery_waits_until_the_previous_epoch_is_complete() {
 }
 
 #[test]
-fn epoch_reuse_is_noticed_when_a_peer_has_an_unknown_message_from_this_node() {
+fn own_message_that_was_never_sent_reveals_a_reused_epoch() {
     let mut harness = Harness::new(Order::Arrival);
     let own = harness.log.next_id();
     assert!(own.seq == 1 && harness.log.is_local(ME, 7) && !harness.log.is_local(ME, 6));
@@ -212,7 +212,7 @@ fn epoch_reuse_is_noticed_when_a_peer_has_an_unknown_message_from_this_node() {
 }
 
 #[test]
-fn out_of_range_epoch_is_never_opened() {
+fn out_of_range_epoch_is_never_tracked() {
     // A new epoch closes older ones, so one forged state could silence its origin permanently (rule A3).
     for order in [Order::Arrival, Order::Origin] {
         for epoch in [1 << 63, u64::MAX] {
@@ -269,7 +269,7 @@ fn message_is_delivered_only_after_it_is_persisted_as_seen() {
 }
 
 #[test]
-fn seen_set_is_restorable_if_written_while_a_third_epoch_is_opening() {
+fn seen_messages_persisted_during_an_epoch_change_can_be_restored() {
     let mut harness = Harness::new(Order::Arrival);
     harness.config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
     for (epoch, seq) in [(1, 2), (2, 1)] {
@@ -311,7 +311,7 @@ fn missing_and_evicted_messages_are_listed_in_the_digest() {
 }
 
 #[test]
-fn fingerprint_of_an_origin_depends_on_its_highest_sequence_number_and_membership() {
+fn fingerprint_of_a_sender_changes_with_its_highest_sequence_number() {
     let mut harness = Harness::new(Order::Arrival);
     assert_eq!(harness.log.fingerprint(OTHER), None);
 

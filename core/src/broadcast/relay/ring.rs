@@ -282,7 +282,7 @@ mod tests {
     proptest! {
         // Rule C9.
         #[test]
-        fn splitting_a_ring_range_puts_each_included_member_in_exactly_one_part(
+        fn each_member_of_a_split_range_is_in_exactly_one_part(
             members in 1..200_u64, zones in 1..9_u64, parts in 2..13_usize, ends in any::<(u64, u64)>(),
             excluded in (1..200_u64, prop::option::of(1..200_u64)), by_zone in any::<bool>()
         ) {

@@ -130,7 +130,7 @@ mod tests {
 
     // Rule C13.
     #[test]
-    fn newest_message_of_a_stalled_flood_stays_cached_as_long_as_the_oldest() {
+    fn newest_message_of_a_flood_stays_cached_for_a_slow_member() {
         let mut window = Window::default();
         let [oldest, latest] = [100, SIZE_INITIAL + 1].map(|len| {
             window.open(len);

@@ -30,7 +30,7 @@ fn run_without(lan: &mut Lan, text: &str, millis: u64) {
 
 // Rule C1.
 #[test]
-fn members_are_asked_again_when_the_poll_for_a_missing_message_is_slow() {
+fn message_is_not_declared_lost_on_outdated_responses() {
     let mut lan = polling(3);
     lan.send_text(1, "payload");
     run_without(&mut lan, "payload", LOST_AFTER_MILLIS - 1_000);
@@ -44,7 +44,7 @@ fn members_are_asked_again_when_the_poll_for_a_missing_message_is_slow() {
 
 // Rule C1.
 #[test]
-fn repair_requests_are_paced_again_after_a_nearly_lost_message_arrives() {
+fn repair_requests_stay_rate_limited_after_an_overdue_message_arrives() {
     let mut lan = polling(8);
     lan.send_text(1, "payload 1");
     run_without(&mut lan, "payload", LOST_AFTER_MILLIS + 2_000);

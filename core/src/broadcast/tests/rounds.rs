@@ -5,7 +5,7 @@ use crate::config::BroadcastConfig;
 use crate::wire::Kind;
 
 #[test]
-fn each_member_sends_one_digest_per_configured_round_despite_jitter() {
+fn jitter_does_not_change_the_number_of_digests_sent() {
     let mut lan = lan(2, BroadcastConfig::bimodal());
     for _ in 0..5 {
         lan.run(3_000);

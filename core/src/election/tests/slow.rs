@@ -121,7 +121,7 @@ fn leader_that_cannot_receive_is_replaced_after_one_lease() {
 
 // Rule E27.
 #[test]
-fn leaders_in_a_crash_loop_lose_to_a_stable_voter() {
+fn stable_voter_is_elected_when_other_leaders_keep_crashing() {
     let mut lan = cluster(3, None);
     for id in [3, 2] {
         let token = lan.crash_leader();
@@ -169,7 +169,7 @@ fn leader_requests_a_longer_lease_term_after_a_delayed_renewal() {
 
 // Rule E26.
 #[test]
-fn leader_with_a_short_lease_term_keeps_leading_while_a_roster_spreads_slowly() {
+fn short_lease_survives_a_slowly_spreading_roster_change() {
     let mut lan = cluster(3, Some(TERM));
     let leaders = lan.leaders();
 
@@ -226,7 +226,7 @@ fn durable_voter_is_not_ready_until_its_first_write_is_confirmed() {
 
 // Rule E28.
 #[test]
-fn lease_ends_when_the_leader_leaves_unless_its_renewal_was_forwarded() {
+fn only_a_directly_renewed_lease_ends_when_the_leader_leaves() {
     for is_forwarded in [false, true] {
         let mut lan = cluster(3, None);
         if is_forwarded {
@@ -245,7 +245,7 @@ fn lease_ends_when_the_leader_leaves_unless_its_renewal_was_forwarded() {
 
 // Rule E3.
 #[test]
-fn replacement_voter_abstains_after_taking_over_id() {
+fn process_abstains_after_taking_over_the_id_of_a_voter() {
     let mut lan = cluster(3, None);
     let replacement = Boot { addr: addr(9), ..boot(1, lan.now.as_nanos()) };
     lan.start_with_seeds(9, replacement, &durable_config(), &[2]);

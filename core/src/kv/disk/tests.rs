@@ -279,7 +279,7 @@ fn whole_table_is_written_when_the_member_stops() {
 }
 
 #[test]
-fn expired_tombstone_still_hides_value_in_older_table() {
+fn deleted_value_is_not_restored_after_its_tombstone_expires() {
     let mut config = config();
     config.store.kv_grace = 20 * SECOND;
     let mut host = Host::new(config);

@@ -42,7 +42,8 @@ fn merge(table: &mut Table, key: &Key, entry: &Entry) -> bool {
 
 /// Returns the entries that anti-entropy includes.
 fn compared(table: &Table, excludes_earlier: bool) -> Vec<(Key, Entry)> {
-    let entries = table.range("").filter(|(key, entry)| !(excludes_earlier && table.is_old_tombstone(key, entry)));
+    let entries =
+        table.range("").filter(|(key, entry)| !(excludes_earlier && table.is_old_tombstone(key, entry)));
     entries.map(|(key, entry)| (key.clone(), entry.clone())).collect()
 }
 

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn new_key_is_adopted_only_if_it_is_the_latest_successor_of_a_local_key() {
+    fn unrelated_or_superseded_key_is_not_adopted() {
         assert!(may_adopt(&keyring(&[1], &[]), KeyId(2), &ids(&[1])));
         assert!(
             may_adopt(&keyring(&[2, 1], &[(2, &[1])]), KeyId(3), &ids(&[1])),

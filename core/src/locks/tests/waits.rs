@@ -84,7 +84,7 @@ fn free_lock_is_granted_immediately_after_failover() {
 
 // Rule E24.
 #[test]
-fn inherited_lock_with_an_unknown_holder_blocks_all_names_with_the_same_hash() {
+fn new_leader_delays_a_lock_whose_hash_collides_with_a_held_lock() {
     for name in ["x".into(), colliding_name("x")] {
         let mut lan = cluster();
         lan.lock(4, "x");
@@ -97,7 +97,7 @@ fn inherited_lock_with_an_unknown_holder_blocks_all_names_with_the_same_hash() {
 
 // Rule E24.
 #[test]
-fn names_with_the_same_hash_are_unblocked_when_the_holder_claims_its_lock() {
+fn hash_collision_stops_blocking_locks_once_the_leader_knows_the_holder() {
     let mut lan = cluster();
     lan.lock(4, "x");
     lan.command(lan.lease_owner(), Command::Resign);
@@ -107,7 +107,7 @@ fn names_with_the_same_hash_are_unblocked_when_the_holder_claims_its_lock() {
 
 // Rule E19.
 #[test]
-fn lock_is_not_granted_to_former_process_of_restarted_waiter() {
+fn lock_request_from_before_a_restart_is_not_granted() {
     let mut lan = cluster();
     lan.millis_to_lock(1, "x");
     lan.lock(4, "x");
@@ -135,7 +135,7 @@ fn restarted_voter_is_not_ready_until_it_votes_again() {
 
 // Rule E24.
 #[test]
-fn new_leader_waits_for_all_locks_to_expire_if_a_voter_lost_its_lock_summary() {
+fn new_leader_delays_locks_if_a_voter_lost_its_lock_summary() {
     for (uptime, wait) in [(0, RESERVATION_MS..30_000), (4_000, 0..8_000)] {
         let mut lan = cluster();
         let leader = lan.lease_owner();
@@ -216,7 +216,7 @@ fn ttl_outside_its_range_is_refused() {
 
 // Rule E19.
 #[test]
-fn custom_ttl_determines_when_the_lock_of_a_crashed_holder_is_granted_again() {
+fn lock_of_a_crashed_holder_is_freed_according_to_its_custom_ttl() {
     let mut lan = cluster();
     let ttl = Duration::from_secs(3);
     lan.command(4, Command::LockFor { name: "x".into(), ttl });
@@ -316,7 +316,7 @@ fn held_locks_stay_reserved_after_a_restart_with_a_saved_lock_summary() {
 
 // Rule E25.
 #[test]
-fn saved_lock_summary_is_invalid_after_a_rejoin_or_a_change_of_epoch_or_ballot() {
+fn saved_lock_summary_is_ignored_if_the_voter_has_run_since() {
     let mut lan = sole_voter();
     leave(&mut lan);
     lan.command(1, Command::Join { seeds: Vec::new() });
@@ -377,7 +377,7 @@ fn saved_lock_summary_without_a_timestamp_is_ignored() {
 
 // Rule E28.
 #[test]
-fn lock_is_freed_sooner_when_its_holder_leaves_unless_the_request_was_forwarded() {
+fn only_a_directly_requested_lock_is_freed_early_when_its_holder_leaves() {
     for (is_forwarded, wait) in [(false, 5_000..7_000), (true, 19_000..22_000)] {
         let mut lan = cluster();
         if is_forwarded {

@@ -49,7 +49,13 @@ impl Backoff {
     /// Handles a repeated ack, or an ack for a retried or finished probe. If the first ping was lost, only
     /// the retry is acknowledged. An ack therefore proves a delay only if it is the second one or arrives
     /// after the probe has ended.
-    pub(super) fn on_overdue_ack(&mut self, author: NodeId, seq: u32, settings: &MembershipConfig, now: Time) {
+    pub(super) fn on_overdue_ack(
+        &mut self,
+        author: NodeId,
+        seq: u32,
+        settings: &MembershipConfig,
+        now: Time,
+    ) {
         let Some(index) = self.overdue.iter().position(|probe| (probe.target, probe.seq) == (author, seq))
         else {
             return;

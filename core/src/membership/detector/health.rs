@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn late_wake_up_worsens_local_health_only_if_the_delay_exceeds_late_slack() {
+    fn only_a_long_wake_up_delay_worsens_local_health() {
         let config = Config::lan("test");
         let slack = config.membership.late_slack;
         let wake = Time::from_secs(10);

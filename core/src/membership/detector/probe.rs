@@ -647,7 +647,7 @@ mod tests {
     }
 
     #[test]
-    fn ack_from_an_alternative_address_is_credited_to_the_advertised_one_once_they_are_equal() {
+    fn ack_still_counts_when_an_alternative_address_becomes_the_advertised_one() {
         let [addr, path] = ["10.0.0.1:7", "10.0.0.2:7"].map(|addr| addr.parse().ok());
         let mut prober = Prober::default();
         let seq = prober.begin(TARGET, addr, path, Time::ZERO).seq;

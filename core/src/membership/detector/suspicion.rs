@@ -542,7 +542,7 @@ mod tests {
 
     // Rule B14.
     #[test]
-    fn each_flap_doubles_minimum_timeout_up_to_maximum() {
+    fn suspicion_timeout_doubles_each_time_a_member_flaps() {
         let config = Config::memberlist_lan("test");
         let deadline = |returns| {
             Suspicion::new(Incarnation::first(1), NodeId(1), &config, 2, returns, Time::ZERO).deadline()

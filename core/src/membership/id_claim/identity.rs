@@ -573,7 +573,7 @@ mod tests {
     }
 
     #[test]
-    fn accusation_without_a_boot_number_is_refuted_only_at_the_current_incarnation() {
+    fn process_refutes_only_accusations_about_its_current_incarnation() {
         let check = |epoch, counter, is_accusation, has_joined, expected| {
             let reported = Incarnation { epoch, counter };
             let reaction = identity(5, 1).on_update_without_boot(reported, is_accusation, has_joined, NOW);
@@ -593,7 +593,7 @@ mod tests {
 
     // Rule A1.
     #[test]
-    fn process_challenges_a_live_duplicate_before_overtaking_its_epoch() {
+    fn live_duplicate_is_challenged_before_the_local_epoch_is_raised() {
         let mut identity = identity(5, 1);
         let reported = Incarnation::first(6);
         assert_eq!(identity.on_update_without_boot(reported, false, true, NOW), Reaction::Nothing);
@@ -616,9 +616,12 @@ mod tests {
     }
 
     #[test]
-    fn process_immediately_overtakes_the_epoch_of_a_junior_duplicate() {
+    fn epoch_is_raised_immediately_if_the_duplicate_has_lower_priority() {
         let mut identity = identity(5, 1);
-        assert_eq!(identity.on_update_with_boot(junior(6), addr(1), NOW), Reaction::Jump(Incarnation::first(6)));
+        assert_eq!(
+            identity.on_update_with_boot(junior(6), addr(1), NOW),
+            Reaction::Jump(Incarnation::first(6))
+        );
 
         let rank = identity.rank();
         assert!(identity.jump(Incarnation::first(6), 0));
@@ -629,7 +632,7 @@ mod tests {
 
     // Rule A2b.
     #[test]
-    fn process_stops_only_when_a_senior_duplicate_answers_its_pending_challenge() {
+    fn process_stops_only_when_a_higher_priority_duplicate_responds() {
         let smaller = Rank { seniority: 1, draws: 0, boot: 8 };
         let greater = Rank { seniority: 90, ..smaller };
         let claim = |identity: &mut Identity, nonce, rank, now| {
@@ -691,7 +694,7 @@ mod tests {
     }
 
     #[test]
-    fn process_waits_exponentially_longer_each_time_it_overtakes_a_silent_duplicate() {
+    fn epoch_is_raised_with_exponential_backoff_while_a_duplicate_is_unreachable() {
         let mut identity = identity(2, 4);
         let mut now = NOW;
         let mut waits = Vec::new();
@@ -723,7 +726,8 @@ mod tests {
         let rank = identity.rank();
         let above = Incarnation { epoch: 5, counter: 1 };
         let update = record(rank, above);
-        let Reaction::Reseed { reported, below: None, route } = identity.on_update_with_boot(update, addr(1), NOW)
+        let Reaction::Reseed { reported, below: None, route } =
+            identity.on_update_with_boot(update, addr(1), NOW)
         else {
             panic!("the record reveals a clone");
         };
@@ -753,12 +757,16 @@ mod tests {
         let same = UpdateWithBoot { differs: false, ..other };
         assert_eq!(identity.on_update_with_boot(same, addr(1), NOW), Reaction::Nothing);
         identity.advance();
-        assert_eq!(identity.on_update_with_boot(other, addr(1), NOW), Reaction::Nothing, "its own earlier record");
+        assert_eq!(
+            identity.on_update_with_boot(other, addr(1), NOW),
+            Reaction::Nothing,
+            "its own earlier record"
+        );
     }
 
     // Rule A2b.
     #[test]
-    fn process_keeps_waiting_for_a_remote_duplicate_when_its_own_challenge_comes_back() {
+    fn challenge_to_a_remote_duplicate_stays_pending_after_looping_back() {
         let mut identity = identity(5, 1);
         let other = Rank { seniority: 1, draws: 0, boot: 8 };
         let remote_route = Route { addr: Some(addr(2)), via: None };
@@ -775,7 +783,7 @@ mod tests {
 
     // Rule A2c.
     #[test]
-    fn process_takes_a_junior_rank_when_a_duplicate_responds_from_its_advertised_address() {
+    fn process_loses_priority_when_a_duplicate_occupies_its_address() {
         let mut identity = identity(5, 1);
         let other = Rank { seniority: 9, draws: 3, boot: 8 };
         let local_route = Route { addr: Some(addr(1)), via: None };

@@ -337,7 +337,7 @@ mod tests {
 
     // Rule A2a.
     #[test]
-    fn id_is_claimed_immediately_if_its_holder_has_left_or_had_the_same_address() {
+    fn id_is_claimed_immediately_if_its_holder_is_certainly_gone() {
         let here = Holder { addr: addr(1), ..holder_in(MemberState::Alive, 5) };
         let left = holder_in(MemberState::Left, 5);
         for name in [NameState::Held(left), NameState::Held(here)] {
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn not_joined_responses_allow_claiming_the_id_only_if_every_contact_sends_one() {
+    fn id_is_free_if_no_contact_has_joined_a_cluster() {
         let mut waiting = waiting(&[(2, NameState::NotJoined), (2, NameState::NotJoined)]);
         assert_eq!(steps(&mut waiting, START), []);
         waiting.on_answer(addr(3), NameState::NotJoined, START);

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_lookup_result_is_trusted_ten_seconds_after_it_first_appears() {
+    fn empty_seed_lookup_is_trusted_after_ten_seconds() {
         let mut lan = lan_with_pending_lookup();
         for _ in 0..9 {
             report(&mut lan, [Discovery::Found(vec![]), Discovery::Complete]);

@@ -232,7 +232,11 @@ impl Members {
     /// Asks the driver to store the epoch, so that the next boot begins above it (rule A1).
     pub(in crate::membership) fn store_epoch(&mut self, cx: &mut Ctx<'_>) {
         self.local.epoch_write_serial += 1;
-        cx.out.store(Slot::Epoch, self.local.epoch_write_serial, &self.local.incarnation().epoch.to_le_bytes());
+        cx.out.store(
+            Slot::Epoch,
+            self.local.epoch_write_serial,
+            &self.local.incarnation().epoch.to_le_bytes(),
+        );
     }
 }
 
@@ -259,7 +263,10 @@ impl Membership {
             self.on_update_without_boot(Claim::new(incarnation, state), cx);
         } else {
             let route = self.route(source, None);
-            self.on_update_with_boot(UpdateWithBoot { boot, incarnation, rank: None, state, differs: false, route }, cx);
+            self.on_update_with_boot(
+                UpdateWithBoot { boot, incarnation, rank: None, state, differs: false, route },
+                cx,
+            );
         }
 
         let is_trusted = matches!(source.trust, Trust::Member | Trust::Validated);
@@ -277,8 +284,12 @@ impl Membership {
     pub(in crate::membership) fn on_update_without_boot(&mut self, reported: Claim, cx: &mut Ctx<'_>) {
         let is_accusation = reported.state != MemberState::Alive;
         let has_joined = self.contacts.joined;
-        let reaction =
-            self.members.local.identity.on_update_without_boot(reported.incarnation, is_accusation, has_joined, cx.now);
+        let reaction = self.members.local.identity.on_update_without_boot(
+            reported.incarnation,
+            is_accusation,
+            has_joined,
+            cx.now,
+        );
         self.react(reaction, cx);
         self.advance_challenge(cx);
     }
@@ -286,7 +297,8 @@ impl Membership {
     /// Handles an update about this node's id that identifies a process.
     pub(in crate::membership) fn on_update_with_boot(&mut self, update: UpdateWithBoot, cx: &mut Ctx<'_>) {
         if self.members.phase == Phase::Running {
-            let mut reaction = self.members.local.identity.on_update_with_boot(update, self.members.local.addr, cx.now);
+            let mut reaction =
+                self.members.local.identity.on_update_with_boot(update, self.members.local.addr, cx.now);
             // Before it has joined, this process cannot be the accused one. The accusation concerns a
             // predecessor, even if the sender's entry already has this process's record.
             if reaction == Reaction::Refute && !self.contacts.joined {

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn joiner_count_covers_current_and_previous_interval() {
+    fn multicast_joins_are_remembered_for_two_intervals() {
         let mut joiner_count = JoinerCount::default();
         let second = Duration::from_secs(1);
         let at = |millis: u64| Time::from_millis(10_000 + millis);

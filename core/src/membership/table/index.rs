@@ -156,8 +156,9 @@ impl<K: Key> OrderedIndex<K> {
     pub(super) fn guess(&self, id: NodeId) -> Option<u32> {
         let point = self.point(K::of(id));
         let cells = self.cells.get(point / STEPS_PER_CELL..)?.iter().take(LINEAR_SCAN_MAX);
-        let mut candidates =
-            (1..).zip(cells).map(|(nth, stored)| stored.checked_sub(cell(nth * STEPS_PER_CELL - point % STEPS_PER_CELL, 0)));
+        let mut candidates = (1..)
+            .zip(cells)
+            .map(|(nth, stored)| stored.checked_sub(cell(nth * STEPS_PER_CELL - point % STEPS_PER_CELL, 0)));
         candidates.find(|row| row.is_none_or(|row| row <= ROW_MASK))?
     }
 

@@ -48,7 +48,7 @@ fn newer_update_replaces_older_update_of_same_member() {
 }
 
 #[test]
-fn verdict_does_not_replace_queued_record() {
+fn queued_record_is_not_replaced_by_a_state_change() {
     let mut updates = table();
     let packed = |updates: &mut Table| {
         let mut all = Vec::new();
@@ -70,7 +70,7 @@ fn verdict_does_not_replace_queued_record() {
 
 // Rule B2.
 #[test]
-fn new_verdict_does_not_reset_record_transmission_count() {
+fn state_change_does_not_reset_the_transmission_count_of_a_record() {
     let mut updates = table();
     let mut sent = Vec::new();
     let mut pack = |updates: &mut Table| {

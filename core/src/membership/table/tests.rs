@@ -67,7 +67,7 @@ fn count_of_visible_members_is_correct_after_every_change() {
 }
 
 #[test]
-fn removal_no_longer_affects_the_fingerprint_after_a_newer_verdict() {
+fn superseded_removal_does_not_affect_the_root_hash() {
     let [one, other] = [true, false].map(|removed| {
         let mut table = Table::new(NodeId(1));
         table.insert(NodeId(2), claim(1, MemberState::Left), NOW.as_nanos());
@@ -141,7 +141,7 @@ fn only_old_tombstones_of_former_members_can_be_evicted() {
 // The second process's record replaces the first one's, but the verdict was about the first process.
 // Rule A1.
 #[test]
-fn accusation_identifies_the_other_process_when_two_used_the_same_record_number() {
+fn processes_that_share_an_incarnation_are_told_about_each_other() {
     let two = NodeId(2);
     let mut table = Table::new(NodeId(1));
     let accused_boot = |table: &Table, boot| table.get(two).map(|entry| entry.boot_to_accuse(boot));
@@ -316,7 +316,7 @@ fn stored_records_are_read_back_unchanged() {
 }
 
 #[test]
-fn cached_sums_match_full_scan_while_table_grows_and_shrinks() {
+fn cached_fingerprint_sums_stay_correct_at_every_table_size() {
     let ids = (2..1_300).map(NodeId);
     let mut table = Table::new(NodeId(1));
     let matches_scan = |table: &Table| {

@@ -98,7 +98,7 @@ fn member_behind_nat_learns_of_joins_during_partition() {
 // Rule A2b.
 #[test]
 #[ignore = "long"]
-fn exactly_one_duplicate_survives_when_two_meet_through_a_seed_address() {
+fn one_of_two_duplicate_processes_survives_meeting_through_a_seed() {
     for seed in 0..4 {
         // Member 3 is partitioned away. The other members move, and a duplicate claims id 3 with the
         // original's address as a seed.

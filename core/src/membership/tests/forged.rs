@@ -363,7 +363,7 @@ fn forged_challenges_are_reported_once_per_boot() {
 
 // Rules A2a and A2b.
 #[test]
-fn node_is_not_stopped_by_a_removal_that_names_a_different_boot() {
+fn removal_of_another_boot_does_not_stop_the_node() {
     let mut lan = Lan::new(3);
     lan.run(5_000);
 
@@ -413,7 +413,7 @@ fn member_rejected_by_full_table_causes_bounded_traffic() {
 // Rule B10: Joins and echoes must stop, even with the minimum MTU and the largest records.
 #[test]
 #[ignore = "long"]
-fn join_traffic_stops_after_burst_of_joiners_with_largest_records() {
+fn join_traffic_ends_even_if_joiners_have_maximum_size_records() {
     let mut config = Config::lan("test");
     config.mtu = 1_200;
     let mut lan = Lan::with(0, &config);

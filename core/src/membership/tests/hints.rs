@@ -51,7 +51,7 @@ fn restarted_members_find_each_other_without_their_seed() {
 }
 
 #[test]
-fn members_that_left_one_by_one_find_each_other_in_any_order() {
+fn members_that_left_can_reconnect_in_any_restart_order() {
     let mut lan = Lan::new(3);
     for id in 1..=3 {
         lan.run(15_000);

@@ -51,7 +51,7 @@ fn send_as_unknown(
 }
 
 #[test]
-fn waiting_process_in_its_own_seed_list_ignores_its_own_response() {
+fn process_that_is_its_own_seed_ignores_its_own_response() {
     // Rule A2a: the real seed is briefly unreachable, and the seed list contains the process's own address.
     let local = addr(DUPLICATE);
     let commands: [&[Command]; 4] = [
@@ -102,7 +102,7 @@ fn waiting_process_without_address_ignores_its_own_response() {
 }
 
 #[test]
-fn id_is_not_claimed_when_only_a_former_contact_says_it_has_not_joined() {
+fn response_from_a_former_contact_does_not_free_the_id() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
     add_duplicate(&mut lan, 2, addr(DUPLICATE));
@@ -146,7 +146,7 @@ fn waiting_process_does_not_claim_a_used_id_after_being_paused() {
 
 // Rule A2a.
 #[test]
-fn process_does_not_claim_a_used_id_if_it_is_paused_after_challenging_the_holder() {
+fn used_id_is_not_claimed_after_a_pause_during_the_challenge() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
 
@@ -255,7 +255,7 @@ fn forged_join_answers_do_not_make_a_node_flood_its_seed() {
 }
 
 #[test]
-fn rejoin_at_new_address_after_lost_leave_is_not_an_id_conflict() {
+fn rejoining_elsewhere_after_an_unnoticed_leave_causes_no_id_conflict() {
     let mut config = Config::lan("test");
     config.membership.name_wait = Duration::ZERO;
     let mut lan = Lan::with(3, &config);
@@ -352,7 +352,7 @@ fn exactly_one_duplicate_survives_when_there_are_no_other_members() {
 }
 
 #[test]
-fn challenge_from_stale_sender_gets_one_response() {
+fn id_challenge_from_an_outdated_incarnation_gets_one_response() {
     let mut lan = Lan::new(2);
     lan.run(3_000);
     let ask = Ask { id: NodeId(1), nonce: 4, rank: Rank { seniority: 1, draws: 0, boot: 5 } };

@@ -41,7 +41,7 @@ fn leaving_node_ignores_challenges() {
 
 // Rule A1.
 #[test]
-fn accusation_has_a_boot_number_only_if_that_boot_was_seen_at_the_accused_incarnation() {
+fn accusation_omits_the_boot_number_for_an_incarnation_known_only_second_hand() {
     let mut lan = Lan::new(3);
     lan.run(2_000);
     let before = lan.nodes[&2].incarnation();
@@ -74,7 +74,7 @@ fn accusation_has_a_boot_number_only_if_that_boot_was_seen_at_the_accused_incarn
 
 // Rule A2c.
 #[test]
-fn member_challenges_itself_every_heal_interval() {
+fn member_periodically_checks_for_a_clone_of_itself() {
     let mut lan = Lan::new(3);
     lan.run(30_000);
     let before = count(&lan, Kind::Ask);
@@ -258,7 +258,7 @@ fn duplicate_process_notices_are_limited_per_minute() {
 }
 
 #[test]
-fn node_challenges_itself_when_it_is_observed_at_a_different_address() {
+fn node_seen_at_an_unexpected_address_checks_for_a_clone() {
     // Rule A2c: member 2's echo reports the address at which it observed member 1.
     let challenges = |seen| {
         let mut lan = Lan::new(3);
@@ -275,7 +275,7 @@ fn node_challenges_itself_when_it_is_observed_at_a_different_address() {
 }
 
 #[test]
-fn node_raises_its_epoch_when_its_id_is_reported_at_a_higher_incarnation() {
+fn node_raises_its_epoch_above_that_of_a_reported_predecessor() {
     // Rule A1: the verdict concerns a predecessor with a higher epoch, which this process does not know of.
     let mut lan = Lan::new(3);
     lan.run(3_000);

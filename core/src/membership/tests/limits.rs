@@ -62,7 +62,7 @@ fn oldest_failure_report_is_evicted_when_there_are_too_many() {
 }
 
 #[test]
-fn confirmation_above_limit_does_not_shorten_suspicion() {
+fn excess_confirmations_do_not_shorten_the_suspicion_timeout() {
     let mut config = Config::lan("test");
     config.membership.suspicion_confirmations =
         u8::try_from(SUSPICION_AUTHORS_MAX).expect("the limit fits in a byte");

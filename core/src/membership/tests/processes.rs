@@ -15,7 +15,7 @@ use crate::wire::{self, Record};
 
 // Rule A2a: a restarted seed reports the id as unknown, but the other contacts know its holder.
 #[test]
-fn used_id_is_not_claimed_when_only_one_seed_reports_it_as_unknown() {
+fn one_uninformed_seed_does_not_make_a_used_id_available() {
     let config = Config::lan("test");
     let mut lan = Lan::with(0, &config);
     for id in 1..=4 {
@@ -48,7 +48,7 @@ fn used_id_is_not_claimed_when_only_one_seed_reports_it_as_unknown() {
 
 // Rule B12: a leave cancels all pending challenges.
 #[test]
-fn response_to_a_challenge_is_ignored_if_the_node_has_left_in_between() {
+fn rejoined_node_ignores_the_response_to_an_earlier_id_challenge() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
 
@@ -238,7 +238,7 @@ fn id_in_use_is_detected_at_high_epochs() {
 // The new random seed arrives just after the leave command. The leave must not appear as a failure.
 // Rule A2c.
 #[test]
-fn leave_is_announced_even_if_requested_while_waiting_for_a_random_seed() {
+fn leave_is_not_lost_while_the_node_awaits_a_random_seed() {
     let mut lan = Lan::new(4);
     lan.run(5_000);
 
@@ -609,7 +609,7 @@ fn joined_in_reused_epoch(seconds: u64) -> (Lan, u64) {
 // In a reused epoch, new data would be mistaken for the predecessor's data.
 // Rule A1.
 #[test]
-fn process_that_reuses_an_epoch_takes_a_higher_one_when_it_meets_a_member() {
+fn reused_epoch_is_raised_at_first_contact_with_a_member() {
     for seconds in 5..15 {
         let (mut lan, previous) = joined_in_reused_epoch(seconds);
         lan.run(10);
@@ -647,7 +647,7 @@ fn restored_node_that_reuses_an_incarnation_always_takes_a_higher_one() {
 
 // Rule A2c.
 #[test]
-fn restored_snapshot_with_reused_incarnation_is_reached_at_new_address() {
+fn node_restored_from_an_old_snapshot_can_change_its_address() {
     for to in [addr(3), addr(77)] {
         let mut lan = Lan::with_hosts();
         let config = Config::lan("test");

@@ -150,7 +150,7 @@ fn pending_pings_fail_exactly_once_when_the_node_leaves() {
 // Rule B12.
 #[test]
 #[ignore = "long"]
-fn probe_that_was_interrupted_by_a_leave_causes_no_suspicion_after_rejoining() {
+fn leaving_during_a_probe_causes_no_later_suspicion() {
     let mut lan = Lan::new(6);
     lan.run(5_000);
 
@@ -198,7 +198,7 @@ fn missing_record_of_moved_member_is_requested_at_source_address() {
 }
 
 #[test]
-fn alive_verdict_is_gossiped_even_if_record_is_missing() {
+fn new_incarnation_is_gossiped_even_if_its_record_is_missing() {
     // Rules A4 and B2: only member 1 sees member 3's new incarnation, and it cannot fetch the record.
     let mut lan = Lan::new(5);
     lan.run(5_000);
@@ -260,7 +260,7 @@ fn each_cookie_is_echoed_only_once() {
 
 // Rule B10.
 #[test]
-fn echo_from_up_to_date_member_triggers_no_join() {
+fn join_echo_is_ignored_if_its_sender_already_knows_the_node() {
     let mut lan = Lan::new(3);
     lan.run(10_000);
     let incarnation = |lan: &Lan, id| lan.nodes[&3].member(NodeId(id)).expect("a member").incarnation;

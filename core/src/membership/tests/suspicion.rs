@@ -22,7 +22,7 @@ fn due_in(lan: &Lan, id: u64, suspect: u64) -> u64 {
 }
 
 #[test]
-fn suspicion_that_was_extended_after_a_pause_is_not_shortened_by_confirmations() {
+fn confirmations_do_not_cancel_the_grace_period_after_a_pause() {
     // Rule B7: member 1 receives a suspicion, pauses for a minute, and then reads a queued confirmation.
     for config in [Config::lan("test"), Config::memberlist_lan("test")] {
         let mut lan = Lan::with(8, &config);
@@ -70,7 +70,7 @@ fn after_isolation(config: &Config) -> (Lan, u64, NodeId, Incarnation) {
 }
 
 #[test]
-fn suspicion_that_was_extended_after_isolation_is_not_shortened_by_confirmations() {
+fn confirmations_do_not_cancel_the_grace_period_after_isolation() {
     // Rule B6: after seven seconds of isolation, member 1 receives several confirmations.
     let (mut lan, sender, suspect, incarnation) = after_isolation(&Config::lan("test"));
     let min_timeout = crate::api::estimate::suspicion_min(&Config::lan("test"), 8);
@@ -87,7 +87,7 @@ fn suspicion_that_was_extended_after_isolation_is_not_shortened_by_confirmations
 }
 
 #[test]
-fn suspicion_raised_while_isolated_is_no_evidence_for_a_received_down_verdict() {
+fn recently_isolated_node_does_not_believe_a_down_report() {
     // Rules B1 and B6: after its isolation, member 1 receives a Down about one of its suspects. Final pings
     // are disabled, so nothing else protects the suspect.
     let mut config = Config::lan("test");
@@ -102,7 +102,7 @@ fn suspicion_raised_while_isolated_is_no_evidence_for_a_received_down_verdict() 
 }
 
 #[test]
-fn received_down_verdict_is_not_accepted_if_the_suspect_still_sends_datagrams() {
+fn down_report_is_not_believed_while_the_suspect_keeps_sending() {
     // Rule B1: member 1 receives from member 3, but its accusations to member 3 are lost.
     for heard_during_probe in [true, false] {
         let mut lan = Lan::new(8);
@@ -133,7 +133,7 @@ fn received_down_verdict_is_not_accepted_if_the_suspect_still_sends_datagrams() 
 }
 
 #[test]
-fn long_suspected_member_is_pinged_again_even_if_another_member_reports_it_down() {
+fn old_suspicion_is_rechecked_before_a_down_report_is_believed() {
     // Rule B1: the link between members 1 and 3 has long been broken, and no member has confirmed the
     // suspicion.
     let mut lan = Lan::new(8);
@@ -252,7 +252,7 @@ fn refutation_changes_neither_record_nor_root_hash() {
 
 // Rule B1.
 #[test]
-fn sender_of_refuted_verdict_is_sent_the_refutation() {
+fn member_that_missed_a_refutation_is_corrected() {
     let swim = Config { membership: Config::memberlist_lan("test").membership, ..Config::lan("test") };
     for (config, responds) in [(Config::lan("test"), true), (swim, false)] {
         for state in [MemberState::Suspect, MemberState::Down] {
@@ -379,7 +379,7 @@ fn fully_confirmed_suspect_still_has_time_to_refute() {
 }
 
 #[test]
-fn down_verdict_about_a_healthy_member_is_believed_only_if_the_config_says_so() {
+fn config_decides_whether_an_uncorroborated_down_report_is_believed() {
     for config in [Config::lan("test"), Config::memberlist_lan("test")] {
         for hearsay in [Hearsay::Doubt, Hearsay::Believe] {
             let mut config = config.clone();

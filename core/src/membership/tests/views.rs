@@ -55,7 +55,7 @@ fn removing_member_that_has_left_keeps_root_hashes_equal() {
 // The removal would revive a tombstone that all members have already stopped spreading (rule B3).
 // Rule A7.
 #[test]
-fn removing_a_member_is_rejected_once_its_tombstone_is_no_longer_spread() {
+fn member_that_left_long_ago_cannot_be_removed() {
     let (config, mut lan) = cluster_after_leave();
     lan.run(250_000);
     assert!(lan.has_converged());
@@ -69,7 +69,7 @@ fn removing_a_member_is_rejected_once_its_tombstone_is_no_longer_spread() {
 
 // `MemberChange` guarantees that Forgotten follows Down or Left.
 #[test]
-fn member_is_reported_as_gone_before_it_is_forgotten_even_after_a_long_pause() {
+fn paused_observer_reports_a_member_as_gone_before_forgetting_it() {
     let mut config = Config::lan("test");
     config.membership.forget_after = Duration::from_secs(100);
     let mut lan = Lan::with(4, &config);
@@ -96,7 +96,7 @@ fn member_is_reported_as_gone_before_it_is_forgotten_even_after_a_long_pause() {
 // Check CM11: notices follow the order documented in `MemberChange`, and the last notice agrees with the
 // view.
 #[test]
-fn notices_stay_in_order_when_a_paused_observer_misses_a_rejoin_before_a_crash() {
+fn notices_stay_in_order_when_an_observer_misses_a_rejoin() {
     let mut lan = Lan::new(4);
     lan.run(5_000);
     lan.command(4, Command::Leave { within: Duration::from_secs(1) });

@@ -156,7 +156,7 @@ fn restarted_requester_is_not_mistaken_for_its_previous_process() {
 }
 
 #[test]
-fn nothing_is_sent_to_a_member_that_has_left_or_runs_an_earlier_release() {
+fn direct_query_is_not_sent_to_departed_or_legacy_members() {
     let mut lan = lan(2);
     let legacy = Node::new(boot(3, 1), Config::lan("test"), lan.now)
         .expect("a valid configuration")
@@ -214,7 +214,7 @@ fn query_that_a_busy_member_refused_is_accepted_when_retransmitted() {
 
 // Rule C15.
 #[test]
-fn forgotten_member_can_query_after_returning_with_reused_epoch() {
+fn query_is_accepted_from_a_forgotten_member_that_reuses_its_epoch() {
     let mut config = Config::lan("test");
     config.membership.forget_after = Duration::from_secs(3_600);
 

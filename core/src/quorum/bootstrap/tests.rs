@@ -84,7 +84,7 @@ fn lowest_id_creates_roster_if_voters_wait_for_each_other() {
 }
 
 #[test]
-fn voter_with_the_next_id_creates_the_roster_if_the_lowest_does_not() {
+fn next_voter_creates_the_roster_if_the_first_voter_does_not() {
     assert_created_after(&mut cluster(&[&[], &[1, 2, 3], &[1, 2, 3]]), 2, 2);
 }
 
@@ -120,7 +120,7 @@ fn non_voter_does_not_create_roster() {
 }
 
 #[test]
-fn concurrent_first_rosters_of_the_same_voters_give_one_leader() {
+fn one_leader_is_elected_when_voters_create_the_first_roster_concurrently() {
     let mut lan = Lan::with(3, &config());
     lan.run(4_000);
     for (id, list) in [(1, [1, 2, 3]), (2, [2, 3, 1]), (3, [3, 1, 2])] {

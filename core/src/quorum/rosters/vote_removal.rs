@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn former_voter_stays_listed_if_the_roster_is_closed_or_uses_domains() {
+    fn roster_keeps_a_former_voter_when_needed_for_admission_or_domains() {
         let open = voters(1..=2);
         let closed = Roster { closed: true, ..open.clone() };
         let domains = Roster { rule: Rule::ActiveDomains, ..open.clone() };

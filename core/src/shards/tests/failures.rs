@@ -142,7 +142,7 @@ fn backoff_is_disabled_while_legacy_participant_is_live() {
 // Rule H7.
 #[test]
 #[ignore = "long"]
-fn flap_damping_does_not_affect_the_shares() {
+fn flap_damping_does_not_affect_the_shard_assignment() {
     let mut lan = cluster(&set());
     let is_damped = |lan: &Lan| lan.nodes[&1].subsystems.membership.members.probation(NodeId(4)).is_some();
     for _ in 0..lan.nodes[&1].config().membership.probation_returns + 1 {

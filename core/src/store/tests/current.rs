@@ -23,7 +23,7 @@ fn saved_map(lan: &Lan) -> (Slot, Vec<u8>) {
 
 // Rule D17.
 #[test]
-fn restarted_member_has_no_current_map_until_it_writes() {
+fn map_of_a_restarted_member_is_outdated_until_the_member_writes() {
     let mut lan = ready();
     lan.start(boot(2, 1 << 40), &config());
     lan.run(3_000);

@@ -18,7 +18,7 @@ fn synced() -> Lan {
 }
 
 #[test]
-fn rewrite_of_an_equal_value_is_skipped_if_neither_write_has_a_ttl() {
+fn rewriting_an_equal_value_without_a_ttl_is_skipped() {
     for command in [Command::WriteIfChanged, Command::KvIfChanged] {
         let mut lan = synced();
         let expiring = Write::put("k", "b").ttl(Duration::from_secs(9));
@@ -44,7 +44,7 @@ fn rewrite_of_an_equal_value_is_skipped_if_neither_write_has_a_ttl() {
 }
 
 #[test]
-fn unchanged_write_is_checked_only_for_its_precondition() {
+fn write_of_an_unchanged_value_is_exempt_from_the_size_limit() {
     for command in [Command::WriteIfChanged, Command::KvIfChanged] {
         let mut lan = synced();
         let [a, b] = ["a", "b"].map(|key| Write::put(key, std::vec![0; 40_000]));
@@ -61,7 +61,7 @@ fn unchanged_write_is_checked_only_for_its_precondition() {
 }
 
 #[test]
-fn write_is_not_skipped_for_restored_value_or_during_initial_sync() {
+fn equal_value_is_rewritten_if_the_local_copy_may_be_stale() {
     let mut lan = lan(1);
     lan.put(1, "k", "a");
     lan.run(2_000);

@@ -343,7 +343,7 @@ fn concurrent_rotations_keep_both_keys_until_next_rotation() {
 }
 
 #[test]
-fn key_without_a_replaces_clause_is_not_distributed() {
+fn key_is_not_distributed_unless_it_replaces_another_key() {
     let mut files = KeyFiles::new(3);
     let text = format!("{}\n{}", key(2).reveal(), files.texts[&1]);
     files.write(1, text);

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn error_states_why_a_command_failed() {
+    fn failed_command_is_reported_with_its_reason() {
         let failed = run("echo no such thing >&2; exit 3", 20_000).expect_err("the command fails");
         assert_eq!(
             (failed.to_string().as_str(), failed.reason.as_str()),
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn command_receives_only_its_intended_input_and_variables() {
+    fn command_receives_its_input_and_the_control_socket_path() {
         let env = [("BRUIT_QUERY", "x")];
         let input = vec![b'x'; 1_000_000];
         let within = Duration::from_secs(20);

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn error_names_the_missing_interface() {
+    fn missing_interface_is_named_in_the_error() {
         for text in ["nosuch0", "203.0.113.7"] {
             let error = resolve(text, V4).expect_err("the interface does not exist");
             assert!(error.contains(&format!("no interface {text}")), "{error}");

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_list_error_names_the_line_and_invalid_character() {
+    fn invalid_character_in_a_voter_list_is_reported_with_its_line() {
         let invalid = [
             ("db-1:7946", "remove the ':' and everything"),
             ("- db-1", "remove the leading '-'"),

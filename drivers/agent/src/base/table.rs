@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn non_empty_columns_are_printed_aligned() {
+    fn table_is_aligned_without_its_empty_columns() {
         let rows = [["web-1".to_owned(), "alive".to_owned()], ["x".to_owned(), "down".to_owned()]];
         assert_eq!(table(["NAME", "STATE"], &rows), "NAME   STATE\nweb-1  alive\nx      down\n");
         let rows = [["web-1".to_owned(), String::new()]];

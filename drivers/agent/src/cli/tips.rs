@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn extra_argument_gets_a_tip_only_for_the_lock_command() {
+    fn missing_double_dash_tip_is_shown_only_for_bruit_lock() {
         let message = |line: &str| {
             let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
             with_tip(Cli::try_parse_from(&args).expect_err("invalid arguments"), &args).to_string()

@@ -117,7 +117,8 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
 
     let token = &session.grant().token;
     let tokens = format!("{enclosing} {token}");
-    let variables = [("BRUIT_LOCK", &*args.name), ("BRUIT_TOKEN", token), (LOCK_TOKENS_VARIABLE, tokens.trim())];
+    let variables =
+        [("BRUIT_LOCK", &*args.name), ("BRUIT_TOKEN", token), (LOCK_TOKENS_VARIABLE, tokens.trim())];
     let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value.into()));
     let variables = variables.chain(control.map(|path| ("BRUIT_CONTROL".to_owned(), path.into()))).collect();
     let job = Job { command: args.command.clone(), variables };
@@ -171,7 +172,10 @@ impl Outcome {
                 return Err(Failure::Exit(EXIT_LOCK_LOST, format!("{reason}; the command was stopped")));
             }
             Self::NotStarted(reason) => {
-                return Err(Failure::Exit(EXIT_LOCK_REFUSED, format!("{reason}; the command was not started")));
+                return Err(Failure::Exit(
+                    EXIT_LOCK_REFUSED,
+                    format!("{reason}; the command was not started"),
+                ));
             }
         };
 

@@ -161,8 +161,10 @@ fn unknown_option_error(name: &str) -> String {
     let options = agent_options();
     let names = options.iter().map(|option| option.name());
     let closest = names.map(|known| (strsim::jaro(known, name), known)).max_by(|a, b| a.0.total_cmp(&b.0));
-    let equivalent =
-        SERF_AND_CONSUL_OPTIONS.iter().find(|(other, _)| *other == name.replace('-', "_")).map(|(_, known)| *known);
+    let equivalent = SERF_AND_CONSUL_OPTIONS
+        .iter()
+        .find(|(other, _)| *other == name.replace('-', "_"))
+        .map(|(_, known)| *known);
 
     let suggestion =
         equivalent.or_else(|| closest.filter(|(similarity, _)| *similarity > 0.75).map(|(_, known)| known));

@@ -125,8 +125,8 @@ fn run_member(
     let responders = Arc::new(QueryResponders::default());
     let recent = Arc::new(RecentActivity::default());
     let sinks: (&NoticeHub, _) = (&hub, Arc::clone(&recent));
-    let log_done =
-        log_notices(bruit.clone(), sinks, logger.clone(), settings, is_kv_persisted).map_err(Failure::refused)?;
+    let log_done = log_notices(bruit.clone(), sinks, logger.clone(), settings, is_kv_persisted)
+        .map_err(Failure::refused)?;
 
     let unsaved = UnsavedKeys::watch(&hub, logger.clone());
     let hooks_done = hooks::start(&args.hooks, &bruit, &hub, &responders, &logger, (control.path(), &recent))

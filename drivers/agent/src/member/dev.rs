@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_locks_and_failures_are_never_hidden() {
+    fn dev_mode_always_logs_lost_locks_and_failures() {
         let filter = LogFilter::default();
         for event in ["lock", "trouble", "command"] {
             assert!(!filter.hides(&line(event, "warn")), "{event}");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_hidden_after_another_member_joins() {
+    fn dev_mode_logs_every_line_once_another_member_has_joined() {
         let filter = LogFilter::default();
         for (member, is_hidden) in [(NAME, true), ("peer", false)] {
             let mut up = line("up", "info");

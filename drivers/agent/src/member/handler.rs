@@ -235,7 +235,8 @@ impl RequestHandler {
     fn leave(&self, within: Duration) -> Result<Reply, Rejected> {
         self.locks.stop_jobs();
         let alone = self.is_alone();
-        let (votes, vote) = self.bruit.read(|node| (is_voter(node, node.id()), vote::still_voter_message(node)));
+        let (votes, vote) =
+            self.bruit.read(|node| (is_voter(node, node.id()), vote::still_voter_message(node)));
         let acknowledged = self.bruit.leave(within).inspect_err(|_| self.locks.resume())?;
         Ok(Reply::Left { acknowledged, alone, votes, vote })
     }

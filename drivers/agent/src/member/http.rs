@@ -142,7 +142,11 @@ fn route(method: &Method, uri: &Uri, handler: &RequestHandler) -> Response<Full<
         }
         "/members" => json(Reply::Members(handler.member_entries())),
         "/leader" => json(Reply::Leader(handler.leader())),
-        _ => respond(StatusCode::NOT_FOUND, TEXT_CONTENT_TYPE, format!("not found; available paths:\n{INDEX_PAGE}")),
+        _ => respond(
+            StatusCode::NOT_FOUND,
+            TEXT_CONTENT_TYPE,
+            format!("not found; available paths:\n{INDEX_PAGE}"),
+        ),
     }
 }
 

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn lagging_kv_watcher_is_notified_of_the_gap_before_it_gets_the_current_values() {
+    fn slow_kv_watcher_is_told_that_it_missed_changes() {
         assert_eq!(replies_after(CHANGES_MAX), ["flags/victim false"]);
         assert_eq!(replies_after(CHANGES_MAX + 1), ["MissedChanges { values: 1 }", "flags/stays true"]);
     }

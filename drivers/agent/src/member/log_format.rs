@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn name_conflict_message_states_the_source_of_the_name() {
+    fn message_about_a_duplicate_name_says_where_the_name_came_from() {
         let addr = SocketAddr::from(([10, 0, 0, 1], 7_946));
         let incarnation = Incarnation::default();
         let held = || Notice::NameHeld { addr, boot: 1, incarnation };
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn key_mismatch_messages_name_the_key_file() {
+    fn key_file_is_named_when_encryption_keys_do_not_match() {
         let message = |notice| text(&["--keyring", "/etc/bruit/keyring"], notice);
         let sender = NodeId(7);
         let key = KeyId(0x81aa_03ff);

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn response_is_prefixed_with_the_member_and_escaped() {
+    fn query_response_is_printed_as_escaped_text_after_the_member_name() {
         assert_eq!(response_text(b"1.4.2\n"), "web\\u{1b}-1: 1.4.2\n");
         assert_eq!(response_text(b"a\x1b[2J\n\tb\n"), "web\\u{1b}-1:\n  a\\u{1b}[2J\n      b\n");
         assert_eq!(response_text(b"\xff"), "web\\u{1b}-1: \\xff\n");

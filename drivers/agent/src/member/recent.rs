@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn overdue_write_is_not_retained_as_a_recent_warning() {
+    fn slow_disk_warning_is_stored_separately_from_other_warnings() {
         let recent = RecentActivity::default();
         let notice = DriverNotice::Node(Notice::Unstored { slot: Slot::Epoch, messages: 0 });
         recent.record(&notice, &Line::new("unstored", "slow".to_owned(), json!({})));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_warnings_are_retained_even_if_none_is_read() {
+    fn oldest_warning_is_dropped_when_the_list_is_full() {
         let recent = RecentActivity::default();
         for number in (0..10).chain([8]) {
             recent.record_warning(WarningView::new("command", number.to_string()));

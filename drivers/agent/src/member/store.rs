@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lagging_map_watcher_is_notified_of_the_gap_before_it_gets_the_current_values() {
+    fn slow_member_map_watcher_is_told_that_it_missed_changes() {
         let boot = Boot::new(NodeId(1), "one", "127.0.0.1:1".parse().expect("an address"), 1, [1; 32]);
         let mut node = Node::new(boot, Config::local("test"), Time::ZERO).expect("valid");
         let execute = |node: &mut Node, command| drop(node.handle(Event::Command(command), Time::ZERO));

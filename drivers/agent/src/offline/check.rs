@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn config_check_accepts_a_long_zone_name_that_the_agent_accepts() {
+    fn config_check_accepts_a_long_valid_zone_name() {
         let zone = format!("--zone={}", "z".repeat(ZONE_BYTES_MAX + 1));
         let argv = ["bruit", "agent", "--cluster=test", "--name=one", "--bind=127.0.0.1:7946", zone.as_str()];
         let (cli, options) = config::read(argv.map(OsString::from).into(), &|_| None).expect("valid options");

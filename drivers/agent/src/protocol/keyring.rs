@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn table_suggests_disabling_unencrypted_traffic_once_all_members_have_a_key() {
+    fn disabling_plaintext_is_suggested_once_all_members_have_a_key() {
         let text = KeyView::table(&[view("81aa03ff", 2, &["web-7 (down)"]), view("unsealed", 3, &[])]);
         assert_eq!(
             text,

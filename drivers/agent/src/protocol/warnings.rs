@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn warning_without_peers_has_the_json_format_of_earlier_releases() {
+    fn empty_peer_list_is_omitted_from_the_json_of_a_warning() {
         let json = r#"{"kind":"disk","text":"full"}"#;
         let warning: WarningView = serde_json::from_str(json).expect("`peers` is optional");
         assert_eq!(serde_json::to_string(&warning).expect("plain data"), json);

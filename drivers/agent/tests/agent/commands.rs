@@ -319,7 +319,7 @@ fn replay(dir: &Path, args: &[&str]) -> (Option<i32>, Vec<String>, String) {
 }
 
 #[test]
-fn listing_of_a_0_1_2_journal_shows_the_git_commit_that_wrote_it() {
+fn old_journal_is_listed_with_the_commit_that_can_replay_it() {
     let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/44b95e9/journal");
     let (code, lines, error) = replay(&journal, &["--events"]);
     assert_eq!(code, Some(0), "{error}");
@@ -330,7 +330,7 @@ fn listing_of_a_0_1_2_journal_shows_the_git_commit_that_wrote_it() {
 }
 
 #[test]
-fn journal_of_another_release_can_only_be_listed() {
+fn journal_of_another_release_is_listed_without_being_replayed() {
     let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/7517a0c/journal");
     let reason = "written by bruit 0.1.0: replay it with commit 7517a0c";
 
@@ -359,7 +359,7 @@ fn journal_of_another_release_can_only_be_listed() {
 }
 
 #[test]
-fn unanswered_join_fails_only_with_the_wait_option() {
+fn joining_a_silent_seed_is_an_error_only_if_wait_is_set() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let (_socket, addr) = silent_socket();

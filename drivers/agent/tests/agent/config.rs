@@ -31,7 +31,7 @@ fn start(file: &str, variables: &[(&str, &str)], args: &[&str]) -> (KillOnDrop, 
 }
 
 #[test]
-fn flags_override_variables_which_override_the_file() {
+fn option_precedence_is_flag_then_environment_then_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let home = dir.path().display();
     let file = write_config(
@@ -159,7 +159,7 @@ fn config_check_reports_the_same_errors_as_the_agent() {
 }
 
 #[test]
-fn example_config_is_valid_with_defaults_commented_or_uncommented() {
+fn example_config_stays_valid_when_its_defaults_are_uncommented() {
     let dir = tempfile::tempdir().expect("a directory");
     let example = text(&bruit().args(["config", "--example"]).output().expect("the process runs"));
     assert_eq!(example.lines().find(|line| line.chars().count() > 80 && line.starts_with("# ")), None);
@@ -195,7 +195,7 @@ fn estimate_reads_the_preset_from_the_config_file() {
 }
 
 #[test]
-fn error_names_the_invalid_environment_variable() {
+fn invalid_environment_variable_is_named_in_the_error() {
     for (name, value, part) in [
         ("BRUIT_PRIORITY", "5", "needs --elect"),
         ("BRUIT_ADVERTISE", "web:1", "not a host name"),
@@ -312,7 +312,7 @@ fn tags_set_at_run_time_survive_a_restart() {
 }
 
 #[test]
-fn lease_term_setting_is_honoured_by_offline_commands() {
+fn config_check_and_estimate_use_the_configured_lease_term() {
     let dir = tempfile::tempdir().expect("a directory");
     let file =
         |term: &str| write_config(dir.path(), &format!("cluster = 'c'\n[election]\nlease_term = {term}\n"));

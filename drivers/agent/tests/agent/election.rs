@@ -71,7 +71,7 @@ fn election_commands_fail_when_elections_are_disabled() {
 
 #[test]
 #[ignore = "long"]
-fn leader_suspended_past_its_lease_returns_no_token() {
+fn resumed_leader_has_no_fencing_token_if_its_lease_has_expired() {
     let dir = tempfile::tempdir().expect("a directory");
     let agents = start_trio(dir.path(), &["--elect", "lease"], "");
     let all = agents.each_ref();

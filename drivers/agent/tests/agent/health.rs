@@ -35,7 +35,7 @@ fn member_is_healthy_only_after_starting_or_joining_a_cluster() {
 }
 
 #[test]
-fn flap_damped_member_is_distinguished_from_a_down_member() {
+fn flapping_member_is_shown_differently_from_a_failed_member() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, b, _c] = start_trio(dir.path(), &[], "probation_returns = 1\n");
     let file = dir.path().join("roster");

@@ -31,7 +31,7 @@ fn oversized_input_gets_a_short_refusal() {
 }
 
 #[test]
-fn messages_escape_control_characters_without_altering_combining_marks() {
+fn escaping_of_output_preserves_unicode_combining_marks() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "मुंबई,\u{1b}[31m"]);
     let status = a.cli_ok(&["status"]);

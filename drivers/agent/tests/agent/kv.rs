@@ -6,7 +6,7 @@ use std::process::Stdio;
 use crate::support::{Agent, JsonLines, KillOnDrop, bruit, skip, start_pair, wait_until};
 
 #[test]
-fn kv_key_is_not_tied_to_the_member_that_wrote_it() {
+fn any_member_can_change_a_kv_key_that_another_member_wrote() {
     let dir = tempfile::tempdir().expect("a directory");
     let [mut a, b] = start_pair(dir.path());
     let mut watcher = bruit();

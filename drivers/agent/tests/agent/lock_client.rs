@@ -70,7 +70,7 @@ fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
 
 #[test]
 #[ignore = "needs user namespaces"]
-fn job_is_killed_when_a_bruit_lock_process_dies_on_a_host_without_procfs() {
+fn job_does_not_outlive_its_lock_client_when_procfs_is_missing() {
     let (dir, one) = start_voter();
     let job = "trap \"\" TERM; sleep 60 & echo $PPID > parent; echo $! > pid; wait";
     let start = || {
@@ -91,7 +91,7 @@ fn job_is_killed_when_a_bruit_lock_process_dies_on_a_host_without_procfs() {
 
 #[test]
 #[ignore = "needs user namespaces"]
-fn job_hidden_by_hidepid_is_killed_when_a_bruit_lock_process_dies() {
+fn job_does_not_outlive_its_lock_client_when_procfs_hides_it() {
     // The job runs execute-only copies of its programs. Their processes are not dumpable, so the `hidepid`
     // mount option hides them from a user without capabilities.
     const HIDEPID_SCRIPT: &str = "install -m 111 /bin/sh /bin/sleep . && exec unshare -Urmpf --kill-child sh -c '
@@ -113,14 +113,17 @@ fn job_hidden_by_hidepid_is_killed_when_a_bruit_lock_process_dies() {
         test -e terminated"#;
 
     let (dir, one) = start_voter();
-    let output =
-        shell(&one, dir.path(), HIDEPID_SCRIPT).env("TEST", TEST).env("JOB", JOB).output().expect("the process runs");
+    let output = shell(&one, dir.path(), HIDEPID_SCRIPT)
+        .env("TEST", TEST)
+        .env("JOB", JOB)
+        .output()
+        .expect("the process runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
 #[ignore = "needs user namespaces and script(1)"]
-fn job_in_a_pipeline_can_read_the_terminal_on_a_host_without_procfs() {
+fn piped_job_can_read_the_terminal_when_procfs_is_missing() {
     let (dir, one) = start_voter();
     let line =
         format!("true | {WITHOUT_PROC} $BRUIT lock job -- sh -c 'read word < /dev/tty; echo $word > got'");
@@ -212,7 +215,7 @@ fn lock_refusal_includes_the_remaining_minimum_hold_time() {
 }
 
 #[test]
-fn waiter_is_notified_when_its_member_is_removed() {
+fn waiting_client_is_told_when_its_agent_is_removed_from_the_cluster() {
     let (dir, one) = start_voter();
     let two = second_member(&one, dir.path(), "short.toml");
     let _holder = holder(&two, dir.path());
@@ -235,7 +238,7 @@ fn released_lock_is_immediately_free_on_another_member() {
 }
 
 #[test]
-fn waiter_is_told_when_the_lock_of_a_failed_holder_expires() {
+fn waiting_client_is_told_how_long_a_failed_holder_keeps_the_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     // The long lease keeps the lock from expiring before the failure is detected.
     let one = Agent::start_with(dir.path(), "one", &[], &["--dev"], "[election]\nlease = '1m'");
@@ -249,7 +252,7 @@ fn waiter_is_told_when_the_lock_of_a_failed_holder_expires() {
 }
 
 #[test]
-fn restarted_sole_voter_delays_locks_only_after_a_crash() {
+fn single_voter_grants_locks_without_delay_after_a_clean_restart() {
     let (dir, mut one) = start_voter_with(&["--voters", "one"]);
     let settings = dir.path().join("short.toml");
     let options = ["--voters", "one", "--config", settings.to_str().expect("a path")];
@@ -271,7 +274,7 @@ fn restarted_sole_voter_delays_locks_only_after_a_crash() {
 }
 
 #[test]
-fn option_unsupported_by_an_older_agent_fails_with_a_remedy() {
+fn client_suggests_an_upgrade_when_the_agent_lacks_a_lock_option() {
     for option in ["--min-hold", "--ttl"] {
         let message = refusal_by_earlier_agent(option);
         assert!(message.contains(&format!("{option}; upgrade and restart the agent")), "{message}");

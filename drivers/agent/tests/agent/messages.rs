@@ -52,7 +52,7 @@ fn datagram_send_errors_are_logged_at_debug_level() {
 }
 
 #[test]
-fn only_unusable_seeds_in_a_list_are_reported() {
+fn unusable_seed_addresses_are_reported() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let b = Agent::start(dir.path(), "b", &[&format!(" {}, [::1]:9,", a.addr)]);
@@ -164,7 +164,7 @@ fn socket_path_errors_mention_the_control_option() {
 
 #[test]
 #[ignore = "long"]
-fn timeouts_of_a_suspended_member_or_agent_are_explained() {
+fn request_to_a_suspended_agent_gets_a_readable_timeout_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let [a, b] = start_pair(dir.path());
     b.signal("STOP");

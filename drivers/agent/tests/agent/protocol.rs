@@ -97,7 +97,7 @@ fn responses_match_the_documented_examples() {
 }
 
 #[test]
-fn refusal_has_an_error_code_only_if_the_client_has_sent_hello() {
+fn refusals_have_error_codes_only_after_the_hello_handshake() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start(dir.path(), "a", &[]);
     let mut plain = Client::connect(&agent.control);
@@ -120,7 +120,7 @@ fn refusal_has_an_error_code_only_if_the_client_has_sent_hello() {
 }
 
 #[test]
-fn oversized_name_in_a_read_is_refused_only_if_the_client_has_sent_hello() {
+fn reading_an_oversized_name_is_refused_only_after_the_hello_handshake() {
     let (_dir, agent) = dev_agent();
     let get = |len| json!({ "do": "kv_get", "key": "k".repeat(len) }).to_string();
     let listen = |len| json!({ "do": "listen", "topic": "t".repeat(len) }).to_string();
@@ -137,7 +137,7 @@ fn oversized_name_in_a_read_is_refused_only_if_the_client_has_sent_hello() {
 }
 
 #[test]
-fn write_without_a_value_deletes_the_key_unless_it_has_a_ttl() {
+fn write_with_only_a_ttl_does_not_delete_the_key() {
     let (_dir, agent) = dev_agent();
     let mut client = Client::with_codes(&agent);
     agent.cli_ok(&["kv", "put", "k", "v"]);

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use crate::support::{Agent, KillOnDrop, bruit, start_trio, wait_until};
 
 #[test]
-fn queries_are_answered_by_handlers_and_by_bruit_answer() {
+fn query_is_answered_by_a_handler_or_the_answer_command() {
     let dir = tempfile::tempdir().expect("a directory");
     let echo = "text=cat; echo \" for $BRUIT_FROM\"";
     let [a, b, _c] =
@@ -64,7 +64,7 @@ fn queries_are_answered_by_handlers_and_by_bruit_answer() {
 }
 
 #[test]
-fn event_handler_runs_for_each_event_without_interpreting_payloads() {
+fn event_handler_receives_each_event_verbatim() {
     let dir = tempfile::tempdir().expect("a directory");
     let out = dir.path().join("events");
     let command = format!(

@@ -49,7 +49,7 @@ fn simultaneous_signals_cause_one_graceful_leave() {
 }
 
 #[test]
-fn sigint_during_a_leave_exits_immediately() {
+fn leaving_agent_exits_immediately_on_sigint() {
     for first in ["INT", "HUP"] {
         let dir = tempfile::tempdir().expect("a directory");
         let [a, mut b] = start_pair_without_config(dir.path());

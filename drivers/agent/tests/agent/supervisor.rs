@@ -118,7 +118,7 @@ fn job_behaves_like_a_direct_child_of_the_caller() {
 }
 
 #[test]
-fn all_job_processes_are_killed_when_a_bruit_lock_process_or_the_agent_dies() {
+fn job_does_not_outlive_its_lock_client_or_its_agent() {
     let (dir, mut one) = start_voter();
     // The script starts a process that is hard to find and stop: it is orphaned, runs in another session,
     // lacks the lock's environment variables, and ignores SIGTERM.

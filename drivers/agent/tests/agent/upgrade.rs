@@ -27,11 +27,11 @@ fn assert_restores(release: &str, (key, value): (&str, &str)) {
 }
 
 #[test]
-fn single_file_kv_store_is_restored_with_its_versions() {
+fn kv_store_is_restored_from_the_single_file_format() {
     assert_restores("1d98d4a", ("key-20", "value 20"));
 }
 
 #[test]
-fn three_file_kv_store_is_restored_with_its_latest_writes_and_deletes() {
+fn kv_store_is_restored_from_the_three_file_format() {
     assert_restores("2e71a09", ("role", "db"));
 }

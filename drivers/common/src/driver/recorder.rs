@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_journal_resumes_with_a_reported_gap_after_the_disk_was_full() {
+    fn the_journal_resumes_once_the_disk_has_space_again() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut recorded = RecordedNode::start(dir.path());
         assert_eq!(recorded.feed(50), Vec::<String>::new());

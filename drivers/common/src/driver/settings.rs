@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn map_and_roster_are_archived_when_a_member_starts_in_another_cluster() {
+    fn starting_in_another_cluster_archives_the_stored_state() {
         let dir = tempfile::tempdir().expect("a directory");
         let persistent = Settings { name: "a".to_owned(), id: NodeId::from_name("a"), ..settings() };
         let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..persistent };
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_members_directory_is_usable_for_a_journal_unless_it_holds_state() {
+    fn a_journal_cannot_use_another_members_state_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let [state, journal] = ["state", "journal"].map(|name| dir.path().join(name));
         let one = Settings {

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_recorded_by_version_0_1_0_are_decoded_despite_renumbering() {
+    fn commands_recorded_by_version_0_1_0_are_still_decoded() {
         let encode = |command| {
             let record = (Time::ZERO, EventRecord::Command(Cow::Owned(command)));
             postcard::to_allocvec(&record).expect("serialised")

@@ -15,7 +15,7 @@ mod tests {
     use crate::journal::JournalError;
 
     #[test]
-    fn the_version_error_mentions_both_commits_released_as_0_1_1() {
+    fn a_version_mismatch_error_lists_every_commit_of_the_release() {
         let error = JournalError::Version { path: "j".into(), found: "0.1.1".into(), ours: "0.1.2" };
         assert_eq!(
             error.to_string(),

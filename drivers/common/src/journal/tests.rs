@@ -41,7 +41,7 @@ fn write_with_peer(dir: &Path, boot: Boot, from: &str, events: u64) {
 }
 
 #[test]
-fn journal_replays_to_the_same_hash() {
+fn replaying_a_journal_reproduces_the_recorded_actions() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 40);
 
@@ -274,7 +274,7 @@ fn last_frame(bytes: &[u8]) -> usize {
 }
 
 #[test]
-fn a_journal_does_not_start_with_a_locked_directory_or_an_invalid_segment_size() {
+fn creating_a_journal_with_unusable_settings_fails() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::new(boot(5), Config::local("test"), Time::ZERO).expect("valid");
     let create = |settings| Journal::create(settings, boot(5), &node, Time::ZERO);

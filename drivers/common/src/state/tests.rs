@@ -39,7 +39,7 @@ fn open_removes_temp_file_of_interrupted_write() {
 }
 
 #[test]
-fn a_member_may_start_without_writing_its_epoch_only_if_the_clock_is_past_the_stored_epoch() {
+fn the_epoch_write_is_optional_once_the_clock_has_advanced() {
     let stored = |epoch: u64| vec![(Slot::Epoch, epoch.to_le_bytes().to_vec())];
     let day = 86_400_000_000_000;
     assert!(may_skip_epoch_write(&stored(day), 2 * day), "the clock is a day ahead");
@@ -150,7 +150,7 @@ fn file_copied_from_another_member_counts_as_damaged() {
 }
 
 #[test]
-fn directory_of_other_member_or_later_version_is_not_modified() {
+fn an_incompatible_state_directory_is_left_unchanged() {
     let dir = copy_of("a");
     fs::write(dir.path().join("epoch.slot"), b"").expect("written");
     let before = files(dir.path());
@@ -399,7 +399,7 @@ fn new_archive_does_not_overwrite_earlier_archive() {
 }
 
 #[test]
-fn the_error_for_another_members_directory_mentions_the_owner() {
+fn opening_another_members_directory_fails_with_the_owners_name() {
     let dir = copy_of("a");
     let error = start(dir.path(), "fixture", "x").expect_err("refused").to_string();
     assert!(error.contains("belongs to a member other than x. If the host name has changed"), "{error}");
@@ -411,7 +411,7 @@ fn the_error_for_another_members_directory_mentions_the_owner() {
 }
 
 #[test]
-fn failing_to_record_the_directory_owner_is_fatal_only_if_the_cluster_changes() {
+fn switching_clusters_fails_if_the_new_cluster_cannot_be_recorded() {
     let dir = copy_of("a");
     fs::create_dir(dir.path().join("life.new")).expect("created");
     let mut state = StateDir::open(dir.path(), NodeId::from_name("a")).expect("opens");

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_is_ended_by_a_short_datagram_or_a_new_destination_or_the_size_limit() {
+    fn a_batch_accepts_only_datagrams_that_can_be_sent_together() {
         let [to, other] =
             ["10.0.0.1:7", "10.0.0.2:7"].map(|addr| addr.parse::<SocketAddr>().expect("an address"));
         let mut batch = GsoBatch::new(to, vec![0; 1_400].into());

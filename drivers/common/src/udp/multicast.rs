@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_main_socket_receives_multicast_only_if_bound_to_the_group_port_on_all_addresses() {
+    fn receiving_multicast_requires_a_wildcard_socket_on_the_group_port() {
         let addr = |text: &str| text.parse().expect("an address");
         assert!(
             receives_from_port(addr("0.0.0.0:7000"), 7000) && receives_from_port(addr("[::]:7000"), 7000)

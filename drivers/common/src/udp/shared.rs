@@ -459,7 +459,8 @@ impl<W: WakeUp> Shared<W> {
     /// because each peer can add another one to remember.
     pub(super) fn report_once(&self, trouble: Trouble) {
         let mut reported_errors = lock(&self.reported_errors);
-        let is_new = reported_errors.len() < REPORTED_ERRORS_MAX && reported_errors.insert(trouble.to_string());
+        let is_new =
+            reported_errors.len() < REPORTED_ERRORS_MAX && reported_errors.insert(trouble.to_string());
         drop(reported_errors);
         if is_new {
             self.report_trouble(trouble);

@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wildcard_socket_reaches_ipv4_peers_with_or_without_a_multicast_group() {
+    fn a_wildcard_socket_can_reach_ipv4_peers() {
         for group in [None, Some(addr("239.1.2.3:7000"))] {
             let socket = NodeSocket::bind_anywhere(0, group).expect("bound");
             assert!(socket.local().ip().is_unspecified() && socket.reaches(addr("10.0.0.1:1")), "{socket:?}");
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn scope_id_of_multicast_interface_is_stripped() {
+    fn the_default_ipv6_scope_id_is_removed_from_sender_addresses() {
         let Some(mut socket) = bind_ipv6("[::1]:0") else { return };
         assert_eq!(socket.sender(addr("[fe80::1%3]:7")), addr("[fe80::1%3]:7"));
 

@@ -129,7 +129,8 @@ mod tests {
     #[test]
     fn partitions_have_expected_shapes() {
         let mut random = Random::new(1, 0, 0);
-        let mut degrees_of = |target: PartitionShape, count| in_degrees(&target.partition(count, &mut random));
+        let mut degrees_of =
+            |target: PartitionShape, count| in_degrees(&target.partition(count, &mut random));
         assert_eq!(degrees_of(PartitionShape::One, 5), [1, 4, 4, 4, 4]);
         assert_eq!(degrees_of(PartitionShape::Majority, 5), [2, 2, 3, 3, 3]);
         assert_eq!(degrees_of(PartitionShape::MinorityThird, 25)[..9], [8, 8, 8, 8, 8, 8, 8, 8, 17]);

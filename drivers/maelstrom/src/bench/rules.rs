@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_element_counts_as_lost_if_a_final_read_lacks_it() {
+    fn an_element_missing_from_a_final_read_is_a_violation() {
         let builder = HistoryBuilder::new().add(0).add(1).final_read(0, &[0, 1]).final_read(1, &[0]);
         assert_eq!(check(builder, &[Rule::FinalReads]).0, BTreeSet::from([1]));
         let seen_only =
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_must_grow_monotonically_to_the_acknowledged_sum() {
+    fn a_wrong_counter_value_is_a_violation() {
         let mut history = History::default();
         history.deltas =
             [(4, true), (1, true), (7, false)].map(|(number, is_ok)| Delta { number, is_ok }).into();

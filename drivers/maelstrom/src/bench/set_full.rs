@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latency_of_an_element_is_measured_to_the_last_read_that_lacks_it() {
+    fn latency_is_measured_up_to_the_last_stale_read() {
         let builder =
             HistoryBuilder::new().add(0).wait(300).read(1, &[]).wait(50).read(0, &[0]).read(1, &[0]);
         let result = check(&builder.history());
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn unacknowledged_and_unread_element_is_not_lost() {
+    fn an_element_that_was_never_observed_does_not_count_as_lost() {
         let result = check(&HistoryBuilder::new().failed_add(0).read(0, &[]).add(1).history());
         assert_eq!((result.lost, result.never_read), (vec![], vec![0, 1]));
     }

@@ -10,7 +10,7 @@ fn small_run(workload: Workload) -> Options {
 }
 
 #[test]
-fn workloads_without_reads_pass_without_a_recovery_period() {
+fn the_echo_and_unique_id_workloads_pass() {
     for workload in [Workload::Echo, Workload::UniqueIds] {
         let options = Options { availability: Some(Availability(1_000_000)), ..small_run(workload) };
         let report = run(&options).expect("the config is valid");

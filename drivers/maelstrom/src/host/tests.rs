@@ -137,7 +137,7 @@ fn broadcast_values_are_returned_verbatim() {
 }
 
 #[test]
-fn empty_node_reads_an_empty_list() {
+fn a_read_on_a_new_node_returns_an_empty_list() {
     let mut harness = Harness::initialised(&["n0"]);
     assert_eq!(
         harness.response(r#""type":"read","msg_id":0"#),
@@ -159,7 +159,7 @@ fn a_broadcast_value_is_readable_before_the_node_has_joined() {
 }
 
 #[test]
-fn no_node_is_contacted_before_the_first_message_after_init() {
+fn a_node_does_not_contact_its_peers_during_init() {
     let mut harness = Harness::new();
     let output = harness.request(r#""type":"init","msg_id":1,"node_id":"n0","node_ids":["n0","n1","n2"]"#);
     assert_eq!(output.len(), 1, "{output:?}");
@@ -201,7 +201,7 @@ fn requests_are_served_only_after_init() {
 }
 
 #[test]
-fn envelope_id_is_ignored() {
+fn an_id_field_outside_the_message_body_is_ignored() {
     let mut harness = Harness::initialised(&["n0"]);
     let output =
         harness.feed_line(r#"{"id":44,"src":"c1","dest":"n0","body":{"type":"echo","echo":1,"msg_id":2}}"#);

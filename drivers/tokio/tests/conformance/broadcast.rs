@@ -126,7 +126,7 @@ pub(crate) fn a_delivery_report_lists_the_missing_members_after_a_timeout(kinds:
     });
 }
 
-pub(crate) fn invalid_or_untimely_broadcast_is_rejected(kinds: [DriverKind; 3]) {
+pub(crate) fn a_broadcast_that_cannot_be_sent_is_rejected_with_the_reason(kinds: [DriverKind; 3]) {
     let a = kinds[0].start("a");
     let send = |topic: &str, len: usize| a.broadcast(topic, vec![0; len]);
     assert_eq!(send("t", 1), Err(Rejected::NotStarted));

@@ -64,7 +64,7 @@ pub(crate) fn a_leader_can_be_reelected_after_resigning(kinds: [DriverKind; 3]) 
     assert_eq!(on_either!(&no_elections, bruit => bruit.resign()), Err(Rejected::NoElection));
 }
 
-pub(crate) fn permanent_leave_removes_the_vote(kinds: [DriverKind; 3]) {
+pub(crate) fn a_member_that_leaves_permanently_stops_being_a_voter(kinds: [DriverKind; 3]) {
     let [a, b, c] = cluster_of_three(kinds);
     let roster = RosterChange::Replace(Roster::of_voters(["a", "b", "c"]));
     on_either!(&a, bruit => bruit.change_roster(roster))

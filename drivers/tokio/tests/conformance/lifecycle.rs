@@ -32,9 +32,7 @@ pub(crate) fn members_see_each_other_and_their_metadata(kinds: [DriverKind; 3]) 
     assert_eq!((status.members, status.addr), (3, a.local_addr()));
 }
 
-pub(crate) fn calling_the_handle_inside_a_read_closure_panics_without_stopping_the_node(
-    kinds: [DriverKind; 3],
-) {
+pub(crate) fn calling_the_handle_inside_a_read_closure_panics(kinds: [DriverKind; 3]) {
     let [a, b, c] = cluster_of_three(kinds);
     let panic =
         catch_unwind(AssertUnwindSafe(|| a.read(|_| a.members()))).expect_err("the nested call panics");
@@ -241,7 +239,7 @@ pub(crate) fn the_journal_of_a_real_run_can_be_replayed(kinds: [DriverKind; 3]) 
     assert_eq!((replayed, report.torn, report.boots), (received, 0, 1));
 }
 
-pub(crate) fn slow_reader_gets_lag_notice_without_blocking_the_node(kinds: [DriverKind; 3]) {
+pub(crate) fn a_slow_reader_is_told_that_it_missed_notices(kinds: [DriverKind; 3]) {
     let start = |kind: DriverKind, name| {
         kind.start_with(name, Options { notices_max: Some(1), ..Options::default() })
     };

@@ -75,7 +75,7 @@ fn request(node: &Node) -> Lock {
     Lock::new(node).expect("the voters grant leases")
 }
 
-pub(crate) fn named_voters_grant_a_lock_to_one_handle_at_a_time(kinds: [DriverKind; 3]) {
+pub(crate) fn a_lock_has_only_one_holder_at_a_time(kinds: [DriverKind; 3]) {
     let [a, b, _c] = cluster(kinds, &["a", "b", "c"]);
     let first = request(&a);
     let first_token = first.wait(TIMEOUT).expect("the lock is free");
@@ -108,7 +108,7 @@ pub(crate) fn a_leaving_member_keeps_a_lock_until_the_lock_handle_is_dropped(kin
     next.wait(TIMEOUT).expect("the lock is released");
 }
 
-pub(crate) fn lost_lock_blocks_local_waiters_only_for_the_grace_period(kinds: [DriverKind; 3]) {
+pub(crate) fn a_lost_lock_eventually_passes_to_the_next_local_waiter(kinds: [DriverKind; 3]) {
     let [a, b, _c] = cluster(kinds, &["a"]);
     let lost = request(&b);
     let first_token = lost.wait(TIMEOUT).expect("the lock is free");
@@ -169,7 +169,7 @@ pub(crate) fn the_new_cluster_option_is_rejected_after_a_restart([kind, ..]: [Dr
     assert!(matches!(kind.start_at("127.0.0.1:0", "a", options), Err(StartError::NotNew)));
 }
 
-pub(crate) fn acquire_returns_a_held_lock_unless_it_times_out_or_the_node_stops(kinds: [DriverKind; 3]) {
+pub(crate) fn acquire_succeeds_only_once_the_lock_is_held(kinds: [DriverKind; 3]) {
     let [a, b, _c] = cluster_of_three_with(kinds, &new_cluster(&["a"], TIMEOUT));
     let held = Lock::acquire(&a, TIMEOUT).expect("the lock is free");
     assert_eq!(Lock::acquire(&b, LEASE / 4).err(), Some(AcquireError::TimedOut));

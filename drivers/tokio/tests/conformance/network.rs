@@ -195,7 +195,7 @@ fn load_balancer(first: SocketAddr, target: SocketAddr) -> SocketAddr {
     addr
 }
 
-pub(crate) fn a_member_joins_even_if_a_load_balancer_routes_its_datagrams_back_to_it(kinds: [DriverKind; 3]) {
+pub(crate) fn a_member_can_join_through_a_load_balancer_that_loops_back(kinds: [DriverKind; 3]) {
     let [a, b, _] = kinds;
     let a = a.start("a");
     let b = b.start("b");

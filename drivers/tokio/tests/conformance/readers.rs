@@ -113,7 +113,7 @@ pub(crate) fn direct_query_awaits_only_its_target(kinds: [DriverKind; 3]) {
     assert!(responses.end().is_some_and(|end| end.silent.is_empty()), "no other member is awaited");
 }
 
-pub(crate) fn a_live_view_contains_only_the_member_maps_of_current_boots(kinds: [DriverKind; 3]) {
+pub(crate) fn a_live_view_omits_values_written_before_a_member_restarted(kinds: [DriverKind; 3]) {
     let [a, b, c] = cluster_of_three(kinds);
     let put = |node: &Node, key: &str| {
         on_either!(node, bruit => bruit.write_if_changed([Write::put(key, "yes")])).expect("written")

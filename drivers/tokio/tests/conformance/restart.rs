@@ -94,9 +94,7 @@ fn read_seen_set(dir: &Path) -> Option<Vec<u8>> {
 
 const DELIVERED_ONCE: [[&str; 2]; 3] = [["a1", "b1"], ["a2", "b2"], ["a3", "b3"]];
 
-pub(crate) fn broadcasts_are_not_redelivered_after_a_crash_if_their_ids_were_persisted_periodically(
-    kinds: [DriverKind; 3],
-) {
+pub(crate) fn saving_broadcast_ids_periodically_prevents_duplicates_after_a_crash(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let wait_persisted = |before| until("the seen set is persisted", || read_seen_set(dir.path()) != before);
     assert_eq!(
@@ -114,17 +112,13 @@ pub(crate) fn leaving_persists_the_ids_of_delivered_broadcasts(kinds: [DriverKin
     );
 }
 
-pub(crate) fn broadcasts_are_not_redelivered_after_a_crash_if_their_ids_were_persisted_before_delivery(
-    kinds: [DriverKind; 3],
-) {
+pub(crate) fn saving_broadcast_ids_before_delivery_prevents_duplicates_after_a_crash(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let options = settings(PersistSeen::BeforeDelivery, dir.path());
     assert_eq!(deliveries_per_boot(kinds, &options, Exit::Crash, |_| {}), DELIVERED_ONCE);
 }
 
-pub(crate) fn broadcasts_are_redelivered_after_a_restart_if_their_ids_were_not_persisted(
-    kinds: [DriverKind; 3],
-) {
+pub(crate) fn without_persistence_a_restarted_member_delivers_broadcasts_again(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let deliveries_per_boot =
         deliveries_per_boot(kinds, &settings(PersistSeen::Never, dir.path()), Exit::Crash, |_| {});

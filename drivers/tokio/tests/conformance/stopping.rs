@@ -45,7 +45,7 @@ pub(crate) fn debug_output_omits_stored_values([kind, ..]: [DriverKind; 3]) {
     assert!(text.len() < 400, "{text}");
 }
 
-pub(crate) fn a_query_is_evicted_only_if_its_reader_was_dropped(kinds: [DriverKind; 3]) {
+pub(crate) fn abandoned_queries_do_not_evict_a_query_still_in_use(kinds: [DriverKind; 3]) {
     let [a, b, _c] = cluster_of_three_with(kinds, &Options { notices_max: Some(4), ..Options::default() });
     let query = || Query::new("name", "").within(TIMEOUT);
     let mut unread = a.query_to(a.id(), query());

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_parse_as_a_range_or_one_seed() {
+    fn seeds_option_accepts_a_range_or_a_single_seed() {
         assert_eq!("3..5".parse(), Ok(Seeds(3..5)));
         assert_eq!("7".parse(), Ok(Seeds(7..8)));
         for text in ["5..5", "x", "1..", "..2", ""] {

@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn query_from_a_later_epoch_closes_the_earlier_epoch() {
+    fn message_may_be_lost_after_a_query_from_a_later_epoch() {
         let poll = Fixture::new(3, "CB3").bounds().broadcast.poll;
         let mut history = Fixture::new(3, "CB3");
         history
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn two_later_epochs_close_the_earlier_epoch() {
+    fn message_may_be_lost_once_it_is_two_epochs_old() {
         let lost = |epochs: &[u64]| {
             let mut history = Fixture::new(3, "CB3");
             let first = message(1, 1, 1);
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn gap_is_allowed_if_it_is_requested_or_precedes_the_first_delivery() {
+    fn message_may_be_missing_while_the_receiver_still_requests_it() {
         let mut history = sent(5, Order::Arrival);
         deliver_all(&mut history, &[2, 3, 5]);
         history.has_mark(1, mark(1, (3, 5), &[(4, 4)])).ends().assert_passes();

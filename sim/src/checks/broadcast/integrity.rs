@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn epoch_may_decrease_to_an_unused_value_only_after_disk_loss() {
+    fn epoch_may_decrease_only_after_a_disk_is_lost() {
         use crate::checks::fixture::{config, node};
         use crate::kernel::Memory;
 
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn restart_at_the_send_time_counts_as_a_new_boot() {
+    fn restart_in_the_same_instant_as_a_broadcast_starts_a_new_boot() {
         use crate::checks::fixture::{config, node};
         let mut history = Fixture::new(2, "CB1");
         history.broadcasts(0, 1, b"a").crashes(0).restarts(0, node(1, 2, config()));

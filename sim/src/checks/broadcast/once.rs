@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn restart_without_a_persisted_seen_set_may_redeliver() {
+    fn restarted_member_may_redeliver_if_deliveries_are_not_persisted() {
         for memory in [Memory::Disk, Memory::Amnesia] {
             let mut history = Fixture::new(2, "CB2");
             history.broadcasts(0, 1, b"a").delivers_message(1, message(1, 1, 1), b"a").crashes(1);
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn restart_with_a_persisted_seen_set_must_not_redeliver() {
+    fn restarted_member_must_not_redeliver_if_deliveries_are_persisted() {
         let config = persisting(PersistSeen::BeforeDelivery);
         let mut history = Fixture::configured(2, "CB2", config.clone());
         history.broadcasts(0, 1, b"a").delivers_message(1, message(1, 1, 1), b"a").crashes(1);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn restart_must_remember_only_durable_deliveries() {
+    fn restarted_member_may_forget_deliveries_that_never_reached_the_disk() {
         let config = persisting(PersistSeen::Every(Duration::from_secs(1)));
         let history = || {
             let mut history = Fixture::configured(2, "CB2", config.clone());

@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn responders_reported_as_silent_or_queries_received_twice_are_detected() {
+    fn query_notices_that_contradict_earlier_notices_are_detected() {
         let mut history = open_query();
         responds(&mut history, 0, 2, &reply(NodeId(2), ID));
         ends(&mut history, &[2]);

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn new_broadcast_or_fault_extends_the_deadline_for_traffic_to_stop() {
+    fn traffic_may_continue_after_a_new_broadcast_or_a_fault() {
         let mut history = Fixture::new(2, "CB10");
         let bound = history.bounds().broadcast.quiet + Duration::from_secs(1);
         history

@@ -182,14 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn unrequested_majority_report_is_detected() {
+    fn delivery_report_that_nobody_requested_is_detected() {
         reports(&mut reported(), Reached::Majority).assert_passes();
         let mut history = Fixture::new(3, "CB11");
         reports(&mut history, Reached::Majority).assert_violation("no report is open");
     }
 
     #[test]
-    fn report_that_never_completes_is_detected() {
+    fn delivery_report_that_never_completes_is_detected() {
         let agreement = Fixture::new(3, "CB11").bounds().agreement;
         reported().after(agreement).ends().assert_passes();
         reported()

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn lock_loss_under_a_healthy_leader_is_detected_unless_the_ttl_is_too_short() {
+    fn lock_loss_under_a_healthy_leader_is_detected() {
         let loses = |ttl| {
             let mut history = cluster(SECOND * 2);
             history.notices(0, &LEADING).receives_command(0, &Command::LockFor { name: "x".into(), ttl });

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn two_leaders_without_generations_are_detected_unless_a_roster_was_forced() {
+    fn two_leaders_that_report_no_generation_are_detected() {
         let overlap = |answer| {
             let (one, at) = leader(1, Duration::ZERO);
             let (other, _) = leader(2, Duration::ZERO);

@@ -182,7 +182,7 @@ mod tests {
     use bruit_core::election::Leadership;
 
     #[test]
-    fn missing_or_unfollowed_leader_is_detected() {
+    fn lack_of_a_leader_that_all_members_follow_is_detected() {
         let (node, at) = leader(1, Duration::from_secs(20));
         let mut history = Fixture::configured(1, "CE3", lease_config());
         history.after(at).sets_node(0, node.clone()).ends().assert_passes();

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_fencing_tokens_or_spurious_lock_losses_are_detected() {
+    fn invalid_lock_notices_are_detected() {
         let notice = |state| Notice::Lock { name: "x".into(), state };
         let mut history = Fixture::configured(2, "CE5", lease_config());
         history.notices(0, &notice(LockState::Held { token: 7 })).assert_passes();
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn token_decrease_after_disk_loss_of_a_non_voter_is_detected() {
+    fn lower_fencing_token_after_a_non_voter_loses_its_disk_is_detected() {
         let held = |token| Notice::Lock { name: "x".into(), state: LockState::Held { token } };
         let mut history = Fixture::configured(2, "CE5", lease_config());
         history.notices(0, &held(7)).crashes(1).restarts(1, node(2, 2, lease_config()));

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn conditional_write_before_first_contact_is_detected() {
+    fn conditional_write_accepted_before_any_peer_is_known_is_detected() {
         let mut history = Fixture::new(1, "CK5");
         let node_state = node(1, 1, config());
         history

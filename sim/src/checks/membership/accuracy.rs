@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn false_down_within_one_side_of_a_partition_is_detected() {
+    fn member_marked_down_by_its_own_side_of_a_partition_is_detected() {
         let mut history = Fixture::new(3, "CM2");
         history
             .partitions(0, 2)
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn false_down_verdict_long_after_a_fault_is_detected() {
+    fn healthy_member_marked_down_long_after_a_fault_is_detected() {
         let down = |suspected: bool, late: bool| {
             let mut history = Fixture::new(3, "CM2");
             let doubt = history.bounds().doubt;
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn paused_third_member_may_cause_a_false_down_only_if_gossiped_verdicts_are_trusted() {
+    fn paused_bystander_excuses_a_false_failure_only_if_gossip_is_trusted() {
         let down = |hearsay, late: bool| {
             let mut config = Config::lan("fixture");
             config.membership.hearsay = hearsay;
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn false_down_is_detected_at_up_to_ten_percent_loss() {
+    fn healthy_member_marked_down_under_moderate_packet_loss_is_detected() {
         let mut history = Fixture::new(3, "CM2");
         history.loses_datagrams(100_001).reports_member(0, MemberChange::Down, 2, 0).assert_passes();
         let mut history = Fixture::new(3, "CM2");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn false_down_after_a_resolved_id_conflict_is_detected() {
+    fn healthy_member_marked_down_after_an_id_conflict_is_detected() {
         let mut history = Fixture::new(3, "CM2");
         let doubt = history.bounds().doubt;
         history.cloned(1).reports_member(0, MemberChange::Down, 2, 0).assert_passes();

@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn one_immediate_refutation_per_accusation_does_not_count_as_gossip() {
+    fn first_reply_that_refutes_a_suspicion_is_exempt_from_the_gossip_limit() {
         let refutation = |counter| verdict(1, 2, counter, MemberState::Alive);
         let mut history = Fixture::new(3, "CM9");
         for _ in 0..100 {
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn alive_verdict_without_a_higher_incarnation_counts_as_gossip() {
+    fn gossip_limit_applies_to_replies_that_fail_to_refute_a_suspicion() {
         let mut history = Fixture::new(3, "CM9");
         for _ in 0..=2 * history.bounds().transmissions {
             history.delivers(1, 0, &verdict(2, 1, 1, MemberState::Suspect));
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn excessive_contact_with_silent_addresses_is_detected() {
+    fn excessive_traffic_to_unresponsive_addresses_is_detected() {
         let mut history = Fixture::new(2, "CM9");
         let bound = history.bounds().agreement;
         history.after(bound);
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn verdicts_sent_to_their_subject_do_not_count_as_gossip() {
+    fn suspicion_sent_to_the_suspect_is_exempt_from_the_gossip_limit() {
         let mut history = Fixture::new(3, "CM9");
         for _ in 0..100 {
             history.after(Duration::from_secs(1)).sends(0, &suspicion(3)).assert_passes();

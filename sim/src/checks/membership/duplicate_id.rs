@@ -124,7 +124,7 @@ mod tests {
     use bruit_core::Notice;
 
     #[test]
-    fn duplicates_that_both_keep_running_are_detected() {
+    fn two_processes_that_keep_running_with_one_id_are_detected() {
         let mut history = Fixture::new(2, "CM13");
         let bound = history.bounds().conflict;
         history.cloned(1).after(bound * 2).ends().assert_violation("none reported it");
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn duplicate_that_stops_after_a_notice_is_accepted() {
+    fn duplicate_process_may_stop_after_notifying_its_application() {
         let mut history = Fixture::new(2, "CM13");
         let bound = history.bounds().conflict;
         history.cloned(1).notices(1, &Notice::Reincarnated { incarnation: incarnation(2, 0) });

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_reported_as_down_is_detected() {
+    fn graceful_leave_reported_as_a_failure_is_detected() {
         let mut history = Fixture::new(3, "CM8");
         history.all_members_up().after(Duration::from_secs(1)).receives_command(1, &LEAVE);
         history
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_reported_as_down_despite_a_reachable_witness_is_detected() {
+    fn failure_report_for_a_leave_that_a_peer_saw_is_detected() {
         let mut history = Fixture::new(4, "CM8");
         let bound = history.bounds().leave;
         history.all_members_up().after(Duration::from_secs(1)).partitions(1, 3).receives_command(1, &LEAVE);
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_known_only_across_a_partition_may_be_reported_as_down() {
+    fn member_that_leaves_behind_a_partition_may_be_marked_down() {
         let mut history = Fixture::new(4, "CM8");
         let bound = history.bounds().leave;
         history.all_members_up().after(Duration::from_secs(1)).receives_command(1, &LEAVE);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_before_the_id_is_claimed_may_be_reported_as_down() {
+    fn member_that_leaves_while_still_joining_may_be_marked_down() {
         let mut history = Fixture::new(3, "CM8");
         history.all_members_up().crashes(1).stops(1).restarts(1, node(2, 2, config()));
         history.joins(1).after(Duration::from_secs(1)).receives_command(1, &LEAVE);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_reported_as_left_is_accepted() {
+    fn correctly_reported_leave_passes_the_check() {
         let mut history = Fixture::new(3, "CM8");
         let bound = history.bounds().completeness;
         history

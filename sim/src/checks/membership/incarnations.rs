@@ -88,8 +88,10 @@ impl Incarnations {
         // Skip a node that resumed from a snapshot. Such a node raises its incarnation when it learns that
         // the original process kept running, and this check does not count that cause.
         if budget.increases > allowed_increases && !cx.world.has_resumed_snapshot(node.id()) {
-            let text =
-                format!("raised its incarnation {} times, but had only {allowed_increases} reasons", budget.increases);
+            let text = format!(
+                "raised its incarnation {} times, but had only {allowed_increases} reasons",
+                budget.increases
+            );
             return Err(cx.violation(index, text));
         }
         Ok(())
@@ -327,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn incarnation_may_repeat_after_a_clock_reset_unless_a_peer_remembers_it() {
+    fn forgotten_incarnation_may_be_reused_after_a_clock_reset() {
         let restarted = |holder_runs: bool| {
             let mut history = Fixture::new(3, "CM4");
             history.sets_node(1, node(2, 1, config())).reports_member(0, MemberChange::Up, 2, 0);

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn earlier_suspicion_may_be_reported_until_it_is_refuted() {
+    fn old_suspicion_may_keep_spreading_until_it_is_refuted() {
         let mut history = Fixture::new(4, "CM16");
         let bound = history.all_members_up().bounds().doubts;
         history.partitions(0, 1).after(bound / 2).reports_member(2, MemberChange::Suspected, 2, 1);

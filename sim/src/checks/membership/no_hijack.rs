@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn spoofer_of_a_silently_moved_member_may_be_pinged() {
+    fn spoofer_may_be_pinged_after_its_victim_silently_changes_address() {
         let header = forge::header("fixture", NodeId(2), NodeId(1));
         let ping = forge::datagram(&header, &[Ping { seq: 1, roots: [0; 3], kv: None }.into()]);
         let mut history = Fixture::new(2, "CM18");

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn suspicion_that_predates_admission_is_not_checked() {
+    fn member_already_suspected_when_first_seen_may_be_marked_down() {
         let mut history = Fixture::new(3, "CM6");
         history.after(Duration::from_secs(1)).reports_member(0, MemberChange::Up, 2, 0);
         history.reports_member(0, MemberChange::Suspected, 2, 0).after(Duration::from_millis(9));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn silently_moved_member_is_checked_once_the_observer_reaches_it() {
+    fn refutation_is_required_once_the_observer_reaches_the_new_address() {
         let marked_down = |found: bool| {
             let mut history = Fixture::new(3, "CM6");
             history.after(Duration::from_secs(1)).moves_silently(1);
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn observer_that_also_moves_must_reach_the_member_again() {
+    fn no_refutation_is_required_after_both_members_change_address() {
         let mut history = Fixture::new(3, "CM6");
         history.after(Duration::from_secs(1)).moves_silently(1).delivers(0, 1, b"?").moves_silently(0);
         history.after(Duration::from_secs(1)).reports_member(0, MemberChange::Suspected, 2, 0);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn paused_third_member_may_prevent_a_refutation_only_if_gossiped_verdicts_are_trusted() {
+    fn paused_bystander_excuses_a_missing_refutation_only_if_gossip_is_trusted() {
         let marked_down = |hearsay, late: bool| {
             let mut config = Config::lan("fixture");
             config.membership.hearsay = hearsay;
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn refuted_or_partition_induced_suspicion_is_accepted() {
+    fn suspicion_is_allowed_if_refuted_or_caused_by_a_partition() {
         let mut history = Fixture::new(3, "CM6");
         history
             .reports_member(0, MemberChange::Suspected, 2, 0)

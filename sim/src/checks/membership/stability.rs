@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn down_verdict_that_outlasts_its_partition_too_long_is_detected() {
+    fn member_still_considered_down_long_after_a_partition_is_detected() {
         let mut history = Fixture::new(3, "CM12");
         let bound = history.bounds().reunion;
         history.partitions(0, 1).partitions(2, 1).reports_member(0, MemberChange::Down, 2, 0).reports_member(
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn unrefuted_down_verdict_issued_long_after_a_partition_is_detected() {
+    fn member_newly_marked_down_long_after_a_partition_is_detected() {
         let mut history = Fixture::new(3, "CM12");
         let doubt = history.bounds().doubt;
         let refutation = history.bounds().refutation;
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn infrequent_returns_or_crashes_do_not_count_as_instability() {
+    fn occasional_state_changes_do_not_count_as_flapping() {
         let mut history = Fixture::new(4, "CM12");
         for _ in 0..20 {
             history.after(Duration::from_secs(20)).reports_member(0, MemberChange::Up, 2, 0).reports_member(

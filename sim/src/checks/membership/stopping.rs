@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn node_that_yields_to_a_duplicate_that_is_not_running_is_detected() {
+    fn stopping_for_a_duplicate_that_is_not_running_is_detected() {
         let mut history = Fixture::new(2, "CM14");
         history.handles(1).notices(1, &conflict(true)).assert_violation("none has run in the last 2s");
 

@@ -31,7 +31,8 @@ impl KeyMismatch {
     /// Returns the time since which two members could have noticed that their keys differ.
     fn since(&self, cx: &CheckContext<'_>, a: Index, b: Index) -> Option<Time> {
         let joined = cx.world.joined(a)?.max(cx.world.joined(b)?);
-        let keys_changed_at = [a, b].map(|index| self.keys_changed_at.get(&index).copied().unwrap_or_default());
+        let keys_changed_at =
+            [a, b].map(|index| self.keys_changed_at.get(&index).copied().unwrap_or_default());
         Some(cx.world.undisturbed(a, b)?.max(joined).max(keys_changed_at[0]).max(keys_changed_at[1]))
     }
 }

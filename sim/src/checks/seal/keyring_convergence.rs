@@ -47,7 +47,8 @@ impl Check<CheckContext<'_>> for KeyringConvergence {
                 let must_be_retired = age > cx.config.membership.forget_after + KEY_RETIREMENT_TIME
                     && members.len() > 1
                     && members.iter().all(|member| {
-                        since(*member).is_some_and(|since| since + KEY_SPREAD_TIME + KEY_RETIREMENT_TIME < cx.at)
+                        since(*member)
+                            .is_some_and(|since| since + KEY_SPREAD_TIME + KEY_RETIREMENT_TIME < cx.at)
                     });
                 let is_overdue = |old: &KeyId| must_be_retired && can_decrypt(cx, *index, *old) == Some(true);
                 if let Some(old) = rotation.replaces.iter().find(is_overdue) {

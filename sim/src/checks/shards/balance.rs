@@ -161,7 +161,8 @@ impl Check<CheckContext<'_>> for Balance {
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let before = cx.at.since(Time::ZERO).checked_sub(cx.config.election.grant() * SETTLE_LEASES);
         let since = before.map(|before| Time::ZERO + before);
-        let Some(since) = since.filter(|since| self.changed_at <= *since && self.rebalanced_by <= cx.at) else {
+        let Some(since) = since.filter(|since| self.changed_at <= *since && self.rebalanced_by <= cx.at)
+        else {
             return Ok(());
         };
 
@@ -287,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn minimum_move_count_includes_quota_remainders() {
+    fn minimum_number_of_shard_moves_accounts_for_rounding() {
         let minimum = |count, members: &[(usize, usize)]| {
             let share = |(id, &(weight, owned))| Share { id: NodeId(id), weight, owned };
             minimum(&ShardSet::new("s", count), &(1..).zip(members).map(share).collect::<Vec<_>>())
@@ -301,7 +302,11 @@ mod tests {
     #[test]
     fn unnecessary_shard_move_is_detected() {
         let mut history = Fixture::configured(1, "CH5", lease_config());
-        history.after(LONG_WAIT).sets_node(0, participant(1, LONG_WAIT)).receives_command(0, &open()).assert_passes();
+        history
+            .after(LONG_WAIT)
+            .sets_node(0, participant(1, LONG_WAIT))
+            .receives_command(0, &open())
+            .assert_passes();
         history
             .notices(0, &notice(ShardChange::Gained { token: 9 }))
             .assert_violation("1 shards of s have moved, but 0 suffice");

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_with_a_second_owner_or_a_repeated_token_are_detected() {
+    fn conflicting_grants_of_a_shard_are_detected() {
         let gained = |token| notice(ShardChange::Gained { token });
         let (mut history, token) = owned("CH1");
         history.notices(1, &gained(token + 9)).assert_violation("two owners");

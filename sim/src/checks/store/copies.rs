@@ -98,7 +98,7 @@ mod tests {
     use crate::checks::fixture::{Fixture, config, node};
 
     #[test]
-    fn replicas_that_differ_at_one_version_are_detected() {
+    fn replicas_with_equal_versions_but_different_values_are_detected() {
         let mut history = Fixture::new(2, "CK1");
         let mut node_state = node(1, 1, config());
         node_state.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);

@@ -56,6 +56,9 @@ impl Builder {
             at,
             Op::Broadcast { node, topic: String::new(), text: None, bytes: 1_000, count, report: None },
         );
-        self.act(at, Op::Kv { node, key: FIRST_LOAD_KEY, count: 10, bytes: 1_000, ttl: None, if_absent: false });
+        self.act(
+            at,
+            Op::Kv { node, key: FIRST_LOAD_KEY, count: 10, bytes: 1_000, ttl: None, if_absent: false },
+        );
     }
 }

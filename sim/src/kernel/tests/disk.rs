@@ -10,7 +10,7 @@ use crate::checks::Checks;
 use crate::kernel::{Release, Sim, Violation};
 
 #[test]
-fn write_completed_during_pause_is_confirmed_on_resume() {
+fn paused_process_learns_of_a_completed_write_when_it_resumes() {
     let mut config = Config::lan("disk");
     config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
     let mut sim = Sim::new(1, move |boot| {

@@ -72,7 +72,7 @@ fn copied_process_keeps_its_identity_at_a_new_address() -> TestResult {
 }
 
 #[test]
-fn copy_of_restarted_process_persists_its_writes() -> TestResult {
+fn disk_writes_succeed_in_a_copy_of_a_restarted_process() -> TestResult {
     let mut config = Config::lan("identity");
     config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
     let mut sim = Sim::new(3, move |boot| {
@@ -143,7 +143,7 @@ fn wall_clock_determines_epoch_of_next_boot() -> TestResult {
 }
 
 #[test]
-fn member_rejoins_without_restart() -> TestResult {
+fn member_that_left_can_rejoin_without_restarting() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     sim.apply(Op::Leave { node: Index(2), within: SECOND })?;
     sim.run_for(2 * SECOND)?;

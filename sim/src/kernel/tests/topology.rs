@@ -42,7 +42,7 @@ fn member_without_address_learns_it_from_peers() {
 }
 
 #[test]
-fn silent_address_change_does_not_notify_node() {
+fn node_still_reports_its_old_address_after_a_silent_move() {
     let mut sim = members(&[]);
     assert!(converges(&mut sim));
     let before = sim.cluster().addr(Index(2));

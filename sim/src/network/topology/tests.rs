@@ -37,7 +37,7 @@ fn received(receiver: u32, source: &str) -> Option<(u32, String)> {
 }
 
 #[test]
-fn source_address_is_in_the_receivers_network() {
+fn sender_uses_its_address_in_the_network_of_the_receiver() {
     let (book, mut topology) = world(3);
     topology.add(Index(0), SECOND_LAN, false);
     topology.add(Index(1), SECOND_LAN, true);

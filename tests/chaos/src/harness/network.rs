@@ -131,7 +131,8 @@ impl Network {
 
         let mut ports = Vec::new();
         for (agent, host) in context.agent_ids().zip(hosts) {
-            let discipline = if links.rate_limited_hosts.contains(&agent) { RATE_LIMIT_QDISC } else { "pfifo" };
+            let discipline =
+                if links.rate_limited_hosts.contains(&agent) { RATE_LIMIT_QDISC } else { "pfifo" };
             host.run(context, TC, &format!("qdisc replace dev eth0 root {discipline}\n"))?;
             ports.push(format!("qdisc replace dev port{} root {discipline}\n", agent.0));
         }

@@ -42,7 +42,10 @@ impl NetworkFault {
             Self::OneWayIn => [(order[1], order[0])].into(),
             Self::Loss(loss_percent) => return Links { loss_percent, ..Links::default() },
             Self::ThinLinks(hosts) => {
-                return Links { rate_limited_hosts: order[..hosts].iter().copied().collect(), ..Links::default() };
+                return Links {
+                    rate_limited_hosts: order[..hosts].iter().copied().collect(),
+                    ..Links::default()
+                };
             }
         };
         Links { blocked, ..Links::default() }
@@ -232,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn steady_phases_never_make_disks_too_slow_for_progress() {
+    fn disk_delays_stay_tolerable_in_phases_that_require_progress() {
         let limits = Limits::new(Duration::from_secs(2));
         let write_time =
             |step: Step| if let Fault::SlowDisks(_, time) = step.fault { Some(time) } else { None };
@@ -244,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_fault_occurs_within_two_fault_storms() {
+    fn schedule_contains_every_kind_of_fault() {
         let faults: Vec<_> = storms(1).iter().map(|step| step.fault).collect();
         for fault in PROCESS_FAULTS.into_iter().chain(NETWORK_FAULTS.map(Fault::Network)) {
             assert!(faults.contains(&fault), "{fault:?} is missing");

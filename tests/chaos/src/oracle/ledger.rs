@@ -135,7 +135,9 @@ impl Ledger {
 
             record_observation(&mut writes[..applied], agent, period.end);
             for write in writes[applied..].iter_mut().filter(|write| !write.reported) {
-                let Some((check, reason)) = write.violation_if_missing(world, agent, period.start) else { continue };
+                let Some((check, reason)) = write.violation_if_missing(world, agent, period.start) else {
+                    continue;
+                };
                 let missing = format!("write {} ({:?} of key {key})", write.number, write.kind);
                 report.add_finding(period.end, check, format!("{agent} is missing {missing}, but {reason}"));
                 write.reported = true;

@@ -153,7 +153,7 @@ fn jobs_of_one_lock_must_not_overlap() {
 }
 
 #[test]
-fn job_overlap_is_tolerated_only_if_the_paused_job_has_the_smaller_token() {
+fn jobs_may_overlap_only_if_the_earlier_lock_holder_is_paused() {
     let paused = |agent, scope| cluster().change(2, Change::Paused(agent, scope));
     paused(A, Scope::Host).overlap(9, 4).excuses(Excuse::PausedJob);
     paused(A, Scope::Host).overlap(9, 5).fails(Check::OverlappingJobs);
@@ -163,7 +163,7 @@ fn job_overlap_is_tolerated_only_if_the_paused_job_has_the_smaller_token() {
 }
 
 #[test]
-fn resumed_job_must_stop_soon() {
+fn job_with_an_expired_lock_must_stop_soon_after_resuming() {
     let resumed = || cluster().change(2, Change::Paused(A, Scope::Host)).change(12, Change::Resumed(A));
     resumed().overlap(13, 4).excuses(Excuse::PausedJob);
     resumed().overlap(20, 4).fails(Check::OverlappingJobs);
@@ -179,7 +179,7 @@ fn tokens_must_increase() {
 }
 
 #[test]
-fn one_broken_link_must_not_cost_a_lock_or_a_query_response() {
+fn locks_and_queries_must_survive_one_broken_link() {
     cluster().block(30, A, [B]).lose_lock(36).fails(Check::LockLost);
     cluster().block(30, A, [B]).query_without(31, B).fails(Check::QueryUnanswered);
     cluster().isolate(30, A).lose_lock(36).query_without(37, B).holds();
@@ -187,7 +187,7 @@ fn one_broken_link_must_not_cost_a_lock_or_a_query_response() {
 }
 
 #[test]
-fn time_limits_apply_even_to_indirectly_connected_agents() {
+fn indirectly_connected_agents_must_still_make_progress() {
     for (task, check) in [
         (Task::Lock(A, SHARED_LOCKS[1].to_owned()), Check::LockProgress),
         (Task::Write(A), Check::AgentUnavailable),
@@ -222,7 +222,7 @@ fn agent_must_not_return_to_an_older_value() {
 }
 
 #[test]
-fn lost_write_is_tolerated_only_if_every_agent_that_had_it_lost_its_state() {
+fn write_may_be_lost_only_if_all_its_copies_were_destroyed() {
     cluster().put(20).crash(21, A).finish(30, None).excuses(Excuse::UnreplicatedWrite);
     cluster().put(1).wipe(21, A).finish(30, None).excuses(Excuse::UnreplicatedWrite);
     cluster().put(20).crash(21, A).finish(30, Some(20)).holds();
@@ -230,7 +230,7 @@ fn lost_write_is_tolerated_only_if_every_agent_that_had_it_lost_its_state() {
 }
 
 #[test]
-fn write_that_had_time_to_reach_the_disk_must_survive_a_restart() {
+fn persisted_write_must_survive_a_restart() {
     cluster().put(1).crash(21, A).finish(30, None).fails(Check::WriteLost);
     let stopped = cluster().put(1).change(1, Change::Stopping(A)).change(2, Change::Stopped(A));
     stopped.change(3, Change::Started(A)).crash(4, A).finish(30, None).fails(Check::WriteLost);
@@ -239,7 +239,7 @@ fn write_that_had_time_to_reach_the_disk_must_survive_a_restart() {
 }
 
 #[test]
-fn value_must_come_from_a_write_to_its_key() {
+fn value_that_was_never_written_is_reported_as_corrupt() {
     cluster().list(2, A, Some(9)).fails(Check::CorruptData);
     cluster().put(1).list(2, A, Some(9)).fails(Check::CorruptData);
 }
@@ -267,7 +267,7 @@ fn broadcast_must_be_delivered_exactly_once() {
 }
 
 #[test]
-fn only_overlapping_jobs_are_reported_when_releases_are_mixed() {
+fn only_mutual_exclusion_is_checked_in_a_mixed_version_cluster() {
     let mixed = || {
         let mut history = cluster();
         history.0.check_only_exclusion(&[C]);
@@ -288,7 +288,7 @@ fn sharded() -> History {
 }
 
 #[test]
-fn shard_overlap_is_tolerated_only_if_the_former_owner_is_paused() {
+fn shard_may_have_two_owners_only_if_the_earlier_one_is_paused() {
     let overlap = |token| Event::Overlap { job: shard(9, B, 0, token), holder: Some(shard(1, A, 0, 4)) };
     let paused = || sharded().change(2, Change::Paused(A, Scope::Agent));
     sharded().event(9, overlap(5)).assert(&[Check::OverlappingJobs], &[]);
@@ -325,7 +325,7 @@ fn shard_must_not_stay_without_an_owner() {
 }
 
 #[test]
-fn slow_disk_explains_a_lost_lock_or_write_only_above_the_latency_limit() {
+fn locks_and_writes_must_survive_a_moderately_slow_disk() {
     let slow = |millis| cluster().change(0, Change::SlowDisks(Duration::from_millis(millis)));
     slow(400).lose_lock(36).fails(Check::LockLost);
     slow(401).lose_lock(36).holds();

@@ -224,7 +224,8 @@ impl World {
         let blocked: Vec<_> = self.links.blocked.iter().map(|(from, to)| format!("{from}>{to}")).collect();
         let blocked = blocked.join(" ");
         let loss = self.links.loss_percent;
-        let rate_limited_hosts = self.links.rate_limited_hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+        let rate_limited_hosts =
+            self.links.rate_limited_hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         format!(
             "last fault change at {:.2?}, blocked links [{blocked}], thin links [{rate_limited_hosts}], {loss}% loss, \
              disk delay {:?}",

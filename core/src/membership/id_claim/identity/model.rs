@@ -471,7 +471,10 @@ impl World {
             }
         }
 
-        assert!(world.runs(OLD) || !world.must_old_process_survive, "a lone newcomer stops the old process: {self:#?}");
+        assert!(
+            world.runs(OLD) || !world.must_old_process_survive,
+            "a lone newcomer stops the old process: {self:#?}"
+        );
         (world.running().len(), world.highest_epoch() - before)
     }
 }
@@ -506,7 +509,10 @@ fn explore(start: World, states: usize) -> (usize, bool, u64) {
                     next.processes[index].has_overlapped,
                     "{index} stops, without ever having had a duplicate: {trace:#?}"
                 );
-                assert!(!next.running().is_empty() || next.has_crashed_after_overlap, "all have stopped: {trace:#?}");
+                assert!(
+                    !next.running().is_empty() || next.has_crashed_after_overlap,
+                    "all have stopped: {trace:#?}"
+                );
             }
 
             if !next.running().is_empty() {

@@ -5,7 +5,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::{env, fs};
 
-use super::internal::{InheritedFds, JOB, INTERNAL_FLAG, SUPERVISOR};
+use super::internal::{INTERNAL_FLAG, InheritedFds, JOB, SUPERVISOR};
 #[cfg(target_os = "linux")]
 use super::{internal::WITNESS, witness};
 use super::{job, supervisor};

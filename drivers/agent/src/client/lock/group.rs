@@ -57,7 +57,11 @@ pub(super) fn run(session: Session, job: Job, pid1_guard: Pid1SignalGuard) -> Ou
     })
 }
 
-fn start(session: &Session, job: Job, pid1_guard: Pid1SignalGuard) -> io::Result<(UnixStream, Signals, Child)> {
+fn start(
+    session: &Session,
+    job: Job,
+    pid1_guard: Pid1SignalGuard,
+) -> io::Result<(UnixStream, Signals, Child)> {
     let signals = Signals::new(not_ignored(FORWARDED_SIGNALS))?;
     drop(pid1_guard);
     let (socket, child) = supervisor::spawn(&job, Scope::Group)?;

@@ -8,7 +8,7 @@ use nix::sys::signal::{self, SigSet, Signal};
 use nix::unistd;
 use rustix::process::{Pid, getppid};
 
-use super::{Job, EXIT_LOCK_REFUSED, internal, not_runnable};
+use super::{EXIT_LOCK_REFUSED, Job, internal, not_runnable};
 use crate::base::failure::Failure;
 
 /// The signal that tells the supervisor that the command could not be executed. The exit codes 126 and 127

@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     #[ignore = "long"]
-    fn model_with_too_few_gossip_rounds_does_not_fit_the_measurements() {
+    fn fit_test_rejects_a_model_with_too_few_gossip_rounds() {
         let mut counts = Histogram::new(13);
         for seed in 0..25 {
             counts.merge(&run_cluster(seed, 12, 12, &CASES[2]));

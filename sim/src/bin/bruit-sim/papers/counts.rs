@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn sample_fits_only_its_own_distribution() {
+    fn goodness_of_fit_test_accepts_only_the_true_distribution() {
         let probabilities = [0.001, 0.004, 0.095, 0.4, 0.5];
         let mut random = Random::new(1, 0x4849, 0);
         let mut counts = Histogram::new(5);

@@ -93,7 +93,10 @@ fn blocking_sender(schedule: &PauseSchedule, rate: u32, window: usize) -> Throug
 
 fn protocols() -> [(&'static str, BroadcastConfig); 2] {
     let unlimited = |broadcast| BroadcastConfig { rate_bytes_max: u32::MAX - 1, ..broadcast };
-    [(COLUMN_NAMES[0], unlimited(BroadcastConfig::bimodal())), (COLUMN_NAMES[1], unlimited(BroadcastConfig::relay()))]
+    [
+        (COLUMN_NAMES[0], unlimited(BroadcastConfig::bimodal())),
+        (COLUMN_NAMES[1], unlimited(BroadcastConfig::relay())),
+    ]
 }
 
 #[derive(Clone, Copy)]
@@ -232,7 +235,8 @@ fn table(sizes: &[u32], seconds: usize, cells: &[Cell]) -> String {
     );
 
     let _ = write!(text, "{:>4} |", "n");
-    let columns: Vec<(&str, u32)> = COLUMN_NAMES.iter().flat_map(|name| MESSAGE_RATES.map(|rate| (*name, rate))).collect();
+    let columns: Vec<(&str, u32)> =
+        COLUMN_NAMES.iter().flat_map(|name| MESSAGE_RATES.map(|rate| (*name, rate))).collect();
     for (name, rate) in &columns {
         let _ = write!(text, " {:>19} |", format!("{name} {rate}/s"));
     }

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn recurrence_matches_round_based_simulation() {
+    fn computed_delivery_distribution_matches_a_simulation_of_the_model() {
         // Simulate the model round by round, 10,000 times, and compare the result with the recurrence.
         let model = Model { members: 20, loss: 0.1, failure: 0.0, multicast: false, rounds: 2 };
         let mut random = Random::new(3, 0x5243, 0);

@@ -108,8 +108,11 @@ enum GossipOrder {
     Breadth,
 }
 
-const GOSSIP_ORDERS: [(GossipOrder, &str); 3] =
-    [(GossipOrder::Bruit, "bruit"), (GossipOrder::Depth, "scuttle-depth"), (GossipOrder::Breadth, "scuttle-breadth")];
+const GOSSIP_ORDERS: [(GossipOrder, &str); 3] = [
+    (GossipOrder::Bruit, "bruit"),
+    (GossipOrder::Depth, "scuttle-depth"),
+    (GossipOrder::Breadth, "scuttle-breadth"),
+];
 
 /// A participant in the paper's model. For each map owner, it stores the highest version seen and the version
 /// of each key.
@@ -131,7 +134,12 @@ impl Participant {
     }
 
     /// Selects the changes to send to `other`, grouped by owner.
-    fn deltas(&self, other: &Self, order: GossipOrder, random: &mut Random) -> Vec<(usize, Vec<(u64, usize)>)> {
+    fn deltas(
+        &self,
+        other: &Self,
+        order: GossipOrder,
+        random: &mut Random,
+    ) -> Vec<(usize, Vec<(u64, usize)>)> {
         let is_behind = |owner: &usize| self.0[*owner].0 > other.0[*owner].0;
         let mut owners: Vec<(usize, Vec<(u64, usize)>)> = (0..self.0.len())
             .filter(is_behind)
@@ -294,7 +302,8 @@ pub(super) fn run(options: &Options) -> Report {
         GossipOrder::Depth | GossipOrder::Breadth => model(options.seed, members, *order),
     });
 
-    let rows: Vec<(&str, &Measurement)> = GOSSIP_ORDERS.iter().map(|(_, name)| *name).zip(&measurements).collect();
+    let rows: Vec<(&str, &Measurement)> =
+        GOSSIP_ORDERS.iter().map(|(_, name)| *name).zip(&measurements).collect();
     let numbers: Vec<_> = rows.iter().map(|(name, measurement)| numbers(name, measurement)).collect();
     Report {
         text: table(members, &rows),
@@ -369,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn gossip_order_determines_how_many_changes_of_each_owner_are_sent() {
+    fn gossip_order_determines_whose_changes_are_sent() {
         let mut local = Participant(vec![(0, vec![0; KEYS]); 4]);
         let other = local.clone();
         for (owner, count) in [(0, 60), (1, 50), (2, 10)] {

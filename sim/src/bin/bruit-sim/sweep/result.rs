@@ -129,7 +129,12 @@ impl SweepSummary {
     }
 
     /// Prints the coverage table and the totals.
-    pub(super) fn print(&self, as_json: bool, rerun: &RerunCommand, out: &mut impl Write) -> Result<(), Failure> {
+    pub(super) fn print(
+        &self,
+        as_json: bool,
+        rerun: &RerunCommand,
+        out: &mut impl Write,
+    ) -> Result<(), Failure> {
         let rows = coverage::rows(&self.coverage);
         if as_json {
             writeln!(out, "{}", json!({ "seeds": self.seeds, "coverage": rows }))?;

@@ -34,7 +34,7 @@ fn paused_holder_keeps_its_lock_for_its_ttl() {
 }
 
 #[test]
-fn lock_of_a_paused_holder_may_expire_sooner_if_the_holder_was_already_isolated() {
+fn lock_may_expire_sooner_if_its_holder_was_isolated_before_pausing() {
     let isolated = || cluster().isolate(94, A).change(100, Change::Paused(A, Scope::Host));
     isolated().collide(job(90, A, 1), job(102, B, 2)).excuses(Excuse::PausedJob);
     isolated().collide(job(90, A, 1), job(100, B, 2)).fails(Check::OverlappingJobs);
@@ -56,7 +56,7 @@ fn resumed_owner_must_not_keep_working_beside_its_successor() {
 }
 
 #[test]
-fn job_must_not_be_launched_on_a_grant_that_expired_in_a_pause() {
+fn resumed_host_must_not_launch_a_job_under_an_expired_lock() {
     let launched = |at| resumed().launch(at, job(116, A, 1), 6).collide(job(109, B, 2), job(116, A, 1));
     launched(99).excuses(Excuse::PausedJob);
     launched(112).assert(&[Check::OverlappingJobs, Check::TokenOrder], &[]);
@@ -64,7 +64,7 @@ fn job_must_not_be_launched_on_a_grant_that_expired_in_a_pause() {
 }
 
 #[test]
-fn violation_by_a_job_that_started_after_a_pause_is_reported() {
+fn earlier_pause_does_not_excuse_an_overlap_of_new_jobs() {
     resumed().collide(job(114, A, 1), job(115, B, 2)).fails(Check::OverlappingJobs);
 }
 
@@ -76,7 +76,7 @@ fn tokens_must_increase_even_after_disks_are_wiped() {
 }
 
 #[test]
-fn failure_of_a_non_voter_must_not_cost_another_agent_its_lock() {
+fn lock_must_survive_the_failure_of_an_unrelated_non_voter() {
     let non_voter = AgentId(VOTERS);
     let six = || {
         let history = History(Oracle::new(VOTERS + 1, Limits::new(secs(2))));
