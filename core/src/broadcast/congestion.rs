@@ -14,6 +14,7 @@
 //!   then pauses between datagrams.
 
 use alloc::collections::VecDeque;
+use core::num::NonZeroU64;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -132,7 +133,7 @@ pub(super) struct Path {
 
     window: u64,
     /// Slow start ends at this window; `None` before the first congestion.
-    threshold: Option<u64>,
+    threshold: Option<NonZeroU64>,
     /// The send position when the window was last reduced. A loss or delay of earlier data does not reduce
     /// the window again.
     recovery: Position,
@@ -356,7 +357,7 @@ impl Path {
         // effect.
         let used = self.window.min(self.in_flight() * 2);
         self.window = (used / 2).max(minimum);
-        self.threshold = Some(self.window);
+        self.threshold = NonZeroU64::new(self.window);
         self.recovery = self.sent;
     }
 
@@ -366,7 +367,7 @@ impl Path {
         }
 
         // Slow start ends at the first sign of a queue, because it would overshoot by a whole window.
-        let is_slow_start = self.threshold.is_none_or(|threshold| self.window < threshold)
+        let is_slow_start = self.threshold.is_none_or(|threshold| self.window < threshold.get())
             && self.delay.queueing() < DELAY_MAX / 4;
 
         // A large window grows by a fixed share, so that it recovers in a bounded number of round trips.
