@@ -10,10 +10,11 @@
 //! message is declared lost only after it has been missing for `lost_after`, and `lost_peers` members have
 //! then reported that they do not have it.
 //!
-//! Files: [`marks`] (anti-entropy, which finds the last message of an idle origin), [`serve`] (responses to
-//! requests).
+//! Files: [`marks`] (anti-entropy, which finds the last message of an idle origin), [`rounds`] (periodic
+//! gossip of digests), [`serve`] (responses to requests).
 
 mod marks;
+mod rounds;
 pub(super) mod serve;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -29,7 +30,7 @@ use super::{BroadcastCtx, Timer};
 use crate::base::collections::collect_by_insertion;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
-use crate::config::{History, Order, Repair, Rounds};
+use crate::config::{History, Order};
 use crate::reconcile::{Comparison, MARKS};
 use crate::wire::{
     ForwardTask, Purpose, REQUEST_BYTES, RUN_BYTES, Request, Run, Runs, State, States, put_run,
@@ -62,7 +63,7 @@ pub(super) struct Repairs {
     history_requests: usize,
     /// The current limit for `history_requests`.
     history_requests_max: usize,
-    /// The times of the last [`Rounds::rounds`] rounds, oldest first.
+    /// The times of the last [`Rounds::rounds`](crate::config::Rounds::rounds) rounds, oldest first.
     last_rounds: VecDeque<Time>,
 }
 
@@ -162,14 +163,6 @@ impl Poll {
             self.unavailable.remove(state.highest_covered() + 1, state.top);
         }
     }
-}
-
-/// Returns the number of digest receivers in a round: `fanout` plus the share β of the other members, capped
-/// by `fanout_max` and by their number.
-fn fanout(rounds: &Rounds, others: usize) -> usize {
-    let share = u128::from(rounds.beta.of) * (others as u128) / u128::from(rounds.beta.out_of);
-    let share = usize::try_from(share).unwrap_or(usize::MAX);
-    share.saturating_add(rounds.fanout.into()).min(rounds.fanout_max.into()).min(others)
 }
 
 impl Repairs {
@@ -549,70 +542,6 @@ impl Repairs {
         }
     }
 
-    /// Runs a gossip round: sends a digest of recent messages to random members, or requests theirs.
-    pub(super) fn on_round(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
-        let (rounds, purpose) = match bcx.settings().repair {
-            Repair::None => return,
-            Repair::Tell(rounds) => (rounds, Purpose::Tell),
-            Repair::Ask(rounds) => (rounds, Purpose::Ask),
-        };
-
-        let within = self.count_round(rounds.rounds, bcx.cx.now);
-        let states = self.recent(within, purpose, bcx);
-        if purpose == Purpose::Ask || !states.is_empty() {
-            let mut chosen = Vec::new();
-            bcx.peers.choose(fanout(&rounds, bcx.peers.others()), bcx.rng, &mut chosen, |_| true);
-            for to in chosen {
-                send_states(to, purpose, &states, bcx);
-            }
-        }
-
-        self.arm_round(bcx);
-    }
-
-    /// Records a gossip round, and returns the maximum age of the messages in its digest, so that each
-    /// message appears in `rounds` digests. Uses the actual round times, because the period has jitter.
-    fn count_round(&mut self, rounds: u8, now: Time) -> Duration {
-        self.last_rounds.push_back(now);
-        let oldest = if self.last_rounds.len() > rounds.into() { self.last_rounds.pop_front() } else { None };
-        oldest.map_or(Duration::MAX, |oldest| now.since(oldest))
-    }
-
-    fn arm_round(&self, bcx: &mut BroadcastCtx<'_, '_>) {
-        let rounds = match bcx.settings().repair {
-            Repair::Tell(rounds) if !self.marks.recent_changes().is_empty() => rounds,
-            Repair::Ask(rounds) => rounds,
-            Repair::None | Repair::Tell(_) => return,
-        };
-        if bcx.deadlines.at(Timer::Round).is_none() && !bcx.stopped {
-            // A jitter of ±10 % keeps the rounds of different members from synchronising.
-            let jitter = bcx.rng.jitter(rounds.period / 5);
-            bcx.arm(Timer::Round, bcx.cx.now + rounds.period * 9 / 10 + jitter);
-        }
-    }
-
-    /// Responds with a digest of the recent messages that the requester is missing. Messages younger than
-    /// `request_delay` do not count: they are probably in flight, and would not be requested yet.
-    fn respond_with_digest(&self, to: NodeId, remote: &[State], bcx: &mut BroadcastCtx<'_, '_>) {
-        let now = bcx.cx.now;
-        let delay = bcx.settings().request_delay;
-        let mut states = self.recent(Duration::MAX, Purpose::Tell, bcx);
-
-        states.retain(|state| {
-            let same = remote.iter().find(|known| (known.origin, known.epoch) == (state.origin, state.epoch));
-            let old_top = bcx.log.get(state.origin, state.epoch).map(|known| known.ages.top_at(delay, now));
-            same.is_none_or(|known| {
-                let is_old = |first| old_top.is_some_and(|top| first <= top);
-                is_old(known.top + 1)
-                    || known.gaps.iter().any(|(first, _)| is_old(*first) && state.holds(*first))
-            })
-        });
-
-        if !states.is_empty() {
-            send_states(to, Purpose::Tell, &states, bcx);
-        }
-    }
-
     /// Requests earlier messages from the first peers that this node discovers, because those peers may have
     /// the last copies (rule C4).
     pub(super) fn on_peer_discovered(&mut self, id: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
@@ -797,25 +726,6 @@ fn state_of(origin: NodeId, epoch: &Epoch, purpose: Purpose, now: Time) -> State
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Ratio;
-
-    #[test]
-    fn digest_fanout_grows_with_the_cluster_up_to_a_cap() {
-        let check = |of, out_of, others, expected| {
-            let period = Duration::from_millis(100);
-            let beta = Ratio { of, out_of };
-            let rounds = Rounds { fanout: 1, beta, fanout_max: 8, period, rounds: 1 };
-            assert_eq!(fanout(&rounds, others), expected, "{of}/{out_of} of {others}");
-        };
-
-        check(3, 10, 0, 0);
-        check(3, 10, 1, 1);
-        check(3, 10, 9, 3);
-        check(3, 10, 10, 4);
-        check(1, 1, 5, 5);
-        check(1, 1, 50, 8);
-        check(0, 1, 50, 1);
-    }
 
     #[test]
     fn message_is_unavailable_only_if_no_polled_member_has_it() {

@@ -2,8 +2,8 @@
 //!
 //! Each entry occupies one row in [`rows`] and is found through the [`index`]. The id order, the shuffled
 //! probe [`order`], the update [`queue`], the tombstone [`expiries`] and the fingerprint sums only refer to
-//! entries. All changes go through this file, and [`Table::check`] asserts the invariants. Other modules read
-//! an entry through [`Entry`].
+//! entries. All changes go through this file, and [`invariants`] checks that the parts agree. Other modules
+//! read an entry through [`Entry`], and pick members to probe or gossip to through [`selection`].
 //!
 //! An entry counts as a *member* once it has been live on this node, even after it fails or leaves. A
 //! tombstone for an id that was never live on this node is *never-live*, and counts towards a separate limit
@@ -15,6 +15,7 @@ mod fingerprints;
 mod head;
 mod heads;
 mod index;
+mod invariants;
 mod lookup_cache;
 mod order;
 mod prefetch;
@@ -23,6 +24,7 @@ mod queue;
 mod reach;
 mod record_cache;
 mod rows;
+mod selection;
 
 #[cfg(test)]
 mod queue_tests;
@@ -613,73 +615,6 @@ impl Table {
         self.rows.depends_on_paths()
     }
 
-    /// The next member to probe in the shuffled order.
-    pub(super) fn next_probe_target(&mut self, rng: &mut Rng) -> Option<NodeId> {
-        self.order.next(rng).map(|row| self.rows.head(row).id)
-    }
-
-    /// Returns this node's successor on the id ring, among the members that can be probed.
-    pub(super) fn ring_successor(&mut self) -> Option<NodeId> {
-        let local_cell = *self.local_cell.get_or_insert_with(|| self.by_id.search(self.local_id, &self.rows));
-        let mut heads = self.by_id.iter_wrapping(local_cell).map(|row| self.rows.head(row));
-        heads.find(|head| head.has(Flags::IN_PROBE_ORDER)).map(|head| head.id)
-    }
-
-    /// Returns the predecessor of `id` on the id ring, which is the member that probes it most often. Returns
-    /// `None` if the predecessor is this node.
-    pub(super) fn ring_predecessor(&self, id: NodeId) -> Option<Entry<'_>> {
-        let mut entries =
-            self.by_id.iter_wrapping(self.by_id.search(id, &self.rows)).rev().map(|at| self.entry(at));
-        entries
-            .find(|entry| {
-                entry.id() == self.local_id || entry.head.has(Flags::IN_PROBE_ORDER) && entry.id() != id
-            })
-            .filter(|entry| entry.id() != self.local_id)
-    }
-
-    /// Appends up to `count` distinct random members from the probe order to `chosen`, excluding `except`.
-    /// Responsive members are preferred.
-    pub(super) fn choose(&self, count: usize, except: NodeId, rng: &mut Rng, chosen: &mut Vec<NodeId>) {
-        let start = chosen.len();
-        let is_silent = |entry: Entry<'_>| entry.reach().failed_probes > 0;
-        self.choose_where(count, rng, chosen, |entry| entry.id() != except && !is_silent(entry));
-
-        let missing = count - (chosen.len() - start);
-        if missing > 0 && self.rows.has_reach_state() {
-            self.choose_where(missing, rng, chosen, |entry| entry.id() != except && is_silent(entry));
-        }
-    }
-
-    /// Appends up to `count` distinct random members from the probe order that satisfy `is_eligible` to
-    /// `chosen`.
-    pub(super) fn choose_where(
-        &self,
-        count: usize,
-        rng: &mut Rng,
-        chosen: &mut Vec<NodeId>,
-        is_eligible: impl Fn(Entry<'_>) -> bool,
-    ) {
-        let start = chosen.len();
-        // Random picks often repeat in a small cluster. This many attempts miss a member less than once in a
-        // thousand calls.
-        for _ in 0..count * 8 + 8 {
-            if chosen.len() - start == count {
-                return;
-            }
-            let Some(row) = self.order.any(rng) else { return };
-            let entry = self.entry(row);
-            if is_eligible(entry) && !chosen[start..].contains(&entry.id()) {
-                chosen.push(entry.id());
-            }
-        }
-    }
-
-    /// Selects a Down member with a known address, round-robin in id order (rule B8).
-    pub(super) fn choose_down(&self, turn: usize) -> Option<(NodeId, SocketAddr)> {
-        let id = self.down.iter().nth(turn % self.down.len().max(1))?;
-        Some((*id, self.get(*id)?.addr()?))
-    }
-
     /// Whether updates are queued.
     pub(super) const fn has_updates(&self) -> bool {
         !self.queue.is_empty()
@@ -764,58 +699,6 @@ impl Table {
     /// qualify (rule B11).
     pub(super) fn first_evictable(&self) -> Option<NodeId> {
         self.expiries.first_evictable()
-    }
-
-    /// Checks the invariants between the parts of the table.
-    pub(super) fn check(&self) {
-        assert_eq!(self.by_id.len(), self.by_position.len(), "both indexes contain every entry");
-        self.by_position.check(&self.rows);
-        self.by_id.check(&self.rows);
-        let local_cell = self.by_id.search(self.local_id, &self.rows);
-        assert!(self.local_cell.is_none_or(|known| known == local_cell), "the cached local cell is correct");
-
-        let mut counts = Counts::default();
-        for entry in self.iter() {
-            counts.replace(Counts::default(), Counts::of(entry.head));
-        }
-        assert_eq!(counts, self.counts, "tombstones, never-live ids and shown members are counted");
-
-        let expiring = self.iter().filter(|entry| entry.head.has(Flags::HAS_EXPIRY)).count();
-        assert_eq!(expiring, self.expiries.len(), "every entry with an expiry is flagged");
-        self.expiries.check(|id| self.get(id).is_some_and(Entry::is_guard));
-
-        let down = self.iter().filter(|entry| entry.head.is_down()).map(Entry::id);
-        assert!(down.eq(self.down.iter().copied()), "the Down members are listed");
-        let ordered = self.iter().filter(|entry| entry.head.has(Flags::IN_PROBE_ORDER)).count();
-        assert_eq!(ordered, self.order.len(), "the probe order contains exactly the flagged entries");
-        self.order.check();
-
-        for entry in self.iter() {
-            self.check_entry(entry);
-        }
-        self.check_sums();
-    }
-
-    fn check_entry(&self, entry: Entry<'_>) {
-        let id = entry.id();
-        let state = entry.state();
-        let head = entry.head;
-        assert_eq!(self.find(id), self.by_id.find(id, &self.rows), "{id} is found");
-        let older = entry.published().is_none_or(|record| record <= entry.incarnation());
-        assert!(older, "no record of {id} is newer than its verdict");
-
-        let probed = entry.is_live() && !entry.is_incompatible() && id != self.local_id;
-        assert_eq!(
-            head.has(Flags::IN_PROBE_ORDER),
-            probed,
-            "{id} is in the probe order if it is to be probed"
-        );
-        assert!(!entry.is_guard() || !entry.is_live(), "{id} is a tombstone if it is a guard");
-        assert!(head.has(Flags::WAS_LIVE) || !entry.is_live(), "{id} is known if it is live");
-        assert!(!entry.is_removed() || state == MemberState::Left, "{id} has left if it was removed");
-        let announced = entry.visibility() == Visibility::Announced;
-        assert!(!entry.is_guard() || !announced, "{id} is announced again if it is a guard");
-        assert!(!entry.is_on_probation() || entry.is_live(), "{id} is live if it is on probation");
     }
 }
 
