@@ -246,4 +246,29 @@ mod tests {
         history.after(Duration::from_secs(1)).starts(node(4, 1, config)).all_members_up();
         history.after(bound()).ends().assert_passes();
     }
+
+    #[test]
+    fn partitioned_member_may_silently_miss_a_message_only_just_after_joining() {
+        let misses_message_sent_at = |millis| {
+            let id = message(1, 1, 1);
+            let mut history = Fixture::new(3, "CB4");
+            history.all_members_up().partitions(0, 2).partitions(1, 2);
+
+            history.after(Duration::from_millis(millis)).broadcasts(0, 1, b"a").caches(0, id);
+            history.delivers_message(1, id, b"a").caches(1, id);
+            history.after(bound()).heals().after(bound()).ends();
+            history
+        };
+
+        misses_message_sent_at(49).assert_passes();
+        misses_message_sent_at(50).assert_violation("n1:1:1");
+    }
+
+    #[test]
+    fn connected_member_must_deliver_a_message_sent_just_after_it_joined() {
+        let mut history = Fixture::new(2, "CB4");
+        history.all_members_up().after(Duration::from_millis(49));
+        history.broadcasts(0, 1, b"a").caches(0, message(1, 1, 1));
+        history.after(bound()).ends().assert_violation("n1:1:1");
+    }
 }

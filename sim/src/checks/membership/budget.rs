@@ -147,8 +147,9 @@ impl Budget {
     ) -> Result<(), Violation> {
         let stable_since = if cx.world.is_fully_connected() { cx.world.stable_since() } else { None };
         // The traffic estimate excludes broadcasts, so it applies only after broadcast traffic has ended.
-        let stable_since = stable_since
-            .map(|stable_since| (stable_since + cx.bounds.agreement).max(cx.quiet_from(stable_since)));
+        let stable_since = stable_since.map(|stable_since| {
+            (stable_since + cx.bounds.agreement).max(cx.broadcast_idle_deadline(stable_since))
+        });
         if stable_since.is_none_or(|stable_since| stable_since > cx.at) {
             self.discard_window();
             return Ok(());
@@ -358,7 +359,7 @@ impl Check<CheckContext<'_>> for Budget {
 mod tests {
     use crate::checks::fixture::{Fixture, incarnation};
     use crate::network::forge;
-    use bruit_core::wire::{Alive, Forward, Record, Verdict};
+    use bruit_core::wire::{Alive, Forward, Kind, Record, Verdict};
     use bruit_core::{MemberState, NodeId};
     use core::time::Duration;
 
@@ -477,5 +478,22 @@ mod tests {
             .assert_passes();
         history.heals().sends(0, &datagram).assert_passes();
         history.after(bound).sends(0, &datagram).assert_violation("through a forwarder");
+    }
+
+    #[test]
+    fn only_direct_queries_may_be_forwarded_while_all_links_work() {
+        let forwarded = |kind: Kind| {
+            // The check reads only the tag of the enclosed message.
+            let mut message = [0; 8];
+            message[0] = kind.tag().expect("a known kind has a tag");
+            let envelope = Forward { to: NodeId(3), message: &message };
+            forge::datagram(&forge::header("fixture", NodeId(1), NodeId(2)), &[envelope.into()])
+        };
+        let mut history = Fixture::new(3, "CM9");
+        let bound = history.bounds().agreement;
+        history.without_timers().all_members_up().after(bound * 2);
+
+        history.sends(0, &forwarded(Kind::DirectQuery)).assert_passes();
+        history.sends(0, &forwarded(Kind::Lock)).assert_violation("through a forwarder");
     }
 }
