@@ -20,7 +20,7 @@
 //! - Shared state, indexed through `by_member`: `log` (messages seen and cached payloads; it sends nothing),
 //!   `queue` (outgoing messages), `congestion` (per-member windows) and `relay/links` (link statistics).
 //! - First phases: `relay`, `push` and `collect`.
-//! - `repair` fetches missed messages, `reports` tracks delivery, and `unattributed` buffers messages from
+//! - `repair` fetches missed messages, `reports` tracks delivery, and `unknown_origins` buffers messages from
 //!   unknown origins.
 //! - Coordination: `submit` (the command), `delivery` (receiving and delivering), `store_payload` (store
 //!   payloads), `queries` (queries) and `read` (public views).
@@ -39,7 +39,7 @@ mod repair;
 mod reports;
 mod store_payload;
 mod submit;
-mod unattributed;
+mod unknown_origins;
 
 #[cfg(test)]
 mod limit_tests;
@@ -63,7 +63,7 @@ use crate::config::{BroadcastConfig, Config};
 use crate::context::{Ctx, Signal};
 use crate::error::ConfigError;
 use crate::membership::Peers;
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{
     ForwardTask, Gossip, Item, Message, Payload, Progress, PublishAck, Reconcile, State, States,
 };
@@ -77,10 +77,10 @@ use relay::Relay;
 use relay::links::Links;
 use repair::Repairs;
 use reports::Reports;
-use unattributed::UnknownOriginBuffer;
+use unknown_origins::UnknownOriginBuffer;
 
 pub use read::{Mark, Pending, Report, Usage};
-pub(crate) use store_payload::{Flow, Pace, StorePayload};
+pub(crate) use store_payload::{DeliveryProgress, StorePayload, WritePacer};
 
 pub use crate::api::action::Reached;
 pub use crate::config::{FirstPhase, History, Order, PersistSeen, Ratio, Repair, Rounds};
@@ -99,7 +99,7 @@ enum Timer {
     /// The next gossip round begins, in which members exchange digests to find missing messages.
     Round,
     /// An origin has been idle for long enough that anti-entropy compares its high-water mark.
-    Quiet,
+    Debounce,
     /// The wait for the last messages of an origin's previous epoch times out.
     Order,
     /// A delivery report expires, or must poll the members that have not acknowledged.
@@ -119,7 +119,7 @@ pub(crate) struct Broadcast {
     collector: Collector,
     repair: Repairs,
     reports: Reports,
-    unattributed: UnknownOriginBuffer,
+    unknown_origins: UnknownOriginBuffer,
     /// The store payloads (batches of KV or member map entries) received in this call, with their senders.
     arrived: VecDeque<(NodeId, Handle)>,
     /// Until this time, this node expects more fragments of the store entries that it has requested.
@@ -191,7 +191,7 @@ impl<'c> BroadcastCtx<'_, 'c> {
 #[derive(Clone, Copy, Debug)]
 struct Received<'a> {
     /// The previous hop.
-    from: Partner,
+    from: Peer,
     id: Payload,
     /// The number of hops from the origin.
     hops: u8,
@@ -218,7 +218,7 @@ impl Broadcast {
             collector: Collector::default(),
             repair,
             reports: Reports::default(),
-            unattributed: UnknownOriginBuffer::default(),
+            unknown_origins: UnknownOriginBuffer::default(),
             arrived: VecDeque::new(),
             repair_expected_until: Time::ZERO,
             queries: DeliveredQueries::default(),
@@ -264,7 +264,7 @@ impl Broadcast {
     }
 
     /// Returns the root hash over each origin's high-water mark (its highest sequence number).
-    pub(crate) const fn marks_root(&self) -> u64 {
+    pub(crate) const fn high_water_root_hash(&self) -> u64 {
         self.repair.marks.root()
     }
 
@@ -283,7 +283,7 @@ impl Broadcast {
     }
 
     pub(crate) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.repair.marks.on_tick(|| peers.partner(&mut self.rng, |_| true), cx);
+        self.repair.marks.on_tick(|| peers.random_peer(&mut self.rng, |_| true), cx);
         while let Some(timer) = self.deadlines.pop_due(cx.now) {
             self.on_timer(timer, peers, cx);
         }
@@ -297,7 +297,7 @@ impl Broadcast {
             Timer::Collect => parts.collector.on_due(parts.relay, bcx),
             Timer::Request => parts.repair.on_request_due(bcx),
             Timer::Round => parts.repair.on_round(bcx),
-            Timer::Quiet => parts.repair.on_quiet_due(bcx),
+            Timer::Debounce => parts.repair.on_debounce_due(bcx),
             Timer::Order => repair::on_order_due(bcx),
             Timer::Report => parts.reports.on_due(parts.relay, bcx),
             Timer::Persist => self.log.write(cx),
@@ -308,7 +308,7 @@ impl Broadcast {
 
     pub(crate) fn on_message(
         &mut self,
-        from: Partner,
+        from: Peer,
         message: &Gossip<'_>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
@@ -348,17 +348,17 @@ impl Broadcast {
                 continue;
             }
 
-            match bcx.queue.on_echo(from, tag, peers, bcx.cx.now) {
+            match bcx.queue.on_marker_echo(from, tag, peers, bcx.cx.now) {
                 Some(round_trip) => {
                     let timeout = bcx.timeout(from);
-                    bcx.links.on_echo(from, round_trip, timeout, bcx.cx.now);
+                    bcx.links.on_marker_echo(from, round_trip, timeout, bcx.cx.now);
                 }
                 None => bcx.cx.stats.ignored_stale += 1,
             }
         }
     }
 
-    fn on_states(&mut self, from: Partner, states: States<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    fn on_states(&mut self, from: Peer, states: States<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let accepted = |state: &State| self.is_accepted(state.origin, state.epoch, from, peers, cx);
         let all: Vec<State> = states.iter().filter(accepted).collect();
 
@@ -384,29 +384,35 @@ impl Broadcast {
         &mut self,
         id: NodeId,
         epoch: u64,
-        from: Partner,
+        from: Peer,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> bool {
-        let known = peers.is_origin(id, epoch);
+        let known = peers.accepts_broadcasts_from(id, epoch);
         if !known && self.log.is_local(id, epoch) {
             cx.signals.push(Signal::EpochUsed(epoch));
         } else if !known {
-            self.unattributed.request_record(id, from, peers, cx);
+            self.unknown_origins.request_record(id, from, peers, cx);
         }
         known
     }
 
     /// Compares the local root hash of the high-water marks with the one in a member's ping or ack.
-    pub(crate) fn on_marks_root(&mut self, from: Partner, root: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_high_water_root_hash(
+        &mut self,
+        from: Peer,
+        root: u64,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         self.on_heard(from.id, peers, cx);
         let config = cx.config;
-        let partner = || peers.receiver(from.id).map(|_| from);
-        self.repair.marks.on_root(from.id, root, partner, || peers.spread_time(config), cx);
+        let peer = || peers.receiver(from.id).map(|_| from);
+        self.repair.marks.on_root_hash(from.id, root, peer, || peers.spread_time(config), cx);
     }
 
     /// Handles an anti-entropy message about high-water marks.
-    pub(crate) fn on_reconcile(&mut self, from: Partner, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_reconcile(&mut self, from: Peer, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
         self.repair.marks.on_message(&self.log, from, message, cx);
     }
 
@@ -442,12 +448,12 @@ impl Broadcast {
         bcx.queue.clear(&mut bcx.log.cache);
 
         self.pushes = Pushes::default();
-        self.unattributed = UnknownOriginBuffer::default();
+        self.unknown_origins = UnknownOriginBuffer::default();
         self.deadlines.clear();
     }
 
-    pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
-        self.repair.marks.sync.on_member_back(cx);
+    pub(crate) fn on_member_returned(&mut self, cx: &Ctx<'_>) {
+        self.repair.marks.sync.on_member_returned(cx);
     }
 
     pub(crate) fn on_member_gone(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {

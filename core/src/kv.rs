@@ -54,12 +54,12 @@ use crate::base::key::Key;
 use crate::base::limits::KV_RETURNS_TOLD_MAX;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::{Time, nanos};
-use crate::broadcast::{Flow, StorePayload};
+use crate::broadcast::{DeliveryProgress, StorePayload};
 use crate::config::Config;
 use crate::context::Ctx;
 use crate::error::{ConfigError, Misbehavior};
 use crate::membership::Peers;
-use crate::reconcile::{Comparison, KV, Partner};
+use crate::reconcile::{Comparison, KV, Peer};
 use crate::wire::{KvEntries, KvPurpose, KvSummary, StoreWrite};
 use disk::Disk;
 use entry::TIMESTAMP_END;
@@ -89,7 +89,7 @@ enum Timer {
     /// The rest of a truncated response must be requested.
     Continuation,
     /// A key has been unchanged for long enough that anti-entropy includes it.
-    Quiet,
+    Debounce,
     /// A value or a tombstone expires.
     Expiry,
     /// The next request is due, for the initial sync or for handing keys over before a leave.
@@ -136,7 +136,7 @@ pub(crate) struct Kv {
     /// Whether the application must still be notified that the initial sync has completed.
     must_notify_synced: bool,
     /// The member whose last response was truncated.
-    continuation: Option<Partner>,
+    continuation: Option<Peer>,
     /// Anti-entropy is suspended until this time, because the table was full.
     table_full_until: Time,
     postponement: postpone::Postponement,
@@ -259,7 +259,7 @@ impl Kv {
 
     pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.completeness = Completeness::NoContact;
-        self.waits_for_peer_until = cx.now + initial_sync::lone_wait(cx.config);
+        self.waits_for_peer_until = cx.now + initial_sync::wait_without_peers(cx.config);
         self.try_start_sync(peers, cx);
 
         self.arm_expiry_timer(cx);
@@ -269,7 +269,7 @@ impl Kv {
         }
 
         // Stopping the node clears the timers, so a rejoin must arm this one again.
-        self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
+        self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
     }
 
     /// Starts the initial sync once this node has contacted another member, or does not expect any.
@@ -298,7 +298,7 @@ impl Kv {
 
     /// Restarts the initial sync when a lone member is given peers to join, because they may have keys that
     /// it lacks (rule D16).
-    pub(crate) fn on_contacts(&mut self, peers: Peers<'_>) {
+    pub(crate) fn on_join_targets_added(&mut self, peers: Peers<'_>) {
         if self.completeness.is_complete() && peers.is_running() && peers.may_publish().is_err() {
             self.completeness = Completeness::NoContact;
         }
@@ -327,8 +327,8 @@ impl Kv {
         self.deadlines.clear();
     }
 
-    pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
-        self.comparison.sync.on_member_back(cx);
+    pub(crate) fn on_member_returned(&mut self, cx: &Ctx<'_>) {
+        self.comparison.sync.on_member_returned(cx);
     }
 
     pub(crate) fn on_member_gone(&mut self, id: NodeId) {
@@ -337,7 +337,7 @@ impl Kv {
 
     /// Decides whether anti-entropy must wait for arriving repairs or queued writes. Call it before each
     /// event that can start an exchange.
-    pub(crate) fn update_postponement(&mut self, is_being_repaired: bool, flow: Flow, now: Time) {
+    pub(crate) fn update_postponement(&mut self, is_being_repaired: bool, flow: DeliveryProgress, now: Time) {
         let reason = if is_being_repaired {
             Some(postpone::Reason::Repair)
         } else {
@@ -355,7 +355,7 @@ impl Kv {
         let is_requesting_sync = self.is_requesting_sync();
         let is_compared =
             |id| !is_postponed && peers.keeps_kv(id) && !(is_requesting_sync && peers.compares_recent(id));
-        self.comparison.on_tick(|| peers.partner(&mut self.rng, is_compared), cx);
+        self.comparison.on_tick(|| peers.random_peer(&mut self.rng, is_compared), cx);
 
         while let Some(timer) = self.deadlines.pop_due(cx.now) {
             match timer {
@@ -369,7 +369,7 @@ impl Kv {
                         self.comparison.compare_now(with, cx);
                     }
                 }
-                Timer::Quiet => self.on_quiet_due(cx),
+                Timer::Debounce => self.on_debounce_due(cx),
                 Timer::Expiry => self.on_expiry_due(cx),
                 Timer::SyncRequest => self.send_sync_request(peers, cx),
                 Timer::Complete => self.on_sync_timeout(peers, cx),
@@ -382,7 +382,13 @@ impl Kv {
     }
 
     /// Compares the local table's root hash with the one in a member's ping or ack.
-    pub(crate) fn on_root(&mut self, from: Partner, summary: KvSummary, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_root_hash(
+        &mut self,
+        from: Peer,
+        summary: KvSummary,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         let (root, is_complete) = match summary {
             KvSummary::Absent => return,
             KvSummary::Unused if self.comparison.root() == 0 && self.completeness.is_complete() => return,
@@ -409,8 +415,8 @@ impl Kv {
         // missing keys itself.
         if is_complete || root == self.comparison.root() || !self.completeness.is_complete() {
             let config = cx.config;
-            let partner = (!self.is_postponed(cx.now)).then_some(from);
-            self.comparison.on_root(from.id, root, || partner, || peers.spread_time(config), cx);
+            let peer = (!self.is_postponed(cx.now)).then_some(from);
+            self.comparison.on_root_hash(from.id, root, || peer, || peers.spread_time(config), cx);
         }
     }
 
@@ -472,7 +478,7 @@ impl Kv {
             // Request the rest of a truncated response, unless the table is full. A full table would reject
             // the entries and receive them again.
             if has_more && is_new && cx.now >= self.table_full_until && !is_sync_response {
-                self.continuation = peers.receiver(from).map(|addr| Partner { id: from, addr });
+                self.continuation = peers.receiver(from).map(|addr| Peer { id: from, addr });
             }
             if self.continuation.is_some_and(|with| with.id == from) {
                 self.deadlines.arm(Timer::Continuation, cx.now + CONTINUATION_DELAY, cx.now);
@@ -520,7 +526,7 @@ impl Kv {
             KvPurpose::Fresh => {
                 self.comparison.set(id_of(key), None);
                 if self.comparison.touch(id_of(key), cx.now) {
-                    self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
+                    self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
                 }
             }
             KvPurpose::Repair { .. } => self.update_fingerprint(id_of(key)),
@@ -541,7 +547,7 @@ impl Kv {
             match evicted {
                 None => self.deadlines.arm_by(Timer::LegacyPeers, now, now),
                 Some(entry) => {
-                    if entry.is_lasting() && entry.until > now {
+                    if entry.needs_tombstone() && entry.until > now {
                         let due =
                             self.retention_notice_at.map_or(now, |last| last + RETENTION_NOTICE_INTERVAL);
                         self.deadlines.arm_by(Timer::RetentionNotice, due, now);

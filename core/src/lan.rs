@@ -63,7 +63,7 @@ pub(crate) struct Lan {
     pub(crate) undeliverable: Vec<(u64, SocketAddr, Vec<u8>)>,
     /// The processes that wrongly stopped for an id conflict while their id was unique, as (process key,
     /// time, member id).
-    pub(crate) false_stops: Vec<(u64, Time, u64)>,
+    pub(crate) false_conflict_stops: Vec<(u64, Time, u64)>,
     /// The times at which processes have completed a leave.
     pub(crate) departures: Vec<Time>,
     /// How many messages of each kind were sent.
@@ -117,7 +117,7 @@ impl Lan {
             nat: BTreeMap::new(),
             moved: BTreeMap::new(),
             undeliverable: Vec::new(),
-            false_stops: Vec::new(),
+            false_conflict_stops: Vec::new(),
             departures: Vec::new(),
             kinds: BTreeMap::new(),
             answers: Vec::new(),
@@ -271,7 +271,7 @@ impl Lan {
     fn record_notice(&mut self, key: u64, notice: Notice<'static>) {
         let id = self.nodes[&key].id().0;
         if matches!(notice, Notice::IdentityConflict { stopped: true, .. }) && self.running(id).is_empty() {
-            self.false_stops.push((key, self.now, id));
+            self.false_conflict_stops.push((key, self.now, id));
         }
         if matches!(notice, Notice::Departed { .. }) {
             self.departures.push(self.now);

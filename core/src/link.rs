@@ -116,7 +116,7 @@ impl Link {
 
     /// Parses a datagram that [`open`](Self::open) has rejected because it belongs to another cluster.
     #[cold]
-    pub(crate) fn open_foreign<'a>(&self, bytes: &'a [u8]) -> Option<Datagram<'a>> {
+    pub(crate) fn parse_from_other_cluster<'a>(&self, bytes: &'a [u8]) -> Option<Datagram<'a>> {
         let opened = self.reopen_if_decrypted(bytes, wire::open_any(bytes));
         opened.ok().filter(|datagram| datagram.header.cluster != self.cluster)
     }

@@ -66,21 +66,21 @@ impl Placement {
     }
 
     fn owners_of_hash(&self, key: u64, n: usize) -> Vec<NodeId> {
-        type Scored = (u64, u64, Candidate);
-        let scored = self.candidates.iter().map(|candidate| -> Scored {
+        type ScoredCandidate = (u64, u64, Candidate);
+        let scored = self.candidates.iter().map(|candidate| -> ScoredCandidate {
             let score = mix(key ^ mix(candidate.id.0));
             (if self.is_weighted { distance(score) } else { 0 }, score, *candidate)
         });
 
         // Rank the members by `distance / weight`, lowest first. Cross-multiply to avoid rounding errors.
-        let order = |a: &Scored, b: &Scored| {
+        let order = |a: &ScoredCandidate, b: &ScoredCandidate| {
             (a.0 * u64::from(b.2.weight)).cmp(&(b.0 * u64::from(a.2.weight))).then(b.1.cmp(&a.1))
         };
         if n == 1 {
             return scored.min_by(order).map(|(_, _, best)| best.id).into_iter().collect();
         }
 
-        let mut ranked: Vec<Scored> = scored.collect();
+        let mut ranked: Vec<ScoredCandidate> = scored.collect();
         ranked.sort_unstable_by(order);
 
         // Spread the owners over the zones: take the best member of every zone, then the second best, and so

@@ -42,7 +42,7 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::{Field, Rejected};
 use crate::membership::{Attempt, Peers};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{self, QueryPayload, Response, ResponseBody};
 use direct::SlotTable;
 use incoming::IncomingQuery;
@@ -217,7 +217,7 @@ impl Queries {
 
     pub(crate) fn on_message(
         &mut self,
-        from: Partner,
+        from: Peer,
         message: &wire::Queries<'_>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
@@ -250,7 +250,7 @@ impl Queries {
     /// Handles and acknowledges the response of another member.
     fn on_response(
         &mut self,
-        from: Partner,
+        from: Peer,
         (epoch, seq): (u64, u64),
         reply: Reply,
         peers: Peers<'_>,
@@ -336,7 +336,7 @@ impl Queries {
                 && let Some(addr) = peers.receiver(origin)
             {
                 let message = Response { epoch, seq, says: response_body(response) }.into();
-                peers.send(Partner { id: origin, addr }, &message, attempt, &mut self.rng, cx);
+                peers.send(Peer { id: origin, addr }, &message, attempt, &mut self.rng, cx);
             }
         }
 

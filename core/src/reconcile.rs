@@ -77,7 +77,7 @@ pub(crate) enum PushResult {
 
 /// The peer in an anti-entropy exchange, and its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Partner {
+pub(crate) struct Peer {
     pub(crate) id: NodeId,
     pub(crate) addr: SocketAddr,
 }

@@ -102,8 +102,10 @@ impl Shards {
                 at_most(Field::Shards, total, SHARDS_IN_ALL_MAX)?;
                 at_most(Field::ShardSets, self.sets.len() + 1, SHARD_SETS_MAX)?;
 
-                if let Some(lock) =
-                    services.locks.requested().find(|lock| record::set_of_lock(lock) == Some(name))
+                if let Some(lock) = services
+                    .locks
+                    .requested()
+                    .find(|lock| record::parse_set_name_from_lock(lock) == Some(name))
                 {
                     return Err(Rejected::ReservedName(lock.into()));
                 }
@@ -153,13 +155,15 @@ impl Shards {
 
     /// Rejects an application's lock command if the name belongs to a shard of an open set.
     pub(crate) fn reject_reserved_lock(&self, lock: &str) -> Result<(), Rejected> {
-        self.reject_if_open(record::set_of_lock(lock), lock)
+        self.reject_if_open(record::parse_set_name_from_lock(lock), lock)
     }
 
     /// Rejects an application's writes if one of them uses the key under which an open set publishes its
     /// state.
     pub(crate) fn reject_reserved_keys(&self, writes: &[Write]) -> Result<(), Rejected> {
-        writes.iter().try_for_each(|write| self.reject_if_open(record::set_of_key(&write.key), &write.key))
+        writes.iter().try_for_each(|write| {
+            self.reject_if_open(record::parse_set_name_from_key(&write.key), &write.key)
+        })
     }
 
     fn reject_if_open(&self, set: Option<&str>, name: &str) -> Result<(), Rejected> {
@@ -185,7 +189,7 @@ impl Shards {
         let has_new_records = services.store.has_changes_under(record::KEY_PREFIX);
         if core::mem::replace(&mut self.inputs, inputs) != inputs || has_new_records {
             for set in self.sets.values_mut() {
-                set.review_soon(cx);
+                set.schedule_review(cx);
             }
         }
 

@@ -51,7 +51,7 @@ use crate::config::Config;
 use crate::context::Ctx;
 use crate::error::{ConfigError, Misbehavior};
 use crate::membership::Peers;
-use crate::reconcile::{Comparison, FRONTIERS, Partner};
+use crate::reconcile::{Comparison, FRONTIERS, Peer};
 use crate::wire::{Position, Scuttle, Segment, StoreWrite};
 use local::LocalMap;
 use map::Map;
@@ -83,7 +83,7 @@ enum Timer {
     /// Missing versions must be requested.
     Pull,
     /// A map has been unchanged for long enough that anti-entropy compares its version.
-    Quiet,
+    Debounce,
     /// A value in the given member's map expires.
     Expiry(NodeId),
     /// The map that the given member wrote before its restart is dropped.
@@ -193,14 +193,14 @@ impl Store {
 
     /// Runs the timers that are due. `lateness` is the current delay of this node's send queues.
     pub(crate) fn on_tick(&mut self, lateness: Duration, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.comparison.on_tick(|| peers.partner(&mut self.rng, |_| true), cx);
+        self.comparison.on_tick(|| peers.random_peer(&mut self.rng, |_| true), cx);
 
         while let Some(timer) = self.deadlines.pop_due(cx.now) {
             match timer {
                 // `flush` sends the writes at the end of each event.
                 Timer::Flush => {}
                 Timer::Pull => self.pull(lateness, peers, cx),
-                Timer::Quiet => self.on_quiet_due(peers, cx),
+                Timer::Debounce => self.on_debounce_due(peers, cx),
                 Timer::Expiry(owner) => self.on_expiry(owner, cx),
                 Timer::StaleMap(owner) => self.on_stale_map_due(owner, peers, cx),
                 Timer::Purge => self.purge(cx),
@@ -211,7 +211,7 @@ impl Store {
 
     pub(crate) fn on_message(
         &mut self,
-        from: Partner,
+        from: Peer,
         message: &Scuttle<'_>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
@@ -344,7 +344,7 @@ impl Store {
             self.changes.push((owner, key.clone()));
         }
         if self.comparison.touch(owner, cx.now) {
-            self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
+            self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
         }
         if let Some(at) = self.maps.get(&owner).and_then(|replica| replica.map.next_expiry()) {
             self.deadlines.arm(Timer::Expiry(owner), at, cx.now);
@@ -388,7 +388,7 @@ impl Store {
     }
 
     /// Responds to a pull. Each requested map gets an equal share of the response.
-    fn serve(&mut self, to: Partner, positions: &[Position], cx: &mut Ctx<'_>) {
+    fn serve(&mut self, to: Peer, positions: &[Position], cx: &mut Ctx<'_>) {
         let share = (RESPONSE_BYTES_MAX / positions.len().max(1)).max(SHARE_BYTES_MIN);
         for &Position { owner, epoch, floor, from } in positions {
             let Some(replica) = self.maps.get(&owner).filter(|replica| replica.map.epoch == epoch) else {
@@ -466,8 +466,8 @@ impl Store {
         self.pulls.len() > 0
     }
 
-    pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
-        self.comparison.sync.on_member_back(cx);
+    pub(crate) fn on_member_returned(&mut self, cx: &Ctx<'_>) {
+        self.comparison.sync.on_member_returned(cx);
     }
 
     /// Drops the map of a member whose record has expired.
@@ -503,7 +503,7 @@ impl Store {
         self.arm_local_timers(cx);
 
         // Stopping the node clears the timers, so a rejoin must arm them again.
-        self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
+        self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
         for (owner, replica) in &self.maps {
             let expiry = replica.map.next_expiry().map(|at| (Timer::Expiry(*owner), at));
             let stale_map = replica.stale_until.map(|at| (Timer::StaleMap(*owner), at));

@@ -25,7 +25,7 @@ use crate::config::{Config, ElectionMode};
 use crate::context::{Ctx, Signal};
 use crate::error::{ConfigError, Rejected};
 use crate::link::{Packed, Shares};
-use crate::membership::{Arrival, Membership};
+use crate::membership::{IncomingDatagram, Membership};
 use crate::reconcile::{MEMBERS, TABLES};
 use crate::shards::{Services, Shards};
 use crate::wire::{Datagram, Kind, KvEntries, Message, Swim, Trust};
@@ -92,7 +92,7 @@ impl Subsystems {
         }
 
         let Some(datagram) = cx.link.open(bytes, cx.stats) else {
-            if let Some(datagram) = cx.link.open_foreign(bytes) {
+            if let Some(datagram) = cx.link.parse_from_other_cluster(bytes) {
                 self.membership.on_other_cluster(datagram, from, cx);
             }
             return;
@@ -154,7 +154,7 @@ impl Subsystems {
 
     /// Passes a message to its subsystem. If the sender's trust level is too low for this kind of message,
     /// the message is counted and ignored (rule B10).
-    fn on_message(&mut self, arrival: &mut Arrival, message: &Message<'_>, cx: &mut Ctx<'_>) {
+    fn on_message(&mut self, arrival: &mut IncomingDatagram, message: &Message<'_>, cx: &mut Ctx<'_>) {
         let trust = arrival.trust();
         if trust < message.kind().standing() {
             let counter = match trust {
@@ -166,7 +166,7 @@ impl Subsystems {
         }
 
         let Self { membership, upper, .. } = self;
-        let from = arrival.partner();
+        let from = arrival.peer();
         match message {
             Message::Swim(message) => membership.on_message(arrival, message, cx),
             Message::Reconcile(message) if message.table() == MEMBERS => {
@@ -285,7 +285,7 @@ impl Subsystems {
             }
             Command::Join { seeds } => {
                 let answer = membership.join(&seeds, cx);
-                kv.on_contacts(membership.peers());
+                kv.on_join_targets_added(membership.peers());
                 answer
             }
             Command::Leave { within } => self.leave(within, cx),
@@ -296,12 +296,12 @@ impl Subsystems {
             Command::Ping { id, addr } => membership.ping(id, addr, cx),
             Command::AddPeer(addr) => {
                 let answer = membership.add_peer(addr, cx);
-                kv.on_contacts(membership.peers());
+                kv.on_join_targets_added(membership.peers());
                 answer
             }
             Command::SetPeers(peers) => {
                 let answer = membership.set_peers(&peers, cx);
-                kv.on_contacts(membership.peers());
+                kv.on_join_targets_added(membership.peers());
                 answer
             }
             Command::RemovePeer(id) => membership.members.remove_peer(id, cx),
@@ -368,7 +368,7 @@ impl Subsystems {
             Command::NameVoters(voters) => quorum.name_voters(&voters),
             Command::Discovery(report) => {
                 let answer = membership.on_discovery(report, cx);
-                kv.on_contacts(membership.peers());
+                kv.on_join_targets_added(membership.peers());
                 answer
             }
         }
@@ -606,9 +606,9 @@ impl Subsystems {
                     queries.on_member_gone(id, cx);
                 }
                 Signal::MemberBack => {
-                    broadcast.on_member_back(cx);
-                    store.on_member_back(cx);
-                    kv.on_member_back(cx);
+                    broadcast.on_member_returned(cx);
+                    store.on_member_returned(cx);
+                    kv.on_member_returned(cx);
                 }
                 Signal::MemberExpired(id) => {
                     broadcast.on_member_expired(id, membership.peers(), cx);

@@ -62,19 +62,20 @@ pub enum Plans {
     /// Membership settings vary over their whole valid range.
     #[default]
     Wide,
-    /// Wide plans with a leader election and faults that target the leader.
+    /// [`Wide`](Self::Wide) plans with a leader election and faults that target the leader.
     Elections,
-    /// Wide plans in which the cluster has several generations. A generation starts when a first roster (list
-    /// of voters) is created. The plans create first rosters on both sides of a partition, force rosters, and
-    /// stop the whole cluster. Members restart with stale or empty disks, or with disks from another cluster.
+    /// [`Wide`](Self::Wide) plans in which the cluster has several generations. A generation starts when a
+    /// first roster (list of voters) is created. The plans create first rosters on both sides of a partition,
+    /// force rosters, and stop the whole cluster. Members restart with stale or empty disks, or with disks
+    /// from another cluster.
     #[doc(alias = "generations")]
     Lives,
-    /// Part of a wide plan, in a restricted network topology. Some members cannot reach each other at all,
-    /// and some are unreachable at the addresses that other members know.
+    /// Part of a [`Wide`](Self::Wide) plan, in a restricted network topology. Some members cannot reach each
+    /// other at all, and some are unreachable at the addresses that other members know.
     #[doc(alias = "topology")]
     Roads,
-    /// Part of a wide plan, plus operational faults that put KV data at risk: slow DNS, hosts that disappear,
-    /// and rolling replacement of all members.
+    /// Part of a [`Wide`](Self::Wide) plan, plus operational faults that put KV data at risk: slow DNS, hosts
+    /// that disappear, and rolling replacement of all members.
     Store,
     /// Lease election plans with named locks.
     Locks,

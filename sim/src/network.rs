@@ -305,7 +305,7 @@ impl Network {
         let profile = *profile;
         let mut extra = 0;
         if self.partitions.any() {
-            match self.partitions.passage(now, from, to, self.streams.partition.of(sender)) {
+            match self.partitions.effect_on_datagram(now, from, to, self.streams.partition.of(sender)) {
                 partition::PartitionEffect::Blocked => return Verdict::Drop(DropReason::Cut),
                 partition::PartitionEffect::Open { extra_delay } => extra = extra_delay,
             }

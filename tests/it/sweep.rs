@@ -14,8 +14,8 @@ const SEEDS: core::ops::Range<u64> = 0..150;
 
 /// Seeds of the basic fault plan generator that once failed, each with the cause of the failure.
 ///
-/// A seed is enough because that generator never changes. The wide generator changes with each new fault
-/// kind, so its failures are stored as complete plans in `tests/it/plans`.
+/// A seed is enough because that generator never changes. The `Plans::Wide` generator changes with each new
+/// fault kind, so its failures are stored as complete plans in `tests/it/plans`.
 const REGRESSION_SEEDS: [(u64, &str); 5] = [
     (206, "a random choice may miss the one member that could answer, so healing is round-robin"),
     (

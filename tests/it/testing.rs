@@ -234,8 +234,8 @@ fn report_identifies_the_lost_datagram_that_caused_the_failure() {
 #[test]
 fn nondeterministic_application_is_reported() {
     #[derive(Debug, Default)]
-    struct Fickle;
-    impl App for Fickle {
+    struct NondeterministicApp;
+    impl App for NondeterministicApp {
         fn start(&mut self, cx: &mut Context<'_>) {
             static RUNS: AtomicU32 = AtomicU32::new(0);
             if RUNS.fetch_add(1, Ordering::Relaxed).is_multiple_of(7) {
@@ -244,7 +244,7 @@ fn nondeterministic_application_is_reported() {
         }
     }
 
-    let test = check(Fickle::default).nodes(1..=1).seeds(0..20);
+    let test = check(NondeterministicApp::default).nodes(1..=1).seeds(0..20);
     let failure = test
         .always("never odd", |cluster| cluster.notes().is_empty())
         .try_run()
@@ -252,14 +252,14 @@ fn nondeterministic_application_is_reported() {
 
     assert_eq!(failure.violation.check, "the same again");
     let text = failure.to_string();
-    assert!(text.contains("Fickle is not deterministic") && text.contains("HashMap"), "{text}");
+    assert!(text.contains("NondeterministicApp is not deterministic") && text.contains("HashMap"), "{text}");
 }
 
 #[test]
 fn zero_delay_wake_up_loop_is_reported() {
     #[derive(Debug, Default)]
-    struct Restless;
-    impl App for Restless {
+    struct BusyLoopApp;
+    impl App for BusyLoopApp {
         fn start(&mut self, cx: &mut Context<'_>) {
             cx.wake_in(Duration::ZERO);
         }
@@ -269,8 +269,11 @@ fn zero_delay_wake_up_loop_is_reported() {
     }
 
     let failure =
-        check(Restless::default).nodes(1..=1).seeds(0..1).try_run().expect_err("the loop is detected");
-    assert!(failure.violation.text.contains("Restless keeps requesting an immediate wake-up"), "{failure}");
+        check(BusyLoopApp::default).nodes(1..=1).seeds(0..1).try_run().expect_err("the loop is detected");
+    assert!(
+        failure.violation.text.contains("BusyLoopApp keeps requesting an immediate wake-up"),
+        "{failure}"
+    );
 }
 
 /// Caches a flag from the KV store. Its deliberate bug is that it ignores deletions.

@@ -34,8 +34,8 @@ impl RosterRef {
     pub(crate) fn of(profile: Profile<'_>) -> Self {
         let followed = RosterVersion(profile.roster());
         match profile.roster_extension() {
-            Some(HeldRoster { life, version, .. }) => Self {
-                generation: Some(Life(life)),
+            Some(HeldRoster { life: generation, version, .. }) => Self {
+                generation: Some(Life(generation)),
                 version: RosterVersion(version),
                 is_verified: followed != RosterVersion::NONE,
             },
@@ -62,10 +62,10 @@ impl RosterRef {
 
     /// Appends the record extension that advertises this roster.
     pub(crate) fn append_to(self, record: &mut alloc::vec::Vec<u8>) {
-        if let Some(life) = self.generation
+        if let Some(generation) = self.generation
             && self.is_some()
         {
-            HeldRoster { life: life.0, version: self.version.bits(), since: 0 }.append_to(record);
+            HeldRoster { life: generation.0, version: self.version.bits(), since: 0 }.append_to(record);
         }
     }
 
@@ -174,12 +174,17 @@ impl RosterRef {
     /// bytes of the adopted roster.
     pub(crate) fn replaced_by(self, theirs: Self, roster: &[u8]) -> Self {
         let is_verified = theirs.is_verified || self.is_verified && theirs.has_same_origin(self);
-        let life =
-            theirs.generation.filter(|life| !life.is_unknown()).unwrap_or_else(|| self.known_generation());
+        let generation = theirs
+            .generation
+            .filter(|generation| !generation.is_unknown())
+            .unwrap_or_else(|| self.known_generation());
 
-        let life =
-            if life.is_unknown() && is_verified { Life::derived_from(theirs.version, roster) } else { life };
-        Self { generation: Some(life), version: theirs.version, is_verified }.adopted_by(self)
+        let generation = if generation.is_unknown() && is_verified {
+            Life::derived_from(theirs.version, roster)
+        } else {
+            generation
+        };
+        Self { generation: Some(generation), version: theirs.version, is_verified }.adopted_by(self)
     }
 }
 
@@ -192,12 +197,12 @@ mod tests {
     const STAGING: Life = Life::from_random(1 << 40);
     const PROD: Life = Life::from_random(2 << 40);
 
-    fn verified(life: Life, version: u32) -> RosterRef {
-        RosterRef { generation: Some(life), version: RosterVersion(version), is_verified: true }
+    fn verified(generation: Life, version: u32) -> RosterRef {
+        RosterRef { generation: Some(generation), version: RosterVersion(version), is_verified: true }
     }
 
-    fn unverified(life: Life, version: u32) -> RosterRef {
-        RosterRef { is_verified: false, ..verified(life, version) }
+    fn unverified(generation: Life, version: u32) -> RosterRef {
+        RosterRef { is_verified: false, ..verified(generation, version) }
     }
 
     #[test]
@@ -248,8 +253,9 @@ mod tests {
 
     fn any_ref() -> impl Strategy<Value = RosterRef> {
         let generations = [Life::UNKNOWN, Life(3 << 16), STAGING, PROD, Life(PROD.0 + 1)];
-        (prop::sample::select(generations.to_vec()), 0..4_u32, any::<bool>())
-            .prop_map(|(life, version, is_verified)| RosterRef { is_verified, ..verified(life, version) })
+        (prop::sample::select(generations.to_vec()), 0..4_u32, any::<bool>()).prop_map(
+            |(generation, version, is_verified)| RosterRef { is_verified, ..verified(generation, version) },
+        )
     }
 
     proptest! {

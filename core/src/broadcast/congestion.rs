@@ -158,7 +158,7 @@ impl Path {
     }
 
     /// Whether any data is still waiting to be acknowledged by the echo of a marker (probe).
-    fn awaits_echo(&self) -> bool {
+    fn awaits_marker_echo(&self) -> bool {
         self.markers.back().is_some_and(|last| last.position > self.passed)
     }
 
@@ -189,7 +189,7 @@ impl Path {
 
     /// Returns how long this path has been waiting for the echo of a marker.
     pub(super) fn silence(&self, now: Time) -> Duration {
-        if self.awaits_echo() { now.since(self.progress_at) } else { Duration::ZERO }
+        if self.awaits_marker_echo() { now.since(self.progress_at) } else { Duration::ZERO }
     }
 
     pub(super) fn is_unreachable(&self, now: Time) -> bool {
@@ -205,7 +205,7 @@ impl Path {
     /// Returns when a marker may be sent without new data. The interval doubles until an echo arrives.
     pub(super) fn poll_at(&self) -> Time {
         let Some(last) = self.markers.back() else { return Time::ZERO };
-        if !self.awaits_echo() {
+        if !self.awaits_marker_echo() {
             return Time::ZERO;
         }
 
@@ -248,7 +248,7 @@ impl Path {
 
     pub(super) fn on_marker(&mut self, tag: u32, now: Time) {
         self.needs_sample = false;
-        if !self.awaits_echo() {
+        if !self.awaits_marker_echo() {
             self.progress_at = now;
         }
         if self.marked == self.sent.bytes {
@@ -270,7 +270,7 @@ impl Path {
 
     /// Handles an echo, and returns its round trip. Returns `None` if no marker has this tag. `paths` is the
     /// number of paths on which this node is sending.
-    pub(super) fn on_echo(&mut self, tag: u32, paths: usize, now: Time) -> Option<Duration> {
+    pub(super) fn on_marker_echo(&mut self, tag: u32, paths: usize, now: Time) -> Option<Duration> {
         let index = self.markers.iter().position(|marker| marker.tag == tag)?;
         let marker = self.markers.remove(index)?;
         let sample = now.since(marker.sent);
@@ -340,7 +340,7 @@ impl Path {
     pub(super) fn on_lost(&mut self, transmission: u64) {
         // The caller's timeout may be outdated, and a retransmission yields no round-trip sample (Karn's
         // rule), so take a sample with a marker.
-        self.needs_sample = !self.awaits_echo();
+        self.needs_sample = !self.awaits_marker_echo();
 
         if self.has_passed(transmission) && transmission > self.recovery.transmissions {
             self.reduce(self.sent, WINDOW_INITIAL);

@@ -11,7 +11,7 @@ use crate::config::{FirstPhase, PersistSeen};
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
 use crate::membership::Peers;
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{Accused, AckCount, Content, ForwardTask, Item, Payload, Progress, Publish, Run};
 
 /// The fan-out for forwarding a pushed message if this node is not configured for `FirstPhase::Push`.
@@ -23,7 +23,7 @@ impl Broadcast {
     /// Handles a message, a fragment, or an offer (a message id without the payload).
     pub(super) fn on_publish(
         &mut self,
-        from: Partner,
+        from: Peer,
         publish: &Publish<'_>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
@@ -50,7 +50,7 @@ impl Broadcast {
             && content != Content::Offer
         {
             let (parts, bcx) = &mut self.parts(peers, cx);
-            parts.repair.on_arriving(id, from.id, task, bcx);
+            parts.repair.postpone_request_if_in_flight(id, from.id, task, bcx);
         }
 
         if self.log.has(id) {
@@ -65,8 +65,9 @@ impl Broadcast {
                 let whole = self.log.reassembly.add(id, &fragment, cx.now);
 
                 // A store payload that is addressed only to this node is a response to this node's request.
-                let is_addressed = matches!(task, ForwardTask::Relay { arc, .. } if arc.first == arc.last);
-                if is_addressed && !id.is_broadcast() {
+                let has_selected_receivers =
+                    matches!(task, ForwardTask::Relay { arc, .. } if arc.first == arc.last);
+                if has_selected_receivers && !id.is_broadcast() {
                     let timeout = cx.config.broadcast.request_timeout * 2;
                     self.repair_expected_until = if whole.is_some() { cx.now } else { cx.now + timeout };
                 }
@@ -101,14 +102,7 @@ impl Broadcast {
     }
 
     /// Handles an offer (a message id without the payload) for a message that this node is missing.
-    fn on_offer(
-        &mut self,
-        from: Partner,
-        id: Payload,
-        task: ForwardTask,
-        peers: Peers<'_>,
-        cx: &mut Ctx<'_>,
-    ) {
+    fn on_offer(&mut self, from: Peer, id: Payload, task: ForwardTask, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let (origin, epoch) = id.issued_by();
         if Self::visibility(id, peers).is_none() && !self.is_accepted(origin, epoch, from, peers, cx) {
             return self.reject(from.id, task, cx);
@@ -128,7 +122,7 @@ impl Broadcast {
         }
 
         let Some(is_visible) = Self::visibility(id, peers) else {
-            self.unattributed.add(received, peers, cx);
+            self.unknown_origins.add(received, peers, cx);
             return self.reject(from.id, task, cx);
         };
 
@@ -175,7 +169,7 @@ impl Broadcast {
     /// Forwards a known message as `task` specifies. `new` is its cache handle if it was just received.
     fn run_forward_task(
         &mut self,
-        from: Partner,
+        from: Peer,
         id: Payload,
         task: ForwardTask,
         new: Option<Handle>,
@@ -222,14 +216,14 @@ impl Broadcast {
 
         let (parts, bcx) = &mut self.parts(peers, cx);
         parts.repair.on_peer_discovered(id, bcx);
-        if self.log.on_present(id, |epoch| peers.is_origin(id, epoch)) {
+        if self.log.on_present(id, |epoch| peers.accepts_broadcasts_from(id, epoch)) {
             self.repair.include_origin(id, &self.log);
             let (parts, bcx) = &mut self.parts(peers, cx);
             parts.repair.schedule_requests(id, bcx);
         }
 
-        if self.unattributed.has(id) {
-            for waiting in self.unattributed.take(id, |epoch| peers.is_origin(id, epoch)) {
+        if self.unknown_origins.has(id) {
+            for waiting in self.unknown_origins.take(id, |epoch| peers.accepts_broadcasts_from(id, epoch)) {
                 self.on_received(&waiting.received(), peers, cx);
             }
         }

@@ -317,7 +317,7 @@ impl Log {
         let Some(known) = self.get_mut(origin, epoch) else { return false };
         let has_advanced = known.seen.learn(top);
         if is_early {
-            known.top_at_join = known.top_at_join.max(top.min(known.seen.top()));
+            known.highest_seq_at_join = known.highest_seq_at_join.max(top.min(known.seen.top()));
         }
         if top <= known.seen.top() {
             known.ages.record(top, age, cx.now, &cx.config.broadcast);
@@ -549,7 +549,7 @@ impl Log {
             return;
         }
 
-        let before = known.before.max(known.top_at_join);
+        let before = known.before.max(known.highest_seq_at_join);
         for (first, last) in given_up {
             known.uncached.add(first, last);
             if last > before {
@@ -639,7 +639,9 @@ impl Log {
         now: Time,
     ) -> impl DoubleEndedIterator<Item = (u64, u64)> {
         let known = self.get(origin, epoch);
-        known.into_iter().flat_map(move |known| known.seen.missing().within(1, known.ages.top_at(delay, now)))
+        known
+            .into_iter()
+            .flat_map(move |known| known.seen.missing().within(1, known.ages.highest_seq_at_age(delay, now)))
     }
 
     /// Returns the maximum age of a message sent since this node joined, with a margin for clock drift and
@@ -664,8 +666,9 @@ impl Log {
         let state = if all.more { known.state(origin, from, now) } else { all };
         // If the requester joined later than this node, a message sent before this node joined was also sent
         // before the requester joined.
-        let before = if now.since(self.joined) >= age { known.before.max(known.top_at_join) } else { 0 };
-        State { before: known.ages.top_at(age, now).max(before).min(state.top), ..state }
+        let before =
+            if now.since(self.joined) >= age { known.before.max(known.highest_seq_at_join) } else { 0 };
+        State { before: known.ages.highest_seq_at_age(age, now).max(before).min(state.top), ..state }
     }
 
     /// Returns a hash of an origin's open epochs and their highest sequence numbers. Returns `None` if the

@@ -78,7 +78,7 @@ pub(super) const ACK_COALESCE_INTERVAL: Duration = Duration::from_millis(2);
 const COALESCE_INTERVAL: Duration = Duration::from_millis(1);
 /// The minimum interval between short messages on a busy path. It is longer than usual, because system calls
 /// then dominate the sender's CPU time.
-const FLOOD_COALESCE_INTERVAL: Duration = Duration::from_micros(2_500);
+const HIGH_LOAD_COALESCE_INTERVAL: Duration = Duration::from_micros(2_500);
 
 /// The maximum number of acknowledgements in one message. If a member falls silent during a flood, so many
 /// can accumulate that they would overflow the message's length field.
@@ -198,8 +198,8 @@ impl Queue {
         }
 
         let peer = self.peer(to, due, |peer| {
-            let is_flood = transmission.fragment_mask == 1 && peer.path.is_busy();
-            (peer.payload_sent_at, if is_flood { FLOOD_COALESCE_INTERVAL } else { COALESCE_INTERVAL })
+            let is_high_load = transmission.fragment_mask == 1 && peer.path.is_busy();
+            (peer.payload_sent_at, if is_high_load { HIGH_LOAD_COALESCE_INTERVAL } else { COALESCE_INTERVAL })
         });
         let at = peer.due;
         peer.transmissions.push_back(Some(transmission));
@@ -275,7 +275,7 @@ impl Queue {
     }
 
     /// Returns the round trip if this acknowledgement echoes a marker (a congestion control probe).
-    pub(super) fn on_echo(
+    pub(super) fn on_marker_echo(
         &mut self,
         from: NodeId,
         tag: u32,
@@ -286,7 +286,7 @@ impl Queue {
         peer.path.seed_round_trip(|| peers.unloaded_round_trip(from));
 
         let was_blocked = !peer.path.is_open(now);
-        let round_trip = peer.path.on_echo(tag, self.due.len(), now)?;
+        let round_trip = peer.path.on_marker_echo(tag, self.due.len(), now)?;
 
         // Data that is only delayed for coalescing keeps its send time.
         if was_blocked && !peer.transmissions.is_empty() {

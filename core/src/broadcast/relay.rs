@@ -40,7 +40,7 @@ use smallvec::SmallVec;
 
 use super::log::cache::{Cached, Handle};
 use super::queue::member_hash;
-use super::store_payload::Flow;
+use super::store_payload::DeliveryProgress;
 use super::{BroadcastCtx, Timer};
 use crate::base::collections::Slab;
 use crate::base::id::NodeId;
@@ -49,9 +49,9 @@ use crate::base::time::Time;
 use crate::config::{FirstPhase, PersistSeen};
 use crate::wire::{AckCount, Payload, Progress, RingArc};
 use children::{Child, Children};
-use delegates::{add_child, delegate, is_bridged, send};
+use delegates::{add_child, delegate, send, uses_intermediary};
 use ring::{Ring, Split, position};
-use stall::{STALL_AFTER, Stall};
+use stall::{FailureStreak, STALL_AFTER};
 use task::Task;
 use window::Window;
 
@@ -103,7 +103,7 @@ pub(super) struct Relay {
     store_payloads: BTreeMap<u32, Time>,
     /// The time that it took to relay the last store payload.
     latency: Duration,
-    stall: Stall,
+    stall: FailureStreak,
 }
 
 /// A local message that waits for room in the window.
@@ -158,8 +158,8 @@ impl Relay {
 
     /// Returns how well members keep up with this node's store payloads. An unreachable member is soon
     /// ignored, so that it does not delay payloads for other members (rule D3).
-    pub(super) fn flow(&self, now: Time) -> Flow {
-        Flow {
+    pub(super) fn flow(&self, now: Time) -> DeliveryProgress {
+        DeliveryProgress {
             is_full: self.store_payloads_waiting > 0,
             in_flight: u32::try_from(self.store_payloads.len()).unwrap_or(u32::MAX),
             latency: self
@@ -261,7 +261,7 @@ impl Relay {
         bcx.log.cache.hold(handle);
         let index = self.tasks.insert(Task {
             keeps_pending: true,
-            is_addressed: true,
+            has_selected_receivers: true,
             ..Task::new(None, id, handle)
         });
 
@@ -269,7 +269,8 @@ impl Relay {
         let Some(task) = tasks.get_mut(index) else { return };
         for to in members {
             let arc = RingArc::at(position(*to, bcx.peers.zone(*to)));
-            let child = Child { is_single: true, is_offer, ..Child::new(index, *to, arc, bcx.cx.now) };
+            let child =
+                Child { awaits_only_delegate: true, is_offer, ..Child::new(index, *to, arc, bcx.cx.now) };
             add_child(child, task, children, bcx);
         }
 
@@ -289,7 +290,7 @@ impl Relay {
         // no task, so skip the lookup. A store payload is always looked up, because it may have been evicted
         // and received again. Compare the message id too, because a process resumed from a snapshot reuses
         // tags.
-        let is_unsent = |cached: &Cached| cached.relays == 0 && cached.bridged == 0;
+        let is_unsent = |cached: &Cached| cached.relays == 0 && cached.relayed_as_intermediary == 0;
         let is_first = id.is_broadcast() && bcx.log.cache.get(handle).is_some_and(is_unsent);
         let index = if is_first { None } else { self.received.get(&key) };
         let known = index.and_then(|index| self.tasks.get_mut(*index));
@@ -327,16 +328,16 @@ impl Relay {
     }
 
     /// Splits an arc (a range of the member ring) among delegates, which each forward the message to one
-    /// part. Excludes this node and the position `around` (rule B17).
+    /// part. Excludes this node and the position `excluded_position` (rule B17).
     ///
-    /// If this node can reach a part only through another member (a bridge), the bridge becomes the delegate.
-    /// Such parts are delegated last, so that the bridge already has the message and needs only its id. The
-    /// bridge is not on the part's arc, and does not delegate it again.
+    /// If this node can reach a part only through another member, that intermediary becomes the delegate.
+    /// Such parts are delegated last, so that the intermediary already has the message and needs only its id.
+    /// The intermediary is not on the part's arc, and does not delegate it again.
     fn split(
         &mut self,
         index: u32,
         arc: RingArc,
-        around: Option<u64>,
+        excluded_position: Option<u64>,
         parts: usize,
         is_offer: bool,
         bcx: &mut BroadcastCtx<'_, '_>,
@@ -344,20 +345,22 @@ impl Relay {
         let Self { ring, tasks, children, .. } = self;
         let Some(task) = tasks.get_mut(index) else { return };
         ring.refresh(bcx.peers, bcx.log.me());
-        ring.split(arc, Split { around, parts, by_zone: bcx.settings().prefer_zone });
+        ring.split(arc, Split { excluded_position, parts, by_zone: bcx.settings().prefer_zone });
 
-        let may_use_bridge = around.is_none() && ring.is_on(arc);
-        let mut bridged: SmallVec<[Child; 1]> = SmallVec::new();
+        let may_use_intermediary = excluded_position.is_none() && ring.contains_local_node(arc);
+        let mut indirect: SmallVec<[Child; 1]> = SmallVec::new();
         for part in ring.parts() {
             let to = delegate(ring, part, task.id, bcx);
             let child = Child { is_offer, ..Child::new(index, to, part.arc, bcx.cx.now) };
-            match bcx.peers.bridge_to(to) {
-                Some(bridge) if may_use_bridge => bridged.push(Child { to: bridge, is_offer: true, ..child }),
-                _ => add_child(Child { may_use_bridge, ..child }, task, children, bcx),
+            match bcx.peers.intermediary_for(to) {
+                Some(intermediary) if may_use_intermediary => {
+                    indirect.push(Child { to: intermediary, is_offer: true, ..child })
+                }
+                _ => add_child(Child { may_use_intermediary, ..child }, task, children, bcx),
             }
         }
 
-        for child in bridged {
+        for child in indirect {
             add_child(child, task, children, bcx);
         }
     }
@@ -401,15 +404,15 @@ impl Relay {
             task.slowest_ack = task.slowest_ack.max(bcx.cx.now.since(child.sent));
         }
 
-        let is_single = child.is_single;
+        let awaits_only_delegate = child.awaits_only_delegate;
         match progress {
             Progress::Want { pieces: fragment_mask } => self.on_fragments_requested(tag, fragment_mask, bcx),
-            Progress::Held if is_single => self.close(tag, AckCount::one(member_hash(from)), bcx),
+            Progress::Held if awaits_only_delegate => self.close(tag, AckCount::one(member_hash(from)), bcx),
             Progress::Held | Progress::Waits => self.on_delegate_has_message(tag, bcx),
-            Progress::Done(ack_count) if !is_single && is_bridged(&child, bcx) => {
+            Progress::Done(ack_count) if !awaits_only_delegate && uses_intermediary(&child, bcx) => {
                 self.count(&child, ack_count.without(member_hash(from)), bcx);
             }
-            Progress::Done(ack_count) if !is_single => self.count(&child, ack_count, bcx),
+            Progress::Done(ack_count) if !awaits_only_delegate => self.count(&child, ack_count, bcx),
             Progress::Done(_) => self.count(&child, AckCount::one(member_hash(from)), bcx),
             Progress::Declined => {
                 self.split_around(tag, bcx);
@@ -455,11 +458,13 @@ impl Relay {
     /// Reassigns a delegate's part of the ring to other delegates. The original delegate then only has to
     /// receive the message itself.
     fn split_around(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) {
-        let Some(child) = self.children.get(tag).copied().filter(|child| !child.is_single) else { return };
-        self.children.update(tag, |child| child.is_single = true);
-        let around = position(child.to, bcx.peers.zone(child.to));
-        self.split(child.task, child.arc, Some(around), SPLIT_PARTS, true, bcx);
-        if is_bridged(&child, bcx) {
+        let Some(child) = self.children.get(tag).copied().filter(|child| !child.awaits_only_delegate) else {
+            return;
+        };
+        self.children.update(tag, |child| child.awaits_only_delegate = true);
+        let excluded_position = position(child.to, bcx.peers.zone(child.to));
+        self.split(child.task, child.arc, Some(excluded_position), SPLIT_PARTS, true, bcx);
+        if uses_intermediary(&child, bcx) {
             // This delegate was only an intermediary, so stop waiting for it. Delivery to the delegate itself
             // is tracked separately.
             self.close(tag, AckCount::default(), bcx);
@@ -484,7 +489,7 @@ impl Relay {
 
         if task.parent.is_none() {
             let at = || RingArc::at(position(child.to, bcx.peers.zone(child.to)));
-            let arc = if child.is_single { at() } else { child.arc };
+            let arc = if child.awaits_only_delegate { at() } else { child.arc };
             self.events.push_back(Event::Reached { id: task.id, arc, ack_count });
         }
 
@@ -649,10 +654,10 @@ impl Relay {
 /// An intermediary gets one request for each ring range that the sender cannot reach. Such requests are
 /// exempt from the limit until together they have covered as many members as the ring has.
 fn admit(message: &mut Cached, arc: RingArc, ring: &Ring) -> bool {
-    if !ring.is_on(arc) && usize::from(message.bridged) < ring.members().len() {
+    if !ring.contains_local_node(arc) && usize::from(message.relayed_as_intermediary) < ring.members().len() {
         let members = u16::try_from(ring.count(arc)).unwrap_or(u16::MAX);
-        message.bridged = message.bridged.saturating_add(members);
-        return message.bridged < u16::MAX;
+        message.relayed_as_intermediary = message.relayed_as_intermediary.saturating_add(members);
+        return message.relayed_as_intermediary < u16::MAX;
     }
     message.relays = message.relays.saturating_add(1);
     message.relays <= TASKS_PER_MESSAGE_MAX

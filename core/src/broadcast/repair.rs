@@ -129,7 +129,7 @@ impl Poll {
     }
 
     /// Whether a member may still report that it has some of the messages.
-    fn may_hold(&self, id: NodeId, bcx: &BroadcastCtx<'_, '_>) -> bool {
+    fn may_have_messages(&self, id: NodeId, bcx: &BroadcastCtx<'_, '_>) -> bool {
         let cutoff = bcx.cx.now - bcx.settings().lost_after;
         let is_exhausted = self.attempts.get(&id).is_some_and(|times| *times >= POLL_ATTEMPTS);
         !self.responded.contains(&id) && (!is_exhausted || bcx.peers.is_heard_since(id, cutoff))
@@ -183,7 +183,7 @@ impl Repairs {
         self.history_requests_max = HISTORY_PEERS;
 
         self.update_fingerprint(bcx.log.me(), bcx.log);
-        self.arm_quiet(bcx);
+        self.arm_debounce_timer(bcx);
         let origins: Vec<NodeId> = bcx.log.all().map(|(origin, _)| origin).collect();
         for origin in origins {
             self.on_origin_updated(origin, bcx);
@@ -244,7 +244,7 @@ impl Repairs {
 
     /// Postpones the next request if this message or fragment shows that the missing ones are on their
     /// way (rule C17).
-    pub(super) fn on_arriving(
+    pub(super) fn postpone_request_if_in_flight(
         &mut self,
         id: MessageId,
         from: NodeId,
@@ -301,7 +301,7 @@ impl Repairs {
     ) -> Option<(NodeId, Vec<Run>)> {
         let now = bcx.cx.now;
         let settings = bcx.settings();
-        let is_member = bcx.peers.is_origin(origin, epoch);
+        let is_member = bcx.peers.accepts_broadcasts_from(origin, epoch);
 
         // Responses about a non-member would be rejected. Requests resume when the origin becomes a member.
         let known = if is_member { bcx.log.get(origin, epoch) } else { None };
@@ -347,10 +347,10 @@ impl Repairs {
             let poll = schedule.poll.as_mut()?;
             // First ask the members that are known to have the messages. Otherwise the responses of other
             // members could get the messages declared lost.
-            let source = schedule.sources.iter().rev().copied().find(|id| poll.may_hold(*id, bcx));
+            let source = schedule.sources.iter().rev().copied().find(|id| poll.may_have_messages(*id, bcx));
             let to = source.or_else(|| {
                 let remaining: Vec<NodeId> =
-                    bcx.peers.receivers().filter(|id| poll.may_hold(*id, bcx)).collect();
+                    bcx.peers.receivers().filter(|id| poll.may_have_messages(*id, bcx)).collect();
                 remaining.get(bcx.rng.below(remaining.len())).copied()
             });
             if let Some(to) = to {
@@ -403,7 +403,7 @@ impl Repairs {
         let is_unknown = poll.unavailable.first().is_some_and(|first| poll.known < first);
         let peers_min = if is_unknown { UNKNOWN_POLL_PEERS } else { 0 };
         let needs_more = poll.responded.len() < peers_min.max(bcx.settings().lost_peers.into());
-        let remaining = || bcx.peers.receivers().any(|id| poll.may_hold(id, bcx));
+        let remaining = || bcx.peers.receivers().any(|id| poll.may_have_messages(id, bcx));
         if needs_more && !poll.unavailable.is_empty() && remaining() {
             return true;
         }

@@ -30,7 +30,7 @@ const IN_FLIGHT_TARGET: u32 = 4;
 /// How well the members keep up with the store payloads that this node sends to all of them. Lagging members
 /// are excluded.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Flow {
+pub(crate) struct DeliveryProgress {
     /// Whether a payload is waiting for room in the relay's window.
     pub(super) is_full: bool,
     /// The number of payloads in flight.
@@ -42,7 +42,7 @@ pub(crate) struct Flow {
 /// With several payloads in flight for this long, the relay has a backlog.
 const BACKLOG_LATENCY: Duration = Duration::from_millis(500);
 
-impl Flow {
+impl DeliveryProgress {
     pub(crate) fn is_backlogged(self) -> bool {
         self.in_flight > 1 && self.latency >= BACKLOG_LATENCY
     }
@@ -60,15 +60,15 @@ impl Flow {
 /// Limits the rate at which a table sends new writes to all members. The first write after an idle period is
 /// sent immediately (rule D3).
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Pace {
+pub(crate) struct WritePacer {
     /// The time at which the last payload was sent.
     last: Option<Time>,
 }
 
-impl Pace {
+impl WritePacer {
     /// Returns whether a payload may be sent now, and if so records the send. Returns false while earlier
     /// payloads are waiting.
-    pub(crate) fn allows(&mut self, flow: Flow, now: Time) -> bool {
+    pub(crate) fn allows(&mut self, flow: DeliveryProgress, now: Time) -> bool {
         let is_due = !flow.is_full && self.last.is_none_or(|last| now.since(last) >= flow.interval());
         if is_due {
             self.last = Some(now);
@@ -77,7 +77,7 @@ impl Pace {
     }
 
     /// Returns when to call [`allows`](Self::allows) again if writes remain.
-    pub(crate) fn next(&self, flow: Flow, now: Time) -> Time {
+    pub(crate) fn next(&self, flow: DeliveryProgress, now: Time) -> Time {
         self.last.map_or(now, |last| last + flow.interval()).max(now + INTERVAL_MIN)
     }
 }
@@ -150,7 +150,7 @@ impl Broadcast {
     }
 
     /// Returns how well the members keep up with this node's store payloads.
-    pub(crate) fn flow(&self, now: Time) -> Flow {
+    pub(crate) fn flow(&self, now: Time) -> DeliveryProgress {
         self.relay.flow(now)
     }
 

@@ -52,7 +52,7 @@ pub struct BroadcastConfig {
     /// | Preset | Value | Source |
     /// |---|---|---|
     /// | `relay` | `Relay { fanout: 12 }` | measured with 1,000 members: 8 needs one more hop, 16 gains nothing |
-    /// | `collected` | `Collect { every: 100 ms }` | untuned |
+    /// | `collected` | `Collect { every: 100 ms }` | not benchmarked |
     /// | `bimodal` | `Multicast { group: None }` | pbcast |
     /// | `push_ack` | `Push { fanout: 3 }` | gogossip |
     /// | `pull` | `None` | |
@@ -106,7 +106,7 @@ pub struct BroadcastConfig {
     /// How long a message must be missing before this node requests it. The message may still be in flight
     /// (rule C7).
     ///
-    /// Default 150 ms (untuned; the relay reaches 1,000 simulated members in 40 ms), 100 ms in
+    /// Default 150 ms (not benchmarked; the relay reaches 1,000 simulated members in 40 ms), 100 ms in
     /// [`Config::local`](crate::Config::local), and 1 ms in `pull`, which has no first phase. Raise it on
     /// slow links or if you use `batch`. If it is too low, messages arrive twice. If it is too high, lost
     /// messages are recovered late.
@@ -114,23 +114,23 @@ pub struct BroadcastConfig {
     /// How long this node waits for a requested message before trying the next member. Requests go to one
     /// member at a time (rule C7).
     ///
-    /// Default 300 ms (untuned), or 150 ms in [`Config::local`](crate::Config::local). Set it above the
-    /// slowest round trip. If it is too low, messages are served twice. If it is too high, a lost response
-    /// delays recovery.
+    /// Default 300 ms (not benchmarked), or 150 ms in [`Config::local`](crate::Config::local). Set it above
+    /// the slowest round trip. If it is too low, messages are served twice. If it is too high, a lost
+    /// response delays recovery.
     pub request_timeout: Duration,
     /// How long a member must have sent no broadcasts before anti-entropy compares the high-water marks for
     /// its messages. This comparison detects the loss of that member's last message (rule C3).
     ///
-    /// Default 2 s (untuned). If it is too low, messages in flight cause spurious differences. If it is too
-    /// high, a member that missed the last message finds out late.
+    /// Default 2 s (not benchmarked). If it is too low, messages in flight cause spurious differences. If it
+    /// is too high, a member that missed the last message finds out late.
     pub quiet_after: Duration,
     /// How long a message must be missing before it can be declared lost. After this time, the node emits
     /// [`Notice::Lost`](crate::Notice::Lost) once `lost_peers` members have responded that they do not have
     /// the message (rule C1).
     ///
-    /// Default 30 s (untuned). Set it above the longest partition that messages should survive. If it is too
-    /// low, a message can be declared lost while the member that has it is unreachable. If it is too high,
-    /// `Order::Origin` blocks later messages for that long.
+    /// Default 30 s (not benchmarked). Set it above the longest partition that messages should survive. If it
+    /// is too low, a message can be declared lost while the member that has it is unreachable. If it is too
+    /// high, `Order::Origin` blocks later messages for that long.
     pub lost_after: Duration,
     /// The number of members that must report not having a message before it is declared lost. If there are
     /// fewer members, all must report it. 1 to 255. See also `lost_after`.
@@ -145,8 +145,9 @@ pub struct BroadcastConfig {
     /// When the cache is full, it evicts the oldest payload of the sender that uses the most space (rule C5).
     /// Store updates in transit have a separate budget of the same size.
     ///
-    /// Default 4 MiB (untuned). The cache limits how much can be recovered after a partition, so set it to
-    /// the broadcast rate times the longest partition that must lose nothing. Every member needs this memory.
+    /// Default 4 MiB (not benchmarked). The cache limits how much can be recovered after a partition, so set
+    /// it to the broadcast rate times the longest partition that must lose nothing. Every member needs this
+    /// memory.
     ///
     /// Below 256 KiB, as in [`Config::small`](crate::Config::small), the cache evicts the oldest payload of
     /// any origin. The node then also keeps fewer finished relay tasks and arrival times, and frees idle send
@@ -158,8 +159,8 @@ pub struct BroadcastConfig {
     /// A broadcast that would exceed the limit fails with [`Rejected::Busy`](crate::Rejected::Busy), unless
     /// no other broadcast is pending.
     ///
-    /// Default 1 MiB (untuned). Low values reject bursts. High values increase the latency at the end of a
-    /// burst.
+    /// Default 1 MiB (not benchmarked). Low values reject bursts. High values increase the latency at the end
+    /// of a burst.
     pub pending_bytes_max: u32,
     /// The maximum bytes per second that this node sends in broadcast-only datagrams, including relayed
     /// messages. At least 64 KiB.
@@ -168,12 +169,13 @@ pub struct BroadcastConfig {
     /// quarter. Messages above the limit wait, unless they fit into a datagram that is being sent anyway.
     ///
     /// Default [`u32::MAX`]: only congestion control limits the rate. Multicast has no feedback, and is then
-    /// limited to 16 MiB per second (untuned). Set a limit to reserve bandwidth, or for a metered link.
+    /// limited to 16 MiB per second (not benchmarked). Set a limit to reserve bandwidth, or for a metered
+    /// link.
     pub rate_bytes_max: u32,
     /// **Shared.** The maximum size of a broadcast payload in bytes. 1 to 73,600, which is what the fragments
     /// of one message can carry in addition to a topic.
     ///
-    /// Default 65,536 (untuned). A receiver drops larger payloads and counts them in
+    /// Default 65,536 (not benchmarked). A receiver drops larger payloads and counts them in
     /// [`Stats::misbehavior_oversized`](crate::Stats). Large payloads are sent in fragments of 1,024 bytes.
     pub payload_bytes_max: u32,
 }
@@ -240,7 +242,7 @@ pub enum Repair {
 pub struct Rounds {
     /// The base number of members contacted per round, 1 to 32. See also `beta`.
     ///
-    /// Default 1 (pbcast), or 2 in `pull` (untuned).
+    /// Default 1 (pbcast), or 2 in `pull` (not benchmarked).
     pub fanout: u8,
     /// The fraction of the other members contacted in addition, for a total of `fanout` + ⌊β · others⌋.
     ///
@@ -249,18 +251,19 @@ pub struct Rounds {
     pub beta: Ratio,
     /// The maximum number of members contacted per round, regardless of `beta`.
     ///
-    /// Default 8 (untuned). It bounds the traffic in large clusters.
+    /// Default 8 (not benchmarked). It bounds the traffic in large clusters.
     pub fanout_max: u8,
     /// The interval between rounds, with 10% jitter. 1 ms to one day.
     ///
-    /// Default 100 ms in `bimodal` (pbcast §4), 500 ms in `push_ack` (untuned; its first phase misses fewer
-    /// members), 200 ms in `pull` (gogossip). Lower values repair sooner. Below the round-trip time, members
-    /// request messages that are already in flight.
+    /// Default 100 ms in `bimodal` (pbcast §4), 500 ms in `push_ack` (not benchmarked; its first phase misses
+    /// fewer members), 200 ms in `pull` (gogossip). Lower values repair sooner. Below the round-trip time,
+    /// members request messages that are already in flight.
     pub period: Duration,
     /// The number of rounds that announce a sender's messages after its last message, 1 to 255. Announcements
     /// stop earlier if the sender has been idle for `quiet_after`.
     ///
-    /// Default 10 (pbcast §4), or 2 in `push_ack` (untuned; the high-water marks reveal any remaining gaps).
+    /// Default 10 (pbcast §4), or 2 in `push_ack` (not benchmarked; the high-water marks reveal any remaining
+    /// gaps).
     pub rounds: u8,
 }
 

@@ -20,27 +20,27 @@ pub struct StoreConfig {
     /// Keys, values and 32 bytes per key count towards the limit. Tombstones count in a member map, but not
     /// in the KV store. A write that would exceed the limit is rejected.
     ///
-    /// Default 16 MiB (untuned). Every member replicates all member maps, so the maps can use up to this
-    /// limit times the number of members in memory.
+    /// Default 16 MiB (not benchmarked). Every member replicates all member maps, so the maps can use up to
+    /// this limit times the number of members in memory.
     pub quota_bytes: u32,
     /// The minimum time for which a member map keeps tombstones of deleted keys. One second to 40 days.
     /// **Shared.**
     ///
-    /// Default 1 hour (untuned). A member that was away for longer receives the whole map instead of a delta.
-    /// Deleted keys never reappear, however short this time is.
+    /// Default 1 hour (not benchmarked). A member that was away for longer receives the whole map instead of
+    /// a delta. Deleted keys never reappear, however short this time is.
     pub grace: Duration,
     /// The delay between a change to the local member map or the KV store and its write to disk. Zero
     /// disables persistence. The data goes to [`Slot::Map`](crate::Slot) and [`Slot::Kv`](crate::Slot).
     ///
-    /// Default 1 second (untuned). Each write contains the whole member map. Changes since the last write to
-    /// disk are lost if the process fails before they have replicated.
+    /// Default 1 second (not benchmarked). Each write contains the whole member map. Changes since the last
+    /// write to disk are lost if the process fails before they have replicated.
     pub persist_after: Duration,
     /// How long the KV store keeps tombstones of deleted and expired keys. One second to 400 days. The
     /// setting of the member that deletes the key applies. Time counts only while members are running.
     ///
-    /// Default 30 days (untuned). If a member is stopped or partitioned for longer and still has a deleted
-    /// value, that value is resurrected on all members. [`Notice::KvReturned`](crate::Notice::KvReturned)
-    /// reports this.
+    /// Default 30 days (not benchmarked). If a member is stopped or partitioned for longer and still has a
+    /// deleted value, that value is resurrected on all members.
+    /// [`Notice::KvReturned`](crate::Notice::KvReturned) reports this.
     #[serde(default = "kv_grace")]
     pub kv_grace: Duration,
     /// Whether the map of a member that has left stays readable until the member is forgotten. The map of a
@@ -51,15 +51,15 @@ pub struct StoreConfig {
 }
 
 const fn kv_grace() -> Duration {
-    Duration::from_secs(30 * SECONDS_PER_DAY) // untuned
+    Duration::from_secs(30 * SECONDS_PER_DAY) // not benchmarked
 }
 
 impl StoreConfig {
     pub(super) const fn standard() -> Self {
         Self {
-            quota_bytes: 16 * 1_024 * 1_024,       // untuned
-            grace: Duration::from_secs(3_600),     // untuned
-            persist_after: Duration::from_secs(1), // untuned
+            quota_bytes: 16 * 1_024 * 1_024,       // not benchmarked
+            grace: Duration::from_secs(3_600),     // not benchmarked
+            persist_after: Duration::from_secs(1), // not benchmarked
             kv_grace: kv_grace(),
             keep_left: false,
         }

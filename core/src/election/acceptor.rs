@@ -70,9 +70,9 @@ pub(crate) struct Acceptor {
     pub(crate) promised_to: Option<Owner>,
     /// The time at which the promise to refuse lower rounds ends. By then, the candidate's election attempt
     /// has expired (rule E29).
-    pub(crate) lapses_at: Time,
+    pub(crate) promise_expires_at: Time,
     /// The leases of all rounds below this number were released or replaced.
-    pub(crate) ended_below: u64,
+    pub(crate) leases_ended_below_round: u64,
     pub(crate) grant: Option<Grant>,
     /// The voter abstains until this time.
     pub(crate) abstains_until: Time,
@@ -85,8 +85,8 @@ impl Acceptor {
             floor,
             promised: 0,
             promised_to: None,
-            lapses_at: Time::ZERO,
-            ended_below: 0,
+            promise_expires_at: Time::ZERO,
+            leases_ended_below_round: 0,
             grant: None,
             abstains_until,
         }
@@ -128,25 +128,25 @@ impl Acceptor {
 
         let is_promised_to_other =
             round == self.promised && self.promised_to.is_some_and(|other| other != owner);
-        let is_outbid = round < self.promised || is_promised_to_other;
-        let has_lapsed = now >= self.lapses_at && round >= self.ended_below;
+        let is_round_too_low = round < self.promised || is_promised_to_other;
+        let has_lapsed = now >= self.promise_expires_at && round >= self.leases_ended_below_round;
         let is_stale = match step {
-            Step::Prepare => is_outbid || round < self.floor,
-            Step::Propose => is_outbid && !has_lapsed,
+            Step::Prepare => is_round_too_low || round < self.floor,
+            Step::Propose => is_round_too_low && !has_lapsed,
             Step::PreVote | Step::Release => false,
         };
         let granted = wait.is_zero() && !is_stale;
 
-        if granted && step != Step::PreVote && !is_outbid {
+        if granted && step != Step::PreVote && !is_round_too_low {
             self.promised = round;
             self.promised_to = Some(owner);
-            self.lapses_at = now + times.whole;
+            self.promise_expires_at = now + times.whole;
         }
         if granted && step == Step::Propose {
             // Never shorten the grant, because the owner may still rely on an earlier, longer one (rule E26).
             let until = grant.map_or(now, |grant| grant.until).max(now + times.term);
             self.grant = Some(Grant { owner, round, until });
-            self.ended_below = self.ended_below.max(round);
+            self.leases_ended_below_round = self.leases_ended_below_round.max(round);
         }
         Some(Vote { ticket, granted, promised: self.promised.max(self.floor), wait })
     }
@@ -166,7 +166,7 @@ impl Acceptor {
             self.grant = None;
         }
 
-        self.ended_below = self.ended_below.max(round + 1);
+        self.leases_ended_below_round = self.leases_ended_below_round.max(round + 1);
         if round >= self.promised {
             self.promised = round + 1;
             self.promised_to = None;

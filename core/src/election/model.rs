@@ -75,10 +75,25 @@ impl State {
     /// Returns this state with its voters in canonical order, for symmetry reduction.
     fn representative(&self) -> Self {
         let acceptor_state = |voter: usize| {
-            let Acceptor { floor, promised, promised_to, lapses_at, ended_below, grant, abstains_until } =
-                &self.voters[voter];
+            let Acceptor {
+                floor,
+                promised,
+                promised_to,
+                promise_expires_at,
+                leases_ended_below_round,
+                grant,
+                abstains_until,
+            } = &self.voters[voter];
             let grant = grant.map(|grant| (grant.owner, grant.round, grant.until));
-            (*floor, *promised, *promised_to, *lapses_at, *ended_below, grant, *abstains_until)
+            (
+                *floor,
+                *promised,
+                *promised_to,
+                *promise_expires_at,
+                *leases_ended_below_round,
+                grant,
+                *abstains_until,
+            )
         };
         let votes = |voter: usize| {
             let votes = self.votes.iter().filter(move |(index, ..)| *index == voter);
@@ -123,7 +138,11 @@ impl State {
             let is_held = voter
                 .grant
                 .is_some_and(|grant| (grant.owner, grant.round) == (owner(node), vote_request.round));
-            let lowest = if vote_request.step == Step::Prepare { voter.promised } else { voter.ended_below };
+            let lowest = if vote_request.step == Step::Prepare {
+                voter.promised
+            } else {
+                voter.leases_ended_below_round
+            };
             vote_request.round >= lowest || is_held
         })
     }
@@ -138,7 +157,8 @@ impl State {
 
         for (_, node, vote) in votes.iter_mut() {
             vote.ticket = renumbered(*node, vote.ticket);
-            // Clear the promised round, because `Action::Stand` already chooses which rounds a node has seen.
+            // Clear the promised round, because `Action::Campaign` already chooses which rounds a node has
+            // seen.
             vote.promised = 0;
         }
         votes.sort_unstable();
@@ -180,7 +200,7 @@ impl State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     /// A node stands for election, having seen the given round.
-    Stand(usize, u64),
+    Campaign(usize, u64),
     /// The retry timer of a node fires, and a new renewal would have this term.
     Retry(usize, Option<Duration>),
     Release(usize),
@@ -224,7 +244,7 @@ impl World {
     /// Lets a voter handle a request, and checks that it keeps its promise.
     fn vote(self, state: &mut State, node: usize, vote_request: VoteRequest, voter: usize) -> Option<Vote> {
         let voter = &mut state.voters[voter];
-        let Acceptor { promised, lapses_at, ended_below, .. } = *voter;
+        let Acceptor { promised, promise_expires_at, leases_ended_below_round, .. } = *voter;
         let whole = TICK * self.grant;
         let vote = voter.on_request(
             owner(node),
@@ -234,8 +254,11 @@ impl World {
         );
 
         let agrees = vote_request.step != Step::PreVote && vote.is_some_and(|vote| vote.granted);
-        let lowest =
-            if vote_request.step == Step::Propose && lapses_at <= NOW { ended_below } else { promised };
+        let lowest = if vote_request.step == Step::Propose && promise_expires_at <= NOW {
+            leases_ended_below_round
+        } else {
+            promised
+        };
         if voter.promised < promised || agrees && vote_request.round < lowest {
             state.violations.insert(Violation::Promise);
         }
@@ -245,7 +268,7 @@ impl World {
     fn tick(self, state: &mut State) {
         for voter in &mut state.voters {
             voter.abstains_until = age(voter.abstains_until, 0).max(NOW);
-            voter.lapses_at = age(voter.lapses_at, 0);
+            voter.promise_expires_at = age(voter.promise_expires_at, 0);
             if let Some(grant) = &mut voter.grant {
                 grant.until = age(grant.until, 0);
                 voter.grant = voter.grant.filter(|grant| grant.until > NOW);
@@ -295,10 +318,10 @@ impl World {
         state.renumber_tickets();
 
         for voter in &mut state.voters {
-            voter.lapses_at = voter.lapses_at.max(NOW);
+            voter.promise_expires_at = voter.promise_expires_at.max(NOW);
             if !self.has_expiring_promises {
-                voter.lapses_at = Time::MAX;
-                voter.ended_below = voter.promised;
+                voter.promise_expires_at = Time::MAX;
+                voter.leases_ended_below_round = voter.promised;
             }
         }
         for node in &mut state.nodes {
@@ -354,7 +377,7 @@ impl Model for World {
                     state.nodes[1 - index].highest_round.max(node.highest_round),
                 ]);
                 actions.extend(
-                    highest_round.into_iter().map(|highest_round| Action::Stand(index, highest_round)),
+                    highest_round.into_iter().map(|highest_round| Action::Campaign(index, highest_round)),
                 );
             } else {
                 // Only a leader retries, because its retry can be a new renewal. A candidate would just
@@ -385,7 +408,7 @@ impl Model for World {
         let lease = TICK * self.lease;
 
         match action {
-            Action::Stand(node, highest_round) => {
+            Action::Campaign(node, highest_round) => {
                 state.steps[node] += 1;
                 state.nodes[node].observe_round(highest_round);
                 // The model skips the pre-vote, which changes no voter state.

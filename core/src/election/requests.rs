@@ -15,7 +15,7 @@ use crate::base::id::NodeId;
 use crate::base::time::{Time, nanos};
 use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{Election as ElectionMessage, LeaseAsk, LeaseTrailer, LockSummary, Step};
 
 /// The immutable content of a request. All transmissions of a request must be identical, because a vote does
@@ -248,7 +248,7 @@ impl Election {
                 && let Some(addr) = addr
             {
                 let message = with_trailer(request.message(), request.trailer(cookie));
-                peers.send(Partner { id, addr }, &message, attempt, &mut self.rng, cx);
+                peers.send(Peer { id, addr }, &message, attempt, &mut self.rng, cx);
             }
         }
 
@@ -332,7 +332,7 @@ impl Election {
         }
 
         self.schedule.on_leader(Owner { id: self.me, boot: peers.boot() }, lease, cx.now);
-        self.deadlines.cancel(Timer::Stand);
+        self.deadlines.cancel(Timer::Campaign);
         self.publish(self.proposer.round, cx);
     }
 

@@ -105,10 +105,10 @@ impl Election {
             None => patience + self.rng.jitter(patience / 4),
         };
         let free_at = self.schedule.defers_until.max(cx.now + wait);
-        self.deadlines.arm_by(Timer::Stand, free_at + patience * self.higher_candidates, cx.now);
+        self.deadlines.arm_by(Timer::Campaign, free_at + patience * self.higher_candidates, cx.now);
     }
 
-    pub(super) fn on_stand_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn on_campaign_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         match self.proposer.stage {
             Stage::Idle => self.stand(None, peers, cx),
             // Repeat the pre-vote, because the view has changed and a voter may have returned.
@@ -136,7 +136,7 @@ impl Election {
 
         self.schedule.ignores_pre_votes_until = cx.now;
         self.schedule.defers_until = cx.now + backoff + self.rng.jitter(backoff);
-        self.deadlines.arm(Timer::Stand, self.schedule.defers_until, cx.now);
+        self.deadlines.arm(Timer::Campaign, self.schedule.defers_until, cx.now);
     }
 
     /// Postpones this node's attempt because of another member's request, if that member is likely to lead.
@@ -169,7 +169,7 @@ impl Election {
             }
             // Treat the sender as the leader even if this voter refused, because the other voters probably
             // grant the lease.
-            Step::Propose if vote_request.round >= self.acceptor.ended_below => {
+            Step::Propose if vote_request.round >= self.acceptor.leases_ended_below_round => {
                 self.schedule.on_leader(owner, settings.lease, cx.now);
                 self.defer_until(cx.now + settings.grant_for(vote_request.term), peers, cx);
             }
@@ -197,7 +197,7 @@ impl Election {
         self.deadlines.cancel(Timer::Send);
         self.higher_candidates = self.other_candidates(peers, cx.config).higher_candidates;
         self.deadlines.arm(
-            Timer::Stand,
+            Timer::Campaign,
             free_at + cx.config.election.patience * self.higher_candidates,
             cx.now,
         );

@@ -50,7 +50,7 @@ pub(super) struct SummaryStore {
     summary: Vec<u8>,
     /// The time from which the lock summary's age is measured. No request that this voter has received
     /// extends a lease beyond this time (rule E30).
-    ages_from: Time,
+    age_measured_from: Time,
 }
 
 impl SummaryStore {
@@ -61,7 +61,7 @@ impl SummaryStore {
             ticket: 0,
             cookie: random >> 2 | COOKIE_BIT,
             summary: Vec::new(),
-            ages_from: Time::MAX,
+            age_measured_from: Time::MAX,
         }
     }
 
@@ -76,7 +76,7 @@ impl SummaryStore {
     pub(super) fn assume(&mut self, summary: Vec<u8>) {
         self.reset();
         self.summary = summary;
-        self.ages_from = Time::MAX;
+        self.age_measured_from = Time::MAX;
     }
 
     pub(super) fn summary(&self) -> &[u8] {
@@ -94,7 +94,7 @@ impl SummaryStore {
         grant_end: Time,
     ) {
         if vote_request.step == Step::Propose || !trailer.summary.is_empty() {
-            self.ages_from = grant_end;
+            self.age_measured_from = grant_end;
         }
 
         let is_same_lease = self.lease == Some((owner, vote_request.round));
@@ -131,7 +131,7 @@ impl SummaryStore {
     pub(super) fn trailer(&self, step: Step, is_granted: bool, now: Time) -> Option<LeaseTrailer<'_>> {
         match step {
             Step::Prepare if is_granted => {
-                let age = u32::try_from(now.since(self.ages_from).as_millis()).unwrap_or(u32::MAX);
+                let age = u32::try_from(now.since(self.age_measured_from).as_millis()).unwrap_or(u32::MAX);
                 Some(LeaseTrailer { cookie: age.into(), summary: &self.summary })
             }
             Step::Propose => Some(LeaseTrailer { cookie: self.cookie, summary: &[] }),

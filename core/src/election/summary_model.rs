@@ -347,7 +347,7 @@ impl Model for World {
             let other_voters = self.rosters[0] & !1;
             for node in nodes(self.refusing_voters) {
                 state.voters[node].acceptor.promised = 2 * LOCK_TOKENS;
-                state.voters[node].acceptor.lapses_at = Time::ZERO + LEASE;
+                state.voters[node].acceptor.promise_expires_at = Time::ZERO + LEASE;
             }
 
             self.elect(&mut state, 0, other_voters, other_voters).expect("a majority grants the lease");

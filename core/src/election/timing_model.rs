@@ -48,7 +48,7 @@ struct Node {
     acceptor: Acceptor,
     summary_store: SummaryStore,
     candidate: Option<Candidate>,
-    has_stood: bool,
+    has_campaigned: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -100,7 +100,7 @@ enum Action {
     Tick,
     Renew { node: usize, term: Option<Duration>, counts_lock: bool, to: usize },
     Release { node: usize, to: usize },
-    Stand { node: usize, round: u64, to: usize },
+    Campaign { node: usize, round: u64, to: usize },
     Continue { node: usize, to: usize },
     Deliver { request: usize, to: usize },
     Restart(usize),
@@ -184,7 +184,7 @@ impl World {
                 let vote_request = state.nodes[node].candidate.as_mut()?.proposer.stop()?;
                 self.send(state, node, vote_request, to)?;
             }
-            Action::Stand { node, round, to } => {
+            Action::Campaign { node, round, to } => {
                 state.budget.elections = state.budget.elections.checked_sub(1)?;
                 let vote_request = state.stand(node, round);
                 self.send(state, node, vote_request, to)?;
@@ -213,7 +213,8 @@ impl World {
     /// voter 2 has promised a later round to a losing candidate.
     fn start(&self, counts_lock: bool, is_contested: bool) -> Option<State> {
         let acceptor = Acceptor::new(0, Time::ZERO);
-        let node = Node { acceptor, summary_store: SummaryStore::new(0), candidate: None, has_stood: false };
+        let node =
+            Node { acceptor, summary_store: SummaryStore::new(0), candidate: None, has_campaigned: false };
         let mut state = State {
             now: Time::ZERO,
             nodes: [node.clone(), node.clone(), node],
@@ -226,9 +227,9 @@ impl World {
         };
 
         if is_contested {
-            self.apply(&mut state, Action::Stand { node: 2, round: 2, to: 2 })?;
+            self.apply(&mut state, Action::Campaign { node: 2, round: 2, to: 2 })?;
         }
-        self.apply(&mut state, Action::Stand { node: 0, round: 1, to: 1 })?;
+        self.apply(&mut state, Action::Campaign { node: 0, round: 1, to: 1 })?;
         self.apply(&mut state, Action::Continue { node: 0, to: 1 })?;
         for _ in 0..3 {
             let vote_request = state.renew(0, None, counts_lock)?;
@@ -248,7 +249,7 @@ impl State {
         let mut proposer = Proposer::new((round - 1) * LOCK_TOKENS, 0);
         let vote_request = proposer.stand(Some(0), self.now);
 
-        self.nodes[node].has_stood = true;
+        self.nodes[node].has_campaigned = true;
         self.nodes[node].candidate = Some(Candidate {
             proposer,
             promises: Promises::default(),
@@ -327,7 +328,7 @@ impl State {
         let now = self.now;
         for Node { acceptor, candidate, .. } in &mut self.nodes {
             acceptor.grant.take_if(|grant| grant.until <= now);
-            acceptor.lapses_at = acceptor.lapses_at.max(now);
+            acceptor.promise_expires_at = acceptor.promise_expires_at.max(now);
             acceptor.abstains_until = acceptor.abstains_until.max(now);
 
             candidate.take_if(|candidate| match candidate.proposer.stage {
@@ -356,7 +357,7 @@ impl State {
     /// Whether another election can still be won.
     fn can_elect(&self) -> bool {
         let is_campaigning = |node: &Node| node.candidate.is_some() && !node.leads(self.now);
-        let may_stand = self.budget.elections > 0 && self.nodes.iter().any(|node| !node.has_stood);
+        let may_stand = self.budget.elections > 0 && self.nodes.iter().any(|node| !node.has_campaigned);
         may_stand || self.nodes.iter().any(is_campaigning)
     }
 }
@@ -395,8 +396,8 @@ impl Model for World {
                     }
                 } else if member.candidate.is_some() {
                     actions.push(Action::Continue { node, to });
-                } else if !member.has_stood {
-                    actions.extend([2, 3].map(|round| Action::Stand { node, round, to }));
+                } else if !member.has_campaigned {
+                    actions.extend([2, 3].map(|round| Action::Campaign { node, round, to }));
                 }
             }
         }

@@ -11,14 +11,14 @@ use crate::base::id::NodeId;
 use crate::config::ElectionMode;
 use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step};
 
 /// A request that this voter has received.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct IncomingRequest {
     /// The sender, or `None` for this node.
-    pub(super) from: Option<Partner>,
+    pub(super) from: Option<Peer>,
     pub(super) owner: Owner,
     pub(super) vote_request: VoteRequest,
     pub(super) is_forwarded: bool,
@@ -34,7 +34,7 @@ pub(super) const fn with_trailer(message: ElectionMessage, trailer: Option<Lease
 impl Election {
     pub(crate) fn on_message(
         &mut self,
-        from: Partner,
+        from: Peer,
         message: &ElectionMessage,
         trailer: LeaseTrailer<'_>,
         peers: Peers<'_>,
@@ -60,7 +60,7 @@ impl Election {
 
     fn on_request(
         &mut self,
-        from: Partner,
+        from: Peer,
         request: LeaseAsk,
         trailer: LeaseTrailer<'_>,
         peers: Peers<'_>,
@@ -80,7 +80,7 @@ impl Election {
             vote_request: VoteRequest { step, ticket, round, ended, term },
             is_forwarded: cx.forwarded.is_some(),
         };
-        let is_current_round = round >= self.acceptor.ended_below;
+        let is_current_round = round >= self.acceptor.leases_ended_below_round;
         let is_granted = self.vote(incoming, trailer, peers, cx);
 
         if step == Step::Release && is_current_round {
@@ -188,7 +188,7 @@ impl Election {
     /// Ends the lease of a leader that has left. The leader's own Release is not enough, because this voter
     /// ignores a Release that arrives after the leave (rules E16 and E28).
     pub(crate) fn on_member_left(&mut self, id: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
-        let Some(boot) = peers.left_process(id) else { return };
+        let Some(boot) = peers.boot_of_left_member(id) else { return };
         if cx.now >= self.ignores_leaves_until && self.acceptor.on_left(Owner { id, boot }, cx.now) {
             self.schedule.on_handover(id);
             self.defer_until(cx.now, peers, cx);

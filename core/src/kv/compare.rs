@@ -12,12 +12,12 @@ use crate::base::id::NodeId;
 use crate::base::key::Key;
 use crate::context::Ctx;
 use crate::membership::Peers;
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{KvPurpose, Reconcile};
 
 impl Kv {
     /// Handles an anti-entropy message about the KV store.
-    pub(crate) fn on_reconcile(&mut self, from: Partner, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_reconcile(&mut self, from: Peer, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
         if !self.is_enabled {
             cx.stats.ignored_unknown += 1;
             return;
@@ -33,11 +33,11 @@ impl Kv {
     }
 
     /// Updates the fingerprints of the keys that have been unchanged for long enough.
-    pub(super) fn on_quiet_due(&mut self, cx: &Ctx<'_>) {
+    pub(super) fn on_debounce_due(&mut self, cx: &Ctx<'_>) {
         while let Some(id) = self.comparison.pop_quiet(cx) {
             self.update_fingerprint(id);
         }
-        self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
+        self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
     }
 
     /// Updates the anti-entropy fingerprint of a key. Two kinds of entries are excluded: restored entries

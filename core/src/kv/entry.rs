@@ -103,7 +103,7 @@ impl Entry {
     /// Returns whether this entry's tombstone is needed to keep an older value from reappearing. It is needed
     /// for a delete, and for a value with a TTL that replaced a longer-lived value. The writer marks such a
     /// value in the lowest bit of its timestamp.
-    pub(super) const fn is_lasting(&self) -> bool {
+    pub(super) const fn needs_tombstone(&self) -> bool {
         self.hash & HAS_TTL == 0 || self.stamp & 1 == 1
     }
 

@@ -25,22 +25,22 @@ use crate::base::time::Time;
 use crate::config::Config;
 use crate::context::Ctx;
 use crate::membership::Peers;
-use crate::reconcile::{Exchange, KV_RECENT, Partner};
+use crate::reconcile::{Exchange, KV_RECENT, Peer};
 use crate::wire::{Compare, KvPurpose, Reconcile, SUB_RANGES};
 
 /// The number of probe intervals after which the initial sync times out.
 const TIMEOUT_PERIODS: u32 = 10;
 
 /// The longest time that a member without peers waits to be contacted.
-const LONE_WAIT_MAX: Duration = Duration::from_secs(12);
+const WAIT_WITHOUT_PEERS_MAX: Duration = Duration::from_secs(12);
 /// After the first contact with a peer, the initial sync gets at least this many probe intervals before it
 /// times out.
 const PERIODS_AFTER_CONTACT: u32 = 3;
 
 /// Returns how long a member that starts without peers waits to be contacted. The wait depends on
 /// `heal_interval`, at which an existing cluster contacts its Down members, with 10 % jitter (rule D16).
-pub(super) fn lone_wait(config: &Config) -> Duration {
-    LONE_WAIT_MAX.min(config.membership.heal_interval * 6 / 5)
+pub(super) fn wait_without_peers(config: &Config) -> Duration {
+    WAIT_WITHOUT_PEERS_MAX.min(config.membership.heal_interval * 6 / 5)
 }
 
 /// A synced member identifies itself by granting this credit (byte budget) in its `Compare` response. No item
@@ -91,7 +91,7 @@ impl Completeness {
 pub(super) struct SyncRequest {
     exchange: Exchange,
     /// The preferred receiver of the next request, usually the member that last sent new entries.
-    next: Option<Partner>,
+    next: Option<Peer>,
     /// The fingerprints in the last request, and its time.
     last_request: Option<([u64; SUB_RANGES], Time)>,
     /// One bit for each key range that is equal here and on a synced peer. All bits are cleared when this
@@ -140,17 +140,17 @@ impl Kv {
             );
         }
 
-        let next = self.sync_request.next.take().filter(|partner| peers.compares_recent(partner.id));
-        let partner = next.or_else(|| peers.partner(&mut self.rng, |id| peers.compares_recent(id)));
-        if partner.is_none() && self.is_handing_over() {
+        let next = self.sync_request.next.take().filter(|peer| peers.compares_recent(peer.id));
+        let peer = next.or_else(|| peers.random_peer(&mut self.rng, |id| peers.compares_recent(id)));
+        if peer.is_none() && self.is_handing_over() {
             return self.end_hand_over(false, cx);
         }
 
-        if let Some(partner) = partner {
+        if let Some(peer) = peer {
             let Self { comparison, sync_request, table, disk, .. } = self;
             let parts = comparison.with_recent(
                 |id| fingerprint_of(table, disk, id),
-                |tree, _| sync_request.exchange.begin(tree, partner, cx),
+                |tree, _| sync_request.exchange.begin(tree, peer, cx),
             );
             sync_request.last_request = Some((parts, cx.now));
         }
@@ -162,7 +162,7 @@ impl Kv {
 
     /// Handles a ping or an ack from a synced member by sending it a request, unless a request is
     /// outstanding.
-    pub(super) fn on_synced_peer(&mut self, from: Partner, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn on_synced_peer(&mut self, from: Peer, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let interval = cx.config.membership.reconcile_interval;
         self.sync_request.synced_peer_at = Some(cx.now);
 
@@ -185,7 +185,7 @@ impl Kv {
         cx: &Ctx<'_>,
     ) {
         if peers.compares_recent(from) {
-            self.sync_request.next = peers.receiver(from).map(|addr| Partner { id: from, addr });
+            self.sync_request.next = peers.receiver(from).map(|addr| Peer { id: from, addr });
             self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
 
             // Requested entries postpone the next request, but new writes do not. A steady stream of writes
@@ -203,7 +203,7 @@ impl Kv {
     /// Handles a message of a sync exchange, which also covers recently changed keys.
     pub(crate) fn on_sync_message(
         &mut self,
-        from: Partner,
+        from: Peer,
         message: &Reconcile<'_>,
         has_queued_response: bool,
         cx: &mut Ctx<'_>,

@@ -10,7 +10,7 @@ use super::{Kv, Timer};
 use crate::base::id::NodeId;
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::broadcast::{Flow, Pace, StorePayload};
+use crate::broadcast::{DeliveryProgress, StorePayload, WritePacer};
 use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::wire::{KvPurpose, KvWriter, StoreWrite};
@@ -30,7 +30,7 @@ pub(super) struct UnsentWrites {
     keys: BTreeSet<Key>,
     /// The unsent keys, ordered by their first unsent write, so that a busy key cannot starve other keys.
     order: VecDeque<Key>,
-    pace: Pace,
+    pace: WritePacer,
 }
 
 impl UnsentWrites {
@@ -53,7 +53,7 @@ impl Kv {
 
     /// Whether local writes are waiting so long to be sent that anti-entropy would transfer them a second
     /// time.
-    pub(super) fn is_backlogged(&self, flow: Flow) -> bool {
+    pub(super) fn is_backlogged(&self, flow: DeliveryProgress) -> bool {
         let is_compared = |key| !self.comparison.recent_changes().has(super::table::id_of(key));
         self.unsent.order.front().is_some_and(is_compared) || flow.is_backlogged()
     }
@@ -63,9 +63,9 @@ impl Kv {
         self.outgoing.pop_front()
     }
 
-    /// Sends new writes to all members at a sustainable [pace](Pace::allows). Called at the end of each
+    /// Sends new writes to all members at a sustainable [pace](WritePacer::allows). Called at the end of each
     /// event.
-    pub(crate) fn flush(&mut self, flow: Flow, peers: Peers<'_>, cx: &Ctx<'_>) {
+    pub(crate) fn flush(&mut self, flow: DeliveryProgress, peers: Peers<'_>, cx: &Ctx<'_>) {
         // Drop the unsent keys whose tombstones were evicted. Otherwise the queue could grow beyond the
         // table's quota.
         if self.unsent.order.len() > 2 * (self.table.len() + self.table.tombstone_count()) {

@@ -598,7 +598,7 @@ proptest! {
 #[test]
 fn merging_two_copies_of_a_write_keeps_the_earlier_expiry() {
     let mut table = Table::default();
-    let copy = |life| entry((1, 5, life));
+    let copy = |ttl| entry((1, 5, ttl));
     assert_eq!(table.merge(&key("k"), copy(9)), MergeResult::Newer);
     assert_eq!(
         (table.merge(&key("k"), copy(4)), table.next_due()),

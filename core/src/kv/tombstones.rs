@@ -22,18 +22,18 @@ type SortKey = (u64, Key);
 /// The retained tombstones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Tombstones {
-    /// The maximum number of tombstones in `latest`, and also the maximum value of `lasting`.
+    /// The maximum number of tombstones in `latest`, and also the maximum value of `required_count`.
     max: usize,
     /// Whether to keep only `latest`, as older releases do.
     only_latest: bool,
     /// The newest tombstones, which are all that older releases keep. The flag is set if the tombstone [keeps
-    /// an older value from reappearing](Entry::is_lasting).
+    /// an older value from reappearing](Entry::needs_tombstone).
     latest: BTreeMap<SortKey, bool>,
     /// The tombstones that are too old for `latest`, but are still needed to keep older values from
     /// reappearing.
     earlier: BTreeSet<SortKey>,
     /// The number of tombstones in `latest` and `earlier` that keep older values from reappearing.
-    lasting: usize,
+    required_count: usize,
 }
 
 /// The result of [`Tombstones::balance`].
@@ -53,7 +53,7 @@ impl Default for Tombstones {
 
 impl Tombstones {
     pub(super) const fn new(max: usize) -> Self {
-        Self { max, only_latest: false, latest: BTreeMap::new(), earlier: BTreeSet::new(), lasting: 0 }
+        Self { max, only_latest: false, latest: BTreeMap::new(), earlier: BTreeSet::new(), required_count: 0 }
     }
 
     /// Emulates older releases, which keep only the newest tombstones.
@@ -80,9 +80,9 @@ impl Tombstones {
         self.earlier.last().is_some_and(|(stamp, last)| (entry.stamp, key) <= (*stamp, last))
     }
 
-    /// Returns the timestamp of the oldest tombstone, if the `lasting` count has reached its limit.
+    /// Returns the timestamp of the oldest tombstone, if the `required_count` count has reached its limit.
     pub(super) fn oldest_if_full(&self) -> Option<u64> {
-        if self.lasting < self.max {
+        if self.required_count < self.max {
             return None;
         }
 
@@ -91,33 +91,33 @@ impl Tombstones {
     }
 
     pub(super) fn insert(&mut self, key: &Key, entry: &Entry) {
-        self.latest.insert((entry.stamp, key.clone()), entry.is_lasting());
-        self.lasting += usize::from(entry.is_lasting());
+        self.latest.insert((entry.stamp, key.clone()), entry.needs_tombstone());
+        self.required_count += usize::from(entry.needs_tombstone());
     }
 
     pub(super) fn remove(&mut self, key: &Key, entry: &Entry) {
         let sort_key = (entry.stamp, key.clone());
         if self.latest.remove(&sort_key).is_some() || self.earlier.remove(&sort_key) {
-            self.lasting -= usize::from(entry.is_lasting());
+            self.required_count -= usize::from(entry.needs_tombstone());
         }
     }
 
     /// Moves or evicts one tombstone to satisfy the limits. Returns `None` if nothing needs to change.
     pub(super) fn balance(&mut self) -> Option<RebalanceStep> {
         if self.latest.len() > self.max {
-            let (sort_key, is_lasting) = self.latest.pop_first()?;
+            let (sort_key, needs_tombstone) = self.latest.pop_first()?;
             let key = sort_key.1.clone();
-            if !is_lasting || self.only_latest {
-                self.lasting -= usize::from(is_lasting);
+            if !needs_tombstone || self.only_latest {
+                self.required_count -= usize::from(needs_tombstone);
                 return Some(RebalanceStep::Excess(key));
             }
             self.earlier.insert(sort_key);
             return Some(RebalanceStep::Moved(key));
         }
 
-        if self.lasting > self.max {
+        if self.required_count > self.max {
             let (_, key) = self.earlier.pop_first()?;
-            self.lasting -= 1;
+            self.required_count -= 1;
             return Some(RebalanceStep::Excess(key));
         }
 
@@ -133,9 +133,10 @@ impl Tombstones {
 
     pub(super) fn check(&self) {
         assert!(self.latest.len() <= self.max, "the latest tombstones are bounded");
-        let lasting = self.earlier.len() + self.latest.values().filter(|is_lasting| **is_lasting).count();
-        assert_eq!(self.lasting, lasting, "lasting tombstones are counted");
-        assert!(lasting <= self.max, "lasting tombstones are bounded");
+        let required_count =
+            self.earlier.len() + self.latest.values().filter(|needs_tombstone| **needs_tombstone).count();
+        assert_eq!(self.required_count, required_count, "lasting tombstones are counted");
+        assert!(required_count <= self.max, "lasting tombstones are bounded");
         let last = self.earlier.last();
         let first = self.latest.keys().next();
         assert!(last.is_none() || last < first, "`earlier` precedes `latest`");

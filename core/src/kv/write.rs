@@ -41,11 +41,11 @@ impl TimestampSource {
     }
 
     /// Returns the timestamp of the next write. Its lowest bit is set if the write's tombstone must [keep an
-    /// older value from reappearing](Entry::is_lasting).
-    pub(super) fn next(&mut self, is_lasting: bool, now: Time) -> u64 {
+    /// older value from reappearing](Entry::needs_tombstone).
+    pub(super) fn next(&mut self, needs_tombstone: bool, now: Time) -> u64 {
         let next = self.clock(now).max(self.last + 1);
         let low_bit = u64::from(next & 1 == 1);
-        self.last = (next + (low_bit ^ u64::from(is_lasting))).min(TIMESTAMP_END - 1);
+        self.last = (next + (low_bit ^ u64::from(needs_tombstone))).min(TIMESTAMP_END - 1);
         self.last
     }
 }
@@ -87,9 +87,9 @@ impl Kv {
 
         // During the initial sync, this write may replace a value that has not arrived yet. Assume that such
         // a value has no TTL.
-        let is_lasting = !self.completeness.is_complete()
-            || last.keys().any(|key| self.table.get(key).is_some_and(Entry::is_lasting));
-        let stamp = self.timestamps.next(is_lasting, cx.now);
+        let needs_tombstone = !self.completeness.is_complete()
+            || last.keys().any(|key| self.table.get(key).is_some_and(Entry::needs_tombstone));
+        let stamp = self.timestamps.next(needs_tombstone, cx.now);
 
         let entry_of = |write: &Write| match &write.value {
             Some(value) => {

@@ -56,7 +56,7 @@ struct InboundDatagram {
     boot: u64,
     key: KeyId,
     /// Whether the datagram was encrypted for this process and is not a replay.
-    is_for_process: bool,
+    is_fresh_for_this_process: bool,
 }
 
 /// An accepted inbound datagram.
@@ -128,7 +128,7 @@ impl Seal {
     /// Handles a new key from another member. The key is ignored unless its datagram is fresh and was
     /// encrypted for this process.
     pub(crate) fn on_new_key(&mut self, new: &NewKey<'_>) {
-        if self.inbound.is_some_and(|inbound| inbound.is_for_process) {
+        if self.inbound.is_some_and(|inbound| inbound.is_fresh_for_this_process) {
             self.rotations.on_new_key(&self.keyring, new);
         }
     }
@@ -160,7 +160,7 @@ impl Seal {
             Protection::Seal(id) => id,
         };
 
-        let mut is_for_process = false;
+        let mut is_fresh_for_this_process = false;
         let opened = if key == KeyId::UNSEALED {
             Opened::Unencrypted
         } else {
@@ -168,7 +168,7 @@ impl Seal {
             let sealed_for = datagram::open(secret, bytes, &mut self.buffer)?;
 
             let freshness = self.check_freshness(bytes, key, sealed_for == boot, now)?;
-            is_for_process = freshness == Freshness::Fresh && sealed_for == boot;
+            is_fresh_for_this_process = freshness == Freshness::Fresh && sealed_for == boot;
             if freshness == Freshness::Stale && !wire::mark_stale(&mut self.buffer) {
                 return Err(DecodeError::Repeated);
             }
@@ -176,21 +176,21 @@ impl Seal {
         };
 
         let (sender, boot) = wire::sender(bytes);
-        self.inbound = Some(InboundDatagram { sender, boot, key, is_for_process });
+        self.inbound = Some(InboundDatagram { sender, boot, key, is_fresh_for_this_process });
         Ok(opened)
     }
 
-    /// Determines whether an authenticated datagram is fresh. `is_for_process` is true if the datagram was
-    /// encrypted for this process.
+    /// Determines whether an authenticated datagram is fresh. `is_fresh_for_this_process` is true if the
+    /// datagram was encrypted for this process.
     fn check_freshness(
         &mut self,
         bytes: &[u8],
         key: KeyId,
-        is_for_process: bool,
+        is_fresh_for_this_process: bool,
         now: Time,
     ) -> Result<Freshness, DecodeError> {
         let (receiver, sequence) = wire::receiver_and_sequence(bytes);
-        let is_addressed_here = is_for_process || receiver == NodeId::NOBODY;
+        let is_addressed_here = is_fresh_for_this_process || receiver == NodeId::NOBODY;
         if !is_addressed_here {
             return Ok(Freshness::Stale);
         }

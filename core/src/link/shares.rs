@@ -74,17 +74,17 @@ impl Shares {
         }
     }
 
-    /// Returns the class with the largest deficit in the bit set `set`. Among classes whose deficit covers
-    /// all of `room`, the class that has waited longest wins.
-    fn next_class(&self, set: u64, room: usize) -> Option<usize> {
-        if set.is_power_of_two() {
-            return Some(set.trailing_zeros() as usize);
+    /// Returns the class with the largest deficit in the bit set `class_mask`. Among classes whose deficit
+    /// covers all of `room`, the class that has waited longest wins.
+    fn next_class(&self, class_mask: u64, room: usize) -> Option<usize> {
+        if class_mask.is_power_of_two() {
+            return Some(class_mask.trailing_zeros() as usize);
         }
 
         let rank = |TrafficClass { deficit, skipped }| {
             (deficit.min(room), if deficit >= room { skipped } else { 0 })
         };
-        let indexes = (0..self.classes.len()).filter(|index| set & 1 << index != 0);
+        let indexes = (0..self.classes.len()).filter(|index| class_mask & 1 << index != 0);
         indexes.min_by_key(|index| core::cmp::Reverse(rank(self.classes[*index])))
     }
 }

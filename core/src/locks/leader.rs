@@ -11,7 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{Lock, LockEntries, LockEntry, LockOp, LockSummary};
 
 /// The delay before the lock table is scanned for locks that have become grantable. After a failover many
@@ -191,13 +191,13 @@ impl Locks {
             let ttl_ms = u32::try_from(ttl.as_millis()).unwrap_or(u32::MAX);
             let response = Lock { lease: self.table.lease, boot, sent, lasts: ttl_ms, words: entries }.into();
             let attempt = Attempt::retry_if(self.forwarded.contains(&id));
-            peers.send(Partner { id, addr }, &response, attempt, &mut self.rng, cx);
+            peers.send(Peer { id, addr }, &response, attempt, &mut self.rng, cx);
         }
     }
 
     pub(crate) fn on_member_left(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.table.lease != 0
-            && let Some(boot) = peers.left_process(id)
+            && let Some(boot) = peers.boot_of_left_member(id)
         {
             self.table.on_left(id, boot, cx.now + cx.config.election.grant());
             self.sweep(peers, cx);

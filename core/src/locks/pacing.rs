@@ -133,7 +133,7 @@ impl Locks {
         let window = self.pacer.window(self.requests.len(), cx.now);
         while let Some(queue) = self.pacer.next_queue() {
             if let Some(until) = self.pacer.blocked_until(window, cx.now) {
-                return self.deadlines.arm(Timer::Pace, until, cx.now);
+                return self.deadlines.arm(Timer::WritePacer, until, cx.now);
             }
 
             self.pacer.last_queue = queue;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::lifecycle::contacts::ensure_reachable;
+use super::lifecycle::join_targets::ensure_reachable;
 use super::rules::Claim;
 use super::table::Update;
 use super::updates::accusation_of;
@@ -112,7 +112,7 @@ impl Members {
             return Err(Rejected::Oneself);
         }
         let entry = self.table.get(id).ok_or(Rejected::UnknownMember(id))?;
-        if entry.is_guard() {
+        if entry.is_retired_tombstone() {
             return Err(Rejected::UnknownMember(id));
         }
 
@@ -142,7 +142,7 @@ impl Membership {
             Phase::Ended => return Err(Rejected::Stopped),
             Phase::Idle | Phase::Waiting | Phase::Running | Phase::Left => {}
         }
-        self.contacts.add_seeds(seeds, Field::Seeds)?;
+        self.join_targets.add_seeds(seeds, Field::Seeds)?;
 
         match self.members.phase {
             Phase::Idle | Phase::Left => {
@@ -159,7 +159,7 @@ impl Membership {
     /// Records that other members are expected to appear within `within`, although their addresses are not
     /// known yet.
     pub(crate) fn expect_members(&mut self, within: Duration, cx: &Ctx<'_>) {
-        self.contacts.expected_until = cx.now + within;
+        self.join_targets.expected_until = cx.now + within;
     }
 
     /// Starts the periodic tasks, once this node has claimed its id.
@@ -188,14 +188,14 @@ impl Membership {
     pub(crate) fn add_peer(&mut self, addr: SocketAddr, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         self.members.ensure_started()?;
         ensure_reachable(addr)?;
-        self.contacts.add_seeds(&[addr], Field::Peers)?;
+        self.join_targets.add_seeds(&[addr], Field::Peers)?;
         self.contact_new_addrs(&[addr], cx);
         Ok(Answer::Done)
     }
 
     pub(crate) fn set_peers(&mut self, peers: &[SocketAddr], cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         self.members.ensure_started()?;
-        let new = self.contacts.set_peers(peers)?;
+        let new = self.join_targets.set_peers(peers)?;
         self.discovery.found = None;
         self.contact_new_addrs(&new, cx);
         Ok(Answer::Done)

@@ -27,7 +27,7 @@ impl Membership {
         members.phase == Phase::Running
             && members.root() == probe.roots[usize::from(MEMBERS)]
             && members.sync.is_idle()
-            && self.contacts.joined
+            && self.join_targets.joined
             && header.sender != members.local.id
             && members.table.touch_if_steady(header, from, cx.now)
     }

@@ -10,7 +10,7 @@ use super::table::Entry;
 use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::context::{Ctx, ReturnPath};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{Forward, Forwarded, Forwarding, Message, forwardable};
 
 /// The number of members whose last forwarder is remembered.
@@ -54,7 +54,7 @@ impl Peers<'_> {
     /// copy is always sent, because members of earlier releases neither forward nor read envelopes.
     pub(crate) fn send(
         self,
-        to: Partner,
+        to: Peer,
         message: &Message<'_>,
         attempt: Attempt,
         rng: &mut Rng,
@@ -70,7 +70,9 @@ impl Peers<'_> {
         let is_throttled = attempt == Attempt::Retry && cx.backoff > 1 && rng.below(cx.backoff as usize) > 0;
         let forwarders = match attempt {
             Attempt::Retry | Attempt::Urgent if !is_throttled => self.retry_forwarders(to.id, rng),
-            Attempt::First | Attempt::Retry | Attempt::Urgent => self.bridge_to(to.id).into_iter().collect(),
+            Attempt::First | Attempt::Retry | Attempt::Urgent => {
+                self.intermediary_for(to.id).into_iter().collect()
+            }
         };
 
         for id in forwarders {
@@ -81,16 +83,16 @@ impl Peers<'_> {
     }
 
     /// Returns the members that should forward a retry: the last forwarder that worked, the failure
-    /// detector's preferred helper (the bridge), and a random member in case neither reaches the receiver.
+    /// detector's preferred intermediary, and a random member in case neither reaches the receiver.
     fn retry_forwarders(self, to: NodeId, rng: &mut Rng) -> SmallVec<[NodeId; 3]> {
         let is_usable = |id| id != to && self.is_responsive(id);
-        let bridge = self.membership.detector.prober.bridge.map(|(bridge, _)| bridge);
-        let known = self.membership.forwarders.last_for(to).into_iter().chain(bridge);
+        let intermediary = self.membership.detector.prober.intermediary.map(|(intermediary, _)| intermediary);
+        let known = self.membership.forwarders.last_for(to).into_iter().chain(intermediary);
 
         let mut chosen: SmallVec<[NodeId; 3]> = known.filter(|id| is_usable(*id)).collect();
         chosen.dedup();
-        let random = self.partner(rng, |id| is_usable(id) && !chosen.contains(&id));
-        chosen.extend(random.map(|partner| partner.id));
+        let random = self.random_peer(rng, |id| is_usable(id) && !chosen.contains(&id));
+        chosen.extend(random.map(|peer| peer.id));
         chosen
     }
 
@@ -98,10 +100,10 @@ impl Peers<'_> {
     /// returns it with its original sender and sets `cx.forwarded`, which the caller must clear.
     pub(crate) fn on_envelope<'m>(
         self,
-        (from, boot): (Partner, u64),
+        (from, boot): (Peer, u64),
         envelope: Forwarding<'m>,
         cx: &mut Ctx<'_>,
-    ) -> Option<(Partner, Message<'m>)> {
+    ) -> Option<(Peer, Message<'m>)> {
         let (Forwarding::Forward(Forward { message: bytes, .. })
         | Forwarding::Forwarded(Forwarded { message: bytes, .. })) = envelope;
         let Some(message) = forwardable(bytes) else {
@@ -130,7 +132,7 @@ impl Peers<'_> {
                 };
 
                 cx.forwarded = Some(ReturnPath { sender, forwarder: from.id, forwarder_addr: from.addr });
-                Some((Partner { id: sender, addr }, message))
+                Some((Peer { id: sender, addr }, message))
             }
         }
     }

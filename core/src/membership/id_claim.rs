@@ -28,7 +28,7 @@ use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::context::{Ctx, Signal};
 use crate::error::{Misbehavior, Rejected};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameState, Swim, Trust};
 use identity::{Answer, CHALLENGE_TIMEOUT, Reaction, Route, Step, UpdateWithBoot};
 use waiting::{Next, WaitContext, Waiting};
@@ -160,7 +160,7 @@ impl ChallengeRelays {
 }
 
 impl Members {
-    fn ask_message(&self, nonce: u64) -> Ask {
+    fn id_challenge_message(&self, nonce: u64) -> Ask {
         let mut rank = self.local.identity.rank();
         if self.phase == Phase::Waiting {
             rank.seniority = UNCLAIMED_SENIORITY;
@@ -168,28 +168,28 @@ impl Members {
         Ask { id: self.local.id, nonce, rank }
     }
 
-    fn send_ask(&self, to: SocketAddr, receiver: NodeId, nonce: u64, cx: &mut Ctx<'_>) {
-        let ask = self.ask_message(nonce);
+    fn send_id_challenge(&self, to: SocketAddr, receiver: NodeId, nonce: u64, cx: &mut Ctx<'_>) {
+        let ask = self.id_challenge_message(nonce);
         let mut datagram = cx.datagram(to, receiver);
         datagram.push(&ask.into());
         datagram.send_alone();
     }
 
     /// Picks a random other member.
-    fn random_member(&mut self) -> Option<Partner> {
+    fn random_member(&mut self) -> Option<Peer> {
         let chosen = self.choose(1, self.local.id);
-        let partner =
-            chosen.first().and_then(|id| Some(Partner { id: *id, addr: self.table.get(*id)?.send_addr()? }));
+        let peer =
+            chosen.first().and_then(|id| Some(Peer { id: *id, addr: self.table.get(*id)?.send_addr()? }));
         self.chosen = chosen;
-        partner
+        peer
     }
 }
 
 impl Membership {
-    /// Starts to wait for the id. A node without contacts claims the id immediately.
+    /// Starts to wait for the id. A node without join targets claims the id immediately.
     pub(super) fn start_waiting(&mut self, cx: &mut Ctx<'_>) {
         self.members.phase = Phase::Waiting;
-        self.contacts.begin(cx.now);
+        self.join_targets.begin(cx.now);
         self.start_discovery(cx);
         cx.link.set_incarnation(Incarnation::NONE);
         self.id_claim.waiting = Some(Waiting::new(cx.now));
@@ -203,10 +203,10 @@ impl Membership {
             let nonce = self.members.unique_random(cx.now);
             let local = [self.members.local.addr, seen.unwrap_or(self.members.local.addr)];
             let boot = self.members.local.boot();
-            let (groups, contacts): (Vec<SocketAddr>, Vec<SocketAddr>) = self
-                .contacts
+            let (groups, join_targets): (Vec<SocketAddr>, Vec<SocketAddr>) = self
+                .join_targets
                 .others(self.members.local.addr)
-                .map(|contact| contact.addr)
+                .map(|join_target| join_target.addr)
                 .partition(|addr| is_multicast_or_broadcast(addr.ip()));
 
             let Some(waiting) = &mut self.id_claim.waiting else { return };
@@ -215,7 +215,7 @@ impl Membership {
             let is_resolving = self.discovery.is_resolving();
             let context = WaitContext {
                 local: &local,
-                contacts: &contacts,
+                join_targets: &join_targets,
                 polls_multicast,
                 is_resolving,
                 boot,
@@ -224,8 +224,10 @@ impl Membership {
 
             match waiting.step(context, cx.now, nonce) {
                 Next::Sleep(until) => return self.members.deadlines.arm(Timer::IdClaim, until, cx.now),
-                Next::Poll => self.poll_contacts(cx),
-                Next::Ask { to, nonce } => self.members.send_ask(to, self.members.local.id, nonce, cx),
+                Next::Poll => self.poll_join_targets(cx),
+                Next::Ask { to, nonce } => {
+                    self.members.send_id_challenge(to, self.members.local.id, nonce, cx)
+                }
                 Next::NotifyInUse(Holder { addr, boot, incarnation, .. }) => {
                     cx.out.notify(Notice::NameHeld { addr, boot, incarnation });
                 }
@@ -239,12 +241,12 @@ impl Membership {
         }
     }
 
-    /// Asks every contact whether this node's id is in use. A Join without a cookie adds nothing to the
+    /// Asks every join target whether this node's id is in use. A Join without a cookie adds nothing to the
     /// receiver's table.
-    fn poll_contacts(&mut self, cx: &mut Ctx<'_>) {
-        let contacts: Vec<_> = self.contacts.others(self.members.local.addr).collect();
-        for contact in &contacts {
-            self.send_join(contact.addr, 0, cx);
+    fn poll_join_targets(&mut self, cx: &mut Ctx<'_>) {
+        let join_targets: Vec<_> = self.join_targets.others(self.members.local.addr).collect();
+        for join_target in &join_targets {
+            self.send_join(join_target.addr, 0, cx);
         }
     }
 
@@ -260,7 +262,7 @@ impl Membership {
             self.members.local.identity.advance();
         }
         let above = waiting.reported().filter(|reported| *reported >= self.members.local.incarnation());
-        if above.is_some_and(|reported| !self.members.local.identity.jump(reported, random)) {
+        if above.is_some_and(|reported| !self.members.local.identity.jump_epoch(reported, random)) {
             return self.stop(Phase::Ended, cx);
         }
 
@@ -283,7 +285,7 @@ impl Membership {
         }
 
         self.members.phase = Phase::Running;
-        self.contacts.since = cx.now;
+        self.join_targets.since = cx.now;
         self.id_claim.has_published = true;
         self.members.table.set_visibility(self.members.local.id, Visibility::Hidden);
         self.members.store_local_record(cx);
@@ -342,7 +344,7 @@ impl Membership {
                 }
                 Ok(Message::Swim(Swim::Join(join))) => self.on_join(&source, &join, cx),
                 Ok(Message::Swim(Swim::JoinEcho(echo))) => self.on_join_echo(&source, echo, cx),
-                Ok(Message::Swim(Swim::Ask(ask))) => self.on_ask(header.sender, from, ask, cx),
+                Ok(Message::Swim(Swim::Ask(ask))) => self.on_id_challenge(header.sender, from, ask, cx),
                 Ok(Message::Swim(Swim::Claim(claim))) => self.on_claim(header.sender, from, claim, cx),
                 Ok(_) => {}
                 Err(error) => cx.stats.count_undecodable(error),
@@ -368,15 +370,15 @@ impl Membership {
 
     /// Handles the header of a datagram sent under this node's id, by this process, a clone or a duplicate.
     /// Returns whether the datagram's messages may be used. The source address can be spoofed, so it is
-    /// challenged only if it is a contact (rule F6).
+    /// challenged only if it is a join target (rule F6).
     fn on_local_id_header(&mut self, header: &Header, from: SocketAddr, cx: &mut Ctx<'_>) -> bool {
         let Header { boot, incarnation, .. } = *header;
         if boot == self.members.local.boot() && incarnation <= self.members.local.incarnation() {
             cx.stats.dropped_own += 1;
         } else if self.members.phase == Phase::Running && incarnation != Incarnation::NONE {
             if self.members.is_plausible_for_local(incarnation) {
-                let is_contact = self.contacts.has(from);
-                let route = Route { addr: is_contact.then_some(from), via: None };
+                let is_join_target = self.join_targets.has(from);
+                let route = Route { addr: is_join_target.then_some(from), via: None };
                 let update = UpdateWithBoot {
                     boot,
                     incarnation,
@@ -397,8 +399,8 @@ impl Membership {
     /// Returns where to contact a duplicate process that `source` has reported. If the source could be forged
     /// there is no route, and a random member is asked instead (rule F6).
     pub(super) fn route(&self, source: &Source, addr: Option<SocketAddr>) -> Route {
-        if source.trust == Trust::Validated || self.contacts.has(source.from) {
-            Route { addr, via: Some(source.partner()) }
+        if source.trust == Trust::Validated || self.join_targets.has(source.from) {
+            Route { addr, via: Some(source.peer()) }
         } else {
             Route::default()
         }
@@ -417,7 +419,7 @@ impl Membership {
         }
 
         let answer = match self.members.local.identity.pending_nonce() {
-            Some(nonce) => Message::from(self.members.ask_message(nonce)),
+            Some(nonce) => Message::from(self.members.id_challenge_message(nonce)),
             None if incarnation < local && self.may_accuse(id, cx) => {
                 let state = MemberState::Alive;
                 Accused { incarnation: local, state, removed: false, boot: local_boot }.into()
@@ -433,11 +435,11 @@ impl Membership {
     }
 
     /// Returns what this node knows about an id that another process wants to claim.
-    pub(super) fn name_state(&self, id: NodeId, cx: &Ctx<'_>) -> NameState {
+    pub(super) fn id_usage(&self, id: NodeId, cx: &Ctx<'_>) -> NameState {
         // A node that has just claimed its own id and has not joined yet cannot know which ids are in use.
         let is_still_joining =
-            !self.contacts.joined && !self.contacts.is_only_member(self.members.local.addr);
-        let is_new = cx.now < self.contacts.since + cx.config.membership.join_wait;
+            !self.join_targets.joined && !self.join_targets.is_only_member(self.members.local.addr);
+        let is_new = cx.now < self.join_targets.since + cx.config.membership.join_wait;
         if self.members.phase == Phase::Waiting || (is_still_joining && is_new) {
             return NameState::NotJoined;
         }
@@ -454,7 +456,7 @@ impl Membership {
     }
 
     /// Handles a member's report on whether this node's id is in use.
-    pub(super) fn on_name_state(
+    pub(super) fn on_id_usage_report(
         &mut self,
         from: SocketAddr,
         seen: SocketAddr,
@@ -480,16 +482,16 @@ impl Membership {
     }
 
     /// Responds to a challenge for this node's id, or relays another member's challenge.
-    pub(super) fn on_ask(&mut self, sender: NodeId, from: SocketAddr, ask: Ask, cx: &mut Ctx<'_>) {
+    pub(super) fn on_id_challenge(&mut self, sender: NodeId, from: SocketAddr, ask: Ask, cx: &mut Ctx<'_>) {
         let Ask { id, nonce, .. } = ask;
         if self.members.phase != Phase::Running {
             return;
         }
         if id != self.members.local.id {
-            return self.relay_ask(sender, from, ask, cx);
+            return self.relay_id_challenge(sender, from, ask, cx);
         }
 
-        match self.members.local.identity.on_ask(nonce, self.members.local.addr, cx.now) {
+        match self.members.local.identity.on_id_challenge(nonce, self.members.local.addr, cx.now) {
             Answer::Own(reaction) => {
                 self.react(reaction, cx);
                 self.advance_challenge(cx);
@@ -519,7 +521,7 @@ impl Membership {
     /// The challenge is dropped if the record is outdated, because another process may have the id by now. It
     /// is also dropped if it may be stale: its sender may have exited, and the id's current holder would
     /// report a conflict with a dead process.
-    fn relay_ask(&mut self, sender: NodeId, from: SocketAddr, ask: Ask, cx: &mut Ctx<'_>) {
+    fn relay_id_challenge(&mut self, sender: NodeId, from: SocketAddr, ask: Ask, cx: &mut Ctx<'_>) {
         if self.id_claim.relays.is_suspended(cx.now) {
             return;
         }
@@ -583,15 +585,15 @@ impl Membership {
             match self.members.local.identity.step(cx.now, nonce) {
                 Step::Sleep(until) => return self.members.deadlines.arm(Timer::IdClaim, until, cx.now),
                 Step::Done => return self.members.deadlines.cancel(Timer::IdClaim),
-                Step::Jump(reported) => self.members.jump(reported, cx),
+                Step::Jump(reported) => self.members.jump_epoch(reported, cx),
                 Step::Ask { nonce, route: Route { addr, via } } => {
                     if let Some(to) = addr {
-                        self.members.send_ask(to, self.members.local.id, nonce, cx);
+                        self.members.send_id_challenge(to, self.members.local.id, nonce, cx);
                     }
                     let via =
                         via.or_else(|| if addr.is_none() { self.members.random_member() } else { None });
                     if let Some(via) = via {
-                        self.members.send_ask(via.addr, via.id, nonce, cx);
+                        self.members.send_id_challenge(via.addr, via.id, nonce, cx);
                     }
                 }
             }
@@ -611,7 +613,7 @@ impl Membership {
         let Some(via) = self.members.random_member() else { return };
         let nonce = self.members.unique_random(cx.now);
         if let Some(nonce) = self.members.local.identity.challenge_self(cx.now, nonce) {
-            self.members.send_ask(via.addr, via.id, nonce, cx);
+            self.members.send_id_challenge(via.addr, via.id, nonce, cx);
         }
     }
 
@@ -670,7 +672,7 @@ impl Membership {
 
         self.members.local.identity.reseed(boot_number, reseed.below, reseed.route, cx.now);
         if self.members.phase == Phase::Running {
-            self.members.jump(reseed.reported, cx);
+            self.members.jump_epoch(reseed.reported, cx);
             self.advance_challenge(cx);
         }
         reseed.leave

@@ -34,7 +34,7 @@ impl Members {
 
     /// Picks up to `count` random responsive members whose key ids satisfy `is_missing_key`, with their
     /// addresses.
-    pub(crate) fn choose_lacking(
+    pub(crate) fn choose_members_missing_key(
         &mut self,
         count: usize,
         is_missing_key: impl Fn(&KeyIds) -> bool,
@@ -54,7 +54,7 @@ impl Members {
     }
 
     /// Returns whether `boot` is the current process of a known member.
-    pub(crate) fn is_process(&self, id: NodeId, boot: u64) -> bool {
+    pub(crate) fn is_current_boot(&self, id: NodeId, boot: u64) -> bool {
         self.table.get(id).is_some_and(|entry| entry.process() == boot)
     }
 

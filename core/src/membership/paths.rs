@@ -20,8 +20,8 @@
 //! ```
 //!
 //! No response is larger than the datagram that caused it (rule F6). The path is used while the advertised
-//! address does not respond. A member that responds at neither address is probed through the *bridge*, which
-//! is the helper that reached it last.
+//! address does not respond. A member that responds at neither address is probed through the *intermediary*,
+//! which is the helper that reached it last.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -30,9 +30,9 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::detector::suspicion::Suspicion;
-use super::lifecycle::contacts::window;
+use super::lifecycle::join_targets::window;
 use super::source::{Challenge, response_limit};
-use super::table::{Entry, ProbeAcks, Reach};
+use super::table::{Entry, ProbeAcks, Reachability};
 use super::{Detector, Members, Membership, Reply, Source};
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
@@ -138,7 +138,8 @@ impl Members {
     }
 
     /// Remembers the source address of an unanswered datagram of `len` bytes. Rule F6 allows one response to
-    /// an unvalidated address, which [`invite_candidate`](Self::invite_candidate) can send later.
+    /// an unvalidated address, which
+    /// [`request_record_at_candidate_addr`](Self::request_record_at_candidate_addr) can send later.
     pub(super) fn note_candidate(&mut self, source: &Source, len: usize, cx: &Ctx<'_>) {
         if !self.is_new_candidate_addr(source) {
             return;
@@ -153,17 +154,18 @@ impl Members {
         });
 
         if fits && let Some(reach) = self.table.get(source.sender).map(Entry::reach) {
-            self.table.set_reach(source.sender, Reach { candidate: Some(source.from), ..reach });
+            self.table
+                .set_reachability(source.sender, Reachability { candidate: Some(source.from), ..reach });
         }
     }
 
     /// If a member's alternative address has stopped responding, requests the member's record at the other
     /// address from which it has sent. Otherwise the member might be marked Down before it sends from there
     /// again.
-    pub(super) fn invite_candidate(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
+    pub(super) fn request_record_at_candidate_addr(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
         let reach = self.table.get(id).filter(|entry| self.accepts_new_path(*entry)).map(Entry::reach);
-        let Some(reach @ Reach { candidate: Some(to), .. }) = reach else { return };
-        self.table.set_reach(id, Reach { candidate: None, ..reach });
+        let Some(reach @ Reachability { candidate: Some(to), .. }) = reach else { return };
+        self.table.set_reachability(id, Reachability { candidate: None, ..reach });
 
         let mut datagram = cx.datagram(to, id);
         datagram.push(&Ack { seq: 0, roots: None, kv: None }.into());
@@ -184,7 +186,7 @@ impl Members {
         let reach = entry.reach();
         let prefers_path = reach.failed_probes > 0 || !entry.has_answered() && self.table.depends_on_paths();
         let uses_path = !reach.prefers_advertised && (prefers_path || reach.uses_path);
-        let reach = Reach {
+        let reach = Reachability {
             path: Some(addr),
             uses_path,
             failed_probes: 0,
@@ -192,7 +194,7 @@ impl Members {
             prefers_advertised: false,
             ..reach
         };
-        self.table.set_reach(id, Reach { candidate: None, ..reach });
+        self.table.set_reachability(id, Reachability { candidate: None, ..reach });
         true
     }
 
@@ -228,8 +230,10 @@ impl Members {
     /// Returns the route to a member, as shown to the application.
     pub(super) fn route_to(entry: Entry<'_>) -> Route {
         match entry.reach() {
-            Reach { uses_path: true, failed_probes: 0, path: Some(path), .. } => Route::At(path),
-            Reach { failed_probes: MISSES_BEFORE_NOTICE.., .. } if entry.state() == MemberState::Alive => {
+            Reachability { uses_path: true, failed_probes: 0, path: Some(path), .. } => Route::At(path),
+            Reachability { failed_probes: MISSES_BEFORE_NOTICE.., .. }
+                if entry.state() == MemberState::Alive =>
+            {
                 Route::ThroughOthers
             }
             _ if entry.has_answered() => Route::Direct,
@@ -246,10 +250,10 @@ impl Membership {
             return local.observed_addr.on_advertised_addr_seen(id);
         }
 
-        // Ignore an address that differs only in its port, because a NAT rewrites ports. Also ignore a
-        // contact's address: it may be a load balancer, from which responses appear to come.
+        // Ignore an address that differs only in its port, because a NAT rewrites ports. Also ignore a join
+        // target's address: it may be a load balancer, from which responses appear to come.
         if seen == SocketAddr::new(local.addr.ip(), seen.port()) && local.addr.port() == local.port
-            || self.contacts.has(seen)
+            || self.join_targets.has(seen)
         {
             return;
         }
@@ -268,7 +272,7 @@ impl Membership {
 
     /// Returns the cookie that the record's subject must echo from the address `at`.
     pub(super) fn challenge_at(&self, at: SocketAddr, record: Record<'_>, cx: &Ctx<'_>) -> Challenge {
-        Challenge { to: at, cookie: self.contacts.cookie(at, record, window(cx.now)) }
+        Challenge { to: at, cookie: self.join_targets.cookie(at, record, window(cx.now)) }
     }
 
     /// Handles a Join that validates an alternative address of a known member, and applies its record.
@@ -284,7 +288,7 @@ impl Membership {
         let is_validated = at != record.addr()
             && join.cookie > Join::TO_GROUP
             && self.members.table.get(record.id()).is_some_and(is_known_elsewhere)
-            && self.contacts.is_valid_cookie(join.cookie, at, record, cx.now);
+            && self.join_targets.is_valid_cookie(join.cookie, at, record, cx.now);
 
         if is_validated && self.members.learn_path(record.id(), at) {
             if self.members.table.get(record.id()).is_some_and(|entry| entry.reach().uses_path) {
@@ -310,9 +314,9 @@ impl Membership {
         let at = source.from;
         let is_elsewhere = |entry: Entry<'_>| entry.is_live() && !entry.is_at(at);
         let was_asked =
-            self.contacts.all_with_temporary().any(|asked| (asked.addr, asked.member) == (at, id));
+            self.join_targets.all_with_temporary().any(|asked| (asked.addr, asked.member) == (at, id));
         if was_asked && self.members.table.get(id).is_some_and(is_elsewhere) {
-            self.contacts.update(at, |contact| contact.is_shared = true);
+            self.join_targets.update(at, |join_target| join_target.is_shared = true);
             self.use_join_path(id, at);
         }
     }
@@ -320,20 +324,23 @@ impl Membership {
     /// Starts to send to a member at the alternative address `at`, because a join has succeeded there. A
     /// probe tests the advertised address soon afterwards.
     pub(super) fn use_join_path(&mut self, id: NodeId, at: SocketAddr) {
-        self.members.table.set_reach(id, Reach { path: Some(at), uses_path: true, ..Reach::default() });
+        self.members.table.set_reachability(
+            id,
+            Reachability { path: Some(at), uses_path: true, ..Reachability::default() },
+        );
         self.probe_soon(id);
     }
 }
 
 impl Detector {
-    /// Makes `helper` the bridge (the preferred helper for indirect probes), unless there is a live bridge.
+    /// Makes `helper` the preferred intermediary for indirect probes, unless the current one is live.
     /// The helper has information about the unresponsive `target`, so it may reach the target or know a
     /// member that does.
-    pub(super) fn note_bridge(&mut self, members: &Members, helper: NodeId, target: NodeId) {
+    pub(super) fn remember_intermediary(&mut self, members: &Members, helper: NodeId, target: NodeId) {
         let is_live = |id| members.table.get(id).is_some_and(Entry::is_live);
         let is_silent = || members.table.get(target).is_some_and(|entry| entry.reach().failed_probes > 0);
-        if !self.prober.bridge.is_some_and(|(bridge, _)| is_live(bridge)) && is_silent() {
-            self.prober.bridge = Some((helper, target));
+        if !self.prober.intermediary.is_some_and(|(intermediary, _)| is_live(intermediary)) && is_silent() {
+            self.prober.intermediary = Some((helper, target));
         }
     }
 
@@ -356,16 +363,16 @@ impl Detector {
         }
 
         let mut after = before.after(acks);
-        if after.failed_probes == 0 && self.prober.bridge.is_some_and(|(_, member)| member == target) {
-            self.prober.bridge = None;
+        if after.failed_probes == 0 && self.prober.intermediary.is_some_and(|(_, member)| member == target) {
+            self.prober.intermediary = None;
         }
 
-        // A helper that has reached an unresponsive member becomes the preferred helper (the bridge).
+        // A helper that has reached an unresponsive member becomes the preferred intermediary.
         if let Some(helper) = helper
             && after.failed_probes > 0
-            && (self.prober.bridge.is_none() || before.failed_probes > 0)
+            && (self.prober.intermediary.is_none() || before.failed_probes > 0)
         {
-            self.prober.bridge = Some((helper, target));
+            self.prober.intermediary = Some((helper, target));
         }
         if after.failed_probes == 1 {
             self.prober.probe_soon(target);
@@ -383,7 +390,7 @@ impl Detector {
         }
 
         if after != before {
-            members.table.set_reach(target, after);
+            members.table.set_reachability(target, after);
             // With one responsive member fewer, the remaining observers may now agree on this node's address.
             if after.failed_probes > 0 {
                 members.apply_observed_addr(cx);

@@ -26,7 +26,7 @@ impl Claim {
 
 /// The reason, if any, to believe another member's report that a live member is Down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Evidence {
+pub(super) enum DownEvidence {
     /// There is no evidence. The Down may be wrong, or may date from a partition that has healed.
     Nothing,
     /// This node has suspected the member for long enough itself (rule B1).
@@ -61,11 +61,11 @@ pub(super) enum Outcome {
 }
 
 /// Decides how a received claim about another member affects the stored claim.
-pub(super) fn merge(stored: Claim, received: Claim, evidence: Evidence) -> Outcome {
+pub(super) fn merge(stored: Claim, received: Claim, evidence: DownEvidence) -> Outcome {
     let stored_is_live = stored.state.is_live();
     match received.state {
         MemberState::Alive if received.incarnation > stored.incarnation => Outcome::Accepted,
-        MemberState::Suspect if evidence == Evidence::Incompatible => Outcome::Ignored,
+        MemberState::Suspect if evidence == DownEvidence::Incompatible => Outcome::Ignored,
         MemberState::Suspect
             if received.incarnation > stored.incarnation
                 || (received.incarnation == stored.incarnation && stored_is_live) =>
@@ -75,7 +75,7 @@ pub(super) fn merge(stored: Claim, received: Claim, evidence: Evidence) -> Outco
         MemberState::Alive | MemberState::Suspect => Outcome::Ignored,
         MemberState::Down | MemberState::Left if stored == received => Outcome::Repeated,
         MemberState::Down | MemberState::Left if received < stored => Outcome::Ignored,
-        MemberState::Down if stored_is_live && evidence == Evidence::Nothing => {
+        MemberState::Down if stored_is_live && evidence == DownEvidence::Nothing => {
             Outcome::Suspected(Timeout::Minimum)
         }
         MemberState::Down | MemberState::Left => Outcome::Accepted,
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn check_with(evidence: Evidence, stored: &str, received: &str, expected: &str) {
+    fn check_with(evidence: DownEvidence, stored: &str, received: &str, expected: &str) {
         let stored = claim(stored);
         let received = claim(received);
         let after = match merge(stored, received, evidence) {
@@ -190,7 +190,7 @@ mod tests {
 
     #[track_caller]
     fn check(stored: &str, received: &str, expected: &str) {
-        check_with(Evidence::Nothing, stored, received, expected);
+        check_with(DownEvidence::Nothing, stored, received, expected);
     }
 
     #[test]
@@ -221,21 +221,21 @@ mod tests {
         check("alive 1", "down 2", "suspect 2");
         check("suspect 1", "down 1", "suspect 1");
         check("alive 2", "down 1", "alive 2");
-        check_with(Evidence::Silence, "suspect 1", "down 1", "down 1");
-        check_with(Evidence::Hearsay, "alive 1", "down 1", "down 1");
-        check_with(Evidence::Hearsay, "alive 1", "down 2", "down 2");
-        check_with(Evidence::Hearsay, "alive 2", "down 1", "alive 2");
-        check_with(Evidence::Incompatible, "alive 1", "down 1", "down 1");
-        check_with(Evidence::Incompatible, "alive 1", "suspect 1", "alive 1");
+        check_with(DownEvidence::Silence, "suspect 1", "down 1", "down 1");
+        check_with(DownEvidence::Hearsay, "alive 1", "down 1", "down 1");
+        check_with(DownEvidence::Hearsay, "alive 1", "down 2", "down 2");
+        check_with(DownEvidence::Hearsay, "alive 2", "down 1", "alive 2");
+        check_with(DownEvidence::Incompatible, "alive 1", "down 1", "down 1");
+        check_with(DownEvidence::Incompatible, "alive 1", "suspect 1", "alive 1");
 
-        let received = |text| merge(claim("alive 1"), claim(text), Evidence::Nothing);
+        let received = |text| merge(claim("alive 1"), claim(text), DownEvidence::Nothing);
         assert_eq!(received("down 1"), Outcome::Suspected(Timeout::Minimum));
         assert_eq!(received("suspect 1"), Outcome::Suspected(Timeout::Shrinking));
     }
 
     #[test]
     fn identical_down_or_left_report_is_recognised_as_a_repeat() {
-        let outcome = |text| merge(claim(text), claim(text), Evidence::Silence);
+        let outcome = |text| merge(claim(text), claim(text), DownEvidence::Silence);
         assert_eq!(["alive 1", "down 1", "left 1"].map(outcome), {
             [Outcome::Ignored, Outcome::Repeated, Outcome::Repeated]
         });
@@ -249,12 +249,16 @@ mod tests {
         {
             let stored = claim(stored);
             let received = claim(received);
-            for evidence in [Evidence::Nothing, Evidence::Silence, Evidence::Hearsay, Evidence::Incompatible]
-            {
+            for evidence in [
+                DownEvidence::Nothing,
+                DownEvidence::Silence,
+                DownEvidence::Hearsay,
+                DownEvidence::Incompatible,
+            ] {
                 match merge(stored, received, evidence) {
                     Outcome::Accepted => assert!(received > stored, "{stored:?} {received:?}"),
                     Outcome::Repeated => assert_eq!(received, stored),
-                    Outcome::Ignored if evidence == Evidence::Silence => assert!(received <= stored),
+                    Outcome::Ignored if evidence == DownEvidence::Silence => assert!(received <= stored),
                     Outcome::Ignored | Outcome::Suspected(_) => {}
                 }
             }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::lifecycle::local::UNKNOWN_ADDR;
 use super::rules::Claim;
-use super::source::{Arrival, Reply, Source, response_limit};
+use super::source::{IncomingDatagram, Reply, Source, response_limit};
 use super::table::{Entry, Update};
 use super::updates::{accusation_to, refutation_of};
 use super::{Members, Membership, send};
@@ -24,7 +24,7 @@ use crate::wire::{self, Ack, Alive, Header, Join, Record, Trust, Want};
 
 /// The number of times that this node sends its record without a response before it asks the receiver which
 /// source address it sees.
-const INTRODUCTIONS_MAX: u8 = 8;
+const UNANSWERED_INTRODUCTIONS_MAX: u8 = 8;
 
 /// Limits an action to once per member and interval: an accusation (rule A4), or a Join that completes
 /// address validation (rule B10).
@@ -94,7 +94,7 @@ impl Members {
 
     /// Sends the local record to a member whose ack shows that it does not consider this node alive at its
     /// current address. The record goes to the member's validated address.
-    pub(super) fn introduce(&mut self, source: &Source, cx: &mut Ctx<'_>) {
+    pub(super) fn introduce_self(&mut self, source: &Source, cx: &mut Ctx<'_>) {
         if source.trust < Trust::Member || self.phase != Phase::Running {
             return;
         }
@@ -107,7 +107,7 @@ impl Members {
         self.local.unanswered_introductions = self.local.unanswered_introductions.saturating_add(1);
         // A configured address is probably right, so it is omitted only from every second attempt (rule B18).
         let omits_addr = self.local.has_learned_addr || self.local.unanswered_introductions % 2 == 1;
-        if self.local.unanswered_introductions > INTRODUCTIONS_MAX && omits_addr {
+        if self.local.unanswered_introductions > UNANSWERED_INTRODUCTIONS_MAX && omits_addr {
             // The member's responses are going to an unreachable address. A Join without an address makes it
             // respond to the source address.
             let record = self.local.record_at(UNKNOWN_ADDR);
@@ -131,7 +131,7 @@ impl Membership {
         from: SocketAddr,
         len: usize,
         cx: &mut Ctx<'_>,
-    ) -> Arrival {
+    ) -> IncomingDatagram {
         let source = Source {
             from,
             sender: header.sender,
@@ -142,7 +142,7 @@ impl Membership {
         };
         let can_accuse = header.incarnation != Incarnation::NONE;
 
-        let mut arrival = Arrival { source, reply: Reply::default(), len, can_accuse };
+        let mut arrival = IncomingDatagram { source, reply: Reply::default(), len, can_accuse };
         arrival.source.trust = self.classify_sender(header, from, &mut arrival.reply, cx);
         arrival
     }
@@ -188,18 +188,18 @@ impl Membership {
     }
 
     /// Returns whether the rate limit allows an unsolicited ack to this member.
-    fn may_invite(&mut self, id: NodeId, cx: &Ctx<'_>) -> bool {
-        self.invitations.try_acquire(id, cx.config.membership.probe_interval, cx.now)
+    fn may_request_record(&mut self, id: NodeId, cx: &Ctx<'_>) -> bool {
+        self.record_request_limiter.try_acquire(id, cx.config.membership.probe_interval, cx.now)
     }
 
     pub(super) fn may_accuse(&mut self, id: NodeId, cx: &Ctx<'_>) -> bool {
-        self.accusations.try_acquire(id, cx.config.membership.probe_interval, cx.now)
+        self.accusation_limiter.try_acquire(id, cx.config.membership.probe_interval, cx.now)
     }
 
     /// Sends the response to a fully processed datagram. An unvalidated address gets no more bytes than it
     /// sent (rule F6).
-    pub(crate) fn respond(&mut self, arrival: &Arrival, cx: &mut Ctx<'_>) {
-        let Arrival { source, ref reply, len, .. } = *arrival;
+    pub(crate) fn respond(&mut self, arrival: &IncomingDatagram, cx: &mut Ctx<'_>) {
+        let IncomingDatagram { source, ref reply, len, .. } = *arrival;
         let Reply { ack, has_kv, local_update, wants_record, verdict, challenge, .. } = *reply;
         if ack.is_some() && self.members.is_leaving_with(source.sender) {
             return self.members.respond_to_leaver(&source, response_limit(len), cx);
@@ -223,7 +223,7 @@ impl Membership {
         let fits = response_limit(len) >= wire::MESSAGE_BYTES + wire::SHORT_ACK_BYTES;
         let should_invite =
             fits && ack.is_none() && accused.is_none() && self.members.needs_path_validation(&source);
-        let ack = ack.or_else(|| (should_invite && self.may_invite(source.sender, cx)).then_some(0));
+        let ack = ack.or_else(|| (should_invite && self.may_request_record(source.sender, cx)).then_some(0));
         if ack.is_none() && accused.is_none() && local_update.is_none() && !wants_record && verdict.is_none()
         {
             return self.members.note_candidate(&source, len, cx);

@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 
 use super::table::Update;
 use crate::base::id::NodeId;
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{self, Accused, Trust};
 
 /// The sender of a datagram, and its trust level.
@@ -23,14 +23,14 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) const fn partner(&self) -> Partner {
-        Partner { id: self.sender, addr: self.from }
+    pub(super) const fn peer(&self) -> Peer {
+        Peer { id: self.sender, addr: self.from }
     }
 }
 
 /// A datagram that is being read.
 #[derive(Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct IncomingDatagram {
     pub(super) source: Source,
     pub(super) reply: Reply,
     /// The length of the datagram in bytes.
@@ -40,7 +40,7 @@ pub(crate) struct Arrival {
     pub(super) can_accuse: bool,
 }
 
-impl Arrival {
+impl IncomingDatagram {
     pub(crate) const fn trust(&self) -> Trust {
         self.source.trust
     }
@@ -51,8 +51,8 @@ impl Arrival {
     }
 
     /// The sender, at the address that the datagram came from.
-    pub(crate) const fn partner(&self) -> Partner {
-        self.source.partner()
+    pub(crate) const fn peer(&self) -> Peer {
+        self.source.peer()
     }
 }
 

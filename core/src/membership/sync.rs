@@ -5,12 +5,12 @@ use core::net::SocketAddr;
 
 use super::table::Table;
 use super::updates::{live_verdict_of, verdict_of};
-use super::{Arrival, Members, Source, Suspicion};
+use super::{IncomingDatagram, Members, Source, Suspicion};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::link::DatagramWriter;
-use crate::reconcile::{self, MEMBERS, Partner, PushResult, TABLES};
+use crate::reconcile::{self, MEMBERS, Peer, PushResult, TABLES};
 use crate::wire::{Reconcile, Trust};
 
 /// Adapts the member table to [`reconcile::Table`].
@@ -27,7 +27,7 @@ impl reconcile::Table for Items<'_> {
     /// are included because a joining node would otherwise consider a suspect alive for longer than its peers
     /// do.
     fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> PushResult {
-        let entry = self.table.get(id).filter(|entry| !entry.is_guard());
+        let entry = self.table.get(id).filter(|entry| !entry.is_retired_tombstone());
         let Some(entry) = entry else { return PushResult::Empty };
 
         let build_verdict = if entry.is_live() { live_verdict_of } else { verdict_of };
@@ -50,9 +50,16 @@ impl Members {
 
         let config = cx.config;
         let members = self.cluster_size();
-        let partner = || (source.trust == Trust::Validated).then(|| source.partner());
+        let peer = || (source.trust == Trust::Validated).then(|| source.peer());
         let spread_time = || super::peers::spread_time(config, members);
-        self.sync.on_root(&self.table, source.sender, roots[usize::from(MEMBERS)], partner, spread_time, cx);
+        self.sync.on_root_hash(
+            &self.table,
+            source.sender,
+            roots[usize::from(MEMBERS)],
+            peer,
+            spread_time,
+            cx,
+        );
     }
 
     /// Starts an exchange with a returning member if the tables differ, because a partition leaves many
@@ -65,7 +72,7 @@ impl Members {
 
     /// Starts a reconciliation with a member, unless the last reconciliation is too recent.
     pub(super) fn compare_with(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
-        self.sync.compare_with(&self.table, Partner { id, addr }, cx);
+        self.sync.compare_with(&self.table, Peer { id, addr }, cx);
     }
 
     /// Starts another exchange with a random member, because the previous exchange found differences.
@@ -73,16 +80,21 @@ impl Members {
         let chosen = self.choose(1, self.local.id);
         if let Some((id, addr)) = chosen.first().and_then(|id| Some((*id, self.table.get(*id)?.send_addr()?)))
         {
-            self.sync.exchange_now(&self.table, Partner { id, addr }, cx);
+            self.sync.exchange_now(&self.table, Peer { id, addr }, cx);
         }
         self.chosen = chosen;
     }
 
     /// Handles a reconciliation message for the member table.
-    pub(crate) fn on_reconcile(&mut self, arrival: &mut Arrival, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_reconcile(
+        &mut self,
+        arrival: &mut IncomingDatagram,
+        message: &Reconcile<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         // The records and verdicts after a Delta belong to the reconciliation, and are not gossiped.
         arrival.source.delta |= matches!(message, Reconcile::Delta(_));
-        let from = arrival.partner();
+        let from = arrival.peer();
         let Self { sync, table, suspicions, .. } = self;
         sync.on_message(table, &Items { table, suspicions }, from, message, cx);
     }

@@ -46,7 +46,7 @@ use crate::wire::{Header, Record};
 
 use expiries::{Evictable, Expiries};
 use fingerprints::FingerprintSums;
-use head::{Flags, Head, Processes};
+use head::{Flags, Head, KnownBoots};
 use index::{ById, ByPosition, OrderedIndex};
 use lookup_cache::LookupCache;
 use order::Order;
@@ -55,7 +55,7 @@ use rows::Rows;
 
 pub(super) use entry::Entry;
 pub(super) use queue::{PackResult, Update};
-pub(super) use reach::{ProbeAcks, Reach};
+pub(super) use reach::{ProbeAcks, Reachability};
 
 /// The number of entries at which a table outgrows the fastest CPU caches. A large table prefetches, keeps a
 /// second level of fingerprint sums, grows in larger steps, and shuffles its probe order lazily.
@@ -88,7 +88,7 @@ pub(super) struct Table {
 
 /// The result of [`Table::renew`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Renewal {
+pub(super) enum RenewResult {
     /// The stored record has the same content and is at least as new. Nothing was changed.
     Known,
     /// The stored record now has the new incarnation.
@@ -275,7 +275,7 @@ impl Table {
     pub(super) fn set_content(&mut self, id: NodeId, record: Record<'_>, incompatible: bool) {
         let Some(row) = self.seek(id) else { return };
         let before = *self.rows.head(row);
-        let Processes { record: replaced, header_boot, other_boot } = self.rows.processes(&before);
+        let KnownBoots { record: replaced, header_boot, other_boot } = self.rows.processes(&before);
         let incarnation = record.incarnation();
         let is_other = before.has(Flags::RECORD) && replaced == incarnation && before.boot != record.boot();
         let addr = self.entry(row).addr();
@@ -288,13 +288,13 @@ impl Table {
             let has_answered =
                 reach.uses_path && reach.failed_probes == 0 && reach.path == Some(record.addr());
             self.rows.head_mut(row).set(Flags::ANSWERED, has_answered);
-            if reach != Reach::default() {
-                self.rows.set_reach(row, reach.moved_to(record.addr()));
+            if reach != Reachability::default() {
+                self.rows.set_reachability(row, reach.moved_to(record.addr()));
             }
         }
 
         let other_boot = if is_other { before.boot } else { other_boot };
-        self.rows.set_processes(row, Processes { record: incarnation, header_boot, other_boot });
+        self.rows.set_known_boots(row, KnownBoots { record: incarnation, header_boot, other_boot });
         self.rows.head_mut(row).set(Flags::INCOMPATIBLE, incompatible);
         self.update_derived(row, &before);
         self.version += 1;
@@ -315,11 +315,11 @@ impl Table {
         local_roster: RosterRef,
         should_gossip: bool,
         now: Time,
-    ) -> Renewal {
-        let Some((id, incarnation)) = Record::peek(record) else { return Renewal::Differs };
-        let Some(row) = self.seek(id) else { return Renewal::Differs };
+    ) -> RenewResult {
+        let Some((id, incarnation)) = Record::peek(record) else { return RenewResult::Differs };
+        let Some(row) = self.seek(id) else { return RenewResult::Differs };
         if id == self.local_id {
-            return Renewal::Differs;
+            return RenewResult::Differs;
         }
 
         let head = self.rows.head(row);
@@ -327,20 +327,20 @@ impl Table {
             && head.visibility == Visibility::Announced
             && head.has(Flags::RECORD)
             && !head.has(Flags::INCOMPATIBLE)
-            && !head.has(Flags::HAS_PROCESSES)
+            && !head.has(Flags::HAS_KNOWN_BOOTS)
             && head.epoch == incarnation.epoch
             && incarnation.refutations() == 0
             && incarnation.is_sane();
         if !is_eligible {
-            return Renewal::Differs;
+            return RenewResult::Differs;
         }
 
         let profile = self.rows.profile(head);
         if !self.rows.matches_record(head, profile, record) {
-            return Renewal::Differs;
+            return RenewResult::Differs;
         }
         if incarnation.counter <= head.counter {
-            return Renewal::Known;
+            return RenewResult::Known;
         }
 
         // A member with a different roster needs the slow path, which notifies the other subsystems.
@@ -350,7 +350,7 @@ impl Table {
             profile.roster() != 0
         };
         if roster_differs {
-            return Renewal::Differs;
+            return RenewResult::Differs;
         }
 
         let head = self.rows.head_mut(row);
@@ -365,7 +365,7 @@ impl Table {
         } else {
             self.queue.cancel(self.rows.head_mut(row))
         }
-        Renewal::Renewed
+        RenewResult::Renewed
     }
 
     /// Replaces a member's state and incarnation, and updates the derived state (rule A7).
@@ -375,9 +375,9 @@ impl Table {
         let mut processes = self.rows.processes(&before);
         let stored = Claim::new(before.incarnation(), before.state);
 
-        // A guard (an old tombstone) keeps only part of its record, which must not be mistaken for a complete
+        // A retired tombstone keeps only part of its record, which must not be mistaken for a complete
         // record.
-        if stored != claim && before.has(Flags::GUARD) {
+        if stored != claim && before.has(Flags::RETIRED) {
             self.rows.drop_record(row);
         }
         if stored.incarnation != claim.incarnation {
@@ -389,10 +389,10 @@ impl Table {
 
         let head = self.rows.head_mut(row);
         if stored != claim {
-            // An operator's removal applied only to the previous verdict. The entry also stops being a guard
-            // (an old tombstone), because the new verdict is recent.
+            // An operator's removal applied only to the previous verdict. The entry also stops being a
+            // retired tombstone, because the new verdict is recent.
             head.set(Flags::REMOVED, false);
-            head.set(Flags::GUARD, false);
+            head.set(Flags::RETIRED, false);
         }
         if !claim.state.is_live() {
             head.set(Flags::ANSWERED, false);
@@ -400,7 +400,7 @@ impl Table {
         Incarnation { epoch: head.epoch, counter: head.counter } = claim.incarnation;
         head.state = claim.state;
         head.timestamp = timestamp;
-        self.rows.set_processes(row, processes);
+        self.rows.set_known_boots(row, processes);
         self.update_derived(row, &before);
 
         if before.has(Flags::HAS_EXPIRY) {
@@ -418,7 +418,7 @@ impl Table {
     pub(super) fn set_header_boot(&mut self, id: NodeId, boot: u64) {
         if let Some(row) = self.seek(id) {
             let processes = self.rows.processes(self.rows.head(row));
-            self.rows.set_processes(row, Processes { header_boot: boot, ..processes });
+            self.rows.set_known_boots(row, KnownBoots { header_boot: boot, ..processes });
         }
     }
 
@@ -438,7 +438,7 @@ impl Table {
 
     /// Stops sharing a tombstone. Its record is dropped, except for the address of a Down member, which
     /// healing needs (rules B3 and B11).
-    pub(super) fn make_guard(&mut self, id: NodeId) {
+    pub(super) fn retire_tombstone(&mut self, id: NodeId) {
         let Some(row) = self.seek(id) else { return };
         let before = *self.rows.head(row);
         let processes = self.rows.processes(&before);
@@ -447,10 +447,10 @@ impl Table {
         } else {
             self.rows.drop_record(row);
         }
-        self.rows.set_processes(row, processes);
+        self.rows.set_known_boots(row, processes);
 
         let head = self.rows.head_mut(row);
-        head.set(Flags::GUARD, true);
+        head.set(Flags::RETIRED, true);
         if head.visibility == Visibility::Announced {
             head.visibility = Visibility::Admitted;
         }
@@ -473,7 +473,7 @@ impl Table {
         let row = self.seek(id)?;
         let entry = self.entry(row);
         let matches_entry = entry.incarnation() == incarnation && entry.state() == MemberState::Alive;
-        if !matches_entry || !entry.is_only_process(boot) {
+        if !matches_entry || !entry.is_only_known_boot(boot) {
             return None;
         }
 
@@ -518,13 +518,13 @@ impl Table {
     /// Records that a member has sent from its advertised address. Does nothing if `from` is another address,
     /// or if the member has no reachability problems.
     pub(super) fn note_source(&mut self, id: NodeId, from: SocketAddr) {
-        if !self.rows.has_reach_state() {
+        if !self.rows.has_reachability_state() {
             return;
         }
         let Some(entry) = self.get(id) else { return };
         let reach = entry.reach();
-        if reach != Reach::default() && !reach.heard_during_probe && entry.addr() == Some(from) {
-            self.set_reach(id, reach.after_datagram_from_advertised());
+        if reach != Reachability::default() && !reach.heard_during_probe && entry.addr() == Some(from) {
+            self.set_reachability(id, reach.after_datagram_from_advertised());
         }
     }
 
@@ -532,13 +532,13 @@ impl Table {
     pub(super) fn note_ack(&mut self, id: NodeId, from: SocketAddr) {
         let Some(reach) = self.get(id).map(Entry::reach) else { return };
         if reach.uses_path && reach.failed_probes > 0 && reach.path == Some(from) {
-            self.set_reach(id, Reach { failed_probes: 0, ..reach });
+            self.set_reachability(id, Reachability { failed_probes: 0, ..reach });
         }
     }
 
-    /// Returns whether any member has a non-default [`Reach`].
-    pub(super) fn has_reach_state(&self) -> bool {
-        self.rows.has_reach_state()
+    /// Returns whether any member has a non-default [`Reachability`].
+    pub(super) fn has_reachability_state(&self) -> bool {
+        self.rows.has_reachability_state()
     }
 
     /// Records that a member has acknowledged a probe at its advertised address.
@@ -548,9 +548,9 @@ impl Table {
         }
     }
 
-    pub(super) fn set_reach(&mut self, id: NodeId, reach: Reach) {
+    pub(super) fn set_reachability(&mut self, id: NodeId, reach: Reachability) {
         if let Some(row) = self.seek(id) {
-            self.rows.set_reach(row, reach);
+            self.rows.set_reachability(row, reach);
         }
     }
 
@@ -663,7 +663,7 @@ impl Table {
         let Some(row) = self.seek(id) else { return };
         let head = self.rows.head_mut(row);
         head.set(Flags::HAS_EXPIRY, true);
-        let is_evictable = head.has(Flags::GUARD) && head.has(Flags::WAS_LIVE);
+        let is_evictable = head.has(Flags::RETIRED) && head.has(Flags::WAS_LIVE);
         let evictable = Evictable { is_down: head.state == MemberState::Down };
         self.expiries.set(id, at, is_evictable.then_some(evictable));
     }
@@ -695,8 +695,8 @@ impl Table {
         Some(id)
     }
 
-    /// Returns the member to evict from a full table. Only guards (tombstones past half of their lifetime)
-    /// qualify (rule B11).
+    /// Returns the member to evict from a full table. Only retired tombstones (those past half of their
+    /// lifetime) qualify (rule B11).
     pub(super) fn first_evictable(&self) -> Option<NodeId> {
         self.expiries.first_evictable()
     }

@@ -1,7 +1,7 @@
 //! Tombstones: the entries of members that are Down or Left, and how they expire (rules B3 and B11).
 //!
 //! ```text
-//! verdict ── forget_after / 2 ──► guard ── forget_after / 2 ──► forgotten
+//! verdict ── forget_after / 2 ──► retired ── forget_after / 2 ──► forgotten
 //!   hashed, spread, shown           only sent in response to an older Alive
 //! ```
 //!
@@ -19,7 +19,7 @@ use crate::context::{Ctx, Signal};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Spreading,
-    Guard,
+    Retired,
     Forgotten,
 }
 
@@ -29,7 +29,7 @@ fn stage(age: u64, forget_after: Duration) -> Stage {
     if age >= end {
         Stage::Forgotten
     } else if age >= end / 2 {
-        Stage::Guard
+        Stage::Retired
     } else {
         Stage::Spreading
     }
@@ -46,11 +46,11 @@ impl Members {
     /// Schedules the next stage of a tombstone that is `age` nanoseconds old. If half of its lifetime has
     /// already passed, this node stops spreading it immediately, as the other members have done.
     pub(super) fn schedule_expiry(&mut self, id: NodeId, age: u64, cx: &mut Ctx<'_>) {
-        let is_spreading = self.table.get(id).is_some_and(|entry| !entry.is_guard());
+        let is_spreading = self.table.get(id).is_some_and(|entry| !entry.is_retired_tombstone());
         if is_spreading && stage(age, cx.config.membership.forget_after) != Stage::Spreading {
             self.notify(id, MemberChange::Forgotten, cx);
             cx.signals.push(Signal::MemberExpired(id));
-            self.table.make_guard(id);
+            self.table.retire_tombstone(id);
             self.table.cancel_update(id);
         }
 
@@ -79,7 +79,7 @@ impl Members {
             let age = entry.age(cx.now);
             match stage(age, cx.config.membership.forget_after) {
                 Stage::Forgotten => self.forget(id, cx),
-                Stage::Guard | Stage::Spreading => self.schedule_expiry(id, age, cx),
+                Stage::Retired | Stage::Spreading => self.schedule_expiry(id, age, cx),
             }
         }
 
@@ -94,8 +94,8 @@ impl Members {
         if end <= cx.now { self.forget(id, cx) } else { self.table.expire_at(id, end) }
     }
 
-    /// Makes room for one more member by evicting guards (tombstones past half of their lifetime). If the
-    /// table remains full, counts the event and returns false (rule B11).
+    /// Makes room for one more member by evicting retired tombstones (those past half of their lifetime). If
+    /// the table remains full, counts the event and returns false (rule B11).
     pub(super) fn make_room(&mut self, cx: &mut Ctx<'_>) -> bool {
         while self.table.members() >= cx.config.membership.members_max as usize {
             let Some(id) = self.table.first_evictable() else {
@@ -141,8 +141,8 @@ mod tests {
 
         check(0, Stage::Spreading, 50);
         check(49, Stage::Spreading, 1);
-        check(50, Stage::Guard, 50);
-        check(99, Stage::Guard, 1);
+        check(50, Stage::Retired, 50);
+        check(99, Stage::Retired, 1);
         check(100, Stage::Forgotten, 0);
         check(1_000, Stage::Forgotten, 0);
     }

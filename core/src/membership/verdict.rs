@@ -3,9 +3,9 @@
 use core::net::SocketAddr;
 
 use super::id_claim::identity::UpdateWithBoot;
-use super::rules::{self, Claim, Evidence, Outcome, Visibility};
-use super::table::{Entry, Renewal, Update};
-use super::{Arrival, Members, Membership, Reply, Source, Timer};
+use super::rules::{self, Claim, DownEvidence, Outcome, Visibility};
+use super::table::{Entry, RenewResult, Update};
+use super::{IncomingDatagram, Members, Membership, Reply, Source, Timer};
 use crate::api::action::{Member, MemberChange, Notice};
 use crate::base::id::{Incarnation, MemberState, NodeId};
 use crate::base::time::nanos;
@@ -26,7 +26,7 @@ impl Members {
     /// their number.
     pub(crate) fn consume_known_records(
         &mut self,
-        arrival: &Arrival,
+        arrival: &IncomingDatagram,
         messages: &mut Messages<'_>,
         cx: &mut Ctx<'_>,
     ) -> usize {
@@ -35,9 +35,9 @@ impl Members {
         let mut renewed = 0;
         while let Some((record, rest)) = messages.next_record() {
             match self.table.renew(record, self.local.roster_ref, should_gossip, cx.now) {
-                Renewal::Known => {}
-                Renewal::Renewed => renewed += 1,
-                Renewal::Differs => break,
+                RenewResult::Known => {}
+                RenewResult::Renewed => renewed += 1,
+                RenewResult::Differs => break,
             }
             *messages = rest;
             consumed += 1;
@@ -163,21 +163,21 @@ impl Members {
     }
 
     /// Returns the evidence for accepting a Down verdict that was issued `age` nanoseconds ago.
-    fn evidence(&self, entry: Entry<'_>, age: u64, cx: &Ctx<'_>) -> Evidence {
+    fn evidence(&self, entry: Entry<'_>, age: u64, cx: &Ctx<'_>) -> DownEvidence {
         let uses_final_pings = cx.config.membership.last_word;
         let suspicion = self.suspicions.get(&entry.id());
         let is_corroborated = suspicion.is_some_and(|suspicion| {
-            suspicion.corroborates(age, entry.last_heard(), uses_final_pings, cx.now)
+            suspicion.supports_down_verdict(age, entry.last_heard(), uses_final_pings, cx.now)
         });
 
         if entry.is_incompatible() {
-            Evidence::Incompatible
+            DownEvidence::Incompatible
         } else if cx.config.membership.hearsay == Hearsay::Believe {
-            Evidence::Hearsay
+            DownEvidence::Hearsay
         } else if is_corroborated {
-            Evidence::Silence
+            DownEvidence::Silence
         } else {
-            Evidence::Nothing
+            DownEvidence::Nothing
         }
     }
 
@@ -284,9 +284,9 @@ impl Membership {
             return self.members.add_member(record, source, cx);
         };
         let before = entry.state();
-        let revives = rules::merge(entry.claim(), received, Evidence::Nothing) == Outcome::Accepted;
-        if !revives && entry.is_guard() {
-            // Old tombstones (guards) are not gossiped, so the sender must be corrected directly (rule B3).
+        let revives = rules::merge(entry.claim(), received, DownEvidence::Nothing) == Outcome::Accepted;
+        if !revives && entry.is_retired_tombstone() {
+            // Retired tombstones are not gossiped, so the sender must be corrected directly (rule B3).
             if reply.known_tombstone != Some(id) {
                 reply.verdict = Some(id);
             }
@@ -380,7 +380,7 @@ impl Membership {
         let stored_age = entry.age(cx.now);
         // Evidence is irrelevant for an Alive verdict.
         let evidence = if state == MemberState::Alive {
-            Evidence::Nothing
+            DownEvidence::Nothing
         } else {
             self.members.evidence(entry, age, cx)
         };
@@ -401,7 +401,7 @@ impl Membership {
                     self.members.record_obituary(id, incarnation, author, timestamp, cx);
                 }
                 self.members.set_verdict(id, received, timestamp, cx);
-                if self.members.table.get(id).is_some_and(|entry| !entry.is_guard()) {
+                if self.members.table.get(id).is_some_and(|entry| !entry.is_retired_tombstone()) {
                     self.members.enqueue_received(id, Update::Verdict, source, cx);
                 }
             }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::lifecycle::contacts::FromNewPort;
+use super::lifecycle::join_targets::TemporaryPortDatagram;
 use super::table::Entry;
 use super::{Members, Membership, Obituary, Timer};
 use crate::api::action::Member;
@@ -97,35 +97,41 @@ impl Members {
 
 impl Membership {
     /// Returns the last event's datagrams that must be sent from a new source port.
-    pub(crate) fn new_port_datagrams(&self) -> &[FromNewPort] {
-        &self.contacts.new_port_joins
+    pub(crate) fn new_port_datagrams(&self) -> &[TemporaryPortDatagram] {
+        &self.join_targets.new_port_joins
     }
 
     /// Replaces each datagram for a new source port with its encrypted variants. All variants of one datagram
     /// use the same port.
     pub(crate) fn seal_new_port_datagrams(&mut self, sealed: impl Fn(&[u8]) -> Vec<Vec<u8>>) {
-        let variants = |send: FromNewPort| {
-            let FromNewPort { to, bytes, reuses_port } = send;
+        let variants = |send: TemporaryPortDatagram| {
+            let TemporaryPortDatagram { to, bytes, reuses_port } = send;
             let variants = sealed(&bytes).into_iter().enumerate();
-            variants.map(move |(i, bytes)| FromNewPort { to, bytes, reuses_port: reuses_port || i > 0 })
+            variants.map(move |(i, bytes)| TemporaryPortDatagram {
+                to,
+                bytes,
+                reuses_port: reuses_port || i > 0,
+            })
         };
-        self.contacts.new_port_joins =
-            core::mem::take(&mut self.contacts.new_port_joins).into_iter().flat_map(variants).collect();
+        self.join_targets.new_port_joins =
+            core::mem::take(&mut self.join_targets.new_port_joins).into_iter().flat_map(variants).collect();
     }
 
     /// Returns whether this node is running and claimed its id at least `time` ago.
     pub(crate) fn runs_for(&self, time: Duration, now: Time) -> bool {
-        self.members.phase == Phase::Running && now.since(self.contacts.since) >= time
+        self.members.phase == Phase::Running && now.since(self.join_targets.since) >= time
     }
 
     pub(crate) const fn is_joined(&self) -> bool {
-        self.contacts.joined
+        self.join_targets.joined
     }
 
     /// Returns each seed or peer address that has responded to a join, with the member that responded last.
     pub(crate) fn seed_members(&self) -> impl Iterator<Item = (SocketAddr, NodeId)> {
-        let given = self.contacts.seeds.iter().chain(&self.contacts.peers);
-        given.filter(|contact| contact.member != NodeId::NOBODY).map(|contact| (contact.addr, contact.member))
+        let given = self.join_targets.seeds.iter().chain(&self.join_targets.peers);
+        given
+            .filter(|join_target| join_target.member != NodeId::NOBODY)
+            .map(|join_target| (join_target.addr, join_target.member))
     }
 
     pub(crate) const fn health(&self) -> u8 {

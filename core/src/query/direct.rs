@@ -22,7 +22,7 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::{Field, Rejected};
 use crate::membership::{Attempt, Peers};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{Capability, DirectQuery};
 
 /// The number of slots per requester. Each direct query in flight occupies one slot. The number is part of
@@ -148,7 +148,7 @@ impl Queries {
                 } else if member == self.me {
                     self.accept_direct(id, &message, peers, cx);
                 } else if let Some(addr) = peers.receiver(member) {
-                    peers.send(Partner { id: member, addr }, &message.into(), attempt, &mut self.rng, cx);
+                    peers.send(Peer { id: member, addr }, &message.into(), attempt, &mut self.rng, cx);
                 }
             }
 
@@ -169,7 +169,7 @@ impl Queries {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        if peers.receiver(from).is_none() || !peers.is_origin(from, query.epoch) {
+        if peers.receiver(from).is_none() || !peers.accepts_broadcasts_from(from, query.epoch) {
             cx.stats.ignored_unknown_sender += 1;
         } else if query.boot != peers.boot() {
             cx.stats.ignored_stale += 1;

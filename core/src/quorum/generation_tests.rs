@@ -64,7 +64,11 @@ impl Lan {
 }
 
 fn as_archived(notice: &Notice<'_>) -> Option<(Life, usize, NodeId)> {
-    if let Notice::LeftAside { life, keys, to, .. } = notice { Some((*life, *keys, *to)) } else { None }
+    if let Notice::LeftAside { life: generation, keys, to, .. } = notice {
+        Some((*generation, *keys, *to))
+    } else {
+        None
+    }
 }
 
 #[test]
@@ -100,7 +104,10 @@ fn check_stale_disk(roster: &Roster) {
     assert!([1, 2, 3].iter().all(|id| prod.nodes[id].quorum().quorum_state() == QuorumState::Up));
 
     let notices = prod.notices_of(2, as_archived);
-    assert_eq!(notices.iter().map(|(life, keys, _)| (*life, *keys)).collect::<Vec<_>>(), [(old, 1)]);
+    assert_eq!(
+        notices.iter().map(|(generation, keys, _)| (*generation, *keys)).collect::<Vec<_>>(),
+        [(old, 1)]
+    );
     assert!([1, 2, 3].iter().all(|id| prod.nodes[id].store().get(NodeId(2), "db").is_none()));
 
     let new_disk = prod.disk(2);
@@ -186,7 +193,7 @@ fn stale_member_map_is_archived_even_without_a_quorum() {
     assert!([1, 2, 3].iter().all(|id| lan.nodes[id].quorum().sleeps()));
     let notices = lan.notices_of(2, as_archived);
     assert_eq!(
-        notices.iter().map(|(life, keys, _)| (*life, *keys)).collect::<Vec<_>>(),
+        notices.iter().map(|(generation, keys, _)| (*generation, *keys)).collect::<Vec<_>>(),
         [(staging.generation(2), 1)]
     );
     let has_key = |key| [1, 2, 3].map(|id| lan.nodes[&id].store().get(NodeId(2), key).is_some());
@@ -217,7 +224,7 @@ fn full_cluster_restart_restores_latest_roster() {
     for order in [[1, 2, 3], [3, 1, 2], [1, 3, 2]] {
         let mut lan = cluster(3, &voters([1, 2, 3]), 1);
         let old = lan.disk(3);
-        let life = lan.generation(1);
+        let generation = lan.generation(1);
 
         lan.nodes.remove(&3);
         lan.command(
@@ -235,7 +242,7 @@ fn full_cluster_restart_restores_latest_roster() {
         }
 
         assert!(
-            [1, 2, 3].iter().all(|id| (lan.version(*id), lan.generation(*id)) == (last, life)),
+            [1, 2, 3].iter().all(|id| (lan.version(*id), lan.generation(*id)) == (last, generation)),
             "{order:?}"
         );
         assert!(lan.nodes.values().all(|node| node.quorum().quorum_state() == QuorumState::Up));
@@ -280,9 +287,9 @@ fn state_is_restored_from_a_disk_that_predates_generations() {
     }
     lan.run(5_000);
 
-    let life = lan.generation(1);
-    assert!(life.is_derived() && !life.is_unknown());
-    assert!([1, 2, 3].iter().all(|id| (lan.version(*id), lan.generation(*id)) == (version, life)));
+    let generation = lan.generation(1);
+    assert!(generation.is_derived() && !generation.is_unknown());
+    assert!([1, 2, 3].iter().all(|id| (lan.version(*id), lan.generation(*id)) == (version, generation)));
     assert_eq!(lan.nodes[&1].store().get_all("k").count(), 3);
 }
 
@@ -327,7 +334,11 @@ fn generation_is_persisted_before_roster() {
             known = Lives::read(bytes).expect("a valid encoding").rosters;
         } else {
             let version = RosterVersion(u32::from_le_bytes(*bytes.first_chunk().expect("a version")));
-            assert!(known.iter().any(|(listed, life)| *listed == version && *life == lan.generation(1)));
+            assert!(
+                known
+                    .iter()
+                    .any(|(listed, generation)| *listed == version && *generation == lan.generation(1))
+            );
         }
     }
     assert!(!known.is_empty());
@@ -364,8 +375,9 @@ fn both_sides_are_notified_when_clusters_with_the_same_name_merge() {
 
     assert!([1, 2].iter().all(|id| first.generation(*id) == winner));
     assert_eq!(first.notices_of(2, as_archived), [(loser, 0, NodeId(1))], "the member keeps its map");
-    let as_foreign_generation =
-        |notice: &Notice<'_>| if let Notice::LivesMet { life, .. } = notice { Some(*life) } else { None };
+    let as_foreign_generation = |notice: &Notice<'_>| {
+        if let Notice::LivesMet { life: generation, .. } = notice { Some(*generation) } else { None }
+    };
     assert_eq!(first.notices_of(1, as_foreign_generation), [loser]);
 }
 
@@ -426,7 +438,7 @@ fn restored_roster_is_advertised_before_it_is_verified() {
     let disk = cluster(2, &voters([1, 2]), 0).disk(1);
     let mut lan = Lan::with(0, &config());
     lan.restart(1, 9, disk);
-    let life = lan.generation(1);
+    let generation = lan.generation(1);
     let version = lan.version(1);
 
     lan.command(1, Command::Join { seeds: std::vec![addr(2)] });
@@ -436,7 +448,7 @@ fn restored_roster_is_advertised_before_it_is_verified() {
         panic!("no Join")
     };
 
-    let held = HeldRoster { life: life.0, version: version.bits(), since: 0 };
+    let held = HeldRoster { life: generation.0, version: version.bits(), since: 0 };
     assert_eq!((join.record.roster(), join.record.held()), (0, Some(held)));
 }
 

@@ -11,7 +11,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::debounce::Debounce;
-use super::{Fingerprints as _, Partner, Sync, Table, Tree};
+use super::{Fingerprints as _, Peer, Sync, Table, Tree};
 use crate::base::deadlines::Deadlines;
 use crate::base::id::NodeId;
 use crate::base::time::{Time, nanos};
@@ -78,14 +78,19 @@ impl Comparison {
     }
 
     /// Records a change to an item. Returns true if the item had no other recent change, in which case the
-    /// caller must [arm the timer](Self::arm_quiet).
+    /// caller must [arm the timer](Self::arm_debounce_timer).
     pub(crate) fn touch(&mut self, id: NodeId, now: Time) -> bool {
         self.recent_changes.record(id, now)
     }
 
     /// Arms `timer` for when the next item will have been unchanged for long enough to be compared. Does
     /// nothing if the timer is already armed.
-    pub(crate) fn arm_quiet<K: Copy + Ord>(&self, timer: K, deadlines: &mut Deadlines<K>, cx: &Ctx<'_>) {
+    pub(crate) fn arm_debounce_timer<K: Copy + Ord>(
+        &self,
+        timer: K,
+        deadlines: &mut Deadlines<K>,
+        cx: &Ctx<'_>,
+    ) {
         if let Some(first_change) = self.recent_changes.first_change()
             && deadlines.at(timer).is_none()
         {
@@ -100,41 +105,41 @@ impl Comparison {
         self.recent_changes.pop(Time::from_nanos(cx.now.as_nanos().saturating_sub(after)))
     }
 
-    /// Compares the root that a member has sent with a ping or an ack, as [`Sync::on_root`] does.
-    pub(crate) fn on_root(
+    /// Compares the root that a member has sent with a ping or an ack, as [`Sync::on_root_hash`] does.
+    pub(crate) fn on_root_hash(
         &mut self,
         sender: NodeId,
         root: u64,
-        partner: impl FnOnce() -> Option<Partner>,
+        peer: impl FnOnce() -> Option<Peer>,
         spread_time: impl FnOnce() -> Duration,
         cx: &mut Ctx<'_>,
     ) {
-        self.sync.on_root(&self.tree, sender, root, partner, spread_time, cx);
+        self.sync.on_root_hash(&self.tree, sender, root, peer, spread_time, cx);
     }
 
     /// Handles a message of an exchange. `table` has the items.
     pub(crate) fn on_message(
         &mut self,
         table: &impl Table,
-        from: Partner,
+        from: Peer,
         message: &Reconcile<'_>,
         cx: &mut Ctx<'_>,
     ) {
         self.sync.on_message(&self.tree, table, from, message, cx);
     }
 
-    /// Starts an exchange if one is due. `partner` picks a random member.
-    pub(crate) fn on_tick(&mut self, partner: impl FnOnce() -> Option<Partner>, cx: &mut Ctx<'_>) {
+    /// Starts an exchange if one is due. `peer` picks a random member.
+    pub(crate) fn on_tick(&mut self, peer: impl FnOnce() -> Option<Peer>, cx: &mut Ctx<'_>) {
         let due = self.sync.next_wake().filter(|due| *due <= cx.now);
         if due.is_some_and(|due| self.sync.pop_due(due))
-            && let Some(partner) = partner()
+            && let Some(peer) = peer()
         {
-            self.compare_now(partner, cx);
+            self.compare_now(peer, cx);
         }
     }
 
     /// Starts an exchange with this member immediately.
-    pub(crate) fn compare_now(&mut self, with: Partner, cx: &mut Ctx<'_>) {
+    pub(crate) fn compare_now(&mut self, with: Peer, cx: &mut Ctx<'_>) {
         self.sync.exchange_now(&self.tree, with, cx);
     }
 }

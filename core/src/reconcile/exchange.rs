@@ -1,4 +1,4 @@
-//! The messages of an exchange, and the byte limit for each partner (rules B9 and F6).
+//! The messages of an exchange, and the byte limit for each peer (rules B9 and F6).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -7,31 +7,31 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::tree::{Fingerprints, Step};
-use super::{MEMBERS, Partner, PushResult, Table};
+use super::{MEMBERS, Peer, PushResult, Table};
 use crate::base::id::NodeId;
 use crate::base::limits::CREDIT_MAX;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::wire::{self, Compare, Delta, Items, KeyRange, Message, Reconcile, SUB_RANGES, Want};
 
-/// The number of partners that are served in one interval; further partners wait for the next one.
-const SERVED_PARTNERS_MAX: usize = 4_096;
+/// The number of peers that are served in one interval; further peers wait for the next one.
+const SERVED_PEERS_MAX: usize = 4_096;
 /// The maximum number of items in one entry of an item list. A range needs several entries only if it cannot
 /// be subdivided.
 const LISTED_ITEMS_MAX: usize = 32;
 type ItemList = SmallVec<[(NodeId, u64); LISTED_ITEMS_MAX]>;
 /// The initial capacity of id buffers: about the number of differences in one datagram of lists.
 const IDS_CAPACITY: usize = 128;
-/// The byte budget for fingerprints, per partner and interval. It is multiplied by the tree depth, which is 8
+/// The byte budget for fingerprints, per peer and interval. It is multiplied by the tree depth, which is 8
 /// for item lists. Deeper levels thus have budget left, so each interval finds some differing items even if
 /// everything differs. At least half of [`CREDIT_MAX`] remains for the items themselves.
 const FINGERPRINT_BYTES: usize = CREDIT_MAX / 16;
 
-/// Runs the exchanges of one table. The only state is the number of bytes sent to each partner.
+/// Runs the exchanges of one table. The only state is the number of bytes sent to each peer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Exchange {
     table: u8,
-    /// The start of the current interval. `served` counts the bytes sent to each partner since then.
+    /// The start of the current interval. `served` counts the bytes sent to each peer since then.
     interval_started_at: Time,
     served: BTreeMap<NodeId, usize>,
     /// A buffer that is reused while messages are built.
@@ -41,13 +41,13 @@ pub(crate) struct Exchange {
     steps: Vec<Step>,
 }
 
-/// The byte budget of one response. The partner grants it, but this node caps it per partner and interval, so
+/// The byte budget of one response. The peer grants it, but this node caps it per peer and interval, so
 /// that a forged request cannot flood another node (rule F6).
 #[derive(Debug)]
 struct Credit {
     remaining: usize,
     start: usize,
-    /// The bytes already sent to the partner in this interval.
+    /// The bytes already sent to the peer in this interval.
     served: usize,
 }
 
@@ -81,29 +81,23 @@ impl Exchange {
     pub(crate) fn begin(
         &mut self,
         tree: &impl Fingerprints,
-        with: Partner,
+        with: Peer,
         cx: &mut Ctx<'_>,
     ) -> [u64; SUB_RANGES] {
         cx.stats.reconciliations += 1;
         self.send_parts(tree, with, cx.config.membership.reconcile_credit, cx)
     }
 
-    /// Sends the top-level fingerprints, granting a byte budget (`credit`) so small that the partner cannot
+    /// Sends the top-level fingerprints, granting a byte budget (`credit`) so small that the peer cannot
     /// respond.
-    pub(crate) fn send_summary(
-        &mut self,
-        tree: &impl Fingerprints,
-        to: Partner,
-        credit: u32,
-        cx: &mut Ctx<'_>,
-    ) {
+    pub(crate) fn send_summary(&mut self, tree: &impl Fingerprints, to: Peer, credit: u32, cx: &mut Ctx<'_>) {
         self.send_parts(tree, to, credit, cx);
     }
 
     fn send_parts(
         &mut self,
         tree: &impl Fingerprints,
-        to: Partner,
+        to: Peer,
         credit: u32,
         cx: &mut Ctx<'_>,
     ) -> [u64; SUB_RANGES] {
@@ -123,7 +117,7 @@ impl Exchange {
         &mut self,
         tree: &impl Fingerprints,
         table: &impl Table,
-        from: Partner,
+        from: Peer,
         message: &Reconcile<'_>,
         cx: &mut Ctx<'_>,
     ) {
@@ -142,7 +136,7 @@ impl Exchange {
         &mut self,
         tree: &impl Fingerprints,
         table: &impl Table,
-        from: Partner,
+        from: Peer,
         compare: &Compare<'_>,
         cx: &mut Ctx<'_>,
     ) {
@@ -183,7 +177,7 @@ impl Exchange {
         &mut self,
         tree: &impl Fingerprints,
         table: &impl Table,
-        from: Partner,
+        from: Peer,
         items: &Items<'_>,
         cx: &mut Ctx<'_>,
     ) {
@@ -229,7 +223,7 @@ impl Exchange {
         &mut self,
         tree: &impl Fingerprints,
         table: &impl Table,
-        from: Partner,
+        from: Peer,
         want: &Want<'_>,
         cx: &mut Ctx<'_>,
     ) {
@@ -241,7 +235,7 @@ impl Exchange {
     fn serve(
         &mut self,
         table: &impl Table,
-        to: Partner,
+        to: Peer,
         ids: impl Iterator<Item = NodeId>,
         granted: u32,
         cx: &mut Ctx<'_>,
@@ -257,7 +251,7 @@ impl Exchange {
             self.served.clear();
         }
 
-        let full = self.served.len() == SERVED_PARTNERS_MAX && !self.served.contains_key(&to);
+        let full = self.served.len() == SERVED_PEERS_MAX && !self.served.contains_key(&to);
         let served = if full { CREDIT_MAX } else { self.served.get(&to).copied().unwrap_or(0) };
         let remaining = (granted as usize).min(CREDIT_MAX.saturating_sub(served));
         Credit { remaining, start: remaining, served }
@@ -273,7 +267,7 @@ impl Exchange {
     /// byte budget for their tree depth is spent.
     fn send_ranges<R>(
         &mut self,
-        to: Partner,
+        to: Peer,
         ranges: impl Iterator<Item = (u8, R)>,
         message: BuildMessage,
         credit: &mut Credit,
@@ -303,13 +297,13 @@ impl Exchange {
         self.bytes = bytes;
     }
 
-    fn send(&self, to: Partner, bytes: &[u8], message: BuildMessage, cx: &mut Ctx<'_>) {
+    fn send(&self, to: Peer, bytes: &[u8], message: BuildMessage, cx: &mut Ctx<'_>) {
         let message = message(self.table, cx.config.membership.reconcile_credit, bytes);
         let mut datagram = cx.datagram(to.addr, to.id);
         let fits = datagram.push(&message);
         debug_assert!(fits, "the message fits the minimum MTU");
         // Do not piggyback member updates on an exchange of member records. Each update is gossiped only a
-        // few times, and this partner gets it anyway.
+        // few times, and this peer gets it anyway.
         if self.table == MEMBERS { datagram.send_alone() } else { datagram.send() }
     }
 
@@ -317,7 +311,7 @@ impl Exchange {
     fn send_items(
         &self,
         table: &impl Table,
-        to: Partner,
+        to: Peer,
         ids: impl Iterator<Item = NodeId>,
         credit: &mut Credit,
         cx: &mut Ctx<'_>,

@@ -6,7 +6,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::exchange::Exchange;
-use super::{Fingerprints, Partner, Table};
+use super::{Fingerprints, Peer, Table};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
@@ -70,7 +70,7 @@ impl Sync {
     /// For a few seconds, starts an exchange on every root hash mismatch, because a partition may have healed
     /// (rule B26). Normally only a persistent mismatch starts one, but matching hashes from this node's side
     /// of the partition would keep resetting that wait.
-    pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
+    pub(crate) fn on_member_returned(&mut self, cx: &Ctx<'_>) {
         self.eager_until = cx.now + cx.config.membership.probe_interval * EAGER_PERIODS;
     }
 
@@ -103,20 +103,20 @@ impl Sync {
     /// Compares the root that was received from `sender`, and starts an exchange with it if one is due.
     ///
     /// Roots differ briefly while gossip spreads. An exchange therefore starts only during startup, or if all
-    /// roots, or all roots of this sender, have differed for longer than `spread_time`. If `partner` returns
+    /// roots, or all roots of this sender, have differed for longer than `spread_time`. If `peer` returns
     /// `None`, the root is only recorded: it may have been replayed, so it does not prove convergence.
-    pub(crate) fn on_root(
+    pub(crate) fn on_root_hash(
         &mut self,
         tree: &impl Fingerprints,
         sender: NodeId,
         root: u64,
-        partner: impl FnOnce() -> Option<Partner>,
+        peer: impl FnOnce() -> Option<Peer>,
         spread_time: impl FnOnce() -> Duration,
         cx: &mut Ctx<'_>,
     ) {
         if root == tree.root() {
             self.mismatch_since = None;
-            self.converged = self.converged || partner().is_some();
+            self.converged = self.converged || peer().is_some();
             if !self.differing.is_empty() {
                 self.differing.remove(&sender);
             }
@@ -124,13 +124,13 @@ impl Sync {
         }
 
         let all_since = *self.mismatch_since.get_or_insert(cx.now);
-        let Some(partner) = partner() else { return };
+        let Some(peer) = peer() else { return };
         self.converged |= cx.now >= self.startup_until;
         let waited = cx.now.since(self.note_difference(sender, cx.now).min(all_since));
 
         // At the first mismatch no time has passed, so skip computing the spread time.
         if cx.now < self.startup_until.max(self.eager_until) || !waited.is_zero() && waited > spread_time() {
-            self.compare_with(tree, partner, cx);
+            self.compare_with(tree, peer, cx);
         }
     }
 
@@ -153,7 +153,7 @@ impl Sync {
     }
 
     /// Starts an exchange, unless the last one is too recent.
-    pub(crate) fn compare_with(&mut self, tree: &impl Fingerprints, with: Partner, cx: &mut Ctx<'_>) {
+    pub(crate) fn compare_with(&mut self, tree: &impl Fingerprints, with: Peer, cx: &mut Ctx<'_>) {
         if cx.now < self.not_before {
             return;
         }
@@ -170,7 +170,7 @@ impl Sync {
         &mut self,
         tree: &impl Fingerprints,
         table: &impl Table,
-        from: Partner,
+        from: Peer,
         message: &Reconcile<'_>,
         cx: &mut Ctx<'_>,
     ) {
@@ -193,8 +193,8 @@ impl Sync {
         self.due.is_none() && self.found_difference
     }
 
-    /// Starts an exchange with this partner immediately, and schedules the next.
-    pub(crate) fn exchange_now(&mut self, tree: &impl Fingerprints, with: Partner, cx: &mut Ctx<'_>) {
+    /// Starts an exchange with this peer immediately, and schedules the next.
+    pub(crate) fn exchange_now(&mut self, tree: &impl Fingerprints, with: Peer, cx: &mut Ctx<'_>) {
         self.not_before = cx.now;
         self.compare_with(tree, with, cx);
         self.due = Some(self.not_before);

@@ -33,7 +33,7 @@ pub(super) struct Candidate {
 /// not change the result, so members that see different progress agree (rule H7).
 pub(super) fn targets(
     rules: AssignmentRules,
-    set: &str,
+    set_name: &str,
     members: &[Candidate],
     owners: &[Option<usize>],
 ) -> Vec<Option<usize>> {
@@ -43,7 +43,7 @@ pub(super) fn targets(
     }
     let mut spare_quota = match rules {
         AssignmentRules::Legacy => legacy_quotas(members, &owned, owners.len()),
-        AssignmentRules::Current => quotas(set, members, &owned, owners.len()),
+        AssignmentRules::Current => quotas(set_name, members, &owned, owners.len()),
     };
 
     // Owners keep their shards, up to their quota.
@@ -68,8 +68,8 @@ pub(super) fn targets(
 
 /// Returns the number of shards for each member. A member that is backing off keeps its current shards, up to
 /// its share. The other members divide the remaining shards (rule H8).
-fn quotas(set: &str, members: &[Candidate], owned: &[usize], count: usize) -> Vec<usize> {
-    let shares = apportion(set, members, count);
+fn quotas(set_name: &str, members: &[Candidate], owned: &[usize], count: usize) -> Vec<usize> {
+    let shares = apportion(set_name, members, count);
     let mut healthy = members.to_vec();
     let mut kept = vec![0; members.len()];
     for member in (0..members.len()).filter(|member| members[*member].is_backing_off) {
@@ -80,16 +80,16 @@ fn quotas(set: &str, members: &[Candidate], owned: &[usize], count: usize) -> Ve
         return shares;
     }
 
-    let rest = apportion(set, &healthy, count - kept.iter().sum::<usize>());
+    let rest = apportion(set_name, &healthy, count - kept.iter().sum::<usize>());
     kept.iter().zip(rest).map(|(kept, rest)| kept + rest).collect()
 }
 
 /// Divides shards by the largest remainder method. Ties are broken differently in each set, so that small
 /// sets spread over the members.
-fn apportion(set: &str, members: &[Candidate], count: usize) -> Vec<usize> {
-    let set = hash64(set.as_bytes());
+fn apportion(set_name: &str, members: &[Candidate], count: usize) -> Vec<usize> {
+    let set_name = hash64(set_name.as_bytes());
     round_shares(members, count, |member, _, remainder| {
-        Reverse((remainder, mix(set ^ mix(members[member].id.0))))
+        Reverse((remainder, mix(set_name ^ mix(members[member].id.0))))
     })
 }
 
@@ -143,10 +143,10 @@ mod tests {
     fn ties_between_members_are_broken_by_rendezvous_hashing_of_the_set_name() {
         let members = members(&[1; 6]);
         let placement = Placement::new(members.iter().map(|member| (member.id, "", 1)));
-        for set in (0..12).map(|number| format!("job-{number}")) {
-            let target =
-                targets(AssignmentRules::Current, &set, &members, &[Some(0)])[0].expect("a target exists");
-            assert_eq!(placement.owners(&set, 1), [members[target].id]);
+        for set_name in (0..12).map(|number| format!("job-{number}")) {
+            let target = targets(AssignmentRules::Current, &set_name, &members, &[Some(0)])[0]
+                .expect("a target exists");
+            assert_eq!(placement.owners(&set_name, 1), [members[target].id]);
         }
     }
 

@@ -28,25 +28,25 @@ const EXTENSION_MARK: u8 = 0x7f;
 pub(super) const KEY_PREFIX: &str = "bruit.shards/";
 const LOCK_PREFIX: &str = "bruit.";
 
-pub(super) fn key(set: &str) -> String {
-    format!("{KEY_PREFIX}{set}")
+pub(super) fn key(set_name: &str) -> String {
+    format!("{KEY_PREFIX}{set_name}")
 }
 
-pub(super) fn set_of_key(key: &str) -> Option<&str> {
+pub(super) fn parse_set_name_from_key(key: &str) -> Option<&str> {
     key.strip_prefix(KEY_PREFIX)
 }
 
-pub(super) fn lock(set: &str, shard: u16) -> String {
-    format!("{LOCK_PREFIX}{set}/{shard}")
+pub(super) fn lock(set_name: &str, shard: u16) -> String {
+    format!("{LOCK_PREFIX}{set_name}/{shard}")
 }
 
 pub(super) fn parse_lock(lock: &str) -> Option<(&str, u16)> {
-    let (set, shard) = lock.strip_prefix(LOCK_PREFIX)?.rsplit_once('/')?;
-    Some((set, shard.parse().ok()?))
+    let (set_name, shard) = lock.strip_prefix(LOCK_PREFIX)?.rsplit_once('/')?;
+    Some((set_name, shard.parse().ok()?))
 }
 
-pub(super) fn set_of_lock(lock: &str) -> Option<&str> {
-    parse_lock(lock).map(|(set, _)| set)
+pub(super) fn parse_set_name_from_lock(lock: &str) -> Option<&str> {
+    parse_lock(lock).map(|(set_name, _)| set_name)
 }
 
 /// A member that has opened a shard set, as its member map describes it. This can lag behind the locks.
@@ -127,8 +127,8 @@ fn decode_extension(record: &[u8]) -> Option<Extension> {
 }
 
 /// Returns the records of the current processes of all members that have not left, ordered by id.
-pub(super) fn records(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Record> {
-    let key = key(set);
+pub(super) fn records(set_name: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Record> {
+    let key = key(set_name);
     let members = membership.members.members().filter(|member| member.state != MemberState::Left);
     let records = members.filter_map(|member| {
         let bytes = maps.get(member.id, &key)?.bytes;
@@ -143,13 +143,13 @@ pub(super) fn records(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec
 }
 
 /// Returns the public part of the [`records`].
-pub(crate) fn participants(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Participant> {
-    records(set, maps, membership).into_iter().map(|record| record.participant).collect()
+pub(crate) fn participants(set_name: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Participant> {
+    records(set_name, maps, membership).into_iter().map(|record| record.participant).collect()
 }
 
 /// Returns the names of the sets that have a participant, in ascending order.
 pub(crate) fn set_names<'a>(maps: Maps<'a>, membership: &Membership) -> Vec<&'a str> {
-    let names = maps.keys(KEY_PREFIX).into_iter().filter_map(set_of_key);
+    let names = maps.keys(KEY_PREFIX).into_iter().filter_map(parse_set_name_from_key);
     names.filter(|name| !participants(name, maps, membership).is_empty()).collect()
 }
 

@@ -31,7 +31,7 @@ impl OpenSet {
         self.next_review = None;
         self.draining_since = (self.options.weight == 0).then(|| self.draining_since.unwrap_or(cx.now));
 
-        let census = self.take_census(services, cx);
+        let census = self.read_participants(services, cx);
         let blocked_state = self.start_if_ready(&census, services, cx);
         self.hand_over(&census, services, cx);
 
@@ -136,7 +136,7 @@ impl OpenSet {
     }
 
     /// Reads the records of all participants, and updates the routes.
-    fn take_census(&mut self, services: &Services<'_>, cx: &Ctx<'_>) -> Census {
+    fn read_participants(&mut self, services: &Services<'_>, cx: &Ctx<'_>) -> Census {
         let me = services.membership.members.id();
         let count = self.options.count;
         let maps = services.store.maps(services.membership, services.quorum, cx.now);
@@ -255,7 +255,7 @@ impl OpenSet {
 
         if !stopped.is_empty() {
             self.unlock(&stopped, services, cx);
-            self.review_soon(cx);
+            self.schedule_review(cx);
         }
     }
 

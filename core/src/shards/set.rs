@@ -99,7 +99,7 @@ impl OpenSet {
             next_review: None,
             options,
         };
-        set.review_soon(cx);
+        set.schedule_review(cx);
         set
     }
 
@@ -117,13 +117,13 @@ impl OpenSet {
 
         self.options = options;
         self.is_closing = false;
-        self.review_soon(cx);
+        self.schedule_review(cx);
     }
 
     pub(super) fn close(&mut self, cx: &Ctx<'_>) {
         self.options.weight = 0;
         self.is_closing = true;
-        self.review_soon(cx);
+        self.schedule_review(cx);
     }
 
     pub(super) fn ttl(&self, config: &Config) -> Duration {
@@ -132,7 +132,7 @@ impl OpenSet {
 
     /// Schedules a review of the assignment. Reviews are at least 1/250 of a lease apart, which also limits
     /// how often this member writes its record.
-    pub(super) fn review_soon(&mut self, cx: &Ctx<'_>) {
+    pub(super) fn schedule_review(&mut self, cx: &Ctx<'_>) {
         self.review_by(self.last_review + cx.config.election.lease / 250, cx.now);
     }
 
@@ -163,7 +163,7 @@ impl OpenSet {
             }
             Some(_) | None => return,
         }
-        self.review_soon(cx);
+        self.schedule_review(cx);
     }
 
     fn after_drop(&mut self, number: u16, cx: &Ctx<'_>) -> DropAction {
@@ -208,7 +208,7 @@ impl OpenSet {
         };
 
         self.shards.insert(number, next);
-        self.review_soon(cx);
+        self.schedule_review(cx);
     }
 
     /// Returns how long the application has to stop its work: a third of the longest TTL used so far. The

@@ -11,28 +11,28 @@ use crate::base::time::Time;
 use crate::context::{Ctx, Signal};
 use crate::link::DatagramWriter;
 use crate::membership::Peers;
-use crate::reconcile::{Partner, PushResult, Table};
+use crate::reconcile::{Peer, PushResult, Table};
 use crate::wire::{Frontier, Frontiers, Reconcile};
 
 impl Store {
     /// Compares the local root hash of the map versions with the one in a member's ping or ack.
-    pub(crate) fn on_root(&mut self, from: Partner, root: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_root_hash(&mut self, from: Peer, root: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let config = cx.config;
-        let partner = || peers.receiver(from.id).map(|_| from);
-        self.comparison.on_root(from.id, root, partner, || peers.spread_time(config), cx);
+        let peer = || peers.receiver(from.id).map(|_| from);
+        self.comparison.on_root_hash(from.id, root, peer, || peers.spread_time(config), cx);
     }
 
     /// Handles an anti-entropy message about map versions.
-    pub(crate) fn on_reconcile(&mut self, from: Partner, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_reconcile(&mut self, from: Peer, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
         self.comparison.on_message(&self.maps, from, message, cx);
     }
 
     /// Updates the fingerprints of the maps that have been unchanged for long enough.
-    pub(super) fn on_quiet_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+    pub(super) fn on_debounce_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         while let Some(owner) = self.comparison.pop_quiet(cx) {
             self.update_fingerprint(owner, peers);
         }
-        self.comparison.arm_quiet(Timer::Quiet, &mut self.deadlines, cx);
+        self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
     }
 
     /// Updates the fingerprint of a map. Only maps of their owner's current epoch are compared (rule D2).
@@ -45,13 +45,7 @@ impl Store {
     }
 
     /// Handles the version that a peer reports for its replica of a map.
-    pub(super) fn on_frontier(
-        &mut self,
-        from: Partner,
-        frontier: Frontier,
-        peers: Peers<'_>,
-        cx: &mut Ctx<'_>,
-    ) {
+    pub(super) fn on_frontier(&mut self, from: Peer, frontier: Frontier, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Frontier { owner, epoch, version, sum } = frontier;
         if owner == self.me {
             return self.on_local_frontier(frontier, peers, cx);

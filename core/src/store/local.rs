@@ -15,7 +15,7 @@ use crate::base::id::{Slot, Version};
 use crate::base::key::{ENTRY_BYTES, Key};
 use crate::base::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
 use crate::base::time::Time;
-use crate::broadcast::{Flow, Pace, StorePayload};
+use crate::broadcast::{DeliveryProgress, StorePayload, WritePacer};
 use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::membership::Peers;
@@ -35,7 +35,7 @@ pub(super) struct LocalMap {
     /// The version up to which the map was sent to all members, and whether there is more.
     sent: u64,
     unsent: bool,
-    pace: Pace,
+    pace: WritePacer,
     /// Past versions with their times, oldest first. They show which tombstones are older than the grace
     /// period.
     history: VecDeque<(Time, u64)>,
@@ -56,7 +56,7 @@ impl LocalMap {
             epoch,
             sent: 0,
             unsent: false,
-            pace: Pace::default(),
+            pace: WritePacer::default(),
             history: VecDeque::new(),
             serial: 0,
             written: 0,
@@ -159,9 +159,9 @@ impl Store {
         }
     }
 
-    /// Sends new writes to all members at a sustainable [pace](Pace::allows). Called at the end of each event
-    /// (rule D3).
-    pub(crate) fn flush(&mut self, flow: Flow, peers: Peers<'_>, cx: &Ctx<'_>) {
+    /// Sends new writes to all members at a sustainable [pace](WritePacer::allows). Called at the end of each
+    /// event (rule D3).
+    pub(crate) fn flush(&mut self, flow: DeliveryProgress, peers: Peers<'_>, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get(&self.me) else { return };
         if !self.has_unsent() || peers.may_publish().is_err() {
             return;

@@ -144,7 +144,7 @@ impl Replica {
 
         let incoming = self.incoming.as_mut().expect("an update is in progress");
         for part in segment.parts().filter(|part| part.version > incoming.to) {
-            let expires_at = part.life.map_or(Time::MAX, |life| received_at + Duration::from_millis(life));
+            let expires_at = part.life.map_or(Time::MAX, |ttl| received_at + Duration::from_millis(ttl));
             let entry = Entry {
                 version: part.version,
                 stamp: part.stamp,

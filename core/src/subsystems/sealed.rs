@@ -44,7 +44,7 @@ impl Subsystems {
         let recipients = self
             .membership
             .members
-            .choose_lacking(KEY_FANOUT, |key_ids| missing_key(keyring, key_ids).is_some());
+            .choose_members_missing_key(KEY_FANOUT, |key_ids| missing_key(keyring, key_ids).is_some());
         let members = &self.membership.members;
         let transfers: Vec<_> = recipients
             .into_iter()
@@ -92,7 +92,7 @@ impl Subsystems {
                 self.on_datagram(from, &plain, cx);
                 if let Some(seal) = &mut cx.link.seal {
                     seal.reuse(plain);
-                    seal.evict_non_members(|id, boot| self.membership.members.is_process(id, boot));
+                    seal.evict_non_members(|id, boot| self.membership.members.is_current_boot(id, boot));
                 }
                 return;
             }

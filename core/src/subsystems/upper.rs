@@ -23,7 +23,7 @@ use crate::locks::Locks;
 use crate::membership::{Membership, Peers};
 use crate::query::Queries;
 use crate::quorum::Quorum;
-use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Partner, TABLES};
+use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Peer, TABLES};
 use crate::shards::{Services, Shards};
 use crate::store::Store;
 use crate::wire::{KvSummary, LeaseTrailer, Message, Scuttle};
@@ -173,13 +173,13 @@ impl UpperLayers {
     }
 
     const fn roots(&self) -> [u64; TABLES] {
-        [0, self.store.root(), self.broadcast.marks_root()]
+        [0, self.store.root(), self.broadcast.high_water_root_hash()]
     }
 
     /// Passes a message to its subsystem.
     pub(super) fn on_message(
         &mut self,
-        from: Partner,
+        from: Peer,
         message: &Message<'_>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
@@ -217,15 +217,15 @@ impl UpperLayers {
     /// Compares the local root hashes with those in a ping or an ack.
     pub(super) fn on_roots(
         &mut self,
-        from: Partner,
+        from: Peer,
         message: &Message<'_>,
         roots: [u64; TABLES],
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        self.broadcast.on_marks_root(from, roots[usize::from(MARKS)], peers, cx);
-        self.store.on_root(from, roots[usize::from(FRONTIERS)], peers, cx);
-        self.kv_mut(cx.now).on_root(from, message.kv_root(), peers, cx);
+        self.broadcast.on_high_water_root_hash(from, roots[usize::from(MARKS)], peers, cx);
+        self.store.on_root_hash(from, roots[usize::from(FRONTIERS)], peers, cx);
+        self.kv_mut(cx.now).on_root_hash(from, message.kv_root(), peers, cx);
     }
 
     /// Returns the KV store for an event that can start a reconciliation. The store is first informed of

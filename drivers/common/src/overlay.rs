@@ -18,18 +18,18 @@ const OPTIONAL_SETTINGS: [&str; 1] = ["broadcast.first.multicast.group"];
 const OPTIONAL_DURATIONS: [&str; 1] = ["election.lease_term"];
 const OFF: &str = "off";
 
-/// Returns `config` with the overrides in `over` applied. The result is not validated.
+/// Returns `config` with the overrides in `overrides` applied. The result is not validated.
 ///
 /// # Errors
 ///
 /// Fails if a setting does not exist or cannot have the given value. The error names the setting.
-pub fn apply(config: &Config, over: Table) -> Result<Config, String> {
+pub fn apply(config: &Config, overrides: Table) -> Result<Config, String> {
     let mut table = Table::try_from(config).map_err(|error| error.to_string())?;
-    merge(&mut table, over, "")?;
+    merge(&mut table, overrides, "")?;
     deserialize(table)
 }
 
-/// Like [`apply`], for both structs of settings. They share the sections of `over`.
+/// Like [`apply`], for both structs of settings. They share the sections of `overrides`.
 ///
 /// # Errors
 ///
@@ -37,10 +37,10 @@ pub fn apply(config: &Config, over: Table) -> Result<Config, String> {
 pub fn apply_extended(
     config: &Config,
     extended: &ExtendedConfig,
-    over: Table,
+    overrides: Table,
 ) -> Result<(Config, ExtendedConfig), String> {
     let mut table = to_table(config, extended)?;
-    merge(&mut table, over, "")?;
+    merge(&mut table, overrides, "")?;
 
     // `Config` and `ExtendedConfig` reject each other's settings, so move the extended settings to a separate
     // table.
@@ -99,9 +99,9 @@ fn deserialize<T: DeserializeOwned>(table: Table) -> Result<T, String> {
     })
 }
 
-/// Overrides the settings in `base` with those in `over`. `path` is the dotted name of their section.
-fn merge(base: &mut Table, over: Table, path: &str) -> Result<(), String> {
-    for (key, value) in over {
+/// Overrides the settings in `base` with those in `overrides`. `path` is the dotted name of their section.
+fn merge(base: &mut Table, overrides: Table, path: &str) -> Result<(), String> {
+    for (key, value) in overrides {
         let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
         if OPTIONAL_SETTINGS.contains(&path.as_str()) {
             base.insert(key, non_negative(value, &path)?);
@@ -117,8 +117,10 @@ fn merge(base: &mut Table, over: Table, path: &str) -> Result<(), String> {
             (slot, value) if OPTIONAL_DURATIONS.contains(&path.as_str()) => {
                 *slot = optional_duration(value, &path)?
             }
-            (slot, value) if is_phase(&path) => select_variant(slot, value, &path)?,
-            (Value::Table(inner), Value::Table(over)) if !is_duration(inner) => merge(inner, over, &path)?,
+            (slot, value) if is_broadcast_strategy(&path) => select_variant(slot, value, &path)?,
+            (Value::Table(inner), Value::Table(overrides)) if !is_duration(inner) => {
+                merge(inner, overrides, &path)?
+            }
             (slot, value) => *slot = convert(slot, value, &path)?,
         }
     }
@@ -127,13 +129,13 @@ fn merge(base: &mut Table, over: Table, path: &str) -> Result<(), String> {
 
 /// Returns whether `path` is one of the two enum settings that choose how a broadcast is first sent and how
 /// it is repaired. Their variants have nested settings.
-fn is_phase(path: &str) -> bool {
+fn is_broadcast_strategy(path: &str) -> bool {
     matches!(path, "broadcast.first" | "broadcast.repair")
 }
 
 /// Selects an enum variant, given by its name or by a table with its name and settings.
 fn select_variant(slot: &mut Value, value: Value, path: &str) -> Result<(), String> {
-    let (name, over) = split_variant(value, path)?;
+    let (name, overrides) = split_variant(value, path)?;
     let variants = variants(path)?;
     let Some((_, content)) = variants.iter().find(|(known, _)| *known == name) else {
         let known: Vec<_> = variants.iter().map(|(known, _)| *known).collect();
@@ -144,8 +146,8 @@ fn select_variant(slot: &mut Value, value: Value, path: &str) -> Result<(), Stri
         *slot = content.clone();
     }
     match slot.get_mut(&name).and_then(Value::as_table_mut) {
-        Some(settings) => merge(settings, over, &format!("{path}.{name}")),
-        None if over.is_empty() => Ok(()),
+        Some(settings) => merge(settings, overrides, &format!("{path}.{name}")),
+        None if overrides.is_empty() => Ok(()),
         None => Err(format!("{path}.{name} has no settings")),
     }
 }
@@ -160,7 +162,7 @@ fn split_variant(value: Value, path: &str) -> Result<(String, Table), String> {
     let Value::Table(table) = value else { return Err(error) };
     let mut choices = table.into_iter();
     match (choices.next(), choices.next()) {
-        (Some((name, Value::Table(over))), None) => Ok((name, over)),
+        (Some((name, Value::Table(overrides))), None) => Ok((name, overrides)),
         (Some((name, other)), None) => {
             Err(format!("{path}.{name} is {other}, but must be a table of settings"))
         }

@@ -14,7 +14,7 @@ pub struct Readers {
 
 /// A reader's queue and notice filter.
 struct Reader {
-    wants: Box<dyn Fn(&DriverNotice) -> bool + Send + Sync>,
+    notice_filter: Box<dyn Fn(&DriverNotice) -> bool + Send + Sync>,
     sender: NoticeSender,
 }
 
@@ -25,18 +25,18 @@ impl fmt::Debug for Reader {
 }
 
 impl Readers {
-    /// Adds a reader of the future notices that `wants` accepts, with a queue capacity of `max`.
+    /// Adds a reader of the future notices that `notice_filter` accepts, with a queue capacity of `max`.
     ///
     /// The reader always receives [`DriverNotice::Lagged`]. A reader that is added after [`end`](Self::end)
     /// receives nothing.
     pub fn add(
         &mut self,
         max: usize,
-        wants: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static,
+        notice_filter: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static,
     ) -> Notices {
         let (sender, notices) = notices(max);
         if !self.ended {
-            self.open.push(Reader { wants: Box::new(wants), sender });
+            self.open.push(Reader { notice_filter: Box::new(notice_filter), sender });
         }
         notices
     }
@@ -53,7 +53,7 @@ impl Readers {
         self.open.retain(|reader| !reader.sender.is_abandoned());
 
         let is_for_all = matches!(notice, DriverNotice::Lagged { .. });
-        let mut interested = self.open.iter().filter(|reader| is_for_all || (reader.wants)(&notice));
+        let mut interested = self.open.iter().filter(|reader| is_for_all || (reader.notice_filter)(&notice));
         let Some(last) = interested.next_back() else { return 0 };
         let dropped: u64 = interested.map(|reader| reader.sender.push(notice.clone())).sum();
         dropped + last.sender.push(notice)

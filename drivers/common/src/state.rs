@@ -287,8 +287,8 @@ impl StateDir {
 /// The time is in nanoseconds, because a member can start twice within a second. Returns `None` if no greater
 /// epoch exists.
 #[must_use]
-pub fn next_epoch(restored: &[(Slot, Vec<u8>)], calendar: u64) -> Option<u64> {
-    let epoch = calendar.max(stored_epoch(restored).map_or(0, |stored| stored.saturating_add(1)));
+pub fn next_epoch(restored: &[(Slot, Vec<u8>)], wall_clock: u64) -> Option<u64> {
+    let epoch = wall_clock.max(stored_epoch(restored).map_or(0, |stored| stored.saturating_add(1)));
     (epoch < bruit_core::Incarnation::EPOCH_END).then_some(epoch)
 }
 
@@ -301,8 +301,8 @@ fn stored_epoch(restored: &[(Slot, Vec<u8>)]) -> Option<u64> {
 ///
 /// Epochs come from the wall clock. Once the clock is past the stored epoch, no epoch is reused even if the
 /// write is skipped. If no epoch is stored, the directory has never worked, so the member must not start.
-pub(crate) fn may_skip_epoch_write(restored: &[(Slot, Vec<u8>)], calendar: u64) -> bool {
-    stored_epoch(restored).is_some_and(|stored| stored.saturating_add(EPOCH_MARGIN_NANOS) < calendar)
+pub(crate) fn may_skip_epoch_write(restored: &[(Slot, Vec<u8>)], wall_clock: u64) -> bool {
+    stored_epoch(restored).is_some_and(|stored| stored.saturating_add(EPOCH_MARGIN_NANOS) < wall_clock)
 }
 
 /// Returns whether a directory contains a member's state.

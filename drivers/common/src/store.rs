@@ -58,7 +58,7 @@ struct Backoff {
 
 impl Backoff {
     /// Returns the earliest time at which a write of `len` bytes may be attempted.
-    fn expiry(&self, len: usize) -> Instant {
+    fn next_attempt_at(&self, len: usize) -> Instant {
         // A smaller write may fit on the disk, so it waits only for the initial delay.
         self.at + if len < self.len { RETRY_DELAY } else { self.delay }
     }
@@ -89,7 +89,7 @@ impl PendingWrites {
 
     /// Returns the time at which a write may be attempted, if its slot is backing off.
     fn retry_at(&self, slot: Slot, write: &PendingWrite) -> Option<Instant> {
-        self.failed.get(&slot).map(|backoff| backoff.expiry(write.bytes.len()))
+        self.failed.get(&slot).map(|backoff| backoff.next_attempt_at(write.bytes.len()))
     }
 
     /// Dequeues the next write that is not backing off.

@@ -27,7 +27,7 @@ pub fn quorum(bytes: &[u8]) {
         now,
         out: Outbox::new(),
         version: RosterVersion::NONE,
-        life: Life::UNKNOWN,
+        generation: Life::UNKNOWN,
         offered: Vec::new(),
     };
 
@@ -42,7 +42,7 @@ struct Harness {
     now: Time,
     out: Outbox,
     version: RosterVersion,
-    life: Life,
+    generation: Life,
     /// The encoded roster that the peers offer.
     offered: Vec<u8>,
 }
@@ -165,12 +165,12 @@ impl Harness {
         dispatch(&mut self.node, event, self.now, &mut self.out);
 
         let quorum = self.node.quorum();
-        let life = quorum.life();
+        let generation = quorum.life();
         let version = quorum.version();
-        let now = (life.turn(), version, life);
-        let before = (self.life.turn(), self.version, self.life);
+        let now = (generation.turn(), version, generation);
+        let before = (self.generation.turn(), self.version, self.generation);
         assert!(now >= before, "a roster is only replaced by a later roster");
-        self.life = life;
+        self.generation = generation;
         self.version = version;
 
         let Some(roster) = quorum.roster().filter(|roster| roster.rule != Rule::Always) else { return };

@@ -77,7 +77,7 @@ impl CheckContext<'_> {
     }
 
     /// Returns the time by which broadcast traffic must stop, if nothing has happened since `stable_since`.
-    pub(super) fn quiet_from(&self, stable_since: Time) -> Time {
+    pub(super) fn broadcast_idle_deadline(&self, stable_since: Time) -> Time {
         match self.messages.last_activity() {
             Some(last) => last.max(stable_since) + self.bounds.broadcast.quiet + self.transfer(),
             None => Time::ZERO,

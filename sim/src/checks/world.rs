@@ -491,7 +491,7 @@ impl World {
     }
 
     /// Like [`undisturbed`](Self::undisturbed), for two processes that may have the same id.
-    pub(crate) fn in_contact(&self, a: Index, b: Index) -> Option<Time> {
+    pub(crate) fn link_undisturbed_since(&self, a: Index, b: Index) -> Option<Time> {
         self.fault_free_since(a, b, self.above_declared_loss)
     }
 

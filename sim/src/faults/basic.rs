@@ -189,7 +189,7 @@ impl PlanBuilder {
                 }
             }
             Kind::Crashes => self.crashes(),
-            Kind::Amnesia => self.amnesia(),
+            Kind::Amnesia => self.restart_without_disk(),
             Kind::Pauses => self.pauses(),
             Kind::Clocks => self.apply_to_random_group(|builder, node| {
                 let ppm = i32::try_from(builder.random.below(40_000)).expect("the value is small") - 20_000;
@@ -307,7 +307,7 @@ impl PlanBuilder {
         }
     }
 
-    fn amnesia(&mut self) {
+    fn restart_without_disk(&mut self) {
         let lasts = self.random_duration();
         let memory = match self.random.below(3) {
             0 => Memory::StaleDisk,

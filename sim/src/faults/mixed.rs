@@ -1,7 +1,8 @@
 //! Mixed plans: the seed turns each feature and each stress on or off independently (swarm testing).
 //!
-//! A mixed plan starts as a wide plan with a random set of features. Its safety phase is then extended for
-//! long pauses, and its load and broken links continue after healing, where the progress checks apply.
+//! A mixed plan starts as a `Plans::Wide` plan with a random set of features. Its safety phase is then
+//! extended for long pauses, and its load and broken links continue after healing, where the progress checks
+//! apply.
 
 mod delays;
 mod failovers;

@@ -1,4 +1,4 @@
-//! Generates wide plans: a subset of the same seed's basic plan, plus the other fault kinds, which use a
+//! Generates `Plans::Wide`: a subset of the same seed's basic plan, plus the other fault kinds, which use a
 //! separate random stream.
 //!
 //! Processes are numbered in spawn order. The generator therefore picks all spawn times first, and only then
@@ -55,7 +55,7 @@ const ROSTER_LOSS_KINDS: [Kind; 11] = [
 /// Spawns a process that joins through the seeds.
 const SPAWN: Op = Op::Spawn { count: 1, through: None, seeds: SEEDS };
 
-struct WideBuilder {
+struct ExtraFaultsBuilder {
     builder: PlanBuilder,
     plan: Plan,
     /// The spawns that have no process index yet.
@@ -147,7 +147,7 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     }
 
     let has_locks = always.contains(&Kind::Locks);
-    let mut wide = WideBuilder {
+    let mut wide = ExtraFaultsBuilder {
         builder: PlanBuilder { random, ..builder },
         plan,
         spawns: Vec::new(),
@@ -181,7 +181,7 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
             // Nothing to add: the processes for `LateNames` are already scheduled, and the rolling
             // replacement (`Renewals`) runs after the plan.
             Kind::LateNames | Kind::Renewals => true,
-            Kind::LastWrites => wide.changes_plan(WideBuilder::last_writes),
+            Kind::LastWrites => wide.changes_plan(ExtraFaultsBuilder::last_writes),
             kind => wide.changes_plan(|wide| wide.add_topology_acts(*kind)),
         }
     }));
@@ -190,7 +190,7 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     wide.finish()
 }
 
-impl WideBuilder {
+impl ExtraFaultsBuilder {
     fn random(&mut self) -> &mut Random {
         &mut self.builder.random
     }
@@ -325,8 +325,8 @@ impl WideBuilder {
             Kind::LongLateTicks => self.long_late_ticks(),
             Kind::NarrowLinks => self.small_mtus(),
             Kind::FullInboxes => self.full_inboxes(),
-            Kind::RepeatedAmnesia => self.repeated_amnesia(),
-            Kind::ManySplits => self.many_splits(),
+            Kind::RepeatedAmnesia => self.repeated_disk_loss(),
+            Kind::ManySplits => self.repeated_partitions(),
             Kind::Delays => self.delays(),
             Kind::Elections => self.elections(),
             _ => {}

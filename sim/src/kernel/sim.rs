@@ -270,9 +270,10 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {
         let until = self.cluster.now + duration;
-        self.engine.outputs.skips_routine = !self.checks.iter().any(|check| check.needs_routine(until));
+        self.engine.outputs.skips_routine_events =
+            !self.checks.iter().any(|check| check.needs_routine(until));
         let stepped = self.step_until(until);
-        self.engine.outputs.skips_routine = false;
+        self.engine.outputs.skips_routine_events = false;
         stepped
     }
 

@@ -137,7 +137,7 @@ impl<P: Process> Sim<P> {
 
         let port = datagram.port;
         let bytes = datagram.bytes.as_slice();
-        if self.engine.outputs.has_routine() {
+        if self.engine.outputs.has_routine_events() {
             let from = datagram.from;
             let sent = datagram.sent;
             let damaged = datagram.damaged;
@@ -277,7 +277,7 @@ impl<P: Process> Sim<P> {
         if !self.engine.outputs.entries.is_empty() {
             self.report_outputs(index)?;
         }
-        if self.engine.outputs.has_routine() {
+        if self.engine.outputs.has_routine_events() {
             self.observe(&Happening::Handled { node: index })?;
         }
 
@@ -293,7 +293,7 @@ impl<P: Process> Sim<P> {
     pub(super) fn reschedule(&mut self, index: Index, now: Time) {
         let ProcessEntry { process, host } = &mut self.cluster.entries[index.get()];
         let wake = process.as_ref().and_then(P::next_wake);
-        host.next_wake = wake.map_or(Time::MAX, |wake| host.clock.true_at(wake));
+        host.next_wake = wake.map_or(Time::MAX, |wake| host.clock.true_time_at(wake));
         if host.status == Status::Running && host.next_wake < host.requested_wake {
             self.add_wake(index, now);
         }

@@ -327,7 +327,7 @@ impl Partitions {
 
     /// Applies all partitions to a datagram. Every partition that affects the datagram records a hit.
     /// Otherwise, a partition that overlaps another could be reported as having no effect.
-    pub(super) fn passage(
+    pub(super) fn effect_on_datagram(
         &mut self,
         now: Time,
         from: Index,

@@ -75,7 +75,7 @@ pub(crate) enum Recipient {
 pub(crate) struct Topology {
     hosts: BTreeMap<Index, HostNetworks>,
     /// The processes that start without an address and learn it from others.
-    learners: BTreeSet<Index>,
+    address_learners: BTreeSet<Index>,
     /// The processes whose address has changed without their knowledge.
     silently_moved: BTreeSet<Index>,
     /// The backends of each load-balanced address. That address reuses the `AddressNumber` of its first
@@ -101,9 +101,9 @@ impl Topology {
         host.nat = Some(Nat::new(kind));
         // A process behind a NAT does not know its external address, unless a port is published.
         if kind == Translation::Published {
-            self.learners.remove(&node)
+            self.address_learners.remove(&node)
         } else {
-            self.learners.insert(node)
+            self.address_learners.insert(node)
         };
     }
 
@@ -117,11 +117,11 @@ impl Topology {
     }
 
     pub(crate) fn learn(&mut self, node: Index) {
-        self.learners.insert(node);
+        self.address_learners.insert(node);
     }
 
     pub(crate) fn learns(&self, node: Index) -> bool {
-        self.learners.contains(&node)
+        self.address_learners.contains(&node)
     }
 
     pub(crate) fn move_silently(&mut self, node: Index) {

@@ -46,7 +46,7 @@ impl Clock {
     }
 
     /// Returns the earliest true time at which the clock reads at least `local`.
-    pub(crate) fn true_at(&self, local: Time) -> Time {
+    pub(crate) fn true_time_at(&self, local: Time) -> Time {
         let ahead = local.as_nanos().saturating_sub(self.local_base);
         if self.ppm == 0 {
             return Time::from_nanos(self.true_base.saturating_add(ahead));
@@ -65,7 +65,7 @@ mod tests {
         let mut clock = Clock::EXACT;
         clock.set_rate(Time::from_secs(10), 100_000);
         assert_eq!(clock.local(Time::from_secs(20)), Time::from_secs(21));
-        assert_eq!(clock.true_at(Time::from_secs(21)), Time::from_secs(20));
+        assert_eq!(clock.true_time_at(Time::from_secs(21)), Time::from_secs(20));
         clock.set_rate(Time::from_secs(20), -500_000);
         assert_eq!(clock.local(Time::from_secs(22)), Time::from_secs(22));
     }
@@ -77,7 +77,7 @@ mod tests {
             clock.set_rate(Time::from_millis(3), ppm);
             for nanos in [5_000_000, 5_000_001, 123_456_789] {
                 let local = Time::from_nanos(nanos);
-                let due = clock.true_at(local);
+                let due = clock.true_time_at(local);
                 assert!(clock.local(due) >= local);
                 assert!(clock.local(Time::from_nanos(due.as_nanos() - 1)) < local);
             }

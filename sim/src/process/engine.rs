@@ -106,7 +106,7 @@ impl Writes {
 pub(crate) struct Outputs {
     pub(crate) is_enabled: bool,
     /// Whether [routine events](crate::Check::needs_routine) are currently skipped.
-    pub(crate) skips_routine: bool,
+    pub(crate) skips_routine_events: bool,
     pub(crate) entries: Vec<Output>,
     /// The bytes of all datagrams in `entries`.
     pub(crate) bytes: Vec<u8>,
@@ -123,8 +123,8 @@ pub(crate) enum Output {
 }
 
 impl Outputs {
-    pub(crate) const fn has_routine(&self) -> bool {
-        self.is_enabled && !self.skips_routine
+    pub(crate) const fn has_routine_events(&self) -> bool {
+        self.is_enabled && !self.skips_routine_events
     }
 
     pub(super) fn record(&mut self, output: impl FnOnce() -> Output) {
@@ -134,7 +134,7 @@ impl Outputs {
     }
 
     pub(super) fn record_datagram(&mut self, to: SocketAddr, port: Port, bytes: &[u8], fate: Fate) {
-        if self.has_routine() {
+        if self.has_routine_events() {
             let start = self.bytes.len();
             self.bytes.extend_from_slice(bytes);
             self.entries.push(Output::Sent { to, port, bytes: start..self.bytes.len(), fate });

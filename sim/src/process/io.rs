@@ -247,7 +247,7 @@ impl Io<'_> {
             self.engine.delivered_queries.push(*id);
         }
 
-        if self.engine.outputs.has_routine()
+        if self.engine.outputs.has_routine_events()
             || !matches!(notice, Notice::Member { change: MemberChange::Up, .. })
         {
             self.engine.outputs.record(|| Output::Notice(notice.clone().into_owned()));

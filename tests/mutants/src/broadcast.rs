@@ -126,8 +126,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB4", "CM7"],
         patches: &[(
             "core/src/broadcast.rs",
-            "let partner = || peers.receiver(from.id).map(|_| from);",
-            "let partner = || None;",
+            "let peer = || peers.receiver(from.id).map(|_| from);",
+            "let peer = || None;",
         )],
         by: By::Sweep,
     },
@@ -200,7 +200,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB11"],
         patches: &[(
             RETRY,
-            "if self.send_via_bridge(tag, bcx) { AckCount::default() } else { AckCount::missing(to) }",
+            "if self.send_via_intermediary(tag, bcx) { AckCount::default() } else { AckCount::missing(to) }",
             "AckCount::one(crate::broadcast::queue::member_hash(to))",
         )],
         by: By::Sweep,
@@ -246,7 +246,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "nobody-is-asked-to-pass-a-message-on",
         checks: &["B17"],
-        patches: &[(RELAY, "&& ring.is_on(arc)", "&& !ring.is_on(arc)")],
+        patches: &[(RELAY, "&& ring.contains_local_node(arc)", "&& !ring.contains_local_node(arc)")],
         by: By::Scenario("broadcast::relays::message_is_forwarded_around_broken_links"),
     },
     Mutant {
@@ -254,8 +254,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["B17"],
         patches: &[(
             "core/src/broadcast/relay/delegates.rs",
-            "peers.bridge_to(silent).or_else(any)",
-            "_ = any;\n    peers.bridge_to(silent)",
+            "peers.intermediary_for(silent).or_else(any)",
+            "_ = any;\n    peers.intermediary_for(silent)",
         )],
         by: By::Scenario("broadcast::relays::kv_write_is_forwarded_around_undetected_broken_link"),
     },

@@ -1,4 +1,5 @@
-//! Bugs of the election: each weakens a rule that keeps two leaders from leading at a time, or the others from having one.
+//! Bugs of the election: each weakens a rule that keeps two leaders from leading at a time, or the others
+//! from having one.
 
 use super::{By, Mutant};
 
@@ -86,7 +87,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-lapsed-promise-revives-a-released-round",
         checks: &["CE1", "E29"],
-        patches: &[(ACCEPTOR, "now >= self.lapses_at && round >= self.ended_below", "now >= self.lapses_at")],
+        patches: &[(
+            ACCEPTOR,
+            "now >= self.promise_expires_at && round >= self.leases_ended_below_round",
+            "now >= self.promise_expires_at",
+        )],
         by: MODEL,
     },
     Mutant {
@@ -115,7 +120,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-voter-breaks-its-promise",
         checks: &["CE1", "CE2"],
         patches: &[
-            (ACCEPTOR, "is_outbid || round < self.floor", "is_promised_to_other"),
+            (ACCEPTOR, "is_round_too_low || round < self.floor", "is_promised_to_other"),
             (ACCEPTOR, "round < self.promised || is_promised_to_other", "is_promised_to_other"),
         ],
         by: MODEL,

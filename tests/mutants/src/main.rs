@@ -77,7 +77,7 @@ const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "hearsay-at-its-word",
         checks: &["CM2"],
-        patches: &[(RULES, "stored_is_live && evidence == Evidence::Nothing", "stored_is_live && false")],
+        patches: &[(RULES, "stored_is_live && evidence == DownEvidence::Nothing", "stored_is_live && false")],
         by: By::Sweep,
     },
     Mutant {
@@ -131,8 +131,8 @@ const MUTANTS: &[Mutant] = &[
             ),
             (
                 HEAL,
-                "if let Some(contact) = unconnected.get(round % unconnected.len().max(1))",
-                "if let Some(contact) = unconnected.get(round % unconnected.len().max(1)).filter(|_| false)",
+                "if let Some(join_target) = unconnected.get(round % unconnected.len().max(1))",
+                "if let Some(join_target) = unconnected.get(round % unconnected.len().max(1)).filter(|_| false)",
             ),
         ],
         by: By::Sweep,

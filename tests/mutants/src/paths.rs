@@ -31,12 +31,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::RoadsSweep,
     },
     Mutant {
-        name: "a-bridge-is-never-remembered",
+        name: "an-intermediary-is-never-remembered",
         checks: &["CM6", "CM16"],
         patches: &[
             (
                 PATHS,
-                "if !self.prober.bridge.is_some_and(|(bridge, _)| is_live(bridge)) && is_silent() {",
+                "if !self.prober.intermediary.is_some_and(|(intermediary, _)| is_live(intermediary)) && is_silent() {",
                 "if false && is_silent() {",
             ),
             (PATHS, "&& after.failed_probes > 0\n", "&& false\n"),
@@ -57,7 +57,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "joins-keep-their-port",
         checks: &["CM7", "CM10"],
         patches: &[(
-            "core/src/membership/lifecycle/contacts.rs",
+            "core/src/membership/lifecycle/join_targets.rs",
             "self.uses_new_port = may_be_load_balanced",
             "self.uses_new_port = false && may_be_load_balanced",
         )],

@@ -30,7 +30,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "whom-a-datagram-was-encrypted-for-does-not-matter",
         checks: &["CF5"],
-        patches: &[(SEAL, "is_for_process || receiver == NodeId::NOBODY", "true")],
+        patches: &[(SEAL, "is_fresh_for_this_process || receiver == NodeId::NOBODY", "true")],
         by: By::Scenario("rotation::replayed_traffic_does_not_affect_restarted_member"),
     },
     Mutant {
@@ -59,7 +59,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "{ let _ = (now, notice); None }",
             ),
             (
-                "core/src/membership/lifecycle/contacts.rs",
+                "core/src/membership/lifecycle/join_targets.rs",
                 "tries: tries @ TRIES_MIN.., .. } => Some(Notice::SeedSilent { addr, tries })",
                 "tries: TRIES_MIN.., .. } => { let _ = addr; None }",
             ),

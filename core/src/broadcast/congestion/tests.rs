@@ -48,7 +48,7 @@ impl Bottleneck {
             self.now = self.now + Duration::from_millis(1);
             while let Some(&(_, index, tag)) = self.echoes.front().filter(|echo| echo.0 <= self.now) {
                 self.echoes.pop_front();
-                self.paths[index].on_echo(tag, count, self.now);
+                self.paths[index].on_marker_echo(tag, count, self.now);
             }
             for index in 0..count {
                 self.send(index, &mut outcome);

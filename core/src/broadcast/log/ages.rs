@@ -19,7 +19,7 @@ const RESOLUTION_NANOS: i64 = 10_000_000;
 
 /// Records approximately when the sequence numbers of one epoch became known. The oldest sample is first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ages {
+pub(crate) struct SequenceAges {
     /// Pairs of a time in nanoseconds, which may be negative, and the highest sequence number known then.
     samples: Vec<(i64, u64)>,
 }
@@ -32,7 +32,7 @@ fn ago(now: Time, age: Duration) -> i64 {
     signed(now).saturating_sub(i64::try_from(nanos(age)).unwrap_or(i64::MAX))
 }
 
-impl Ages {
+impl SequenceAges {
     pub(crate) const fn new() -> Self {
         Self { samples: Vec::new() }
     }
@@ -78,7 +78,7 @@ impl Ages {
     }
 
     /// The highest number that was known `age` ago.
-    pub(crate) fn top_at(&self, age: Duration, now: Time) -> u64 {
+    pub(crate) fn highest_seq_at_age(&self, age: Duration, now: Time) -> u64 {
         let at = ago(now, age);
         let index = self.samples.partition_point(|(since, _)| *since <= at);
         index.checked_sub(1).map_or(0, |index| self.samples[index].1)
@@ -102,14 +102,14 @@ mod tests {
 
     #[test]
     fn age_of_a_sequence_number_is_the_time_since_it_became_known() {
-        let mut ages = Ages::default();
+        let mut ages = SequenceAges::default();
         ages.record(20, secs(60), Time::from_secs(10), &BroadcastConfig::relay());
         ages.record(21, secs(0), Time::from_secs(10), &BroadcastConfig::relay());
         ages.record(22, secs(0), Time::from_secs(15), &BroadcastConfig::relay());
 
         let now = Time::from_secs(20);
         assert_eq!(
-            [secs(80), secs(69), secs(10), secs(6), secs(0)].map(|age| ages.top_at(age, now)),
+            [secs(80), secs(69), secs(10), secs(6), secs(0)].map(|age| ages.highest_seq_at_age(age, now)),
             [0, 20, 21, 21, 22]
         );
         assert_eq!([20, 21, 22, 23].map(|seq| ages.age_of(seq, now)), [secs(70), secs(10), secs(5), secs(0)]);
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn downsampling_underestimates_ages_by_a_bounded_factor() {
-        let mut ages = Ages::default();
+        let mut ages = SequenceAges::default();
         for seq in 1..=200_000 {
             ages.record(seq, Duration::ZERO, Time::from_millis(seq * 20), &BroadcastConfig::relay());
         }
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn missing_messages_still_time_out_with_a_small_cache() {
-        let mut ages = Ages::default();
+        let mut ages = SequenceAges::default();
         let settings = crate::Config::small("test").broadcast;
         for seq in 1..=100_000 {
             let now = Time::from_secs(seq);

@@ -59,7 +59,7 @@ pub(crate) struct Cached {
     pub(crate) relays: u8,
     /// The number of members to which this node has forwarded the message for a sender that cannot reach
     /// them.
-    pub(crate) bridged: u16,
+    pub(crate) relayed_as_intermediary: u16,
     stage: Stage,
     /// Whether this node sent the message and its initial dissemination (first phase) is still running.
     in_first_phase: bool,
@@ -99,7 +99,7 @@ impl Cached {
             hops,
             hidden,
             relays: 0,
-            bridged: 0,
+            relayed_as_intermediary: 0,
             stage: Stage::Pinned,
             in_first_phase: false,
             holds: 0,

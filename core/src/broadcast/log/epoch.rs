@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::ages::Ages;
+use super::ages::SequenceAges;
 use super::cache::Handle;
 use super::seen::{Ranges, Seen};
 use crate::base::id::NodeId;
@@ -22,7 +22,7 @@ pub(in crate::broadcast) struct Epoch {
     /// member record, as an epoch restored from disk can be.
     pub(super) published: bool,
     pub(in crate::broadcast) seen: Seen,
-    pub(in crate::broadcast) ages: Ages,
+    pub(in crate::broadcast) ages: SequenceAges,
     /// The cached payloads, ordered by sequence number.
     pub(super) cached: VecDeque<(u64, Handle)>,
     /// Sequence numbers that are neither missing nor cached, because they were declared lost or evicted out
@@ -34,7 +34,7 @@ pub(in crate::broadcast) struct Epoch {
     pub(in crate::broadcast) before: u64,
     /// The messages up to this sequence number existed at the join, within a
     /// [tolerance](super::JOIN_TOLERANCE). They are requested, but their loss is not reported.
-    pub(super) top_at_join: u64,
+    pub(super) highest_seq_at_join: u64,
     /// With `Order::Origin`, everything up to this number has become ready to be delivered.
     pub(super) released: u64,
     /// With `Order::Origin`, delivery waits until this time for the last messages of the previous epoch.
@@ -48,12 +48,12 @@ impl Epoch {
             published: true,
             released: before,
             seen,
-            ages: Ages::new(),
+            ages: SequenceAges::new(),
             cached: VecDeque::new(),
             uncached: Ranges::of(Vec::new()),
             received: 0,
             before,
-            top_at_join: 0,
+            highest_seq_at_join: 0,
             blocked_until: None,
         }
     }

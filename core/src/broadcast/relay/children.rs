@@ -25,11 +25,11 @@ pub(super) struct Child {
     pub(super) has_message: bool,
     /// Whether only the delegate's own receipt of the message is awaited, and not its forwarding to other
     /// members.
-    pub(super) is_single: bool,
+    pub(super) awaits_only_delegate: bool,
     /// Whether only the message id is sent, because the delegate may have the message already.
     pub(super) is_offer: bool,
     /// Whether the message may be sent through another member if the delegate is not directly reachable.
-    pub(super) may_use_bridge: bool,
+    pub(super) may_use_intermediary: bool,
     /// Whether an acknowledgement was overdue.
     pub(super) late: bool,
     /// How often the delegate has reported that its task is still in progress.
@@ -61,9 +61,9 @@ impl Child {
             to,
             arc,
             has_message: false,
-            is_single: false,
+            awaits_only_delegate: false,
             is_offer: false,
-            may_use_bridge: false,
+            may_use_intermediary: false,
             late: false,
             progress_reports: 0,
             sends: 0,

@@ -12,15 +12,15 @@ use crate::broadcast::queue::{ACK_COALESCE_INTERVAL, Queue, Transmission};
 use crate::broadcast::{BroadcastCtx, Timer};
 use crate::wire::{ForwardTask, Payload};
 
-/// Whether a child's delegate is a bridge: an intermediary outside the ring range that it forwards to.
-pub(super) fn is_bridged(child: &Child, bcx: &BroadcastCtx<'_, '_>) -> bool {
+/// Whether a child's delegate is an intermediary outside the ring range that it forwards to.
+pub(super) fn uses_intermediary(child: &Child, bcx: &BroadcastCtx<'_, '_>) -> bool {
     !child.arc.contains(position(child.to, bcx.peers.zone(child.to)))
 }
 
-/// Chooses an intermediary (a bridge) through which to reach a silent member. Prefers the one that the
+/// Chooses an intermediary through which to reach a silent member. Prefers the one that the
 /// failure detector has found. Otherwise picks any responsive member, unless the silent member is already
 /// suspected.
-pub(super) fn bridge_to(silent: NodeId, bcx: &mut BroadcastCtx<'_, '_>) -> Option<NodeId> {
+pub(super) fn intermediary_for(silent: NodeId, bcx: &mut BroadcastCtx<'_, '_>) -> Option<NodeId> {
     let now = bcx.cx.now;
     let cutoff = now - bcx.timeout(silent) * u32::from(ATTEMPTS_MAX);
     // Under overload, extra messages only add to the delay (rule D3).
@@ -30,8 +30,9 @@ pub(super) fn bridge_to(silent: NodeId, bcx: &mut BroadcastCtx<'_, '_>) -> Optio
 
     let BroadcastCtx { peers, links, rng, .. } = bcx;
     let is_eligible = |id| peers.is_responsive(id) && !links.is_silent(id);
-    let any = || peers.is_responsive(silent).then(|| peers.partner(rng, is_eligible))?.map(|other| other.id);
-    peers.bridge_to(silent).or_else(any)
+    let any =
+        || peers.is_responsive(silent).then(|| peers.random_peer(rng, is_eligible))?.map(|other| other.id);
+    peers.intermediary_for(silent).or_else(any)
 }
 
 /// Chooses the member (the delegate) that forwards a message to a part of the ring. Consecutive messages of
@@ -46,7 +47,7 @@ pub(super) fn delegate(ring: &Ring, part: &Part, id: Payload, bcx: &BroadcastCtx
     let random = (mixed ^ mixed >> 32).wrapping_mul(MULTIPLIER);
 
     let is_eligible = |id| bcx.peers.is_responsive(id) && !bcx.links.is_silent(id);
-    ring.delegate(part, random, |id| is_eligible(id) && bcx.peers.bridge_to(id).is_none())
+    ring.delegate(part, random, |id| is_eligible(id) && bcx.peers.intermediary_for(id).is_none())
 }
 
 /// Registers a delegated part of a forward task under a unique random tag, and sends the message to its

@@ -62,7 +62,13 @@ impl Links {
 
     /// Records the round trip of a congestion control probe. Probes sent while the member was silent probably
     /// measure its pause. Only the first such sample is used, capped at twice `timeout`.
-    pub(in crate::broadcast) fn on_echo(&mut self, id: NodeId, rtt: Duration, timeout: Duration, now: Time) {
+    pub(in crate::broadcast) fn on_marker_echo(
+        &mut self,
+        id: NodeId,
+        rtt: Duration,
+        timeout: Duration,
+        now: Time,
+    ) {
         let link = self.links.get_or_default(id);
         let sample = if link.resumed == Time::MAX {
             link.resumed = now;

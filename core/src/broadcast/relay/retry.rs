@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::children::Child;
-use super::delegates::{add_child, bridge_to};
+use super::delegates::{add_child, intermediary_for};
 use super::ring::position;
 use super::task::Task;
 use super::window::{LATE_GRACE, LATE_GRACE_MAX};
@@ -32,7 +32,7 @@ impl Relay {
 
         let overdue_at = child.sent + bcx.timeout(child.to);
         if child.sends == 1 && !child.has_message && !child.was_delayed && bcx.cx.now < overdue_at {
-            return self.check_early(tag, &child, overdue_at, bcx);
+            return self.bypass_if_lagging(tag, &child, overdue_at, bcx);
         }
 
         let load = self.load(&child, bcx);
@@ -52,7 +52,13 @@ impl Relay {
 
     /// Bypasses a lagging delegate before its timeout, because an earlier pause may have made that timeout
     /// too long.
-    fn check_early(&mut self, tag: u32, child: &Child, overdue_at: Time, bcx: &mut BroadcastCtx<'_, '_>) {
+    fn bypass_if_lagging(
+        &mut self,
+        tag: u32,
+        child: &Child,
+        overdue_at: Time,
+        bcx: &mut BroadcastCtx<'_, '_>,
+    ) {
         let now = bcx.cx.now;
         let waited = now.since(child.sent);
         self.set_due(tag, overdue_at.min(now + LATE_GRACE), bcx);
@@ -95,7 +101,8 @@ impl Relay {
         } else {
             TASK_RETENTION
         };
-        let is_far_behind = !task.is_addressed && waited >= limit && (is_straggler || task.parent.is_some());
+        let is_far_behind =
+            !task.has_selected_receivers && waited >= limit && (is_straggler || task.parent.is_some());
 
         // If the local link is saturated, all delegates appear silent, and bypassing them would only add
         // load.
@@ -170,7 +177,7 @@ impl Relay {
 
         self.split_around(tag, bcx);
         let ack_count =
-            if self.send_via_bridge(tag, bcx) { AckCount::default() } else { AckCount::missing(to) };
+            if self.send_via_intermediary(tag, bcx) { AckCount::default() } else { AckCount::missing(to) };
         self.close(tag, ack_count, bcx);
     }
 
@@ -186,8 +193,8 @@ impl Relay {
 
     /// Sends a short message to a silent delegate through another member (rule B17). Returns whether it was
     /// sent.
-    fn send_via_bridge(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) -> bool {
-        let Some(Child { task: index, to, may_use_bridge: true, has_message: false, .. }) =
+    fn send_via_intermediary(&mut self, tag: u32, bcx: &mut BroadcastCtx<'_, '_>) -> bool {
+        let Some(Child { task: index, to, may_use_intermediary: true, has_message: false, .. }) =
             self.children.get(tag).copied()
         else {
             return false;
@@ -198,11 +205,11 @@ impl Relay {
             bcx.log.cache.get(task.handle).is_some_and(|cached| cached.fragment_mask() == 1)
         };
         let Some(task) = self.tasks.get_mut(index).filter(is_short) else { return false };
-        let Some(bridge) = bridge_to(to, bcx) else { return false };
+        let Some(intermediary) = intermediary_for(to, bcx) else { return false };
 
         let arc = RingArc::at(position(to, bcx.peers.zone(to)));
-        let bridged = Child { is_offer: true, ..Child::new(index, bridge, arc, bcx.cx.now) };
-        add_child(bridged, task, &mut self.children, bcx);
+        let indirect = Child { is_offer: true, ..Child::new(index, intermediary, arc, bcx.cx.now) };
+        add_child(indirect, task, &mut self.children, bcx);
         true
     }
 }

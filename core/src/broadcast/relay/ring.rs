@@ -50,7 +50,7 @@ pub(in crate::broadcast) struct Part {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::broadcast) struct Split {
     /// A position to exclude from all parts, in addition to this node's position.
-    pub(in crate::broadcast) around: Option<u64>,
+    pub(in crate::broadcast) excluded_position: Option<u64>,
     /// The approximate maximum number of parts.
     pub(in crate::broadcast) parts: usize,
     /// Whether a part should lie in one zone.
@@ -119,7 +119,7 @@ impl Ring {
     }
 
     /// Whether this node lies on an arc.
-    pub(in crate::broadcast) const fn is_on(&self, arc: RingArc) -> bool {
+    pub(in crate::broadcast) const fn contains_local_node(&self, arc: RingArc) -> bool {
         arc.contains(self.local_position)
     }
 
@@ -153,13 +153,14 @@ impl Ring {
     }
 
     fn compute_parts(&self, arc: RingArc, split: Split) -> Vec<Part> {
-        let around = [Some(self.local_position), split.around].into_iter().flatten();
-        let mut around: SmallVec<[u64; 2]> = around.filter(|position| arc.contains(*position)).collect();
-        around.sort_unstable();
+        let excluded_position = [Some(self.local_position), split.excluded_position].into_iter().flatten();
+        let mut excluded_position: SmallVec<[u64; 2]> =
+            excluded_position.filter(|position| arc.contains(*position)).collect();
+        excluded_position.sort_unstable();
 
         let mut sides = SmallVec::<[Part; 3]>::new();
         let mut first = Some(arc.first);
-        for position in around {
+        for position in excluded_position {
             if let Some(begin) = first.filter(|begin| *begin < position) {
                 sides.push(self.part(begin, position - 1));
             }
@@ -290,20 +291,20 @@ mod tests {
             let arc = RingArc { first: ends.0.min(ends.1), last: ends.0.max(ends.1) };
             let position_of = |id: u64| position(NodeId(id), &format!("zone {}", id % zones));
             let local_position = position_of(excluded.0);
-            let around = excluded.1.map(position_of);
+            let excluded_position = excluded.1.map(position_of);
 
             // The ring lists only the other members, so none may have the local position.
             ring.local_position = local_position;
             ring.members.retain(|(position, _)| *position != local_position);
-            ring.split(arc, Split { around, parts, by_zone });
+            ring.split(arc, Split { excluded_position, parts, by_zone });
             let split = ring.parts();
 
             for (position, id) in &ring.members {
                 let holders = split.iter().filter(|part| part.arc.contains(*position)).count();
-                let expected = arc.contains(*position) && around != Some(*position);
+                let expected = arc.contains(*position) && excluded_position != Some(*position);
                 prop_assert_eq!(holders, usize::from(expected), "{}", id);
             }
-            for position in [Some(local_position), around].into_iter().flatten() {
+            for position in [Some(local_position), excluded_position].into_iter().flatten() {
                 prop_assert!(split.iter().all(|part| !part.arc.contains(position)), "no part contains the node that splits");
             }
             prop_assert!(by_zone || split.len() <= parts + 3);
@@ -321,7 +322,7 @@ mod tests {
         let mut ring = ring(5, 100);
         let local_position = ring.members.remove(0).0;
         ring.local_position = local_position;
-        ring.split(RingArc::RING, Split { around: None, parts: 12, by_zone: true });
+        ring.split(RingArc::RING, Split { excluded_position: None, parts: 12, by_zone: true });
         let split = ring.parts();
 
         let zones_of = |part: &Part| {

@@ -28,9 +28,9 @@ pub(super) enum Outcome {
 
 /// The times of the first and the last failure of the current series.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Stall(Option<(Time, Time)>);
+pub(super) struct FailureStreak(Option<(Time, Time)>);
 
-impl Stall {
+impl FailureStreak {
     pub(super) fn record(&mut self, outcome: Outcome, now: Time) {
         let first = self.series(now).map(|(first, _)| first);
         self.0 = match outcome {

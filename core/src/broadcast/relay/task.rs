@@ -34,7 +34,7 @@ pub(super) struct Task {
     /// Always false for store payloads, which have no delivery reports.
     pub(super) was_polled: bool,
     /// Whether the message goes to selected members instead of all.
-    pub(super) is_addressed: bool,
+    pub(super) has_selected_receivers: bool,
     /// Whether the task keeps a local message pending. It stops doing so once all outstanding
     /// acknowledgements are overdue.
     pub(super) keeps_pending: bool,
@@ -60,7 +60,7 @@ impl Task {
             awaits_disk: false,
             completed: false,
             was_polled: false,
-            is_addressed: false,
+            has_selected_receivers: false,
             keeps_pending: false,
             window_entry: None,
             offset: 0,
@@ -70,7 +70,7 @@ impl Task {
 
     /// Returns the result of a completed local task, or `None` if stall detection ignores this task.
     pub(super) const fn outcome(&self) -> Option<Outcome> {
-        match (self.id.is_broadcast(), !self.is_addressed, self.ack_count.count) {
+        match (self.id.is_broadcast(), !self.has_selected_receivers, self.ack_count.count) {
             (false, true, 0) => Some(Outcome::WriteFailed),
             (false, false, 0) => Some(Outcome::RepairFailed),
             (false, false, _) => Some(Outcome::Repaired),

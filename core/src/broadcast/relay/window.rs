@@ -82,8 +82,8 @@ impl Window {
         // Detect a flood by the bytes sent since the oldest protected message. That message blocks new sends,
         // so few bytes may follow a newer one.
         let oldest = self.late.first_key_value().map_or(offset, |(oldest, _)| *oldest);
-        let is_flood = self.offset - oldest > SIZE_INITIAL as u64;
-        if !is_flood {
+        let is_high_load = self.offset - oldest > SIZE_INITIAL as u64;
+        if !is_high_load {
             return false;
         }
 

@@ -19,22 +19,22 @@ impl Repairs {
     /// Records a change to an origin's high-water mark.
     pub(super) fn touch(&mut self, origin: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
         if self.marks.touch(origin, bcx.cx.now) {
-            self.arm_quiet(bcx);
+            self.arm_debounce_timer(bcx);
         }
     }
 
-    pub(super) fn arm_quiet(&self, bcx: &mut BroadcastCtx<'_, '_>) {
+    pub(super) fn arm_debounce_timer(&self, bcx: &mut BroadcastCtx<'_, '_>) {
         if !bcx.stopped {
-            self.marks.arm_quiet(Timer::Quiet, bcx.deadlines, bcx.cx);
+            self.marks.arm_debounce_timer(Timer::Debounce, bcx.deadlines, bcx.cx);
         }
     }
 
     /// Updates the fingerprints of the origins that have been idle for long enough.
-    pub(in crate::broadcast) fn on_quiet_due(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
+    pub(in crate::broadcast) fn on_debounce_due(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
         while let Some(origin) = self.marks.pop_quiet(bcx.cx) {
             self.update_fingerprint(origin, bcx.log);
         }
-        self.arm_quiet(bcx);
+        self.arm_debounce_timer(bcx);
     }
 
     /// Includes an origin in anti-entropy, because it is a member again.

@@ -62,7 +62,8 @@ impl Repairs {
 
         states.retain(|state| {
             let same = remote.iter().find(|known| (known.origin, known.epoch) == (state.origin, state.epoch));
-            let old_top = bcx.log.get(state.origin, state.epoch).map(|known| known.ages.top_at(delay, now));
+            let old_top =
+                bcx.log.get(state.origin, state.epoch).map(|known| known.ages.highest_seq_at_age(delay, now));
             same.is_none_or(|known| {
                 let is_old = |first| old_top.is_some_and(|top| first <= top);
                 is_old(known.top + 1)

@@ -27,7 +27,7 @@ const ROUNDS_MAX: usize = 6;
 
 /// Alternative ways to interoperate with a member of an older release.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Design {
+enum CompatibilityStrategy {
     Chosen,
     ComparesAll,
     IgnoresStaleValues,
@@ -65,8 +65,9 @@ fn tables(empty: Table) -> Vec<Table> {
 }
 
 /// Runs anti-entropy, and returns whether the tables converge.
-fn converge(members: &mut [Table; 3], has_legacy_peer: bool, design: Design) -> bool {
-    let list = |table: &Table| compared(table, has_legacy_peer && design != Design::ComparesAll);
+fn converge(members: &mut [Table; 3], has_legacy_peer: bool, design: CompatibilityStrategy) -> bool {
+    let list =
+        |table: &Table| compared(table, has_legacy_peer && design != CompatibilityStrategy::ComparesAll);
     for _ in 0..ROUNDS_MAX {
         if members.iter().all(|table| list(table) == list(&members[0])) {
             return true;
@@ -75,7 +76,9 @@ fn converge(members: &mut [Table; 3], has_legacy_peer: bool, design: Design) -> 
         for (from, to) in [(0, 1), (1, 2), (2, 0), (1, 0), (2, 1), (0, 2)] {
             let theirs = list(&members[to]);
             for (key, entry) in list(&members[from]).into_iter().filter(|item| !theirs.contains(item)) {
-                if merge(&mut members[to], &key, &entry) && design != Design::IgnoresStaleValues {
+                if merge(&mut members[to], &key, &entry)
+                    && design != CompatibilityStrategy::IgnoresStaleValues
+                {
                     let delete = members[to].get(key.as_str()).expect("the tombstone won the merge").clone();
                     merge(&mut members[from], &key, &delete);
                 }
@@ -86,7 +89,7 @@ fn converge(members: &mut [Table; 3], has_legacy_peer: bool, design: Design) -> 
 }
 
 /// Returns the number of checked states, or the first violation.
-fn search(limit: usize, has_legacy_peer: bool, design: Design) -> Result<usize, &'static str> {
+fn search(limit: usize, has_legacy_peer: bool, design: CompatibilityStrategy) -> Result<usize, &'static str> {
     let mut empty = Table::default();
     empty.set_tombstone_limit(limit);
     let current = tables(empty.clone());
@@ -115,7 +118,7 @@ fn search(limit: usize, has_legacy_peer: bool, design: Design) -> Result<usize, 
 #[ignore = "long"]
 fn all_states_converge_without_resurrecting_deleted_value() {
     for (limit, has_legacy_peer) in [(1, false), (1, true), (2, false), (2, true)] {
-        let states = search(limit, has_legacy_peer, Design::Chosen);
+        let states = search(limit, has_legacy_peer, CompatibilityStrategy::Chosen);
         assert!(states.is_ok_and(|states| states > 1_000), "{limit}, {has_legacy_peer}: {states:?}");
     }
 }
@@ -123,6 +126,6 @@ fn all_states_converge_without_resurrecting_deleted_value() {
 #[test]
 #[ignore = "long"]
 fn simpler_tombstone_designs_fail_with_a_peer_of_an_older_release() {
-    assert_eq!(search(1, true, Design::ComparesAll), Err("anti-entropy never converges"));
-    assert!(search(1, true, Design::IgnoresStaleValues).is_err());
+    assert_eq!(search(1, true, CompatibilityStrategy::ComparesAll), Err("anti-entropy never converges"));
+    assert!(search(1, true, CompatibilityStrategy::IgnoresStaleValues).is_err());
 }

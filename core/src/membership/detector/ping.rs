@@ -14,7 +14,7 @@ use crate::base::limits::PINGS_MAX;
 use crate::base::time::Time;
 use crate::context::{Ctx, Signal};
 use crate::error::{Field, Rejected};
-use crate::membership::lifecycle::contacts::ensure_reachable;
+use crate::membership::lifecycle::join_targets::ensure_reachable;
 use crate::membership::{Detector, Members, Membership, Timer, send};
 use crate::wire;
 

@@ -27,7 +27,7 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::Misbehavior;
 use crate::membership::rules::{Claim, Timeout};
-use crate::membership::table::{Entry, ProbeAcks, Reach, Update};
+use crate::membership::table::{Entry, ProbeAcks, Reachability, Update};
 use crate::membership::updates::accusation_of;
 use crate::membership::{Detector, Members, Membership, Source, Timer, send};
 use crate::wire::{Accused, Ping, PingReq, RelayedAck, Trust};
@@ -57,9 +57,9 @@ pub(in crate::membership) struct Prober {
     failed: usize,
     /// The members to probe next, because they did not respond to another subsystem or to the last probe.
     urgent: VecDeque<NodeId>,
-    /// The preferred helper for indirect probes (the bridge), and the member that it reached when this node
+    /// The preferred intermediary for indirect probes, and the member that it reached when this node
     /// could not (rule B17).
-    pub(in crate::membership) bridge: Option<(NodeId, NodeId)>,
+    pub(in crate::membership) intermediary: Option<(NodeId, NodeId)>,
     /// The earliest time of the next `NotReachedBy` notice.
     pub(in crate::membership) next_notice_at: Time,
     /// The round-trip estimate from probes that were acknowledged without a retry.
@@ -280,7 +280,7 @@ impl Members {
 
     fn ping_at(&self, to: SocketAddr, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
         let ping = Ping { seq, roots: self.roots(cx), kv: cx.kv.for_ping() };
-        let suspicion = self.buddy_accusation(id, cx);
+        let suspicion = self.accusation_for_ping(id, cx);
         let mut datagram = cx.datagram(to, id);
         if let Some(suspicion) = suspicion {
             datagram.push_typed(&suspicion);
@@ -328,7 +328,7 @@ impl Members {
 
     /// Returns the accusation to send with a ping, if the member is suspected and the buddy system is
     /// enabled.
-    pub(in crate::membership) fn buddy_accusation(&self, id: NodeId, cx: &Ctx<'_>) -> Option<Accused> {
+    pub(in crate::membership) fn accusation_for_ping(&self, id: NodeId, cx: &Ctx<'_>) -> Option<Accused> {
         if !cx.config.membership.buddy || !self.suspicions.contains_key(&id) {
             return None;
         }
@@ -357,12 +357,12 @@ impl Detector {
         self.probe(members, target, cx);
 
         if self.prober.failed > 0 && cx.backoff == 1 {
-            self.probe_more(members, cx);
+            self.start_extra_probes(members, cx);
         }
     }
 
     /// Pings a member at its advertised address, and at its alternative address if necessary. If the member
-    /// missed the last probe, also pings it through the bridge, the preferred helper (rule B16).
+    /// missed the last probe, also pings it through the preferred intermediary (rule B16).
     fn probe(&mut self, members: &mut Members, target: NodeId, cx: &mut Ctx<'_>) {
         members.table.seek(target);
         let Some(entry) = members.table.get(target) else { return };
@@ -379,16 +379,16 @@ impl Detector {
         }
 
         if reach.failed_probes > 0 {
-            self.ask_bridge(members, target, seq, false, cx);
+            self.ping_via_intermediary(members, target, seq, false, cx);
         }
         if reach.heard_during_probe {
-            members.table.set_reach(target, Reach { heard_during_probe: false, ..reach });
+            members.table.set_reachability(target, Reachability { heard_during_probe: false, ..reach });
         }
     }
 
-    /// Asks the bridge (the preferred helper for indirect probes), if there is one, to ping the target.
+    /// Asks the preferred intermediary for indirect probes, if there is one, to ping the target.
     /// `relayed` is true if this node is itself acting as a helper.
-    pub(in crate::membership) fn ask_bridge(
+    pub(in crate::membership) fn ping_via_intermediary(
         &self,
         members: &Members,
         target: NodeId,
@@ -396,14 +396,16 @@ impl Detector {
         relayed: bool,
         cx: &mut Ctx<'_>,
     ) {
-        if let Some((bridge, _)) = self.prober.bridge.filter(|(bridge, _)| *bridge != target) {
-            members.ask_helper(bridge, target, seq, relayed, cx);
+        if let Some((intermediary, _)) =
+            self.prober.intermediary.filter(|(intermediary, _)| *intermediary != target)
+        {
+            members.ask_helper(intermediary, target, seq, relayed, cx);
         }
     }
 
     /// Probes additional unsuspected members from the shuffled order, because recent probes have failed (rule
     /// B21).
-    fn probe_more(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
+    fn start_extra_probes(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
         let probes_per_period = self.prober.probes_per_period();
         for _ in 0..members.table.probed() {
             if self.prober.probes.len() >= probes_per_period {
@@ -498,8 +500,8 @@ impl Detector {
 
             let reach = members.table.get(target).map(Entry::reach).unwrap_or_default();
             if reach.uses_path {
-                members.table.set_reach(target, Reach { is_late: true, ..reach });
-                members.invite_candidate(target, cx);
+                members.table.set_reachability(target, Reachability { is_late: true, ..reach });
+                members.request_record_at_candidate_addr(target, cx);
             }
 
             // If the target's alternative address is needed, retries alternate between both addresses.
@@ -518,7 +520,7 @@ impl Detector {
 
             if helpers == 0 {
                 self.prober.probes[index].helpers = members.ask_helpers(target, seq, cx);
-                self.ask_bridge(members, target, seq, false, cx);
+                self.ping_via_intermediary(members, target, seq, false, cx);
             }
         }
     }
@@ -555,7 +557,7 @@ impl Detector {
 
         self.on_probe_ack(members, author, seq, Some(helper));
         // The relayed ack may arrive after the probe has ended.
-        self.note_bridge(members, helper, author);
+        self.remember_intermediary(members, helper, author);
         self.relay_ack(members, author, seq, helper, cx);
 
         if let Some(suspicion) = members.suspicions.get_mut(&author) {
@@ -595,7 +597,7 @@ impl Membership {
         self.detector.on_probe_ack(&mut self.members, source.sender, seq, None);
         self.detector.complete_ping(&mut self.members, source.sender, seq, cx);
         if source.trust == Trust::Validated {
-            if self.members.table.has_reach_state() {
+            if self.members.table.has_reachability_state() {
                 self.members.note_ack(source, cx);
             }
             self.on_leave_ack(source.sender, seq, cx);

@@ -13,7 +13,7 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::table::Entry;
 use crate::membership::{Detector, Members, Source, Timer, send};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{Nack, PingReq, RelayedAck};
 
 /// The pending relayed pings, oldest first.
@@ -28,7 +28,7 @@ struct Relay {
     /// The sequence number of the ping to the target.
     seq: u32,
     target: NodeId,
-    requester: Partner,
+    requester: Peer,
     /// The sequence number of the requester's ping-req.
     requester_seq: u32,
     /// The time at which to send the nack or, once `nacked` is set, to drop this relay.
@@ -50,7 +50,7 @@ impl Relays {
 
     /// Calls `nack` with the requester and its sequence number for each relay that has timed out, and keeps
     /// the relay until `forget_at` in case of a late ack. Drops expired relays.
-    fn on_due(&mut self, now: Time, forget_at: Time, mut nack: impl FnMut(Partner, u32)) {
+    fn on_due(&mut self, now: Time, forget_at: Time, mut nack: impl FnMut(Peer, u32)) {
         self.pending.retain(|relay| !relay.nacked || relay.due > now);
         for relay in self.pending.iter_mut().filter(|relay| relay.due <= now) {
             relay.nacked = true;
@@ -76,7 +76,7 @@ impl Detector {
 
         // Sequence number 0 marks a reverse request: `target` cannot reach this node and asks to be pinged.
         if requester_seq == 0 {
-            self.note_bridge(members, source.sender, target);
+            self.remember_intermediary(members, source.sender, target);
             if cx.now >= self.prober.next_notice_at {
                 self.prober.next_notice_at = cx.now + NOTICE_INTERVAL;
                 cx.out.notify(Notice::NotReachedBy { id: target });
@@ -90,13 +90,13 @@ impl Detector {
 
         let seq = self.prober.next_seq();
         let due = cx.now + cx.config.membership.probe_timeout * 4 / 5;
-        let relay = Relay { seq, target, requester: source.partner(), requester_seq, due, nacked: false };
+        let relay = Relay { seq, target, requester: source.peer(), requester_seq, due, nacked: false };
         self.prober.relays.pending.push_back(relay);
         self.arm_relays(members, cx);
 
         members.ping_member(target, seq, cx);
         if !relayed && requester_seq != 0 {
-            self.ask_bridge(members, target, seq, true, cx);
+            self.ping_via_intermediary(members, target, seq, true, cx);
         }
         if calls && let Some(to) = members.table.get(target).and_then(Entry::send_addr) {
             let reverse_request = PingReq { seq: 0, target: source.sender, calls: false, relayed: true };
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn relayed_ping_still_accepts_a_late_ack_after_its_nack() {
-        let requester = Partner { id: NodeId(1), addr: "10.0.0.1:7".parse().expect("an address") };
+        let requester = Peer { id: NodeId(1), addr: "10.0.0.1:7".parse().expect("an address") };
         let at = Time::from_millis;
         let relay =
             Relay { seq: 5, target: NodeId(2), requester, requester_seq: 9, due: at(80), nacked: false };

@@ -146,7 +146,7 @@ impl Suspicion {
     ///
     /// With `uses_final_pings`, a suspicion that has lasted for more than two minimum timeouts is no evidence
     /// either, because the partition that caused it may have healed.
-    pub(in crate::membership) fn corroborates(
+    pub(in crate::membership) fn supports_down_verdict(
         &self,
         age: u64,
         last_heard: Time,
@@ -495,8 +495,8 @@ impl Detector {
     fn ping_suspect(&mut self, members: &mut Members, id: NodeId, cx: &mut Ctx<'_>) -> u32 {
         let seq = self.prober.next_seq();
         members.ping_member(id, seq, cx);
-        members.invite_candidate(id, cx);
-        self.ask_bridge(members, id, seq, false, cx);
+        members.request_record_at_candidate_addr(id, cx);
+        self.ping_via_intermediary(members, id, seq, false, cx);
         seq
     }
 }

@@ -26,7 +26,7 @@ use smallvec::SmallVec;
 use crate::api::boot::{EPOCH_RANDOM_BITS, PLAUSIBLE_EPOCH_END};
 use crate::base::id::{Incarnation, MemberState, Rank};
 use crate::base::time::{Time, nanos};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 
 #[cfg(test)]
 mod model;
@@ -56,7 +56,7 @@ pub(in crate::membership) struct Route {
     /// The duplicate's address.
     pub(in crate::membership) addr: Option<SocketAddr>,
     /// The member that reported the duplicate, and can relay a challenge to it.
-    pub(in crate::membership) via: Option<Partner>,
+    pub(in crate::membership) via: Option<Peer>,
 }
 
 /// An update about this node's id, with the boot number of the process that it concerns.
@@ -216,7 +216,7 @@ impl Identity {
     /// Finalises this process's priority in id conflicts (its rank) at its first contact with another
     /// process. Returns whether the rank changed (rule A2b).
     ///
-    /// The time spent `alone` earns no seniority. If the contact reports that a live process has the id,
+    /// The time spent `alone` earns no seniority. If that member reports that a live process has the id,
     /// `holder` is that process's seniority. This process then loses to the holder, regardless of their
     /// clocks.
     pub(in crate::membership) fn on_first_contact(&mut self, alone: Duration, holder: Option<u64>) -> bool {
@@ -255,7 +255,7 @@ impl Identity {
     }
 
     /// Moves to an epoch above `reported`, with random low bits. Returns false if there is no such epoch.
-    pub(in crate::membership) fn jump(&mut self, reported: Incarnation, random: u64) -> bool {
+    pub(in crate::membership) fn jump_epoch(&mut self, reported: Incarnation, random: u64) -> bool {
         let random = random & ((1 << EPOCH_RANDOM_BITS) - 1);
         let next = Incarnation::first(reported.epoch.max(self.incarnation.epoch) + 1 + random);
         if next.is_sane() {
@@ -432,7 +432,12 @@ impl Identity {
     }
 
     /// Decides how to respond to a challenge for this node's id. `addr` is the address of this process.
-    pub(in crate::membership) fn on_ask(&mut self, nonce: u64, addr: SocketAddr, now: Time) -> Answer {
+    pub(in crate::membership) fn on_id_challenge(
+        &mut self,
+        nonce: u64,
+        addr: SocketAddr,
+        now: Time,
+    ) -> Answer {
         // The response reveals this process's rank, possibly to a clone, so the rank must not change
         // afterwards.
         self.is_rank_provisional = false;
@@ -605,14 +610,14 @@ mod tests {
         assert_eq!(stop, Reaction::Stop { duplicate: 8 });
 
         let mut now = NOW;
-        let jump = loop {
+        let jump_epoch = loop {
             match identity.step(now, 41) {
                 Step::Sleep(until) => now = until,
                 Step::Ask { .. } => {}
                 last @ (Step::Jump(_) | Step::Done) => break last,
             }
         };
-        assert_eq!((jump, now.since(NOW)), (Step::Jump(reported), CHALLENGE_TIMEOUT));
+        assert_eq!((jump_epoch, now.since(NOW)), (Step::Jump(reported), CHALLENGE_TIMEOUT));
     }
 
     #[test]
@@ -624,7 +629,7 @@ mod tests {
         );
 
         let rank = identity.rank();
-        assert!(identity.jump(Incarnation::first(6), 0));
+        assert!(identity.jump_epoch(Incarnation::first(6), 0));
         assert_eq!(identity.rank(), rank, "a rank is fixed");
         assert_eq!(identity.on_update_with_boot(junior(6), addr(1), NOW), Reaction::Nothing);
         assert_eq!(identity.step(NOW, 1), Step::Done, "the duplicate is not challenged");
@@ -683,7 +688,7 @@ mod tests {
                     Step::Ask { .. } => {}
                     Step::Jump(reported) => {
                         assert_eq!(reported.epoch, epoch);
-                        assert!(identity.jump(reported, 0));
+                        assert!(identity.jump_epoch(reported, 0));
                     }
                     Step::Done => break,
                 }
@@ -712,7 +717,7 @@ mod tests {
                 }
             };
             waits.push(now.since(start).as_millis());
-            assert!(identity.jump(reported, 0));
+            assert!(identity.jump_epoch(reported, 0));
         }
 
         let seconds: Vec<u128> = waits.iter().map(|wait| wait.div_ceil(1_000)).collect();
@@ -774,7 +779,7 @@ mod tests {
         assert_eq!(identity.on_update_with_boot(update, addr(1), NOW), Reaction::Nothing);
 
         let nonce = ask(&mut identity, NOW, 41);
-        assert_eq!(identity.on_ask(nonce, addr(1), NOW), Answer::Own(Reaction::Nothing));
+        assert_eq!(identity.on_id_challenge(nonce, addr(1), NOW), Answer::Own(Reaction::Nothing));
         assert_eq!(
             identity.on_claim(nonce, other, remote_route, addr(1), NOW),
             Reaction::Stop { duplicate: 8 }
@@ -795,7 +800,10 @@ mod tests {
 
         let nonce = ask(&mut identity, NOW, 41);
         let mut alone = identity.clone();
-        assert_eq!(alone.on_ask(nonce, addr(1), NOW), Answer::Own(Reaction::Jump(Incarnation::first(6))));
+        assert_eq!(
+            alone.on_id_challenge(nonce, addr(1), NOW),
+            Answer::Own(Reaction::Jump(Incarnation::first(6)))
+        );
 
         let Reaction::Reseed { below, route, .. } =
             identity.on_claim(nonce, other, local_route, addr(1), NOW)
@@ -816,12 +824,12 @@ mod tests {
         );
         assert!(identity.is_plausible(clock + TEN_YEARS + 1, clock + TEN_YEARS), "one step further");
 
-        assert!(identity.jump(Incarnation::first(clock + TEN_YEARS), 0));
+        assert!(identity.jump_epoch(Incarnation::first(clock + TEN_YEARS), 0));
         assert!(!identity.is_plausible(clock + TEN_YEARS + EPOCH_STEP_MAX, 0));
 
         // A member without a wall clock accepts any time in the coming decades.
         let reset = Identity::new(1, 1);
         assert!(reset.is_plausible(1 << 61, 0) && !reset.is_plausible(1 << 62, 0));
-        assert!(!identity.jump(Incarnation::first(Incarnation::EPOCH_END - 1), 0));
+        assert!(!identity.jump_epoch(Incarnation::first(Incarnation::EPOCH_END - 1), 0));
     }
 }

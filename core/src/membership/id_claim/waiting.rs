@@ -1,8 +1,8 @@
 //! Decides when this node's id is free (rule A2a). This logic is independent of the wire format, the table
 //! and the clock.
 //!
-//! A starting process publishes nothing until it knows that no other process uses its id. It polls its
-//! contacts, and each response ([`NameState`]) reports what that member knows about the id.
+//! A starting process publishes nothing until it knows that no other process uses its id. It polls its join
+//! targets, and each response ([`NameState`]) reports what that member knows about the id.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -23,18 +23,18 @@ const CHALLENGE_ATTEMPTS: u8 = 2;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::membership) struct Waiting {
     since: Time,
-    /// When the contacts are polled next.
+    /// When the join targets are polled next.
     next_poll: Time,
     /// The newest report about the id's holder.
     holder: Option<Holder>,
-    /// The best (lowest) seniority that contacts have reported for a process with this id, or `u64::MAX` if
+    /// The best (lowest) seniority that peers have reported for a process with this id, or `u64::MAX` if
     /// there is none.
     seniority: u64,
     /// The time of the last report about the holder.
     last_report: Time,
-    /// The contacts that have reported the id as unknown.
+    /// The join targets that have reported the id as unknown.
     reported_unknown: SmallVec<[SocketAddr; 4]>,
-    /// The contacts that have reported that they have not joined a cluster yet.
+    /// The join targets that have reported that they have not joined a cluster yet.
     not_joined: SmallVec<[SocketAddr; 4]>,
     /// Whether the application has been notified that the id is in use.
     is_notified: bool,
@@ -55,11 +55,12 @@ struct HolderChallenge {
 pub(in crate::membership) struct WaitContext<'a> {
     /// This process's configured address and its observed address.
     pub(in crate::membership) local: &'a [SocketAddr],
-    /// The current contacts, excluding the local address and multicast groups.
-    pub(in crate::membership) contacts: &'a [SocketAddr],
+    /// The current join targets, excluding the local address and multicast groups.
+    pub(in crate::membership) join_targets: &'a [SocketAddr],
     /// Whether a multicast group is polled too, so that the number of responders is unknown.
     pub(in crate::membership) polls_multicast: bool,
-    /// Whether the first lookup of seed names is in progress, so that `contacts` is incomplete (rule D16).
+    /// Whether the first lookup of seed names is in progress, so that `join_targets` is incomplete (rule
+    /// D16).
     pub(in crate::membership) is_resolving: bool,
     /// The boot number of this process.
     pub(in crate::membership) boot: u64,
@@ -71,7 +72,7 @@ pub(in crate::membership) struct WaitContext<'a> {
 pub(in crate::membership) enum Next {
     /// Wait until this time.
     Sleep(Time),
-    /// Poll all contacts.
+    /// Poll all join targets.
     Poll,
     /// Challenge the holder.
     Ask { to: SocketAddr, nonce: u64 },
@@ -113,7 +114,7 @@ impl Waiting {
         if self.seniority == u64::MAX { None } else { Some(self.seniority) }
     }
 
-    /// Handles a contact's response.
+    /// Handles a join target's response.
     pub(in crate::membership) fn on_answer(&mut self, from: SocketAddr, name: NameState, now: Time) {
         match name {
             NameState::NotJoined if !self.not_joined.contains(&from) => self.not_joined.push(from),
@@ -125,8 +126,8 @@ impl Waiting {
 
                 let claim = |holder: Holder| Claim::new(holder.incarnation, holder.state);
                 let newest = self.holder.is_none_or(|stored| claim(stored) <= claim(holder));
-                // A contact that lacks the holder's record reports no address. Such a report must not replace
-                // a complete report of the same state and incarnation.
+                // A join target that lacks the holder's record reports no address. Such a report must not
+                // replace a complete report of the same state and incarnation.
                 let complete = self.holder.is_none_or(|stored| {
                     claim(stored) != claim(holder) || stored.boot == 0 || holder.boot != 0
                 });
@@ -190,16 +191,19 @@ impl Waiting {
         let Some(holder) = self.holder else {
             let has_waited = now >= self.since + context.settings.probe_timeout;
             let is_group_done = !context.polls_multicast || has_waited && !self.not_joined.is_empty();
-            // Only current contacts count, not responses from this process itself or from former contacts.
+            // Only current join targets count, not responses from this process itself or from former join
+            // targets.
             let alone = is_group_done
                 && !context.is_resolving
-                && context.contacts.iter().all(|contact| self.not_joined.contains(contact));
+                && context.join_targets.iter().all(|join_target| self.not_joined.contains(join_target));
 
-            let answered =
-                |contact| self.not_joined.contains(contact) || self.reported_unknown.contains(contact);
-            let all_answered =
-                !context.polls_multicast && !context.is_resolving && context.contacts.iter().all(answered);
-            // Wait for the other contacts, which may know more than the first responder.
+            let answered = |join_target| {
+                self.not_joined.contains(join_target) || self.reported_unknown.contains(join_target)
+            };
+            let all_answered = !context.polls_multicast
+                && !context.is_resolving
+                && context.join_targets.iter().all(answered);
+            // Wait for the other join targets, which may know more than the first responder.
             let reported_unknown = !self.reported_unknown.is_empty() && (all_answered || has_waited);
             return reported_unknown || alone || now >= self.since + context.settings.join_wait;
         };
@@ -221,8 +225,8 @@ impl Waiting {
         }
     }
 
-    /// Returns the holder's effective state. A live holder counts as Down if no contact has reported it for
-    /// `join_wait`.
+    /// Returns the holder's effective state. A live holder counts as Down if no join target has reported it
+    /// for `join_wait`.
     fn effective_state(&self, holder: Holder, settings: &MembershipConfig, now: Time) -> MemberState {
         let may_run = matches!(holder.state, MemberState::Alive | MemberState::Suspect);
         let is_silent = now >= self.last_report + settings.join_wait;
@@ -302,10 +306,10 @@ mod tests {
     /// Runs the steps that are due at `now`, and returns them without the final sleep.
     fn steps(waiting: &mut Waiting, now: Time) -> Vec<Next> {
         let config = Config::lan("test");
-        let contacts = &[addr(2), addr(3)];
+        let join_targets = &[addr(2), addr(3)];
         let context = WaitContext {
             local: &[addr(1)],
-            contacts,
+            join_targets,
             polls_multicast: false,
             is_resolving: false,
             boot: 5,
@@ -347,7 +351,7 @@ mod tests {
 
     // Rule A2a.
     #[test]
-    fn unknown_id_is_claimed_after_all_contacts_respond_or_time_out() {
+    fn unknown_id_is_claimed_after_all_seeds_respond_or_time_out() {
         let mut some = waiting(&[(2, NameState::Unknown)]);
         assert_eq!(steps(&mut some, START), [], "another member may know more");
 
@@ -364,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn id_holder_is_treated_as_down_when_contacts_stop_reporting_it() {
+    fn id_holder_is_treated_as_down_when_no_peer_reports_it_any_more() {
         let mut waiting = waiting(&[(2, NameState::Held(holder_in(MemberState::Alive, 5)))]);
         let settings = Config::lan("test").membership;
         let silent = START + settings.join_wait;
@@ -377,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn id_is_free_if_no_contact_has_joined_a_cluster() {
+    fn id_is_free_if_no_seed_has_joined_a_cluster() {
         let mut waiting = waiting(&[(2, NameState::NotJoined), (2, NameState::NotJoined)]);
         assert_eq!(steps(&mut waiting, START), []);
         waiting.on_answer(addr(3), NameState::NotJoined, START);
@@ -385,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn id_is_claimed_if_no_contact_responds_within_join_wait() {
+    fn id_is_claimed_if_no_seed_responds_within_join_wait() {
         let mut waiting = waiting(&[]);
         let wait = Config::lan("test").membership.join_wait;
         assert_eq!(steps(&mut waiting, START + wait / 2), [Next::Poll]);

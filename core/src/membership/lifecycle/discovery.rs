@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::contacts::ensure_reachable;
+use super::join_targets::ensure_reachable;
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
@@ -44,7 +44,7 @@ pub(in crate::membership) struct Lookups {
     state: Lookup,
     /// The addresses of the latest lookup, or `None` if the application has set the peers directly.
     pub(in crate::membership) found: Option<Vec<SocketAddr>>,
-    /// The start index of the next batch, if the addresses exceed the contact limit.
+    /// The start index of the next batch, if the addresses exceed the join target limit.
     next: Option<usize>,
 }
 
@@ -96,7 +96,7 @@ impl Membership {
 
     /// Tries the next addresses if this node is alone.
     pub(in crate::membership) fn on_peers_due(&mut self, cx: &mut Ctx<'_>) {
-        if !self.contacts.joined || self.members.cluster_size() <= 1 {
+        if !self.join_targets.joined || self.members.cluster_size() <= 1 {
             let new = self.install_next_peers(cx);
             self.contact_new_addrs(&new, cx);
         } else {
@@ -104,11 +104,11 @@ impl Membership {
         }
     }
 
-    /// Installs the next batch of discovered addresses as contacts, and returns the new ones.
+    /// Installs the next batch of discovered addresses as join targets, and returns the new ones.
     fn install_next_peers(&mut self, cx: &mut Ctx<'_>) -> Vec<SocketAddr> {
         self.members.deadlines.cancel(Timer::Peers);
         let start = self.discovery.next.take();
-        let capacity = SEEDS_MAX - self.contacts.seeds.len();
+        let capacity = SEEDS_MAX - self.join_targets.seeds.len();
         let Some(found) = &self.discovery.found else { return Vec::new() };
 
         let mut first = 0;
@@ -122,7 +122,7 @@ impl Membership {
         }
 
         let peers: Vec<_> = found[first..].iter().chain(&found[..first]).take(capacity).copied().collect();
-        self.contacts.set_peers(&peers).expect("the addresses are valid, and they fit")
+        self.join_targets.set_peers(&peers).expect("the addresses are valid, and they fit")
     }
 }
 
@@ -211,7 +211,9 @@ mod tests {
 
         let mut contacted = BTreeSet::new();
         for _ in 0..4 {
-            contacted.extend(lan.nodes[&2].subsystems.membership.contacts.all().map(|contact| contact.addr));
+            contacted.extend(
+                lan.nodes[&2].subsystems.membership.join_targets.all().map(|join_target| join_target.addr),
+            );
             lan.run(5_000);
         }
         assert_eq!(contacted.len(), 248);

@@ -12,7 +12,7 @@ impl Membership {
     /// Detects the first datagram from another process. Must be called before the datagram is handled.
     #[inline]
     pub(crate) fn note_contact(&mut self, datagram: &Datagram<'_>, cx: &mut Ctx<'_>) {
-        if !self.contacts.has_contact {
+        if !self.join_targets.has_reached_member {
             self.on_datagram_while_alone(datagram, cx);
         }
     }
@@ -26,7 +26,7 @@ impl Membership {
             return;
         }
 
-        self.contacts.has_contact = true;
+        self.join_targets.has_reached_member = true;
         cx.signals.push(Signal::FirstContact);
         self.finalise_rank(datagram, cx);
     }

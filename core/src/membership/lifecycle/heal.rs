@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::contacts::Contact;
+use super::join_targets::JoinTarget;
 use crate::base::id::{NodeId, is_multicast_or_broadcast};
 use crate::context::Ctx;
 use crate::membership::table::Entry;
@@ -15,23 +15,23 @@ use crate::wire::{Alive, Ping, Record};
 
 /// The round-robin position for contacting Down members and unresponsive seeds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::membership) struct Healing {
+pub(in crate::membership) struct HealCursor {
     /// The number of healing rounds, counted from a random start.
     round: usize,
 }
 
-impl Healing {
+impl HealCursor {
     pub(in crate::membership) const fn new(round: usize) -> Self {
         Self { round }
     }
 }
 
 impl Members {
-    /// Returns whether a contact needs no healing. That is the case if it is this node, or if the member that
-    /// responded there is live and advertises that address.
-    fn is_connected(&self, contact: &Contact) -> bool {
-        let member = self.table.get(contact.member).filter(|entry| entry.is_live());
-        contact.addr == self.local.addr || member.and_then(Entry::addr) == Some(contact.addr)
+    /// Returns whether a join target needs no healing. That is the case if it is this node, or if the member
+    /// that responded there is live and advertises that address.
+    fn is_connected(&self, join_target: &JoinTarget) -> bool {
+        let member = self.table.get(join_target.member).filter(|entry| entry.is_live());
+        join_target.addr == self.local.addr || member.and_then(Entry::addr) == Some(join_target.addr)
     }
 
     /// Schedules the next healing round with a jitter of ±10 %, so that members do not heal in lockstep.
@@ -63,12 +63,12 @@ impl Membership {
             self.contact_down_member(id, to, cx);
         }
 
-        let unconnected: Vec<Contact> =
-            self.contacts.all().filter(|contact| !self.members.is_connected(contact)).collect();
-        if let Some(contact) = unconnected.get(round % unconnected.len().max(1))
-            && (!is_multicast_or_broadcast(contact.addr.ip()) || self.members.should_heal_by_multicast())
+        let unconnected: Vec<JoinTarget> =
+            self.join_targets.all().filter(|join_target| !self.members.is_connected(join_target)).collect();
+        if let Some(join_target) = unconnected.get(round % unconnected.len().max(1))
+            && (!is_multicast_or_broadcast(join_target.addr.ip()) || self.members.should_heal_by_multicast())
         {
-            self.send_join(contact.addr, contact.cookie, cx);
+            self.send_join(join_target.addr, join_target.cookie, cx);
         }
     }
 

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::contacts::{Contact, Contacts};
+use super::join_targets::{JoinTarget, JoinTargets};
 use crate::api::boot::{Boot, Phase};
 use crate::base::id::{NodeId, Slot, is_multicast_or_broadcast, is_reachable};
 use crate::config::Config;
@@ -99,7 +99,7 @@ fn decode(bytes: &[u8], cluster: &str) -> Option<Vec<Hint>> {
     Some(hints)
 }
 
-impl Contacts {
+impl JoinTargets {
     /// Returns the member that is expected at `addr`, if the address is known only from a hint. Joins are
     /// addressed to that member, so that any other node drops them (rule A5).
     pub(super) fn member_hinted_at(&self, addr: SocketAddr) -> Option<NodeId> {
@@ -129,15 +129,15 @@ impl Membership {
             return self.hints.store(Vec::new(), cx);
         }
 
-        let contact = |hint: &Hint| {
-            let mut contact = Contact::new(hint.addr);
-            contact.member = hint.id;
-            contact
+        let join_target = |hint: &Hint| {
+            let mut join_target = JoinTarget::new(hint.addr);
+            join_target.member = hint.id;
+            join_target
         };
-        self.contacts.hinted = self.hints.stored.iter().map(contact).collect();
+        self.join_targets.hinted = self.hints.stored.iter().map(join_target).collect();
         self.hints.attempts = 0;
 
-        if !self.contacts.hinted.is_empty() {
+        if !self.join_targets.hinted.is_empty() {
             self.members.deadlines.arm(Timer::TryHints, cx.now + cx.config.membership.join_interval, cx.now);
         }
     }
@@ -145,16 +145,17 @@ impl Membership {
     /// Sends a Join to each remembered member that is not in the table. Probing and healing already contact
     /// the members in the table.
     pub(in crate::membership) fn try_hints(&mut self, cx: &mut Ctx<'_>) {
-        let mut hinted = core::mem::take(&mut self.contacts.hinted);
+        let mut hinted = core::mem::take(&mut self.join_targets.hinted);
         hinted.retain(|hint| {
-            let is_covered = self.members.table.get(hint.member).is_some() || self.contacts.has(hint.addr);
+            let is_covered =
+                self.members.table.get(hint.member).is_some() || self.join_targets.has(hint.addr);
             !is_covered && hint.addr != self.members.local.addr
         });
         if hinted.is_empty() || self.hints.attempts == ATTEMPTS || self.members.phase != Phase::Running {
             return;
         }
 
-        self.contacts.hinted.clone_from(&hinted);
+        self.join_targets.hinted.clone_from(&hinted);
         for hint in &hinted {
             self.send_join(hint.addr, 0, cx);
         }
@@ -199,7 +200,7 @@ impl Membership {
         let kept = stored.iter().filter_map(|hint| table.get(hint.id).and_then(Hint::of));
         let may_return = |hint: &Hint| match table.get(hint.id) {
             Some(entry) => !entry.is_removed(),
-            None => self.contacts.hinted.iter().any(|tried| tried.member == hint.id),
+            None => self.join_targets.hinted.iter().any(|tried| tried.member == hint.id),
         };
         let absent = stored.iter().copied().filter(may_return);
 

@@ -16,7 +16,7 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::contacts::{Contact, FromNewPort, TRIES_MIN};
+use super::join_targets::{JoinTarget, TRIES_MIN, TemporaryPortDatagram};
 use super::local::UNKNOWN_ADDR;
 use super::multicast::is_multicast_join;
 use crate::api::action::Notice;
@@ -59,20 +59,20 @@ impl Members {
 impl Membership {
     /// Sends a Join to every seed, and repeats until one responds. After that, healing contacts the seeds.
     pub(in crate::membership) fn contact_seeds(&mut self, cx: &mut Ctx<'_>) {
-        if self.contacts.joined {
+        if self.join_targets.joined {
             return;
         }
 
-        let failures = self.contacts.failures(self.members.local.addr, cx.now);
+        let failures = self.join_targets.failures(self.members.local.addr, cx.now);
         for failure in failures {
             cx.out.notify(failure);
         }
 
-        let contacts: Vec<_> = self.contacts.others(self.members.local.addr).collect();
-        for contact in &contacts {
-            self.send_join(contact.addr, contact.cookie, cx);
+        let join_targets: Vec<_> = self.join_targets.others(self.members.local.addr).collect();
+        for join_target in &join_targets {
+            self.send_join(join_target.addr, join_target.cookie, cx);
         }
-        if !self.contacts.has_no_contact_except(self.members.local.addr) {
+        if !self.join_targets.has_no_target_except(self.members.local.addr) {
             self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
         }
     }
@@ -94,20 +94,22 @@ impl Membership {
         for addr in addrs.iter().filter(|addr| **addr != local) {
             self.send_join(*addr, 0, cx);
         }
-        if !self.contacts.joined && self.members.deadlines.at(Timer::Join).is_none() {
+        if !self.join_targets.joined && self.members.deadlines.at(Timer::Join).is_none() {
             self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
         }
     }
 
     /// Sends a Join with the local record to an address, and notes that a JoinEcho is expected from there.
     pub(in crate::membership) fn send_join(&mut self, to: SocketAddr, cookie: u64, cx: &mut Ctx<'_>) {
-        self.contacts.update(to, Contact::note_join_sent);
-        self.contacts.last_join_to = Some(to);
+        self.join_targets.update(to, JoinTarget::note_join_sent);
+        self.join_targets.last_join_to = Some(to);
 
         // Drop a cookie that gets no response. It is bound to an address, and this node may have moved since.
-        let is_unanswered =
-            self.contacts.all_with_temporary().any(|contact| contact.addr == to && contact.tries > TRIES_MIN);
-        let cookie = if is_unanswered || self.contacts.uses_new_port(to) { 0 } else { cookie };
+        let is_unanswered = self
+            .join_targets
+            .all_with_temporary()
+            .any(|join_target| join_target.addr == to && join_target.tries > TRIES_MIN);
+        let cookie = if is_unanswered || self.join_targets.uses_new_port(to) { 0 } else { cookie };
         if is_multicast_or_broadcast(to.ip()) {
             self.send_multicast_join(to, cx)
         } else {
@@ -116,7 +118,8 @@ impl Membership {
     }
 
     pub(in crate::membership) fn write_join(&mut self, to: SocketAddr, cookie: u64, cx: &mut Ctx<'_>) {
-        self.contacts.update(to, |contact| contact.awaits_answer |= ![0, Join::TO_GROUP].contains(&cookie));
+        self.join_targets
+            .update(to, |join_target| join_target.awaits_answer |= ![0, Join::TO_GROUP].contains(&cookie));
 
         let local = &self.members.local;
         let omits_addr = self.omits_learned_addr(to) || self.omits_configured_addr(to);
@@ -124,12 +127,16 @@ impl Membership {
         let cluster = &cx.config.cluster;
         let join = Join { cookie, cluster, record: Record::trusted(&record) }.into();
 
-        if self.contacts.uses_new_port(to) {
+        if self.join_targets.uses_new_port(to) {
             let bytes = cx.link.standalone_datagram(to, &join);
-            return self.contacts.new_port_joins.push(FromNewPort { to, bytes, reuses_port: cookie != 0 });
+            return self.join_targets.new_port_joins.push(TemporaryPortDatagram {
+                to,
+                bytes,
+                reuses_port: cookie != 0,
+            });
         }
 
-        let mut datagram = cx.datagram(to, self.contacts.member_hinted_at(to).unwrap_or(NodeId::NOBODY));
+        let mut datagram = cx.datagram(to, self.join_targets.member_hinted_at(to).unwrap_or(NodeId::NOBODY));
         let fits = datagram.push(&join);
         debug_assert!(fits, "the longest Join fits the minimum MTU");
         datagram.send_alone();
@@ -187,7 +194,7 @@ impl Membership {
             self.answer_join(&source, was_live, cx);
             self.learn_address_from(source.from, cx);
             if !was_known {
-                self.contacts.add_joiner(source.sender);
+                self.join_targets.add_joiner(source.sender);
             }
             self.first_contact(source.sender, cx);
         } else {
@@ -201,7 +208,7 @@ impl Membership {
         let advertised = Some(join.record.addr()).filter(|advertised| is_reachable(*advertised))?;
         let other = Some(source).filter(|source| source.ip() != advertised.ip());
         let is_validated =
-            |at: &SocketAddr| self.contacts.is_valid_cookie(join.cookie, *at, join.record, cx.now);
+            |at: &SocketAddr| self.join_targets.is_valid_cookie(join.cookie, *at, join.record, cx.now);
         [Some(advertised), other].into_iter().flatten().find(is_validated)
     }
 
@@ -227,7 +234,7 @@ impl Membership {
         cx: &mut Ctx<'_>,
     ) {
         let Challenge { to, cookie } = challenge;
-        let name = self.name_state(source.sender, cx);
+        let name = self.id_usage(source.sender, cx);
         let mut datagram = cx.datagram(to, source.sender);
         datagram.limit(limit.unwrap_or(usize::MAX));
         if datagram.push(&JoinEcho { cookie, seen: source.from, name }.into()) {
@@ -238,7 +245,8 @@ impl Membership {
     /// If this node does not know its own address, asks a joiner for it, because the seeds may be dead (rule
     /// A6).
     fn learn_address_from(&mut self, joiner: SocketAddr, cx: &mut Ctx<'_>) {
-        if self.members.needs_address_for(joiner) && self.contacts.add_seeds(&[joiner], Field::Seeds).is_ok()
+        if self.members.needs_address_for(joiner)
+            && self.join_targets.add_seeds(&[joiner], Field::Seeds).is_ok()
         {
             self.send_join(joiner, 0, cx);
         }
@@ -257,7 +265,7 @@ impl Membership {
         let mut datagram = cx.datagram(source.from, source.sender);
         datagram.push(&answer.into());
 
-        let recent = self.contacts.joiners.iter().rev().copied();
+        let recent = self.join_targets.joiners.iter().rev().copied();
         let recent = recent.filter(|id| !was_live && *id != source.sender);
         for id in core::iter::once(self.members.local.id).chain(recent) {
             let mut buffer = RecordBuffer::new();
@@ -286,30 +294,31 @@ impl Membership {
         let JoinEcho { cookie, seen, name } = echo;
         let is_running = self.members.phase == Phase::Running;
         let is_waiting = self.members.phase == Phase::Waiting;
-        self.contacts.drop_mismatched_hint(source);
-        let from = self.contact_for_echo(source);
+        self.join_targets.drop_mismatched_hint(source);
+        let from = self.target_of_join_echo(source);
 
         // A datagram sent from a temporary port reveals nothing about the main port.
         let seen = match self.members.local.addr.port() {
-            port if port != 0 && self.contacts.uses_new_port(from) => SocketAddr::new(seen.ip(), port),
+            port if port != 0 && self.join_targets.uses_new_port(from) => SocketAddr::new(seen.ip(), port),
             _ => seen,
         };
 
         // A Join from a new port may have reached a different process than the previous Join.
-        let is_known = self.contacts.has_cookie(from, cookie) && !self.contacts.uses_new_port(from);
+        let is_known = self.join_targets.has_cookie(from, cookie) && !self.join_targets.uses_new_port(from);
         let is_new = is_waiting || is_running && !is_known;
         let was_asked = is_new
-            && (self.contacts.take_awaits_echo(from) || self.contacts.accept_multicast_responder(from));
+            && (self.join_targets.take_awaits_join_echo(from)
+                || self.join_targets.accept_multicast_responder(from));
         let omitted_learned_addr = was_asked && self.omits_learned_addr(from);
         let omitted_configured_addr = was_asked && self.omits_configured_addr(from);
         if was_asked {
-            self.contacts.update(from, |contact| {
-                contact.tries = 0;
-                contact.is_other_cluster = false;
+            self.join_targets.update(from, |join_target| {
+                join_target.tries = 0;
+                join_target.is_other_cluster = false;
             });
         }
 
-        let is_used = was_asked || is_running && self.accepts_introduction_echo(source, name, cx);
+        let is_used = was_asked || is_running && self.accepts_join_echo_from_member(source, name, cx);
         if !is_used {
             cx.stats.ignored_unknown_sender += 1;
             return;
@@ -325,19 +334,20 @@ impl Membership {
                 self.members.adopt_address(seen, cx);
             }
             // Earlier failures do not count against the new address.
-            for contact in self.contacts.all_mut() {
-                contact.tries = 0;
+            for join_target in self.join_targets.all_mut() {
+                join_target.tries = 0;
             }
             // The cookie is bound to the source address. If that was a temporary port, the next Join gets
             // another echo, with a cookie for the advertised address.
-            self.contacts.update(from, |contact| contact.awaits_echo |= contact.uses_new_port);
+            self.join_targets
+                .update(from, |join_target| join_target.awaits_join_echo |= join_target.uses_new_port);
         } else if !was_asked || omitted_configured_addr {
             self.on_observed_addr(source.sender, seen, cx);
         }
 
-        self.contacts.update(from, |contact| contact.cookie = cookie);
+        self.join_targets.update(from, |join_target| join_target.cookie = cookie);
         if self.members.phase == Phase::Waiting {
-            return self.on_name_state(from, seen, name, cx);
+            return self.on_id_usage_report(from, seen, name, cx);
         }
         if seen != self.members.local.addr {
             self.challenge_self(cx);
@@ -348,7 +358,7 @@ impl Membership {
         let stored = self.members.table.get(source.sender).and_then(Entry::send_addr);
         let to = if was_asked { from } else { stored.unwrap_or(from) };
         // Use the temporary port only if the echo responds to a Join from that port.
-        self.contacts.update(to, |contact| contact.uses_new_port &= was_asked);
+        self.join_targets.update(to, |join_target| join_target.uses_new_port &= was_asked);
         self.write_join(to, cookie, cx);
     }
 
@@ -356,48 +366,51 @@ impl Membership {
     /// late: if both members advertise wrong addresses, the sender marks this node Down again before then
     /// (rule B18).
     pub(in crate::membership) fn join_again(&mut self, source: &Source, cx: &mut Ctx<'_>) {
-        let to = self.contacts.answered_by((source.sender, source.boot)).unwrap_or(source.from);
-        let pending =
-            self.contacts.all_with_temporary().find(|contact| contact.addr == to && contact.awaits_answer);
+        let to = self.join_targets.answered_by((source.sender, source.boot)).unwrap_or(source.from);
+        let pending = self
+            .join_targets
+            .all_with_temporary()
+            .find(|join_target| join_target.addr == to && join_target.awaits_answer);
         let is_elsewhere =
             self.members.table.get(source.sender).is_some_and(|entry| !entry.is_at(source.from));
         if is_elsewhere
-            && let Some(contact) = pending
-            && self.introductions.try_acquire(source.sender, cx.config.membership.probe_interval, cx.now)
+            && let Some(join_target) = pending
+            && self.join_reply_limiter.try_acquire(source.sender, cx.config.membership.probe_interval, cx.now)
         {
-            self.write_join(to, contact.cookie, cx);
+            self.write_join(to, join_target.cookie, cx);
         }
     }
 
-    /// Returns the contact whose Join a JoinEcho answers: the echo's source address, or a contact to which
-    /// the sender is attributed. The cookie is returned to that contact instead of the source, so that a
-    /// spoofer cannot direct traffic to a victim (rule B18).
-    fn contact_for_echo(&mut self, source: &Source) -> SocketAddr {
-        let is_expected = self.contacts.all_with_temporary().any(|contact| contact.addr == source.from)
-            || self.contacts.found.remaining > 0
-            || source.sender == self.members.local.id
-            || self.members.table.get(source.sender).is_some_and(Entry::is_live);
+    /// Returns the join target whose Join a JoinEcho answers: the echo's source address, or a join target to
+    /// which the sender is attributed. The cookie is returned to that join target instead of the source, so
+    /// that a spoofer cannot direct traffic to a victim (rule B18).
+    fn target_of_join_echo(&mut self, source: &Source) -> SocketAddr {
+        let is_expected =
+            self.join_targets.all_with_temporary().any(|join_target| join_target.addr == source.from)
+                || self.join_targets.found.remaining > 0
+                || source.sender == self.members.local.id
+                || self.members.table.get(source.sender).is_some_and(Entry::is_live);
         if is_expected {
             return source.from;
         }
-        self.contacts
-            .attribute_echo((source.sender, source.boot), &mut self.members.rng)
+        self.join_targets
+            .match_join_echo_to_target((source.sender, source.boot), &mut self.members.rng)
             .unwrap_or(source.from)
     }
 
     /// Returns whether a Join to `to` omits the learned address, because earlier Joins got no response.
     ///
-    /// An isolated node contacts one address at a time, so it adds up the unanswered Joins of all its
-    /// contacts. A node with live peers still includes its address in every second Join, and in all Joins to
+    /// An isolated node contacts one address at a time, so it adds up the unanswered Joins of all its join
+    /// targets. A node with live peers still includes its address in every second Join, and in all Joins to
     /// live members (rule B18).
     fn omits_learned_addr(&self, to: SocketAddr) -> bool {
         if !self.members.local.has_learned_addr {
             return false;
         }
 
-        let is_isolated = self.contacts.joined && self.members.cluster_size() <= 1;
-        let contacted = self.contacts.all().filter(|contact| is_isolated || contact.addr == to);
-        let tries = contacted.map(|contact| contact.tries).fold(0, u32::saturating_add);
+        let is_isolated = self.join_targets.joined && self.members.cluster_size() <= 1;
+        let contacted = self.join_targets.all().filter(|join_target| is_isolated || join_target.addr == to);
+        let tries = contacted.map(|join_target| join_target.tries).fold(0, u32::saturating_add);
         let is_known = || self.members.table.iter().any(|entry| entry.is_live() && entry.addr() == Some(to));
         let keeps_addr = self.members.cluster_size() > 1 && (tries.is_multiple_of(2) || is_known());
         tries > TRIES_WITH_ADDRESS && !keeps_addr
@@ -408,12 +421,13 @@ impl Membership {
     /// The receiver then sends its cookie to the Join's source address, so this is never done from a
     /// temporary port. The configured address itself does not change (rule B18).
     fn omits_configured_addr(&self, to: SocketAddr) -> bool {
-        let is_silent = |contact: Contact| contact.addr == to && contact.tries > TRIES_WITH_ADDRESS;
+        let is_silent =
+            |join_target: JoinTarget| join_target.addr == to && join_target.tries > TRIES_WITH_ADDRESS;
         !self.members.local.has_learned_addr
             && self.members.phase == Phase::Running
             && !is_multicast_or_broadcast(to.ip())
-            && !self.contacts.uses_new_port(to)
-            && self.contacts.all().any(is_silent)
+            && !self.join_targets.uses_new_port(to)
+            && self.join_targets.all().any(is_silent)
     }
 
     /// Returns whether to answer a known member's JoinEcho with a Join. A member sends such an echo after
@@ -423,7 +437,7 @@ impl Membership {
     /// Without a pending introduction, two kinds of echo are ignored. An echo that already describes this
     /// node correctly comes from behind a load balancer. An echo shortly after the start is a late response
     /// to a multicast Join.
-    fn accepts_introduction_echo(&mut self, source: &Source, name: NameState, cx: &Ctx<'_>) -> bool {
+    fn accepts_join_echo_from_member(&mut self, source: &Source, name: NameState, cx: &Ctx<'_>) -> bool {
         let table = &self.members.table;
         let local = &self.members.local;
         let is_up_to_date = |holder: Holder| {
@@ -431,14 +445,14 @@ impl Membership {
             (holder.state, Some(holder.incarnation), holder.addr)
                 == (MemberState::Alive, incarnation, local.addr)
         };
-        let is_late = self.contacts.last_join_to.is_some_and(|to| is_multicast_or_broadcast(to.ip()))
-            && cx.now < self.contacts.since + cx.config.membership.join_interval;
+        let is_late = self.join_targets.last_join_to.is_some_and(|to| is_multicast_or_broadcast(to.ip()))
+            && cx.now < self.join_targets.since + cx.config.membership.join_interval;
         let is_unrelated = local.unanswered_introductions == 0
             && (is_late || matches!(name, NameState::Held(holder) if is_up_to_date(holder)));
 
         !is_unrelated
             && table.get(source.sender).and_then(Entry::addr).is_some()
-            && self.introductions.try_acquire(source.sender, cx.config.membership.probe_interval, cx.now)
+            && self.join_reply_limiter.try_acquire(source.sender, cx.config.membership.probe_interval, cx.now)
     }
 
     /// Handles a JoinAnswer, and starts a reconciliation with its sender to fetch the remaining records.
@@ -448,17 +462,17 @@ impl Membership {
         answer: &JoinAnswer,
         cx: &mut Ctx<'_>,
     ) {
-        let from = self.contacts.answered_by((source.sender, source.boot)).unwrap_or(source.from);
-        if !self.contacts.take_awaits_answer(from) {
+        let from = self.join_targets.answered_by((source.sender, source.boot)).unwrap_or(source.from);
+        if !self.join_targets.take_awaits_answer(from) {
             cx.stats.ignored_unknown_sender += 1;
             return;
         }
 
         source.answers_join = true;
-        self.contacts.drop_hints_unless_at(from);
-        self.contacts.update(from, |contact| {
-            contact.member = source.sender;
-            contact.awaits_echo = false;
+        self.join_targets.drop_hints_unless_at(from);
+        self.join_targets.update(from, |join_target| {
+            join_target.member = source.sender;
+            join_target.awaits_join_echo = false;
         });
         self.first_contact(source.sender, cx);
 
@@ -470,8 +484,8 @@ impl Membership {
     /// Handles a datagram from another cluster.
     ///
     /// A Join gets an echo without a cookie, no larger than the Join, so that its sender learns of the
-    /// mistake. Such a response from a contact is reported to the application once. A multicast Join gets no
-    /// response, because clusters may share a group.
+    /// mistake. Such a response from a join target is reported to the application once. A multicast Join gets
+    /// no response, because clusters may share a group.
     pub(crate) fn on_other_cluster(
         &mut self,
         mut datagram: Datagram<'_>,
@@ -487,18 +501,20 @@ impl Membership {
             let mut answer = cx.datagram(from, sender);
             answer.push(&JoinEcho { cookie: 0, seen: from, name: NameState::Unknown }.into());
             answer.send_alone();
-        } else if self.contacts.member_hinted_at(from).is_some() {
+        } else if self.join_targets.member_hinted_at(from).is_some() {
             // An outdated hint is not a configuration error, so it is not reported.
-            self.contacts.hinted.retain(|hint| hint.addr != from);
+            self.join_targets.hinted.retain(|hint| hint.addr != from);
         } else if receiver == self.members.local.id
-            && !self.contacts.joined
-            && self.contacts.take_awaits_echo(from)
+            && !self.join_targets.joined
+            && self.join_targets.take_awaits_join_echo(from)
         {
-            let was_known =
-                self.contacts.all().any(|contact| contact.addr == from && contact.is_other_cluster);
-            self.contacts.update(from, |contact| {
-                contact.tries = 0;
-                contact.is_other_cluster = true;
+            let was_known = self
+                .join_targets
+                .all()
+                .any(|join_target| join_target.addr == from && join_target.is_other_cluster);
+            self.join_targets.update(from, |join_target| {
+                join_target.tries = 0;
+                join_target.is_other_cluster = true;
             });
             if !was_known {
                 cx.out.notify(Notice::SeedOfOtherCluster { addr: from });
@@ -508,8 +524,8 @@ impl Membership {
 
     /// Marks this node as joined at its first contact with a member since the start.
     pub(in crate::membership) fn first_contact(&mut self, via: NodeId, cx: &mut Ctx<'_>) {
-        if !self.contacts.joined {
-            self.contacts.joined = true;
+        if !self.join_targets.joined {
+            self.join_targets.joined = true;
             self.members.deadlines.cancel(Timer::Join);
             cx.out.notify(Notice::Joined { via });
         }

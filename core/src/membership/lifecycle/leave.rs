@@ -141,7 +141,7 @@ impl Membership {
         self.members.table.enqueue(self.members.local.id, Update::Verdict);
         self.announce_leave(cx);
         if needed == 0 {
-            self.send_leave_to_pending_contacts(cx);
+            self.send_leave_to_pending_join_targets(cx);
         }
 
         if needed == 0 || within.is_zero() {
@@ -152,11 +152,11 @@ impl Membership {
         Ok(Answer::Done)
     }
 
-    /// Sends the leave to the contacts whose JoinAnswer is pending. Their cluster may already know this node,
-    /// although this node knows no member yet.
-    fn send_leave_to_pending_contacts(&self, cx: &mut Ctx<'_>) {
+    /// Sends the leave to the join targets whose JoinAnswer is pending. Their cluster may already know this
+    /// node, although this node knows no member yet.
+    fn send_leave_to_pending_join_targets(&self, cx: &mut Ctx<'_>) {
         let verdict = self.members.leave_verdict();
-        for to in self.contacts.awaiting_answer() {
+        for to in self.join_targets.awaiting_answer() {
             send(to, NodeId::NOBODY, &[verdict.into()], cx);
         }
     }

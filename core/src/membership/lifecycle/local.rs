@@ -135,9 +135,9 @@ impl Members {
     }
 
     /// Moves to an epoch above `reported` and publishes the local record.
-    pub(in crate::membership) fn jump(&mut self, reported: Incarnation, cx: &mut Ctx<'_>) {
+    pub(in crate::membership) fn jump_epoch(&mut self, reported: Incarnation, cx: &mut Ctx<'_>) {
         let random = self.unique_random(cx.now);
-        if self.local.identity.jump(reported, random) {
+        if self.local.identity.jump_epoch(reported, random) {
             self.enter_epoch(cx);
             self.publish_local_record(cx);
         }
@@ -283,7 +283,7 @@ impl Membership {
     /// Handles an update about this node's id that does not identify a process.
     pub(in crate::membership) fn on_update_without_boot(&mut self, reported: Claim, cx: &mut Ctx<'_>) {
         let is_accusation = reported.state != MemberState::Alive;
-        let has_joined = self.contacts.joined;
+        let has_joined = self.join_targets.joined;
         let reaction = self.members.local.identity.on_update_without_boot(
             reported.incarnation,
             is_accusation,
@@ -301,7 +301,7 @@ impl Membership {
                 self.members.local.identity.on_update_with_boot(update, self.members.local.addr, cx.now);
             // Before it has joined, this process cannot be the accused one. The accusation concerns a
             // predecessor, even if the sender's entry already has this process's record.
-            if reaction == Reaction::Refute && !self.contacts.joined {
+            if reaction == Reaction::Refute && !self.join_targets.joined {
                 reaction = Reaction::Jump(update.incarnation);
             }
             self.react(reaction, cx);
@@ -323,11 +323,11 @@ impl Membership {
                 self.detector.health.worsen(1);
                 self.members.refute(cx);
             }
-            Reaction::Jump(reported) => self.members.jump(reported, cx),
+            Reaction::Jump(reported) => self.members.jump_epoch(reported, cx),
             Reaction::Outrank { duplicate, above } => {
                 self.report_duplicate(duplicate, cx);
                 if let Some(reported) = above {
-                    self.members.jump(reported, cx);
+                    self.members.jump_epoch(reported, cx);
                 }
             }
             Reaction::Reseed { reported, below, route } => {
@@ -354,7 +354,7 @@ impl Membership {
         }
 
         if epoch == local {
-            self.members.jump(used, cx);
+            self.members.jump_epoch(used, cx);
         } else {
             self.on_update_without_boot(Claim::new(used, MemberState::Alive), cx);
         }

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::contacts::TRIES_MIN;
+use super::join_targets::TRIES_MIN;
 use crate::api::boot::Phase;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::time::Time;
@@ -74,7 +74,7 @@ impl Members {
         self.table.get(header.sender).is_some_and(|entry| {
             entry.state() == MemberState::Alive
                 && entry.incarnation() == header.incarnation
-                && entry.is_only_process(header.boot)
+                && entry.is_only_known_boot(header.boot)
                 && entry.addr() == Some(from)
         })
     }
@@ -84,17 +84,19 @@ impl Membership {
     /// Sends a multicast Join, and a unicast retry to each earlier responder whose JoinAnswer may have been
     /// lost. Such a responder already knows this node, so it ignores the multicast Join.
     pub(in crate::membership) fn send_multicast_join(&mut self, group: SocketAddr, cx: &mut Ctx<'_>) {
-        let is_joining = self.members.phase == Phase::Running && !self.contacts.joined;
-        let found = &mut self.contacts.found;
-        found.contacts.retain(|contact| is_joining && contact.awaits_answer && contact.tries < TRIES_MIN);
+        let is_joining = self.members.phase == Phase::Running && !self.join_targets.joined;
+        let found = &mut self.join_targets.found;
+        found
+            .join_targets
+            .retain(|join_target| is_joining && join_target.awaits_answer && join_target.tries < TRIES_MIN);
         let limit =
             if self.members.phase == Phase::Waiting { RESPONDERS_WAITING_MAX } else { RESPONDERS_MAX };
-        found.remaining = limit.saturating_sub(found.contacts.len());
+        found.remaining = limit.saturating_sub(found.join_targets.len());
 
-        let retries = found.contacts.clone();
+        let retries = found.join_targets.clone();
         self.write_join(group, Join::TO_GROUP, cx);
-        for contact in &retries {
-            self.send_join(contact.addr, contact.cookie, cx);
+        for join_target in &retries {
+            self.send_join(join_target.addr, join_target.cookie, cx);
         }
     }
 
@@ -287,9 +289,9 @@ mod tests {
         let mut lan = Lan::new(0);
         start(&mut lan, 1, &Config::lan("test"));
         assert_eq!(lan.nodes[&1].phase(), Phase::Waiting);
-        let mut contacts = lan.nodes[&1].subsystems().membership.contacts.clone();
+        let mut join_targets = lan.nodes[&1].subsystems().membership.join_targets.clone();
         assert_eq!(
-            (10..100).filter(|id| contacts.accept_multicast_responder(addr(*id))).count(),
+            (10..100).filter(|id| join_targets.accept_multicast_responder(addr(*id))).count(),
             RESPONDERS_WAITING_MAX
         );
     }

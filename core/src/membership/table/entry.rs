@@ -2,8 +2,8 @@
 
 use core::net::SocketAddr;
 
-use super::head::{Flags, Head, Processes};
-use super::reach::Reach;
+use super::head::{Flags, Head, KnownBoots};
+use super::reach::Reachability;
 use super::rows::Rows;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Rank};
@@ -54,8 +54,8 @@ impl<'a> Entry<'a> {
 
     /// Whether the tombstone is in the second half of its lifetime, in which it is neither hashed nor spread
     /// (rule B3).
-    pub(in crate::membership) const fn is_guard(self) -> bool {
-        self.head.has(Flags::GUARD)
+    pub(in crate::membership) const fn is_retired_tombstone(self) -> bool {
+        self.head.has(Flags::RETIRED)
     }
 
     /// Whether an operator has removed the member (rule A7).
@@ -102,19 +102,19 @@ impl<'a> Entry<'a> {
         now.as_nanos().wrapping_sub(self.head.timestamp)
     }
 
-    /// Whether the entry has a record and is not a guard (an old tombstone).
+    /// Whether the entry has a record and is not a retired tombstone.
     pub(in crate::membership) const fn has_record(self) -> bool {
-        self.head.has(Flags::RECORD) && !self.is_guard()
+        self.head.has(Flags::RECORD) && !self.is_retired_tombstone()
     }
 
-    /// The stored record. For a guard (an old tombstone), only the address and the process's identity remain.
+    /// The stored record. For a retired tombstone, only the address and the process's identity remain.
     fn content(self) -> Option<RecordParts<'a>> {
         self.head.has(Flags::RECORD).then(|| self.rows.parts(self.head))
     }
 
-    /// The fields of the member's record, or `None` if it was never received or the tombstone is a guard.
+    /// The fields of the member's record, or `None` if it was never received or the tombstone is retired.
     pub(in crate::membership) fn parts(self) -> Option<RecordParts<'a>> {
-        if self.is_guard() { None } else { self.content() }
+        if self.is_retired_tombstone() { None } else { self.content() }
     }
 
     /// The member's record, written into `buffer`.
@@ -175,7 +175,7 @@ impl<'a> Entry<'a> {
         self.head.has(Flags::RECORD).then_some(self.head.boot)
     }
 
-    /// The advertised address. A Down member keeps it even after its tombstone becomes a guard.
+    /// The advertised address. A Down member keeps it even after its tombstone is retired.
     pub(in crate::membership) fn addr(self) -> Option<SocketAddr> {
         self.head.has(Flags::RECORD).then(|| self.rows.addr(self.head))
     }
@@ -186,7 +186,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The member's reachability state.
-    pub(in crate::membership) fn reach(self) -> Reach {
+    pub(in crate::membership) fn reach(self) -> Reachability {
         self.rows.reach(self.head)
     }
 
@@ -194,7 +194,7 @@ impl<'a> Entry<'a> {
     /// alternative address.
     pub(in crate::membership) fn send_addr(self) -> Option<SocketAddr> {
         match self.reach() {
-            Reach { path: Some(path), uses_path: true, .. } => Some(path),
+            Reachability { path: Some(path), uses_path: true, .. } => Some(path),
             _ => self.addr(),
         }
     }
@@ -207,7 +207,7 @@ impl<'a> Entry<'a> {
     /// The boot number of the process at the entry's incarnation, or 0 if no record or header has identified
     /// it.
     pub(in crate::membership) fn process(self) -> u64 {
-        let Processes { record, header_boot, .. } = self.rows.processes(self.head);
+        let KnownBoots { record, header_boot, .. } = self.rows.processes(self.head);
         let is_current = self.has_record() && record >= self.incarnation().published();
         match header_boot {
             0 if is_current => self.head.boot,
@@ -224,21 +224,21 @@ impl<'a> Entry<'a> {
     }
 
     /// Whether `boot` is the only process known at the entry's incarnation.
-    pub(in crate::membership) fn is_only_process(self, boot: u64) -> bool {
+    pub(in crate::membership) fn is_only_known_boot(self, boot: u64) -> bool {
         let has_other =
-            || self.head.has(Flags::HAS_PROCESSES) && self.rows.processes(self.head).other_boot != 0;
+            || self.head.has(Flags::HAS_KNOWN_BOOTS) && self.rows.processes(self.head).other_boot != 0;
         self.head.has(Flags::RECORD) && self.head.boot == boot && !has_other()
     }
 
     /// Whether the member's record must be fetched: it is missing, outdated, or from a different process than
     /// the one that sends at the current incarnation (rule B2).
     pub(in crate::membership) fn needs_record(self) -> bool {
-        // Without `HAS_PROCESSES`, the record is known to match the current process and incarnation.
-        !self.has_record() || self.head.has(Flags::HAS_PROCESSES) && self.has_outdated_record()
+        // Without `HAS_KNOWN_BOOTS`, the record is known to match the current process and incarnation.
+        !self.has_record() || self.head.has(Flags::HAS_KNOWN_BOOTS) && self.has_outdated_record()
     }
 
     fn has_outdated_record(self) -> bool {
-        let Processes { record, header_boot, .. } = self.rows.processes(self.head);
+        let KnownBoots { record, header_boot, .. } = self.rows.processes(self.head);
         record < self.incarnation().published() || header_boot != 0 && header_boot != self.head.boot
     }
 }

@@ -70,6 +70,6 @@ impl Expiries {
         let evictable: usize = self.by_id.values().filter(|expiry| expiry.evictable.is_some()).count();
         assert_eq!(evictable, self.evictable.len(), "each evictable entry is listed once");
         let is_valid = |(_, _, id): &(bool, Time, NodeId)| may_evict(*id);
-        assert!(self.evictable.iter().all(is_valid), "only guards are evictable");
+        assert!(self.evictable.iter().all(is_valid), "only retired tombstones are evictable");
     }
 }

@@ -45,7 +45,7 @@ fn child_index(position: u64) -> usize {
 }
 
 impl Table {
-    /// Returns the root hash, which covers all entries except guards (old tombstones).
+    /// Returns the root hash, which covers all entries except retired tombstones.
     pub(in crate::membership) const fn root(&self) -> u64 {
         self.sums.root
     }
@@ -100,9 +100,9 @@ impl Table {
     }
 }
 
-/// Computes an entry's fingerprint. A guard (an old tombstone) has none (rule B3).
+/// Computes an entry's fingerprint. A retired tombstone has none (rule B3).
 fn fingerprint(entry: Entry<'_>) -> Option<u64> {
-    if entry.is_guard() {
+    if entry.is_retired_tombstone() {
         return None;
     }
 

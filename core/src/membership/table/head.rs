@@ -89,7 +89,7 @@ impl Head {
     /// record and no duplicate process.
     #[inline(always)]
     pub(super) const fn is_steady(&self) -> bool {
-        let rare = Flags::HAS_PROCESSES.0 | Flags::HAS_REACH.0;
+        let rare = Flags::HAS_KNOWN_BOOTS.0 | Flags::HAS_REACHABILITY.0;
         matches!(self.state, MemberState::Alive) && self.flags.0 & (Flags::RECORD.0 | rare) == Flags::RECORD.0
     }
 
@@ -107,7 +107,7 @@ impl Head {
     /// when it returns.
     pub(super) const fn is_shown(&self) -> bool {
         let is_announceable = self.is_live() || !matches!(self.visibility, Visibility::Admitted);
-        self.is_visible() && self.has(Flags::RECORD) && !self.has(Flags::GUARD) && is_announceable
+        self.is_visible() && self.has(Flags::RECORD) && !self.has(Flags::RETIRED) && is_announceable
     }
 
     /// Whether the application may see the member's data.
@@ -126,11 +126,11 @@ impl Head {
 /// | | Alive, Suspect | Down | Left |
 /// |---|---|---|---|
 /// | `IN_PROBE_ORDER` | unless `INCOMPATIBLE`, or the entry of this node | no | no |
-/// | `GUARD` | no | yes or no | yes or no |
+/// | `RETIRED` | no | yes or no | yes or no |
 /// | `WAS_LIVE` | yes | yes or no | yes or no |
 /// | `REMOVED` | no | no | yes or no |
 /// | `INCOMPATIBLE` | yes or no | yes or no | yes or no |
-/// | visibility | any | not `Probation`, and not `Announced` if `GUARD` | as for Down |
+/// | visibility | any | not `Probation`, and not `Announced` if `RETIRED` | as for Down |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Flags(u16);
 
@@ -138,12 +138,12 @@ impl Flags {
     pub(super) const NONE: Self = Self(0);
     /// The member is in the probe order.
     pub(super) const IN_PROBE_ORDER: Self = Self(1);
-    /// The member has been live on this node, so its tombstone is not evicted before it becomes a guard (rule
+    /// The member has been live on this node, so its tombstone is not evicted before it is retired (rule
     /// B11).
     pub(super) const WAS_LIVE: Self = Self(1 << 1);
     /// The tombstone is older than half of `forget_after`. It is not hashed, spread or shown, and is only
     /// sent in response to an Alive that it overrides (rule B3).
-    pub(super) const GUARD: Self = Self(1 << 2);
+    pub(super) const RETIRED: Self = Self(1 << 2);
     /// An operator has removed the member (rule A7).
     pub(super) const REMOVED: Self = Self(1 << 3);
     /// The member shares no protocol version with this node. Its record is stored and relayed, but this node
@@ -158,14 +158,14 @@ impl Flags {
     pub(super) const IPV6: Self = Self(1 << 7);
     /// The process that published the record has sent a datagram with the entry's incarnation in its header.
     pub(super) const HEADER_SEEN: Self = Self(1 << 8);
-    /// The entry has explicitly stored [`Processes`].
-    pub(super) const HAS_PROCESSES: Self = Self(1 << 9);
+    /// The entry has explicitly stored [`KnownBoots`].
+    pub(super) const HAS_KNOWN_BOOTS: Self = Self(1 << 9);
     /// The entry has a fingerprint, which contributes to the table's root hash.
     pub(super) const HAS_FINGERPRINT: Self = Self(1 << 10);
     /// The entry has an expiry.
     pub(super) const HAS_EXPIRY: Self = Self(1 << 11);
     /// The entry has a non-default reachability state.
-    pub(super) const HAS_REACH: Self = Self(1 << 12);
+    pub(super) const HAS_REACHABILITY: Self = Self(1 << 12);
     /// The member has acknowledged a probe at its advertised address.
     pub(super) const ANSWERED: Self = Self(1 << 13);
 }
@@ -173,7 +173,7 @@ impl Flags {
 /// The processes that have used an entry's incarnation. This is stored only in the rare case that it cannot
 /// be derived from the entry's `Head`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Processes {
+pub(super) struct KnownBoots {
     /// The incarnation of the record.
     pub(super) record: Incarnation,
     /// The boot number of the header that carried the entry's incarnation, or 0 if the incarnation is known

@@ -24,7 +24,7 @@ const ROW_BITS: u32 = 22;
 const ROW_MASK: u32 = (1 << ROW_BITS) - 1;
 const STEPS_PER_CELL: usize = 16;
 /// The largest distance from a key's ideal position that a cell can store. Larger distances saturate.
-const LAG_MAX: usize = (u32::MAX >> ROW_BITS) as usize;
+const DISPLACEMENT_MAX: usize = (u32::MAX >> ROW_BITS) as usize;
 /// The value of an empty cell. No entry has a lag (see `ROW_BITS`) of 0, so an empty cell sorts after all
 /// keys.
 const EMPTY: u32 = 0;
@@ -88,17 +88,18 @@ pub(super) struct OrderedIndex<K> {
     key: PhantomData<K>,
 }
 
-/// Packs a row number and its distance from its ideal position (`lag`) into a cell.
+/// Packs a row number and its distance from its ideal position (`displacement`) into a cell.
 #[expect(clippy::cast_possible_truncation, reason = "the maximum lag fits")]
 #[inline(always)]
-fn cell(lag: usize, row: u32) -> u32 {
-    (lag.min(LAG_MAX) as u32) << ROW_BITS | row
+fn cell(displacement: usize, row: u32) -> u32 {
+    (displacement.min(DISPLACEMENT_MAX) as u32) << ROW_BITS | row
 }
 
-/// Returns the distance from a key's ideal position `point` to the end of cell `at`, in fractions of a cell.
+/// Returns the distance from a key's ideal position `ideal_position` to the end of cell `at`, in fractions of
+/// a cell.
 #[inline(always)]
-const fn lag(point: usize, at: usize) -> usize {
-    (at + 1) * STEPS_PER_CELL - point
+const fn displacement(ideal_position: usize, at: usize) -> usize {
+    (at + 1) * STEPS_PER_CELL - ideal_position
 }
 
 /// Returns the rows of the occupied cells.
@@ -113,23 +114,23 @@ impl<K: Key> OrderedIndex<K> {
 
     /// Returns a key's ideal position in the index, in fractions of a cell.
     #[inline(always)]
-    fn point(&self, key: u64) -> usize {
+    fn ideal_position(&self, key: u64) -> usize {
         let key = if K::MAY_BE_SMALL { key.saturating_mul(self.scale) } else { key };
         let share = u128::from(key) * (self.home_cells * STEPS_PER_CELL) as u128;
         usize::try_from(share >> 64).expect("below the number of steps")
     }
 
     /// Returns the ideal position of a row's key in the index.
-    fn point_of(&self, row: u32, rows: &Rows) -> usize {
-        self.point(K::of(rows.head(row).id))
+    fn ideal_position_of(&self, row: u32, rows: &Rows) -> usize {
+        self.ideal_position(K::of(rows.head(row).id))
     }
 
     /// Returns the row of the entry with this id.
     pub(super) fn find(&self, id: NodeId, rows: &Rows) -> Option<u32> {
-        let point = self.point(K::of(id));
-        let mut wanted = cell(STEPS_PER_CELL - point % STEPS_PER_CELL, 0);
+        let ideal_position = self.ideal_position(K::of(id));
+        let mut wanted = cell(STEPS_PER_CELL - ideal_position % STEPS_PER_CELL, 0);
 
-        for stored in self.cells.get(point / STEPS_PER_CELL..)? {
+        for stored in self.cells.get(ideal_position / STEPS_PER_CELL..)? {
             // If the stored entry has the same ideal position as `id`, the high bits cancel and the row
             // number remains. An underflow means that the scan has passed the place where `id` would be.
             let row = stored.checked_sub(wanted)?;
@@ -148,17 +149,17 @@ impl<K: Key> OrderedIndex<K> {
     /// Returns the content of the cell at which a search for `id` starts.
     #[inline(always)]
     pub(super) fn home(&self, id: NodeId) -> u32 {
-        self.cells.get(self.point(K::of(id)) / STEPS_PER_CELL).copied().unwrap_or(EMPTY)
+        self.cells.get(self.ideal_position(K::of(id)) / STEPS_PER_CELL).copied().unwrap_or(EMPTY)
     }
 
     /// Returns the first row that [`find`](Self::find) would read for this id.
     #[inline(always)]
     pub(super) fn guess(&self, id: NodeId) -> Option<u32> {
-        let point = self.point(K::of(id));
-        let cells = self.cells.get(point / STEPS_PER_CELL..)?.iter().take(LINEAR_SCAN_MAX);
-        let mut candidates = (1..)
-            .zip(cells)
-            .map(|(nth, stored)| stored.checked_sub(cell(nth * STEPS_PER_CELL - point % STEPS_PER_CELL, 0)));
+        let ideal_position = self.ideal_position(K::of(id));
+        let cells = self.cells.get(ideal_position / STEPS_PER_CELL..)?.iter().take(LINEAR_SCAN_MAX);
+        let mut candidates = (1..).zip(cells).map(|(nth, stored)| {
+            stored.checked_sub(cell(nth * STEPS_PER_CELL - ideal_position % STEPS_PER_CELL, 0))
+        });
         candidates.find(|row| row.is_none_or(|row| row <= ROW_MASK))?
     }
 
@@ -178,10 +179,10 @@ impl<K: Key> OrderedIndex<K> {
     /// Searches from the key's ideal cell, and returns the first cell that is empty or holds an equal or
     /// greater key.
     fn search_key(&self, key: u64, rows: &Rows) -> usize {
-        let point = self.point(key);
+        let ideal_position = self.ideal_position(key);
         let is_before = |at: usize| {
             let stored = self.cells.get(at).copied().unwrap_or(EMPTY);
-            let wanted = cell(lag(point, at), 0);
+            let wanted = cell(displacement(ideal_position, at), 0);
             if stored & !ROW_MASK == wanted {
                 K::of(rows.head(stored & ROW_MASK).id) < key
             } else {
@@ -189,7 +190,7 @@ impl<K: Key> OrderedIndex<K> {
             }
         };
 
-        let mut low = point / STEPS_PER_CELL;
+        let mut low = ideal_position / STEPS_PER_CELL;
         let mut step = 1;
         if !is_before(low) {
             return low;
@@ -220,11 +221,13 @@ impl<K: Key> OrderedIndex<K> {
 
         self.len += 1;
         let at = self.search_key(key, rows);
-        let lag = lag(self.point(key), at);
-        self.put(at, cell(lag, row));
+        let displacement = displacement(self.ideal_position(key), at);
+        self.put(at, cell(displacement, row));
 
         // An entry far from its ideal cell indicates many collisions, so enlarge the index.
-        if lag >= LAG_MAX / 4 && self.home_cells * 3 / 2 <= self.len * K::CELLS_PER_ENTRY_MAX {
+        if displacement >= DISPLACEMENT_MAX / 4
+            && self.home_cells * 3 / 2 <= self.len * K::CELLS_PER_ENTRY_MAX
+        {
             self.rebuild(self.home_cells * 3 / 2, key, rows);
         }
     }
@@ -256,7 +259,7 @@ impl<K: Key> OrderedIndex<K> {
         // Shift displaced entries back towards their ideal cells.
         while let Some(next) = self.cells.get(at + 1).filter(|next| **next >= cell(STEPS_PER_CELL + 1, 0)) {
             let next = next & ROW_MASK;
-            self.cells[at] = cell(lag(self.point_of(next, rows), at), next);
+            self.cells[at] = cell(displacement(self.ideal_position_of(next, rows), at), next);
             at += 1;
         }
 
@@ -267,7 +270,8 @@ impl<K: Key> OrderedIndex<K> {
         }
     }
 
-    /// Rebuilds the index with `home_cells` cells, plus overflow cells. `next` is a key that must fit afterwards.
+    /// Rebuilds the index with `home_cells` cells, plus overflow cells. `next` is a key that must fit
+    /// afterwards.
     fn rebuild(&mut self, home_cells: usize, next: u64, rows: &Rows) {
         if K::MAY_BE_SMALL {
             let last = occupied_rows(&self.cells).next_back().map_or(0, |row| K::of(rows.head(row).id));
@@ -278,20 +282,20 @@ impl<K: Key> OrderedIndex<K> {
 
         // A separate tight loop lets the CPU overlap the cache misses of many entries.
         let mut entries: Vec<_> = self.iter().map(|row| (0, row)).collect();
-        for (point, row) in &mut entries {
-            *point = self.point_of(*row, rows);
+        for (ideal_position, row) in &mut entries {
+            *ideal_position = self.ideal_position_of(*row, rows);
         }
 
         self.cells = Vec::with_capacity(capacity_for(home_cells, home_cells + LINEAR_SCAN_MAX));
         self.cells.resize(home_cells, EMPTY);
         let mut free = 0;
-        for (point, row) in entries {
-            let at = (point / STEPS_PER_CELL).max(free);
+        for (ideal_position, row) in entries {
+            let at = (ideal_position / STEPS_PER_CELL).max(free);
             if at == self.cells.len() {
                 grow(&mut self.cells, 1);
                 self.cells.push(EMPTY);
             }
-            self.cells[at] = cell(lag(point, at), row);
+            self.cells[at] = cell(displacement(ideal_position, at), row);
             free = at + 1;
         }
     }
@@ -320,7 +324,11 @@ impl<K: Key> OrderedIndex<K> {
         assert!(self.iter().is_sorted_by_key(|row| K::of(rows.head(row).id)), "the keys are in order");
         for (at, stored) in self.cells.iter().enumerate().filter(|(_, stored)| **stored != EMPTY) {
             let row = stored & ROW_MASK;
-            assert_eq!(*stored, cell(lag(self.point_of(row, rows), at), row), "an entry has its lag");
+            assert_eq!(
+                *stored,
+                cell(displacement(self.ideal_position_of(row, rows), at), row),
+                "an entry has its lag"
+            );
         }
     }
 }

@@ -23,7 +23,7 @@ impl Table {
 
         let expiring = self.iter().filter(|entry| entry.head.has(Flags::HAS_EXPIRY)).count();
         assert_eq!(expiring, self.expiries.len(), "every entry with an expiry is flagged");
-        self.expiries.check(|id| self.get(id).is_some_and(Entry::is_guard));
+        self.expiries.check(|id| self.get(id).is_some_and(Entry::is_retired_tombstone));
 
         let down = self.iter().filter(|entry| entry.head.is_down()).map(Entry::id);
         assert!(down.eq(self.down.iter().copied()), "the Down members are listed");
@@ -51,11 +51,11 @@ impl Table {
             probed,
             "{id} is in the probe order if it is to be probed"
         );
-        assert!(!entry.is_guard() || !entry.is_live(), "{id} is a tombstone if it is a guard");
+        assert!(!entry.is_retired_tombstone() || !entry.is_live(), "{id} is a tombstone if it is retired");
         assert!(head.has(Flags::WAS_LIVE) || !entry.is_live(), "{id} is known if it is live");
         assert!(!entry.is_removed() || state == MemberState::Left, "{id} has left if it was removed");
         let announced = entry.visibility() == Visibility::Announced;
-        assert!(!entry.is_guard() || !announced, "{id} is announced again if it is a guard");
+        assert!(!entry.is_retired_tombstone() || !announced, "{id} is announced again if it is retired");
         assert!(!entry.is_on_probation() || entry.is_live(), "{id} is live if it is on probation");
     }
 }

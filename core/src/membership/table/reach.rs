@@ -9,7 +9,7 @@ use crate::base::id::NodeId;
 
 /// One member's reachability state. Nearly all members have the default value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::membership) struct Reach {
+pub(in crate::membership) struct Reachability {
     /// The member's path: a validated alternative address.
     pub(in crate::membership) path: Option<SocketAddr>,
     /// An unvalidated address from which the member has recently sent. It is validated as a replacement if
@@ -40,7 +40,7 @@ pub(in crate::membership) struct ProbeAcks {
     pub(in crate::membership) path: bool,
 }
 
-impl Reach {
+impl Reachability {
     /// Returns the state after a probe with these acks.
     pub(in crate::membership) fn after(self, acks: ProbeAcks) -> Self {
         let missed = self.missed.saturating_add(1);
@@ -96,7 +96,7 @@ impl Reach {
 }
 
 /// The non-default reachability states, by member id.
-pub(super) type Reaches = BTreeMap<NodeId, Reach>;
+pub(super) type ReachabilityMap = BTreeMap<NodeId, Reachability>;
 
 #[cfg(test)]
 mod tests {
@@ -107,7 +107,7 @@ mod tests {
     fn alternative_address_is_used_only_while_the_advertised_address_is_unresponsive() {
         let path = Some("10.0.0.2:7".parse().expect("an address"));
         let answered = |record, path| ProbeAcks { record, path };
-        let mut reach = Reach { path, ..Reach::default() };
+        let mut reach = Reachability { path, ..Reachability::default() };
         assert!(!reach.needs_path());
 
         reach = reach.after(answered(false, false));
@@ -116,11 +116,11 @@ mod tests {
         reach = reach.after(answered(false, true));
         assert_eq!((reach.uses_path, reach.missed, reach.failed_probes), (true, 2, 0));
         assert!(!reach.accepts_new_path(), "the path responds");
-        assert!(Reach { is_late: true, ..reach }.accepts_new_path(), "the member may have moved on");
+        assert!(Reachability { is_late: true, ..reach }.accepts_new_path(), "the member may have moved on");
 
         reach = reach.after(answered(false, false));
         assert!(reach.uses_path && reach.accepts_new_path(), "an unresponsive path may be replaced");
-        assert_eq!(reach.after(answered(true, true)), Reach { path, ..Reach::default() });
+        assert_eq!(reach.after(answered(true, true)), Reachability { path, ..Reachability::default() });
 
         assert!(
             reach.needs_path() && !reach.after_datagram_from_advertised().needs_path(),
@@ -128,11 +128,11 @@ mod tests {
         );
         let heard = reach.after_datagram_from_advertised().after(answered(false, false));
         assert!(!heard.needs_path(), "the member sent from its advertised address during the probe");
-        let probed = Reach { heard_during_probe: false, ..heard };
+        let probed = Reachability { heard_during_probe: false, ..heard };
         assert!(probed.after(answered(false, false)).needs_path(), "the advertised address has failed again");
 
         let [path, other] = ["10.0.0.2:7", "10.0.0.3:7"].map(|addr| addr.parse().expect("an address"));
-        assert_eq!(reach.moved_to(path), Reach::default(), "the member has published its path");
+        assert_eq!(reach.moved_to(path), Reachability::default(), "the member has published its path");
         assert!(reach.after(answered(false, true)).moved_to(other).uses_path, "the path still responds");
         assert!(!reach.moved_to(other).uses_path, "the path has failed too");
     }

@@ -11,10 +11,10 @@ use core::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::grow;
-use super::head::{self, Flags, Head, Processes};
+use super::head::{self, Flags, Head, KnownBoots};
 use super::heads::Heads;
 use super::profiles::Profiles;
-use super::reach::{Reach, Reaches};
+use super::reach::{Reachability, ReachabilityMap};
 use crate::base::id::{NodeId, Rank};
 use crate::wire::{Profile, RECORD_FIXED_BYTES, Record, RecordParts};
 
@@ -30,10 +30,10 @@ pub(super) struct Rows {
     /// The number of bytes in `texts` that are not used any more.
     unused: usize,
     profiles: Profiles,
-    /// The processes of entries with [`Flags::HAS_PROCESSES`].
-    processes: BTreeMap<NodeId, Processes>,
-    /// The reachability states of entries with [`Flags::HAS_REACH`].
-    reaches: Reaches,
+    /// The processes of entries with [`Flags::HAS_KNOWN_BOOTS`].
+    processes: BTreeMap<NodeId, KnownBoots>,
+    /// The reachability states of entries with [`Flags::HAS_REACHABILITY`].
+    reaches: ReachabilityMap,
 }
 
 /// Compaction is skipped if it would free less than a quarter of this many bytes.
@@ -52,7 +52,7 @@ impl Rows {
 
     pub(super) fn remove(&mut self, row: u32) {
         self.drop_record(row);
-        self.set_reach(row, Reach::default());
+        self.set_reachability(row, Reachability::default());
         self.heads.get_mut(row).id = NodeId::NOBODY;
         self.vacant.push(row);
     }
@@ -85,39 +85,39 @@ impl Rows {
     }
 
     /// Returns the processes that have used an entry's incarnation.
-    pub(super) fn processes(&self, head: &Head) -> Processes {
-        if head.has(Flags::HAS_PROCESSES) {
-            return *self.processes.get(&head.id).expect("an entry with HAS_PROCESSES is in the map");
+    pub(super) fn processes(&self, head: &Head) -> KnownBoots {
+        if head.has(Flags::HAS_KNOWN_BOOTS) {
+            return *self.processes.get(&head.id).expect("an entry with HAS_KNOWN_BOOTS is in the map");
         }
         let header_boot = if head.has(Flags::HEADER_SEEN) { head.boot } else { 0 };
-        Processes { record: head.incarnation().published(), header_boot, other_boot: 0 }
+        KnownBoots { record: head.incarnation().published(), header_boot, other_boot: 0 }
     }
 
-    pub(super) fn set_processes(&mut self, row: u32, processes: Processes) {
+    pub(super) fn set_known_boots(&mut self, row: u32, processes: KnownBoots) {
         let head = self.heads.get_mut(row);
-        let Processes { record, header_boot, other_boot } = processes;
+        let KnownBoots { record, header_boot, other_boot } = processes;
         let has_record = head.has(Flags::RECORD);
         let is_current = !has_record || record == head.incarnation().published();
         let is_default =
             is_current && other_boot == 0 && (header_boot == 0 || has_record && header_boot == head.boot);
 
         if is_default {
-            if head.has(Flags::HAS_PROCESSES) {
+            if head.has(Flags::HAS_KNOWN_BOOTS) {
                 self.processes.remove(&head.id);
             }
         } else {
             self.processes.insert(head.id, processes);
         }
-        head.set(Flags::HAS_PROCESSES, !is_default);
+        head.set(Flags::HAS_KNOWN_BOOTS, !is_default);
         head.set(Flags::HEADER_SEEN, is_default && header_boot != 0);
     }
 
     /// Returns a member's reachability state.
-    pub(super) fn reach(&self, head: &Head) -> Reach {
-        if head.has(Flags::HAS_REACH) { self.reaches[&head.id] } else { Reach::default() }
+    pub(super) fn reach(&self, head: &Head) -> Reachability {
+        if head.has(Flags::HAS_REACHABILITY) { self.reaches[&head.id] } else { Reachability::default() }
     }
 
-    pub(super) fn has_reach_state(&self) -> bool {
+    pub(super) fn has_reachability_state(&self) -> bool {
         !self.reaches.is_empty()
     }
 
@@ -130,15 +130,15 @@ impl Rows {
         self.reaches.values().any(|reach| reach.uses_path && reach.missed > 0 && reach.failed_probes == 0)
     }
 
-    pub(super) fn set_reach(&mut self, row: u32, reach: Reach) {
+    pub(super) fn set_reachability(&mut self, row: u32, reach: Reachability) {
         let head = self.heads.get_mut(row);
-        let is_default = reach == Reach::default();
+        let is_default = reach == Reachability::default();
         if !is_default {
             self.reaches.insert(head.id, reach);
-        } else if head.has(Flags::HAS_REACH) {
+        } else if head.has(Flags::HAS_REACHABILITY) {
             self.reaches.remove(&head.id);
         }
-        head.set(Flags::HAS_REACH, !is_default);
+        head.set(Flags::HAS_REACHABILITY, !is_default);
     }
 
     /// Returns the part of `texts` that starts at an entry's variable-length fields.
@@ -178,7 +178,7 @@ impl Rows {
     }
 
     /// Returns whether `record` equals the entry's record, ignoring the incarnation counter. Matching bytes
-    /// need no further validation. The entry must not have [`Flags::HAS_PROCESSES`].
+    /// need no further validation. The entry must not have [`Flags::HAS_KNOWN_BOOTS`].
     #[inline(always)]
     pub(super) fn matches_record(&self, head: &Head, profile: Profile<'_>, record: &[u8]) -> bool {
         let Some((fixed, addr)) = record.split_first_chunk::<RECORD_FIXED_BYTES>() else { return false };
@@ -201,8 +201,8 @@ impl Rows {
             && rest.and_then(|rest| rest.strip_prefix(stored_text)) == Some(profile.rest())
     }
 
-    /// Replaces an entry's record, except for the incarnation, which [`set_processes`](Self::set_processes)
-    /// stores.
+    /// Replaces an entry's record, except for the incarnation, which
+    /// [`set_known_boots`](Self::set_known_boots) stores.
     pub(super) fn set_record(&mut self, row: u32, record: &RecordParts<'_>) {
         let mut new = *self.heads.get(row);
         let old_len = if new.has(Flags::RECORD) { self.text_len(&new) } else { 0 };
@@ -264,7 +264,7 @@ impl Rows {
             self.unused += self.text_len(&head);
             self.profiles.release(head.profile);
         }
-        if head.has(Flags::HAS_PROCESSES) {
+        if head.has(Flags::HAS_KNOWN_BOOTS) {
             self.processes.remove(&head.id);
         }
 
@@ -274,7 +274,8 @@ impl Rows {
         head.port = 0;
         head.text = 0;
         head.profile = 0;
-        for flag in [Flags::RECORD, Flags::HAS_RANK, Flags::IPV6, Flags::HEADER_SEEN, Flags::HAS_PROCESSES] {
+        for flag in [Flags::RECORD, Flags::HAS_RANK, Flags::IPV6, Flags::HEADER_SEEN, Flags::HAS_KNOWN_BOOTS]
+        {
             head.set(flag, false);
         }
     }

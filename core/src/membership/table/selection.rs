@@ -48,7 +48,7 @@ impl Table {
         self.choose_where(count, rng, chosen, |entry| entry.id() != except && !is_silent(entry));
 
         let missing = count - (chosen.len() - start);
-        if missing > 0 && self.rows.has_reach_state() {
+        if missing > 0 && self.rows.has_reachability_state() {
             self.choose_where(missing, rng, chosen, |entry| entry.id() != except && is_silent(entry));
         }
     }

@@ -50,8 +50,8 @@ fn count_of_visible_members_is_correct_after_every_change() {
     table.set_content(two, Record::trusted(&record(two)), false);
     table.set_verdict(two, claim(1, MemberState::Down), NOW.as_nanos());
     shown(&table, 0, "down");
-    table.make_guard(two);
-    shown(&table, 0, "a guard");
+    table.retire_tombstone(two);
+    shown(&table, 0, "a retired tombstone");
     assert_eq!(table.get(two).map(|entry| entry.visibility()), Some(Visibility::Admitted), "known before");
     table.expire_at(two, NOW);
     assert!(table.choose_down(0).is_some(), "its address is kept for healing");
@@ -114,7 +114,7 @@ fn member_that_is_repeatedly_marked_down_has_only_one_expiry() {
 #[test]
 fn only_old_tombstones_of_former_members_can_be_evicted() {
     let mut table = Table::new(NodeId(1));
-    for (id, state, was_live, is_guard) in [
+    for (id, state, was_live, is_retired_tombstone) in [
         (2, MemberState::Down, true, false),
         (3, MemberState::Down, true, true),
         (4, MemberState::Left, true, true),
@@ -123,8 +123,8 @@ fn only_old_tombstones_of_former_members_can_be_evicted() {
         let first = if was_live { MemberState::Suspect } else { state };
         table.insert(NodeId(id), claim(1, first), NOW.as_nanos());
         table.set_verdict(NodeId(id), claim(1, state), NOW.as_nanos());
-        if is_guard {
-            table.make_guard(NodeId(id));
+        if is_retired_tombstone {
+            table.retire_tombstone(NodeId(id));
         }
         table.expire_at(NodeId(id), NOW + Duration::from_secs(id));
         table.check();
@@ -161,7 +161,7 @@ fn processes_that_share_an_incarnation_are_told_about_each_other() {
     table.set_verdict(two, claim(2, MemberState::Alive), NOW.as_nanos());
     table.set_content(two, Record::trusted(&record_of(two, 6, Incarnation::first(2))), false);
     assert_eq!(accused_boot(&table, 6), Some(6), "process 6 has moved above process 5");
-    assert!(table.get(two).is_some_and(|entry| entry.is_only_process(6)));
+    assert!(table.get(two).is_some_and(|entry| entry.is_only_known_boot(6)));
 }
 
 /// Returns a table in which member 2 has this record and has been announced.
@@ -175,7 +175,7 @@ fn table_with(record: &[u8]) -> Table {
     table
 }
 
-fn renew(table: &mut Table, record: &[u8]) -> Renewal {
+fn renew(table: &mut Table, record: &[u8]) -> RenewResult {
     let renewal = table.renew(record, RosterRef::NONE, true, NOW);
     table.check();
     renewal
@@ -187,13 +187,13 @@ fn renew_accepts_record_that_differs_only_in_incarnation() {
     let first = Incarnation::first(1);
     let [old, new] = [first, first.next()].map(|incarnation| record_of(two, 5, incarnation));
     let mut table = table_with(&old);
-    assert_eq!(renew(&mut table, &old), Renewal::Known);
+    assert_eq!(renew(&mut table, &old), RenewResult::Known);
     assert!(!table.has_updates(), "a duplicate is not gossiped");
 
-    assert_eq!(renew(&mut table, &new), Renewal::Renewed);
+    assert_eq!(renew(&mut table, &new), RenewResult::Renewed);
     assert!(table.has_updates());
     assert_eq!(table.get(two).map(Entry::incarnation), Some(first.next()));
-    assert_eq!(renew(&mut table, &old), Renewal::Known, "an older one changes nothing");
+    assert_eq!(renew(&mut table, &old), RenewResult::Known, "an older one changes nothing");
 
     // The general path gives the same root hash.
     let mut other = table_with(&old);
@@ -226,14 +226,14 @@ fn renew_rejects_record_with_different_content() {
     for index in (0..8).chain(20..next.len()) {
         let mut changed = next.clone();
         changed[index] ^= 1;
-        assert_eq!(renew(&mut table, &changed), Renewal::Differs, "byte {index}");
+        assert_eq!(renew(&mut table, &changed), RenewResult::Differs, "byte {index}");
     }
     for len in 0..next.len() {
-        assert_eq!(renew(&mut table, &next[..len]), Renewal::Differs, "{len} bytes");
+        assert_eq!(renew(&mut table, &next[..len]), RenewResult::Differs, "{len} bytes");
     }
 
     table.set_verdict(two, claim(1, MemberState::Suspect), NOW.as_nanos());
-    assert_eq!(renew(&mut table, &next), Renewal::Differs, "ending a suspicion needs a notice");
+    assert_eq!(renew(&mut table, &next), RenewResult::Differs, "ending a suspicion needs a notice");
     table.set_verdict(two, claim(1, MemberState::Alive), NOW.as_nanos());
     assert_eq!(table.root(), root);
 }

@@ -102,7 +102,7 @@ fn waiting_process_without_address_ignores_its_own_response() {
 }
 
 #[test]
-fn response_from_a_former_contact_does_not_free_the_id() {
+fn response_from_a_former_seed_does_not_free_the_id() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
     add_duplicate(&mut lan, 2, addr(DUPLICATE));
@@ -115,7 +115,7 @@ fn response_from_a_former_contact_does_not_free_the_id() {
     lan.command(DUPLICATE, Command::Join { seeds: vec![] });
 
     // Without seeds, the duplicate has claimed its id. Restart it with an unresponsive seed, and make member
-    // 9 a temporary contact.
+    // 9 a temporary join target.
     add_duplicate(&mut lan, 2, addr(DUPLICATE));
     lan.command(DUPLICATE, Command::Join { seeds: vec![addr(8)] });
     lan.command(DUPLICATE, Command::SetPeers(vec![addr(9)]));

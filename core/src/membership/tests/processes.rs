@@ -13,7 +13,7 @@ use crate::membership::*;
 use crate::node::Node;
 use crate::wire::{self, Record};
 
-// Rule A2a: a restarted seed reports the id as unknown, but the other contacts know its holder.
+// Rule A2a: a restarted seed reports the id as unknown, but the other join targets know its holder.
 #[test]
 fn one_uninformed_seed_does_not_make_a_used_id_available() {
     let config = Config::lan("test");
@@ -199,7 +199,7 @@ fn first_member_learns_its_address_from_joiner() {
     assert!(!lan.nodes[&1].addr().ip().is_unspecified(), "{:?}\n{changes:?}", view(2));
 }
 
-// The standby must take over when the holder fails, although no contact remains to report the failure.
+// The standby must take over when the holder fails, although no peer remains to report the failure.
 // Rule A2a.
 #[test]
 fn standby_takes_over_if_failed_holder_was_its_only_seed() {
@@ -291,7 +291,7 @@ fn exactly_one_of_three_duplicates_survives_after_a_partition_heals() {
         lan.side.clear();
         lan.run(120_000);
         assert_eq!(lan.running(9).len(), 1, "order {order}");
-        assert!(lan.false_stops.is_empty());
+        assert!(lan.false_conflict_stops.is_empty());
     }
 }
 
@@ -347,7 +347,7 @@ fn exactly_one_process_survives_when_a_rejoin_races_with_a_standby() {
         lan.run(50_000);
 
         assert_eq!(lan.running(2).len(), 1, "gap {gap}");
-        assert!(lan.false_stops.is_empty());
+        assert!(lan.false_conflict_stops.is_empty());
     }
 }
 

@@ -128,7 +128,7 @@ fn fuzz_duplicates(round: u64, verbose: bool) -> Result<(), String> {
     }
     let running_nodes = || lan.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
     errors.extend(replay_notices(&lan, 20).err());
-    for stop in &lan.false_stops {
+    for stop in &lan.false_conflict_stops {
         errors.push(std::format!("stopped alone: {stop:?}"));
     }
 

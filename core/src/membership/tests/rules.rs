@@ -69,7 +69,7 @@ fn full_table_evicts_only_tombstones_past_half_their_lifetime() {
     assert_eq!(live_and_gone(&lan, 1), (vec![1, 2, 3], vec![4]), "a recent tombstone is kept");
 
     lan.run(300_000);
-    assert_eq!(live_and_gone(&lan, 1), (vec![1, 2, 3, 5], vec![]), "a guard is evicted");
+    assert_eq!(live_and_gone(&lan, 1), (vec![1, 2, 3, 5], vec![]), "a retired tombstone is evicted");
 }
 
 #[test]

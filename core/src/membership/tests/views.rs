@@ -16,8 +16,8 @@ fn comparisons(lan: &Lan) -> u64 {
     lan.nodes.values().map(|node| node.stats().reconciliations).sum()
 }
 
-/// Returns a cluster whose member 4 has just left and exited. Its tombstone stops being spread (becomes a
-/// guard) after 200 s.
+/// Returns a cluster whose member 4 has just left and exited. Its tombstone stops being spread (is retired)
+/// after 200 s.
 fn cluster_after_leave() -> (Config, Lan) {
     let mut config = Config::lan("test");
     config.membership.forget_after = Duration::from_secs(400);

@@ -153,8 +153,8 @@ impl Rosters {
 
     /// Records the time at which the roster has reached a majority of the voters.
     pub(super) fn update_committed(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
-        let is_leased = cx.config.election.mode == ElectionMode::Lease;
-        if self.committed_at.is_none() && is_leased && self.is_held_by_majority(peers) {
+        let only_leader_changes_roster = cx.config.election.mode == ElectionMode::Lease;
+        if self.committed_at.is_none() && only_leader_changes_roster && self.is_held_by_majority(peers) {
             self.committed_at = Some(cx.now);
         }
     }

@@ -17,7 +17,7 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::Misbehavior;
 use crate::membership::{Attempt, Peers};
-use crate::reconcile::Partner;
+use crate::reconcile::Peer;
 use crate::wire::{RosterAsk, RosterPart};
 
 /// The maximum number of parts in the response to one request.
@@ -182,12 +182,12 @@ impl Rosters {
         if let Some(addr) = peers.live_addr(fetch.from) {
             let message = RosterAsk { version: fetch.roster_ref.version.0, offset }.into();
             let attempt = Attempt::retry_if(fetch.failures > 0);
-            peers.send(Partner { id: fetch.from, addr }, &message, attempt, &mut self.rng, cx);
+            peers.send(Peer { id: fetch.from, addr }, &message, attempt, &mut self.rng, cx);
         }
     }
 
     /// Sends the next parts of the local roster.
-    pub(crate) fn on_request(&mut self, from: Partner, request: RosterAsk, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_request(&mut self, from: Peer, request: RosterAsk, cx: &mut Ctx<'_>) {
         let local_version = self.local.roster_ref.version;
         let version = RosterVersion(request.version);
         let bytes = &self.local.bytes;
@@ -210,13 +210,7 @@ impl Rosters {
     }
 
     /// Handles a received part, and adopts the roster once it is complete and valid (rule E12).
-    pub(crate) fn on_part(
-        &mut self,
-        from: Partner,
-        part: &RosterPart<'_>,
-        peers: Peers<'_>,
-        cx: &mut Ctx<'_>,
-    ) {
+    pub(crate) fn on_part(&mut self, from: Peer, part: &RosterPart<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let version = RosterVersion(part.version);
         let local = self.local.roster_ref;
         let is_plausible = local.is_plausible(version);

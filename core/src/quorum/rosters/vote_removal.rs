@@ -31,7 +31,7 @@ impl Rosters {
             return Err(Rejected::RosterSleeps(self.local.count_reconnected(peers)));
         }
 
-        if self.is_leased(cx)
+        if self.only_leader_changes_roster(cx)
             && let Some(roster) = &self.local.roster
         {
             // The leader would reject a removal that leaves no working majority.
@@ -46,9 +46,10 @@ impl Rosters {
     }
 
     /// Whether only the leader changes the roster.
-    fn is_leased(&self, cx: &Ctx<'_>) -> bool {
-        let is_leased = |roster: &Roster| roster.leased;
-        cx.config.election.mode == ElectionMode::Lease || self.local.roster.as_ref().is_some_and(is_leased)
+    fn only_leader_changes_roster(&self, cx: &Ctx<'_>) -> bool {
+        let only_leader_changes_roster = |roster: &Roster| roster.leased;
+        cx.config.election.mode == ElectionMode::Lease
+            || self.local.roster.as_ref().is_some_and(only_leader_changes_roster)
     }
 
     /// Schedules the requested vote removals for a later tick, because the current event may still change the
@@ -95,13 +96,13 @@ impl Rosters {
     /// Returns the voter whose vote this node removes next. Stopped voters come first, because the majority
     /// needs the running voters. The leader comes last, because it cannot lead without a vote.
     fn next_vote_to_remove(&self, token: Option<u64>, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<NodeId> {
-        let is_leased = self.is_leased(cx);
-        if self.local.is_last_voter() || is_leased && token.is_none() {
+        let only_leader_changes_roster = self.only_leader_changes_roster(cx);
+        if self.local.is_last_voter() || only_leader_changes_roster && token.is_none() {
             return None;
         }
 
         // Without leases, each member removes its own vote.
-        let may_remove = |id: &NodeId| is_leased || *id == self.local.me;
+        let may_remove = |id: &NodeId| only_leader_changes_roster || *id == self.local.me;
         let flagged = self.local.voters().map(|(id, _)| id).filter(|id| peers.gives_up_vote(*id));
         flagged.filter(may_remove).min_by_key(|id| (*id == self.local.me, peers.live_addr(*id).is_some()))
     }

@@ -119,7 +119,7 @@ impl RequestHandler {
                 let report = report_ms.map(Duration::from_millis);
                 self.broadcast(Broadcast { report, ..Broadcast::new(topic, payload) }, caller)
             }
-            Request::TopPing { id } => self.quiet_ping(&id),
+            Request::TopPing { id } => self.ping_without_logging(&id),
             Request::Top {} => Ok(Reply::Top(Box::new(self.top()))),
             Request::Query(query) => self.send_query(None, query, caller),
             Request::QueryTo { members, query } => self.send_query(Some(&members), query, caller),
@@ -341,7 +341,7 @@ impl RequestHandler {
     }
 
     /// Pings a member without logging the result.
-    fn quiet_ping(&self, id: &str) -> Result<Reply, Refusal> {
+    fn ping_without_logging(&self, id: &str) -> Result<Reply, Refusal> {
         let id = self.find(id)?;
         let member = self.bruit.member(id).ok_or_else(|| format!("{id} is not a known member"))?;
 

@@ -19,7 +19,7 @@ impl Check<CheckContext<'_>> for Quiet {
         let (Some(last), Some(stable_since)) = (cx.messages.last_activity(), cx.world.stable_since()) else {
             return Ok(());
         };
-        if !cx.world.is_fully_connected() || cx.quiet_from(stable_since) > cx.at {
+        if !cx.world.is_fully_connected() || cx.broadcast_idle_deadline(stable_since) > cx.at {
             return Ok(());
         }
 

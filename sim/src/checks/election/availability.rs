@@ -23,7 +23,7 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct Availability {
     health: Health,
     next_poll: Time,
-    tenures: Vec<Tenure>,
+    leadership_periods: Vec<LeadershipPeriod>,
     /// The latest time at which any process is known to have had the lease.
     last_leader_at: Time,
     /// The TTL of the latest request of each process for each lock.
@@ -32,14 +32,14 @@ pub(crate) struct Availability {
 
 /// A period in which one process was the leader.
 #[derive(Clone, Copy, Debug)]
-struct Tenure {
+struct LeadershipPeriod {
     leader: Index,
     since: Time,
-    end: Option<(Time, TenureEnd)>,
+    end: Option<(Time, LeadershipEnd)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TenureEnd {
+enum LeadershipEnd {
     Crash,
     StepDown,
 }
@@ -101,8 +101,9 @@ impl Availability {
     }
 
     /// Ends a process's tenure as the leader. Returns whether the process was the leader.
-    fn end_tenure(&mut self, node: Index, ending: TenureEnd, at: Time) -> bool {
-        let open = self.tenures.iter_mut().rfind(|tenure| tenure.leader == node && tenure.end.is_none());
+    fn end_leadership(&mut self, node: Index, ending: LeadershipEnd, at: Time) -> bool {
+        let open =
+            self.leadership_periods.iter_mut().rfind(|tenure| tenure.leader == node && tenure.end.is_none());
         let Some(tenure) = open else { return false };
         tenure.end = Some((at, ending));
         self.last_leader_at = at;
@@ -153,20 +154,22 @@ impl Availability {
         let delays = tolerable_delays(since, cx)?;
         let majority = self.health.majority_around(holder, since, cx)?;
 
-        let mut tenures = self.tenures.iter().filter(|tenure| tenure.end.is_none_or(|(at, _)| at >= renewed));
-        let first = tenures.next().filter(|first| first.since <= renewed)?;
-        let is_healthy = |tenure: &Tenure| tenure.end.is_none() && majority.voters.contains(&tenure.leader);
+        let mut leadership_periods =
+            self.leadership_periods.iter().filter(|tenure| tenure.end.is_none_or(|(at, _)| at >= renewed));
+        let first = leadership_periods.next().filter(|first| first.since <= renewed)?;
+        let is_healthy =
+            |tenure: &LeadershipPeriod| tenure.end.is_none() && majority.voters.contains(&tenure.leader);
         if is_healthy(first) {
             return Some(delays.exchange());
         }
 
         // If the leader crashed only after its next renewal was due, it had another fault before the crash.
-        let (crashed, TenureEnd::Crash) = first.end? else { return None };
-        let is_crash_loop = |tenure: &Tenure| {
-            tenure.leader == first.leader && matches!(tenure.end, Some((_, TenureEnd::Crash)))
+        let (crashed, LeadershipEnd::Crash) = first.end? else { return None };
+        let is_crash_loop = |tenure: &LeadershipPeriod| {
+            tenure.leader == first.leader && matches!(tenure.end, Some((_, LeadershipEnd::Crash)))
         };
         if crashed.since(renewed) > cx.at.since(renewed) / 6 + delays.exchange()
-            || !tenures.all(|tenure| is_healthy(tenure) || is_crash_loop(tenure))
+            || !leadership_periods.all(|tenure| is_healthy(tenure) || is_crash_loop(tenure))
         {
             return None;
         }
@@ -195,14 +198,14 @@ impl Check<CheckContext<'_>> for Availability {
                 return self.on_lock_lost(node, name, cx);
             }
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
-                if self.end_tenure(node, TenureEnd::StepDown, cx.at) {
+                if self.end_leadership(node, LeadershipEnd::StepDown, cx.at) {
                     self.on_lease_lost(node, cx)?;
                 }
                 if matches!(leadership, Leadership::Leading { .. }) {
-                    self.tenures.push(Tenure { leader: node, since: cx.at, end: None });
+                    self.leadership_periods.push(LeadershipPeriod { leader: node, since: cx.at, end: None });
                 }
             }
-            Happening::Crashed { node } => _ = self.end_tenure(node, TenureEnd::Crash, cx.at),
+            Happening::Crashed { node } => _ = self.end_leadership(node, LeadershipEnd::Crash, cx.at),
             Happening::Handled { .. } if cx.at >= self.next_poll => return self.poll(cx),
             _ => {}
         }

@@ -21,7 +21,7 @@ pub(crate) struct Shared;
 
 /// Returns an entry of `source` that is missing or different in `replica`.
 fn missing<'a>(source: Keys<'a>, replica: Keys<'a>) -> Option<Entry<'a>> {
-    let outlives_margin = |entry: &Entry<'_>| entry.life.is_none_or(|life| life > EXPIRY_MARGIN);
+    let outlives_margin = |entry: &Entry<'_>| entry.life.is_none_or(|ttl| ttl > EXPIRY_MARGIN);
     source.list("").filter(outlives_margin).find(|entry| {
         let other = replica.entry(&entry.key);
         other.is_none_or(|other| (&other.bytes, other.version) != (&entry.bytes, entry.version))

@@ -99,7 +99,7 @@ impl Check<CheckContext<'_>> for DuplicateId {
             }
 
             let [first, second, ..] = running.as_slice() else { continue };
-            let met = cx.world.in_contact(*first, *second);
+            let met = cx.world.link_undisturbed_since(*first, *second);
             let due = met.map(|met| met.max(conflict.cloned) + cx.bounds.conflict);
             if due.is_none_or(|due| cx.at < due) {
                 continue;

@@ -69,7 +69,7 @@ fn is_drained(cx: &CheckContext<'_>) -> bool {
 }
 
 /// Returns whether an event gives the members new work.
-const fn is_load(event: &Happening<'_>) -> bool {
+const fn creates_work(event: &Happening<'_>) -> bool {
     matches!(
         event,
         Happening::Command { .. }
@@ -82,7 +82,9 @@ const fn is_load(event: &Happening<'_>) -> bool {
 impl Check<CheckContext<'_>> for Recovery {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         self.budget.track_joins(event);
-        if matches!(event, Happening::Limited { .. }) || self.phase != Phase::NeverLimited && is_load(event) {
+        if matches!(event, Happening::Limited { .. })
+            || self.phase != Phase::NeverLimited && creates_work(event)
+        {
             self.restart(cx.at);
         }
 

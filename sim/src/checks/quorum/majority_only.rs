@@ -21,9 +21,10 @@ pub(crate) struct MajorityOnly {
 }
 
 impl MajorityOnly {
-    fn check_sides(cx: &CheckContext<'_>, is_end: bool) -> Result<(), Violation> {
+    fn check_sides(cx: &CheckContext<'_>, is_end_of_run: bool) -> Result<(), Violation> {
         let Some(stable_since) = cx.world.stable_since() else { return Ok(()) };
-        let bound = if is_end { cx.bounds.agreement } else { cx.bounds.completeness + cx.bounds.freeze };
+        let bound =
+            if is_end_of_run { cx.bounds.agreement } else { cx.bounds.completeness + cx.bounds.freeze };
         if stable_since + bound > cx.at {
             return Ok(());
         }
@@ -32,7 +33,7 @@ impl MajorityOnly {
         for side in sides {
             let members: Vec<Index> = side.into_iter().filter(|node| cx.nodes.is_member(*node)).collect();
             for node in &members {
-                Self::check_member(*node, &members, cx, is_end)?;
+                Self::check_member(*node, &members, cx, is_end_of_run)?;
             }
         }
         Ok(())
@@ -42,7 +43,7 @@ impl MajorityOnly {
         index: Index,
         members: &[Index],
         cx: &CheckContext<'_>,
-        is_end: bool,
+        is_end_of_run: bool,
     ) -> Result<(), Violation> {
         let version =
             |node: &Index| cx.node(*node).map_or(RosterVersion::NONE, |node| node.quorum().version());
@@ -52,7 +53,7 @@ impl MajorityOnly {
             quorum.is_some_and(|quorum| quorum.roster().is_some() && !quorum.sleeps())
         };
         let other = members.iter().find(|other| version(other) != version(&index));
-        if is_end
+        if is_end_of_run
             && let Some(other) = other
             && members.iter().any(follows)
         {
@@ -64,14 +65,14 @@ impl MajorityOnly {
         let Some(roster) = quorum.roster() else { return Ok(()) };
         cx.count_evaluation();
 
-        let life = |node: &Index| cx.node(*node).map_or(Life::UNKNOWN, |node| node.quorum().life());
-        let has_lost_disk = |node: &Index| life(node).is_unknown();
+        let generation = |node: &Index| cx.node(*node).map_or(Life::UNKNOWN, |node| node.quorum().life());
+        let has_lost_disk = |node: &Index| generation(node).is_unknown();
         let is_undisputed =
-            members.iter().all(|member| life(member) == quorum.life() || has_lost_disk(member));
+            members.iter().all(|member| generation(member) == quorum.life() || has_lost_disk(member));
         // A voter helps to verify a restored roster only if the voter has the same generation or has lost its
         // disk.
         let counts = |member: &Index| {
-            !quorum.sleeps() || life(member) == quorum.life() || is_undisputed && has_lost_disk(member)
+            !quorum.sleeps() || generation(member) == quorum.life() || is_undisputed && has_lost_disk(member)
         };
         let runs = |id| members.iter().any(|member| cx.world.id(*member) == id && counts(member));
 
@@ -83,7 +84,7 @@ impl MajorityOnly {
         }
 
         let is_up = quorum.quorum_state() == QuorumState::Up;
-        if is_up && !tally.has_quorum() || is_end && !is_up && tally.has_quorum() {
+        if is_up && !tally.has_quorum() || is_end_of_run && !is_up && tally.has_quorum() {
             let text = format!(
                 "quorum state is {}, but {} of {} voters run on its side, long after the last change",
                 quorum.quorum_state(),

@@ -40,13 +40,16 @@ impl RosterNotices {
         let reported = self.processes.entry(index).or_default();
 
         let archived = core::mem::take(&mut reported.archived);
-        let life = node.quorum().life();
+        let generation = node.quorum().life();
         let version = node.quorum().version();
-        let last = reported.last_roster.replace((life, version)).filter(|(life, _)| !life.is_unknown());
-        if let Some((before, _)) = last.filter(|last| !is_same_cluster(*last, (life, version))) {
+        let last = reported
+            .last_roster
+            .replace((generation, version))
+            .filter(|(generation, _)| !generation.is_unknown());
+        if let Some((before, _)) = last.filter(|last| !is_same_cluster(*last, (generation, version))) {
             cx.count_evaluation();
             if !archived.contains(&before) {
-                let text = format!("moved from generation {before} to {life} without a notice");
+                let text = format!("moved from generation {before} to {generation} without a notice");
                 return Err(cx.violation(index, text));
             }
         }
@@ -71,8 +74,8 @@ impl RosterNotices {
 impl Check<CheckContext<'_>> for RosterNotices {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
-            Happening::Notice { node, notice: Notice::LeftAside { life, .. } } => {
-                self.processes.entry(node).or_default().archived.push(*life);
+            Happening::Notice { node, notice: Notice::LeftAside { life: generation, .. } } => {
+                self.processes.entry(node).or_default().archived.push(*generation);
             }
             Happening::Notice { node, notice: Notice::RosterSleeps { .. } } => {
                 self.processes.entry(node).or_default().has_reported_unverified = true;
@@ -122,9 +125,10 @@ mod tests {
         let version = node.quorum().version();
         history.sets_node(0, node).assert_passes();
 
-        for life in [first, Life(first.0 + 1)] {
+        for generation in [first, Life(first.0 + 1)] {
             let roster = Roster::default();
-            history.notices(0, &Notice::LeftAside { life, version, roster, keys: 0, to: NodeId(3) });
+            history
+                .notices(0, &Notice::LeftAside { life: generation, version, roster, keys: 0, to: NodeId(3) });
         }
         history.sets_node(0, voter(1, 3, 1)).assert_passes();
     }

@@ -32,7 +32,7 @@ impl Builder {
         }
 
         if !has_faults {
-            return self.quiet_hand_over();
+            return self.resign_in_stable_cluster();
         }
         if self.random.chance(200_000) {
             self.act(Duration::ZERO, Op::Downgrades);
@@ -110,7 +110,7 @@ impl Builder {
 
     /// Makes the leader of a stable cluster resign, and then requests a previously unused lock. The successor
     /// must grant it without waiting for earlier locks to expire (check CE9).
-    fn quiet_hand_over(&mut self) {
+    fn resign_in_stable_cluster(&mut self) {
         let at = self.plan.safety.max(self.lease() * 10);
         let lasts = self.lease() + Duration::from_secs(2);
         self.act(at, Op::HandOver { leaves: false, lasts });

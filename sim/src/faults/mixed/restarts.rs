@@ -48,7 +48,7 @@ impl Builder {
             self.act(leave, Op::Leave { node, within });
             self.act(join, Op::Join { node });
             if self.random.chance(600_000) {
-                self.hide_rejoin(node, leave, join);
+                self.hide_rejoin_from_leader(node, leave, join);
             }
 
             for (at, node) in [(join + lease / 8, node), (join + lease / 2, other)] {
@@ -62,7 +62,7 @@ impl Builder {
     /// Hides a member's leave and rejoin from the leader, and then isolates the member. The leader may thus
     /// grant the member a lock, and only afterwards learn of the outdated leave. The isolated member cannot
     /// renew that lock.
-    fn hide_rejoin(&mut self, node: Index, leave: Duration, join: Duration) {
+    fn hide_rejoin_from_leader(&mut self, node: Index, leave: Duration, join: Duration) {
         let at = leave - Duration::from_millis(1);
         self.act(at, Op::Leader { fault: LeaderFault::Isolate, lasts: join - at });
 

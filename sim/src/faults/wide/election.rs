@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use bruit_core::Command;
 
-use super::WideBuilder;
+use super::ExtraFaultsBuilder;
 use crate::base::Index;
 use crate::faults::{Field, Kind, Setting};
 use crate::kernel::{LeaderFault, Op};
@@ -12,7 +12,7 @@ use crate::kernel::{LeaderFault, Op};
 /// The maximum number of initial voters.
 const VOTERS_MAX: u32 = 7;
 
-impl WideBuilder {
+impl ExtraFaultsBuilder {
     /// The members elect a leader, in most plans with leases. Each fault targets the current leader, and
     /// lasts up to three leases.
     pub(super) fn elections(&mut self) {

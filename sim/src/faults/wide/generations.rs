@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use super::WideBuilder;
+use super::ExtraFaultsBuilder;
 use crate::base::{Index, Random};
 use crate::faults::Kind;
 use crate::kernel::{Memory, Op};
@@ -41,14 +41,14 @@ fn are_compatible(one: Kind, other: Kind) -> bool {
     (suits_old_versions || !has(Kind::FormerMembers)) && !(is_without_roster && has(Kind::ForeignDisks))
 }
 
-impl WideBuilder {
+impl ExtraFaultsBuilder {
     pub(super) fn add_generation_acts(&mut self, kind: Kind) {
         match kind {
             Kind::ForeignDisks => self.foreign_disks(),
             Kind::OldDisks => self.old_disks(),
             Kind::FirstRosters => self.first_rosters(),
             Kind::ForcedRosters => self.forced_rosters(),
-            Kind::FullStops => self.full_stops(),
+            Kind::FullStops => self.whole_cluster_crashes(),
             Kind::Rebuilds => self.rebuilds(),
             Kind::FormerMembers => {
                 let nodes = self.builder.random_group();
@@ -123,7 +123,7 @@ impl WideBuilder {
     }
 
     /// Crashes all members within a second, and restarts them in random order.
-    fn full_stops(&mut self) {
+    fn whole_cluster_crashes(&mut self) {
         for _ in 0..self.number(1, 2) {
             let has_disk_loss = self.random().chance(300_000);
             let wiped = if has_disk_loss { self.builder.random_group() } else { Vec::new() };

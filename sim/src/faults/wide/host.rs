@@ -4,12 +4,12 @@ use core::time::Duration;
 
 use bruit_core::broadcast::PersistSeen;
 
-use super::WideBuilder;
+use super::ExtraFaultsBuilder;
 use crate::base::Index;
 use crate::kernel::{Memory, Op, Release};
 use crate::network::{InFlight, Link, PairLink, Partition};
 
-impl WideBuilder {
+impl ExtraFaultsBuilder {
     /// Makes disks fail all writes for a while. Enables `persist_seen`, so that there are writes to fail.
     pub(super) fn disk_failures(&mut self) {
         if self.plan.broadcast.persist_seen == PersistSeen::Never {
@@ -76,7 +76,7 @@ impl WideBuilder {
         self.act(at, Op::Cut { cut, in_flight, flap: None, lasts, gray: None });
     }
 
-    pub(super) fn many_splits(&mut self) {
+    pub(super) fn repeated_partitions(&mut self) {
         for _ in 0..self.number(1, 3) {
             let mut nodes: Vec<Index> = (0..self.plan.nodes).map(Index).collect();
             self.random().shuffle(&mut nodes);

@@ -2,12 +2,12 @@
 
 use core::time::Duration;
 
-use super::{FollowUp, WideBuilder};
+use super::{ExtraFaultsBuilder, FollowUp};
 use crate::base::Index;
 use crate::kernel::{Memory, Op, Release};
 use crate::process::WallClock;
 
-impl WideBuilder {
+impl ExtraFaultsBuilder {
     pub(super) fn takeovers(&mut self) {
         let Some((former, at)) = self.reserve_victim(Duration::from_secs(11)) else { return };
         let taken_at = at + self.millis(300, 10_000);
@@ -137,7 +137,7 @@ impl WideBuilder {
         }
     }
 
-    pub(super) fn repeated_amnesia(&mut self) {
+    pub(super) fn repeated_disk_loss(&mut self) {
         let first = Index(self.number(0, self.plan.nodes - 1));
         for _ in 0..self.number(2, 5) {
             let lasts = self.millis(1, 5_000);

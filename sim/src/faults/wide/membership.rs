@@ -4,12 +4,12 @@ use core::time::Duration;
 
 use bruit_core::Admission;
 
-use super::{ADMIT_BEFORE_END, FollowUp, SPAWN, WideBuilder};
+use super::{ADMIT_BEFORE_END, ExtraFaultsBuilder, FollowUp, SPAWN};
 use crate::base::Index;
 use crate::faults::Field;
 use crate::kernel::{Answers, Memory, Op};
 
-impl WideBuilder {
+impl ExtraFaultsBuilder {
     /// Makes some members leave. A third of those processes exit soon afterwards.
     pub(super) fn leaves(&mut self) {
         for _ in 0..self.number(1, 1 + self.plan.nodes / 4) {

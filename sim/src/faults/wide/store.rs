@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use super::{FollowUp, WideBuilder};
+use super::{ExtraFaultsBuilder, FollowUp};
 use crate::base::{Index, Purpose, Random};
 use crate::faults::Kind;
 use crate::kernel::Op;
@@ -27,7 +27,7 @@ pub(super) fn kinds(seed: u64) -> Vec<Kind> {
     kinds
 }
 
-impl WideBuilder {
+impl ExtraFaultsBuilder {
     /// Spawns processes that learn a member's address only later, and write a default value around that time.
     pub(super) fn delayed_seeds(&mut self) {
         for _ in 0..self.number(1, 3) {

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use super::{SEEDS, WideBuilder};
+use super::{ExtraFaultsBuilder, SEEDS};
 use crate::base::{Index, Purpose, Random};
 use crate::faults::Kind;
 use crate::kernel::Op;
@@ -78,7 +78,7 @@ pub(super) fn is_compatible(seed: u64, kind: Kind) -> bool {
     position.is_some_and(|position| !chance(0, 333_333) && chance(1 + position as u64, 700_000))
 }
 
-impl WideBuilder {
+impl ExtraFaultsBuilder {
     pub(super) fn add_topology_acts(&mut self, kind: Kind) {
         match kind {
             Kind::Faces => self.interfaces(),

@@ -226,12 +226,12 @@ impl World {
             Reaction::Nothing => return,
             Reaction::Refute => identity.refute(),
             Reaction::Jump(reported) | Reaction::Outrank { above: Some(reported), .. } => {
-                assert!(identity.jump(reported, 0), "the model's epochs are small");
+                assert!(identity.jump_epoch(reported, 0), "the model's epochs are small");
             }
             Reaction::Outrank { above: None, .. } => return,
             Reaction::Reseed { reported, below, route } => {
                 identity.reseed(boot, below, route, Time::ZERO);
-                assert!(identity.jump(reported, 0), "the model's epochs are small");
+                assert!(identity.jump_epoch(reported, 0), "the model's epochs are small");
                 self.boots = boot;
             }
             Reaction::Stop { .. } => {
@@ -278,14 +278,16 @@ impl World {
                 };
                 identity.on_update_with_boot(update, local, Time::ZERO)
             }
-            Packet::Ask { index: requester, nonce, .. } => match identity.on_ask(nonce, local, Time::ZERO) {
-                Answer::Own(reaction) => reaction,
-                Answer::Claim => {
-                    let rank = identity.rank();
-                    self.wire.insert(Packet::Claim { from: index, index: requester, nonce, rank });
-                    Reaction::Nothing
+            Packet::Ask { index: requester, nonce, .. } => {
+                match identity.on_id_challenge(nonce, local, Time::ZERO) {
+                    Answer::Own(reaction) => reaction,
+                    Answer::Claim => {
+                        let rank = identity.rank();
+                        self.wire.insert(Packet::Claim { from: index, index: requester, nonce, rank });
+                        Reaction::Nothing
+                    }
                 }
-            },
+            }
             Packet::Claim { from, nonce, rank, .. } => {
                 let route = Route { addr: Some(addr(from)), via: None };
                 identity.on_claim(nonce, rank, route, local, Time::ZERO)
@@ -312,7 +314,7 @@ impl World {
 
         if index == CLONE
             && self.runs(OLD)
-            && self.processes[OLD].identity.on_ask(nonce, addr(OLD), Time::ZERO) == Answer::Claim
+            && self.processes[OLD].identity.on_id_challenge(nonce, addr(OLD), Time::ZERO) == Answer::Claim
         {
             let rank = self.processes[OLD].identity.rank();
             self.deliver(index, Packet::Claim { from: OLD, index, nonce, rank });
@@ -335,7 +337,7 @@ impl World {
         if let Some((incarnation, _)) =
             reported.filter(|(reported, _)| *reported >= newcomer.identity.incarnation())
         {
-            assert!(newcomer.identity.jump(incarnation, 0), "the model's epochs are small");
+            assert!(newcomer.identity.jump_epoch(incarnation, 0), "the model's epochs are small");
         }
         self.publish(NEW);
     }

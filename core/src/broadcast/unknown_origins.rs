@@ -11,7 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::Peers;
-use crate::reconcile::{MEMBERS, Partner};
+use crate::reconcile::{MEMBERS, Peer};
 use crate::wire::{ForwardTask, Item, Payload, Want};
 
 /// The capacity of the buffer. On overflow the oldest message is dropped, and is repaired once its origin is
@@ -29,7 +29,7 @@ pub(super) struct UnknownOriginBuffer {
 /// A buffered [`Received`] that owns its bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct BufferedMessage {
-    from: Partner,
+    from: Peer,
     id: Payload,
     hops: u8,
     item: Box<[u8]>,
@@ -62,7 +62,7 @@ impl UnknownOriginBuffer {
 
     /// Requests an origin's record from a member. At most one request is sent per call, to prevent traffic
     /// amplification (rule F6).
-    pub(super) fn request_record(&mut self, id: NodeId, of: Partner, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn request_record(&mut self, id: NodeId, of: Peer, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.requested_at.replace(cx.now) != Some(cx.now) {
             // The request goes to the address in the member's record, wherever the datagram came from.
             let Some(addr) = peers.receiver(of.id) else { return };

@@ -28,17 +28,17 @@ pub(in crate::membership) const TRIES_MIN: u32 = 3;
 
 /// The addresses to join through, and the progress of the join.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::membership) struct Contacts {
+pub(in crate::membership) struct JoinTargets {
     /// The addresses from the application. They are never removed.
-    pub(in crate::membership) seeds: Vec<Contact>,
+    pub(in crate::membership) seeds: Vec<JoinTarget>,
     /// The addresses from an external source, such as DNS. Each new result replaces them.
-    pub(in crate::membership) peers: Vec<Contact>,
+    pub(in crate::membership) peers: Vec<JoinTarget>,
     /// The addresses of the nodes in the roster.
-    pub(in crate::membership) roster_nodes: Vec<Contact>,
+    pub(in crate::membership) roster_nodes: Vec<JoinTarget>,
     /// The members that have responded to a multicast Join.
     pub(in crate::membership) found: MulticastResponders,
     /// The member addresses from disk (the hints) that are still being tried (rule B25).
-    pub(in crate::membership) hinted: Vec<Contact>,
+    pub(in crate::membership) hinted: Vec<JoinTarget>,
     /// The destination of the last Join.
     pub(in crate::membership) last_join_to: Option<SocketAddr>,
     /// The members that recently joined through this node, oldest first.
@@ -49,7 +49,7 @@ pub(in crate::membership) struct Contacts {
     pub(in crate::membership) joined: bool,
     /// Whether a datagram from another process of the cluster has arrived since the start. This becomes true
     /// before `joined` does.
-    pub(in crate::membership) has_contact: bool,
+    pub(in crate::membership) has_reached_member: bool,
     /// When this node claimed its id.
     pub(in crate::membership) since: Time,
     /// Until this time, this node expects members whose addresses it does not know yet.
@@ -59,12 +59,12 @@ pub(in crate::membership) struct Contacts {
     notice_backoff: Duration,
     /// The current event's Joins that must be sent from a new source port.
     #[serde(skip)]
-    pub(in crate::membership) new_port_joins: Vec<FromNewPort>,
+    pub(in crate::membership) new_port_joins: Vec<TemporaryPortDatagram>,
 }
 
 /// A datagram that must be sent from a temporary port instead of the main socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FromNewPort {
+pub(crate) struct TemporaryPortDatagram {
     pub(crate) to: SocketAddr,
     pub(crate) bytes: Vec<u8>,
     /// Whether to reuse the last temporary port, because this datagram responds to one that arrived there.
@@ -73,7 +73,7 @@ pub(crate) struct FromNewPort {
 
 /// An address to send a Join to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::membership) struct Contact {
+pub(in crate::membership) struct JoinTarget {
     pub(in crate::membership) addr: SocketAddr,
     /// The member that last responded from this address.
     pub(in crate::membership) member: NodeId,
@@ -81,15 +81,15 @@ pub(in crate::membership) struct Contact {
     /// response needs no new cookie.
     pub(in crate::membership) cookie: u64,
     /// Whether a Join has been sent since the last JoinEcho from this address.
-    pub(in crate::membership) awaits_echo: bool,
+    pub(in crate::membership) awaits_join_echo: bool,
     /// Whether a Join with a cookie has been sent since the last JoinAnswer from this address.
     pub(in crate::membership) awaits_answer: bool,
     /// The number of Joins sent since the last response from this address.
     pub(in crate::membership) tries: u32,
     /// Whether a member of another cluster has responded from this address.
     pub(in crate::membership) is_other_cluster: bool,
-    /// The id and boot number of the process that answered a Join to this contact, if the answer came from a
-    /// different address (rule B18).
+    /// The id and boot number of the process that answered a Join to this join target, if the answer came
+    /// from a different address (rule B18).
     pub(in crate::membership) responder: Option<(NodeId, u64)>,
     /// Whether several members may share this address, as behind a load balancer. This is assumed if the
     /// responding member advertises a different address.
@@ -100,12 +100,12 @@ pub(in crate::membership) struct Contact {
     pub(in crate::membership) uses_new_port: bool,
 }
 
-impl Contact {
+impl JoinTarget {
     /// Records that a Join is sent. A load balancer may choose the receiver by source port, and may choose
     /// this node itself. Every second Join therefore uses a new port if earlier ones got no response, or a
     /// response from a process at a different address.
     pub(in crate::membership) fn note_join_sent(&mut self) {
-        self.awaits_echo = true;
+        self.awaits_join_echo = true;
         self.tries = self.tries.saturating_add(1);
         self.joins_sent = self.joins_sent.wrapping_add(1);
 
@@ -120,7 +120,7 @@ impl Contact {
             addr,
             member: NodeId::NOBODY,
             cookie: 0,
-            awaits_echo: false,
+            awaits_join_echo: false,
             awaits_answer: false,
             tries: 0,
             is_other_cluster: false,
@@ -132,7 +132,7 @@ impl Contact {
     }
 }
 
-impl Contacts {
+impl JoinTargets {
     pub(in crate::membership) fn new(secret: u64) -> Self {
         Self {
             seeds: Vec::new(),
@@ -144,7 +144,7 @@ impl Contacts {
             joiners: VecDeque::new(),
             secret,
             joined: false,
-            has_contact: false,
+            has_reached_member: false,
             since: Time::ZERO,
             expected_until: Time::ZERO,
             next_notice_at: Time::ZERO,
@@ -156,26 +156,26 @@ impl Contacts {
     /// Resets the progress for a new join.
     pub(in crate::membership) fn begin(&mut self, now: Time) {
         self.joined = false;
-        self.has_contact = false;
+        self.has_reached_member = false;
         self.next_notice_at = now + NOTICE_BACKOFF_MIN;
         self.notice_backoff = NOTICE_BACKOFF_MIN;
-        for contact in self.all_mut() {
-            contact.tries = 0;
-            contact.is_other_cluster = false;
+        for join_target in self.all_mut() {
+            join_target.tries = 0;
+            join_target.is_other_cluster = false;
         }
     }
 
-    /// Returns a notice for each contact through which joining fails, if notices are due (rule B13).
+    /// Returns a notice for each join target through which joining fails, if notices are due (rule B13).
     pub(in crate::membership) fn failures(&mut self, local: SocketAddr, now: Time) -> Vec<Notice<'static>> {
         if now < self.next_notice_at {
             return Vec::new();
         }
 
-        let failure = |contact: Contact| match contact {
+        let failure = |join_target: JoinTarget| match join_target {
             // Do not report a silent multicast group, because nobody responds to a cluster's first member.
-            Contact { addr, .. } if is_multicast_or_broadcast(addr.ip()) => None,
-            Contact { addr, is_other_cluster: true, .. } => Some(Notice::SeedOfOtherCluster { addr }),
-            Contact { addr, tries: tries @ TRIES_MIN.., .. } => Some(Notice::SeedSilent { addr, tries }),
+            JoinTarget { addr, .. } if is_multicast_or_broadcast(addr.ip()) => None,
+            JoinTarget { addr, is_other_cluster: true, .. } => Some(Notice::SeedOfOtherCluster { addr }),
+            JoinTarget { addr, tries: tries @ TRIES_MIN.., .. } => Some(Notice::SeedSilent { addr, tries }),
             _ => None,
         };
         let failures: Vec<_> = self.others(local).filter_map(failure).collect();
@@ -215,22 +215,22 @@ impl Contacts {
         let peers = merged(&[], addrs);
         check_limit(self.seeds.len() + peers.len(), Field::Peers)?;
         let old = core::mem::replace(&mut self.peers, peers);
-        let known = |contact: &&Contact| old.iter().any(|old| old.addr == contact.addr);
+        let known = |join_target: &&JoinTarget| old.iter().any(|old| old.addr == join_target.addr);
         Ok(self.peers.iter().filter(|peer| !known(peer)).map(|peer| peer.addr).collect())
     }
 
-    pub(in crate::membership) fn all(&self) -> impl Iterator<Item = Contact> {
+    pub(in crate::membership) fn all(&self) -> impl Iterator<Item = JoinTarget> {
         self.seeds.iter().chain(&self.peers).chain(&self.roster_nodes).copied()
     }
 
-    /// Returns all contacts, including multicast responders and remembered members.
-    pub(in crate::membership) fn all_with_temporary(&self) -> impl Iterator<Item = Contact> {
-        self.all().chain(self.found.contacts.iter().chain(&self.hinted).copied())
+    /// Returns all join targets, including multicast responders and remembered members.
+    pub(in crate::membership) fn all_with_temporary(&self) -> impl Iterator<Item = JoinTarget> {
+        self.all().chain(self.found.join_targets.iter().chain(&self.hinted).copied())
     }
 
-    pub(in crate::membership) fn all_mut(&mut self) -> impl Iterator<Item = &mut Contact> {
+    pub(in crate::membership) fn all_mut(&mut self) -> impl Iterator<Item = &mut JoinTarget> {
         let given = self.seeds.iter_mut().chain(&mut self.peers).chain(&mut self.roster_nodes);
-        given.chain(&mut self.found.contacts).chain(&mut self.hinted)
+        given.chain(&mut self.found.join_targets).chain(&mut self.hinted)
     }
 
     /// Replaces the addresses of the roster's nodes (rule E15).
@@ -244,69 +244,76 @@ impl Contacts {
         }
     }
 
-    /// Adds a roster node's address, unless it is already a contact.
+    /// Adds a roster node's address, unless it is already a join target.
     pub(in crate::membership) fn add_roster_node(&mut self, member: NodeId, addr: SocketAddr) {
         if !self.has(addr) {
-            self.roster_nodes.push(Contact { member, ..Contact::new(addr) });
+            self.roster_nodes.push(JoinTarget { member, ..JoinTarget::new(addr) });
         }
     }
 
-    /// Returns all contacts except the address `local`.
-    pub(in crate::membership) fn others(&self, local: SocketAddr) -> impl Iterator<Item = Contact> {
-        self.all().filter(move |contact| contact.addr != local)
+    /// Returns all join targets except the address `local`.
+    pub(in crate::membership) fn others(&self, local: SocketAddr) -> impl Iterator<Item = JoinTarget> {
+        self.all().filter(move |join_target| join_target.addr != local)
     }
 
     /// Returns whether there is no seed or peer other than the address `local`.
-    pub(in crate::membership) fn has_no_contact_except(&self, local: SocketAddr) -> bool {
-        self.seeds.iter().chain(&self.peers).all(|contact| contact.addr == local)
+    pub(in crate::membership) fn has_no_target_except(&self, local: SocketAddr) -> bool {
+        self.seeds.iter().chain(&self.peers).all(|join_target| join_target.addr == local)
     }
 
     /// Returns whether this node appears to be the only member: every seed and peer is the address `local` or
     /// an unresponsive multicast group.
     pub(in crate::membership) fn is_only_member(&self, local: SocketAddr) -> bool {
-        let is_silent =
-            |contact: &Contact| is_multicast_or_broadcast(contact.addr.ip()) && contact.tries >= TRIES_MIN;
-        self.seeds.iter().chain(&self.peers).all(|contact| contact.addr == local || is_silent(contact))
+        let is_silent = |join_target: &JoinTarget| {
+            is_multicast_or_broadcast(join_target.addr.ip()) && join_target.tries >= TRIES_MIN
+        };
+        self.seeds
+            .iter()
+            .chain(&self.peers)
+            .all(|join_target| join_target.addr == local || is_silent(join_target))
     }
 
     pub(in crate::membership) fn has(&self, addr: SocketAddr) -> bool {
-        self.all().any(|contact| contact.addr == addr)
+        self.all().any(|join_target| join_target.addr == addr)
     }
 
-    /// Clears the contact's `awaits_echo` flag and returns its previous value.
-    pub(in crate::membership) fn take_awaits_echo(&mut self, addr: SocketAddr) -> bool {
-        let awaits_echo =
-            self.all_with_temporary().any(|contact| contact.addr == addr && contact.awaits_echo);
-        self.update(addr, |contact| contact.awaits_echo = false);
-        awaits_echo
+    /// Clears the join target's `awaits_join_echo` flag and returns its previous value.
+    pub(in crate::membership) fn take_awaits_join_echo(&mut self, addr: SocketAddr) -> bool {
+        let awaits_join_echo = self
+            .all_with_temporary()
+            .any(|join_target| join_target.addr == addr && join_target.awaits_join_echo);
+        self.update(addr, |join_target| join_target.awaits_join_echo = false);
+        awaits_join_echo
     }
 
-    /// Attributes a JoinEcho from an unexpected address to a contact with a pending Join.
+    /// Attributes a JoinEcho from an unexpected address to a join target with a pending Join.
     ///
     /// A multihomed host or a process behind a load balancer may respond from a different address. Each Join
-    /// accepts one echo. The preferred contact is the one for which `process` has responded before, then the
-    /// destination of the last Join, then a random one.
-    pub(in crate::membership) fn attribute_echo(
+    /// accepts one echo. The preferred join target is the one for which `process` has responded before, then
+    /// the destination of the last Join, then a random one.
+    pub(in crate::membership) fn match_join_echo_to_target(
         &mut self,
         process: (NodeId, u64),
         rng: &mut Rng,
     ) -> Option<SocketAddr> {
-        let is_pending =
-            |contact: &Contact| contact.awaits_echo && !is_multicast_or_broadcast(contact.addr.ip());
-        let pending: Vec<Contact> = self.all().filter(is_pending).collect();
-        let known = pending.iter().find(|contact| contact.responder == Some(process));
-        let last = pending.iter().find(|contact| Some(contact.addr) == self.last_join_to);
+        let is_pending = |join_target: &JoinTarget| {
+            join_target.awaits_join_echo && !is_multicast_or_broadcast(join_target.addr.ip())
+        };
+        let pending: Vec<JoinTarget> = self.all().filter(is_pending).collect();
+        let known = pending.iter().find(|join_target| join_target.responder == Some(process));
+        let last = pending.iter().find(|join_target| Some(join_target.addr) == self.last_join_to);
         let any = || (!pending.is_empty()).then(|| &pending[rng.below(pending.len())]);
         let addr = known.or(last).or_else(any)?.addr;
-        self.update(addr, |contact| contact.responder = Some(process));
+        self.update(addr, |join_target| join_target.responder = Some(process));
         Some(addr)
     }
 
-    /// Returns the contact for which a JoinAnswer from `process` is expected, regardless of the source
+    /// Returns the join target for which a JoinAnswer from `process` is expected, regardless of the source
     /// address.
     pub(in crate::membership) fn answered_by(&self, process: (NodeId, u64)) -> Option<SocketAddr> {
-        let is_match = |contact: &Contact| contact.awaits_answer && contact.responder == Some(process);
-        self.all().find(is_match).map(|contact| contact.addr)
+        let is_match =
+            |join_target: &JoinTarget| join_target.awaits_answer && join_target.responder == Some(process);
+        self.all().find(is_match).map(|join_target| join_target.addr)
     }
 
     /// Accepts a JoinEcho from an unexpected address as a response to a multicast Join. Returns false if it
@@ -314,39 +321,43 @@ impl Contacts {
     pub(in crate::membership) fn accept_multicast_responder(&mut self, addr: SocketAddr) -> bool {
         let is_found = !self.has(addr) && self.found.take(addr);
         if is_found {
-            for group in self.all_mut().filter(|contact| is_multicast_or_broadcast(contact.addr.ip())) {
+            for group in self.all_mut().filter(|join_target| is_multicast_or_broadcast(join_target.addr.ip()))
+            {
                 group.tries = 0;
             }
         }
         is_found
     }
 
-    /// Clears the contact's `awaits_answer` flag and returns its previous value.
+    /// Clears the join target's `awaits_answer` flag and returns its previous value.
     pub(in crate::membership) fn take_awaits_answer(&mut self, addr: SocketAddr) -> bool {
-        let awaits_answer =
-            self.all_with_temporary().any(|contact| contact.addr == addr && contact.awaits_answer);
-        self.update(addr, |contact| contact.awaits_answer = false);
+        let awaits_answer = self
+            .all_with_temporary()
+            .any(|join_target| join_target.addr == addr && join_target.awaits_answer);
+        self.update(addr, |join_target| join_target.awaits_answer = false);
         awaits_answer
     }
 
     /// Returns the addresses from which a JoinAnswer is expected.
     pub(in crate::membership) fn awaiting_answer(&self) -> impl Iterator<Item = SocketAddr> {
-        self.all_with_temporary().filter(|contact| contact.awaits_answer).map(|contact| contact.addr)
+        self.all_with_temporary()
+            .filter(|join_target| join_target.awaits_answer)
+            .map(|join_target| join_target.addr)
     }
 
     /// Returns whether the current Join to `addr` uses a new source port.
     pub(in crate::membership) fn uses_new_port(&self, addr: SocketAddr) -> bool {
-        self.all().any(|contact| contact.addr == addr && contact.uses_new_port)
+        self.all().any(|join_target| join_target.addr == addr && join_target.uses_new_port)
     }
 
     /// Returns whether `cookie` is the last cookie received from `addr`.
     pub(in crate::membership) fn has_cookie(&self, addr: SocketAddr, cookie: u64) -> bool {
-        self.all_with_temporary().any(|contact| (contact.addr, contact.cookie) == (addr, cookie))
+        self.all_with_temporary().any(|join_target| (join_target.addr, join_target.cookie) == (addr, cookie))
     }
 
-    pub(in crate::membership) fn update(&mut self, addr: SocketAddr, change: impl Fn(&mut Contact)) {
-        for contact in self.all_mut().filter(|contact| contact.addr == addr) {
-            change(contact);
+    pub(in crate::membership) fn update(&mut self, addr: SocketAddr, change: impl Fn(&mut JoinTarget)) {
+        for join_target in self.all_mut().filter(|join_target| join_target.addr == addr) {
+            change(join_target);
         }
     }
 
@@ -388,12 +399,12 @@ impl Contacts {
     }
 }
 
-/// The contacts `old`, followed by a contact for each new address.
-fn merged(old: &[Contact], new: &[SocketAddr]) -> Vec<Contact> {
+/// The join targets `old`, followed by a join target for each new address.
+fn merged(old: &[JoinTarget], new: &[SocketAddr]) -> Vec<JoinTarget> {
     let mut all = old.to_vec();
     for addr in new {
-        if !all.iter().any(|contact| contact.addr == *addr) {
-            all.push(Contact::new(*addr));
+        if !all.iter().any(|join_target| join_target.addr == *addr) {
+            all.push(JoinTarget::new(*addr));
         }
     }
     all
@@ -416,7 +427,7 @@ pub(in crate::membership) fn window(now: Time) -> u64 {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::membership) struct MulticastResponders {
     /// The responders to the last multicast Join, and earlier responders whose JoinAnswer is still pending.
-    pub(in crate::membership) contacts: Vec<Contact>,
+    pub(in crate::membership) join_targets: Vec<JoinTarget>,
     /// The number of further responses that will be accepted.
     pub(in crate::membership) remaining: usize,
 }
@@ -427,12 +438,12 @@ impl MulticastResponders {
     pub(in crate::membership) fn take(&mut self, from: SocketAddr) -> bool {
         if self.remaining == 0
             || is_multicast_or_broadcast(from.ip())
-            || self.contacts.iter().any(|contact| contact.addr == from)
+            || self.join_targets.iter().any(|join_target| join_target.addr == from)
         {
             return false;
         }
         self.remaining -= 1;
-        self.contacts.push(Contact::new(from));
+        self.join_targets.push(JoinTarget::new(from));
         true
     }
 }
@@ -443,14 +454,14 @@ mod tests {
 
     #[test]
     fn only_latest_joiners_are_kept() {
-        let mut contacts = Contacts::new(1);
+        let mut join_targets = JoinTargets::new(1);
         for id in 0..100 {
-            contacts.add_joiner(NodeId(id));
+            join_targets.add_joiner(NodeId(id));
         }
         for id in 90..95 {
-            contacts.add_joiner(NodeId(id));
+            join_targets.add_joiner(NodeId(id));
         }
-        let kept: Vec<u64> = contacts.joiners.iter().map(|id| id.0).collect();
+        let kept: Vec<u64> = join_targets.joiners.iter().map(|id| id.0).collect();
         assert_eq!(kept, [84, 85, 86, 87, 88, 89, 95, 96, 97, 98, 99, 90, 91, 92, 93, 94]);
     }
 }
