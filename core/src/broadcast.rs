@@ -79,6 +79,7 @@ use repair::Repairs;
 use reports::Reports;
 use unknown_origins::UnknownOriginBuffer;
 
+pub(crate) use congestion::Path;
 pub use read::{Mark, Pending, Report, Usage};
 pub(crate) use store_payload::{DeliveryProgress, StorePayload, WritePacer};
 

@@ -120,6 +120,10 @@ pub(crate) enum Signal {
     FirstContact,
     /// A member that was Down is live again, so its tables may differ from the local ones.
     MemberBack,
+    /// This node has its first copy of the registers, which its member record must advertise.
+    RegisterTableCreated,
+    /// The registers contain a fencing token above all tokens of this node's lease.
+    TokenUsed(u64),
 }
 
 /// A FIFO queue of undelivered signals. The queue is drained after each message and each timer, which bounds

@@ -7,10 +7,12 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::base::id::{MemberState, NodeId};
+use crate::base::text::join_names;
 use crate::election::Leadership;
 use crate::error::Rejected;
 use crate::node::Node;
 use crate::quorum::{NodeStatus, Reason};
+use crate::registers::{RegisterError, RegisterState};
 
 impl Node {
     /// Returns a message for the user that explains why a command was rejected.
@@ -40,6 +42,13 @@ impl Node {
         let text = rejected.to_string();
         match rejected {
             Rejected::NotLeader => self.explain_not_leader(),
+            Rejected::RecoveryNeedsLeader => match self.election().leadership() {
+                Leadership::Following { leader, .. } => {
+                    format!("{text}: send the command to {}", self.name_of(leader))
+                }
+                _ => format!("{text}, and there is none; start the voters, or force a new roster first"),
+            },
+            Rejected::RosterUnsettled => self.explain_unsettled_replicas().unwrap_or(text),
             Rejected::UnknownMember(id)
             | Rejected::Unlisted(id)
             | Rejected::ChangesQuorum(id)
@@ -47,6 +56,48 @@ impl Node {
             | Rejected::GaveUpVote(id) => text.replacen(&id.to_string(), &self.name_of(*id), 1),
             _ => text,
         }
+    }
+
+    /// Returns the message of a failed register request, with member names instead of ids.
+    #[must_use]
+    pub fn explain_register_error(&self, error: &RegisterError) -> String {
+        if let RegisterError::Rejected(rejected) = error {
+            return self.explain(rejected);
+        }
+        if *error == RegisterError::Unavailable(RegisterState::NoLeader)
+            && let Some(missing) = self.missing_votes()
+        {
+            return format!("registers unavailable: no leader: {missing}");
+        }
+
+        error.describe(&|id| self.name_of(id))
+    }
+
+    /// Describes a state of the registers, with member names instead of ids.
+    #[must_use]
+    pub fn explain_register_state(&self, state: &RegisterState) -> String {
+        state.describe(&|id| self.name_of(id))
+    }
+
+    /// Explains why the registers delay a change of the voters, if they do.
+    fn explain_unsettled_replicas(&self) -> Option<String> {
+        let registers = self.registers();
+        let state = registers.state().filter(|_| registers.is_in_use())?;
+        if state != RegisterState::Serving {
+            let reason = self.explain_register_state(&state);
+            return Some(format!("the voters cannot change while the registers are unavailable: {reason}"));
+        }
+
+        let replicas = registers.replica_set();
+        let missing = self.quorum().roster()?.usable_voters().filter(|id| !replicas.contains(id));
+        let names: Vec<String> = missing.map(|id| self.name_of(id)).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "the previous change of voters is not committed yet: the registers have not reached {}; retry in a \
+                 few seconds, or undo that change",
+                join_names(&names)
+            )
+        })
     }
 
     fn explain_not_leader(&self) -> String {
@@ -114,15 +165,6 @@ impl Node {
         let member = self.member(id).map(|member| member.name.into_owned());
         let seat = || Some(self.quorum().roster()?.nodes.get(&id)?.name.clone());
         member.or_else(seat).filter(|name| !name.is_empty()).unwrap_or_else(|| id.to_string())
-    }
-}
-
-/// Joins names in the form `a, b and c`.
-fn join_names(names: &[String]) -> String {
-    match names {
-        [] => String::new(),
-        [name] => name.clone(),
-        [first @ .., last] => format!("{} and {last}", first.join(", ")),
     }
 }
 

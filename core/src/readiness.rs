@@ -50,6 +50,9 @@ pub enum Readiness {
     /// The member is a voter, and abstains for one lease period after its start. Stopping another voter now
     /// could leave the leader without a majority.
     Abstaining,
+    /// The member is a voter, and does not count towards the majority of the [registers](crate::registers) yet.
+    /// Stopping another voter now could make them unavailable.
+    NotAdmitted,
 }
 
 impl Node {
@@ -160,7 +163,7 @@ impl Node {
         if needs_disk && self.subsystems.unconfirmed.contains(Slot::Epoch) {
             return Readiness::Unstored(Slot::Epoch);
         }
-        Readiness::Ready
+        if self.registers().awaits_admission() { Readiness::NotAdmitted } else { Readiness::Ready }
     }
 }
 

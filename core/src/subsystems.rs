@@ -28,7 +28,7 @@ use crate::link::{Packed, Shares};
 use crate::membership::{IncomingDatagram, Membership};
 use crate::reconcile::{MEMBERS, TABLES};
 use crate::shards::{Services, Shards};
-use crate::wire::{Datagram, Kind, KvEntries, Message, Swim, Trust};
+use crate::wire::{Capability, Datagram, Kind, KvEntries, Message, Swim, Trust};
 use unconfirmed::UnconfirmedWrites;
 use upper::CachedUpperLayers;
 
@@ -58,7 +58,11 @@ impl Subsystems {
     pub(crate) fn new(boot: Boot, config: &Config, now: Time) -> Result<Self, ConfigError> {
         let epoch = boot.epoch(Rng::new(boot.seed, Stream::Epoch).next_u64())?;
         let upper = CachedUpperLayers::new(&boot, epoch, config, now)?;
-        let membership = Membership::new(boot, epoch, config, now);
+        let mut membership = Membership::new(boot, epoch, config, now);
+        if upper.get().registers.has_table() {
+            membership.members.add_capability(Capability::RegisterTable);
+        }
+
         let shares = Shares::new(Class::ALL.len());
         Ok(Self { upper, membership, unconfirmed: UnconfirmedWrites::default(), shares })
     }
@@ -187,6 +191,7 @@ impl Subsystems {
             | Message::Scuttle(_)
             | Message::Quorum(_)
             | Message::Locks(_)
+            | Message::Registers(_)
             | Message::WithSummary(..)
             | Message::Election(_) => upper.get_mut().on_message(from, message, membership.peers(), cx),
         }
@@ -234,12 +239,15 @@ impl Subsystems {
     /// Tracks this event's disk writes until they are confirmed. The first `before` actions belong to earlier
     /// events.
     pub(crate) fn await_writes(&mut self, before: usize, cx: &Ctx<'_>) {
-        if !UnconfirmedWrites::is_needed(cx.config) {
+        let needs_disk = UnconfirmedWrites::is_needed(cx.config);
+        if !needs_disk && (self.upper.is_idle() || !self.upper.get().registers.is_active()) {
             return;
         }
 
         for (slot, serial) in cx.out.writes(before) {
-            self.unconfirmed.on_write(slot, serial, cx.now);
+            if needs_disk || matches!(slot, Slot::Registers | Slot::RegistersLog) {
+                self.unconfirmed.on_write(slot, serial, cx.now);
+            }
         }
         // A node that has stopped sets no timers.
         if matches!(self.membership.members.phase(), Phase::Left | Phase::Ended) {
@@ -313,7 +321,8 @@ impl Subsystems {
             Command::SetWallClock { nanos } => Ok(kv.set_wall_clock(nanos, cx.now)),
             Command::ChangeRoster(change) => {
                 let token = election.leads(cx.config, cx.now);
-                quorum.rosters.change(change, token, membership.peers(), cx)
+                upper.pass_replicas_to_quorum(membership.peers(), cx);
+                upper.quorum.rosters.change(change, token, membership.peers(), cx)
             }
             Command::GiveUpVote => quorum.rosters.give_up_vote(membership.peers(), cx),
             Command::SetStatus { id, status } => quorum.set_status(id, status, cx),
@@ -364,6 +373,15 @@ impl Subsystems {
                 let (shards, mut services) = upper.shard_services(membership, cx);
                 Ok(shards.release(&set, shard, token, &mut services, cx))
             }
+            Command::Register(request) => {
+                quorum.require_lock_support(membership.peers(), cx)?;
+                upper.registers.submit(request, cx)
+            }
+            Command::RecoverRegisters(source) => {
+                quorum.require_lock_support(membership.peers(), cx)?;
+                let (registers, services) = upper.register_services(membership.peers());
+                registers.recover(source, services, cx)
+            }
             Command::CloseShards(set) => Ok(upper.shards.close(&set, cx)),
             Command::NameVoters(voters) => quorum.name_voters(&voters),
             Command::Discovery(report) => {
@@ -386,6 +404,10 @@ impl Subsystems {
             Slot::Ballot => upper.election.on_stored(serial, self.membership.peers(), cx),
             Slot::Map | Slot::Roster | Slot::Life => upper.quorum.rosters.on_stored(slot, serial, cx),
             Slot::Kv | Slot::KvRecent | Slot::KvLatest => upper.kv.on_stored(slot, serial, cx),
+            Slot::Registers | Slot::RegistersLog => {
+                let (registers, services) = upper.register_services(self.membership.peers());
+                registers.on_stored(slot, serial, services, cx)
+            }
             Slot::Epoch | Slot::Members | Slot::Locks => {}
         }
     }
@@ -420,7 +442,11 @@ impl Subsystems {
         if self.upper.get().kv.awaits_first_contact() {
             self.upper.get_mut().kv.try_start_sync(self.membership.peers(), cx);
         }
-        self.continue_leave(cx);
+        if self.upper.get().leave.is_some() {
+            // A timer of the registers may complete the current stage of the leave.
+            self.follow_registers(cx);
+            self.continue_leave(cx);
+        }
 
         if cx.config.election.mode != ElectionMode::Off {
             // A leader that has no lock tokens left needs a new lease (rule E21).
@@ -430,6 +456,7 @@ impl Subsystems {
             }
             self.follow_election(cx);
         }
+        self.follow_registers(cx);
         if self.upper.get().quorum.has_roster() {
             self.upper.get_mut().follow_leader(false, self.membership.peers(), cx);
         }
@@ -486,6 +513,22 @@ impl Subsystems {
             let (shards, mut services) = self.upper.get_mut().shard_services(&self.membership, cx);
             call(shards, &mut services, cx);
         }
+    }
+
+    fn follow_registers(&mut self, cx: &mut Ctx<'_>) {
+        if cx.config.election.mode != ElectionMode::Lease && !self.upper.get().registers.is_active() {
+            return;
+        }
+
+        let (registers, services) = self.upper.get_mut().register_services(self.membership.peers());
+        registers.follow(services, cx);
+
+        // The registers can make the leader step down, which the application must learn in the same event.
+        if !cx.signals.is_empty() && cx.config.election.mode == ElectionMode::Lease {
+            self.drain_signals(cx);
+            self.follow_election(cx);
+        }
+        self.drain_signals(cx);
     }
 
     fn follow_election(&mut self, cx: &mut Ctx<'_>) {
@@ -641,6 +684,11 @@ impl Subsystems {
                 Signal::GivesUpVote(gives_up) => membership.members.set_gives_up_vote(gives_up, cx),
                 Signal::CheckLiveness { id, addr } => membership.start_internal_ping(id, addr, cx),
                 Signal::LivenessChecked { id, answered } => quorum.on_ping_result(id, answered, cx),
+                Signal::RegisterTableCreated => {
+                    membership.members.add_capability(Capability::RegisterTable);
+                    membership.members.publish_change(cx);
+                }
+                Signal::TokenUsed(token) => election.on_token_used(token, membership.peers(), cx),
                 Signal::Stopped => {
                     broadcast.on_stopped(membership.peers(), cx);
                     store.on_stopped(cx);

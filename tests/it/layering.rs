@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The modules of `core/src`, the lowest first.
-const CORE_LAYERS: [&str; 20] = [
+const CORE_LAYERS: [&str; 21] = [
     "base",
     "status",
     "wire",
@@ -29,6 +29,7 @@ const CORE_LAYERS: [&str; 20] = [
     "locks",
     "placement",
     "shards",
+    "registers",
 ];
 /// The modules that combine the subsystems. They are above all modules in [`CORE_LAYERS`].
 const TOP_MODULES: [&str; 4] = ["subsystems", "node", "explain", "readiness"];

@@ -81,7 +81,8 @@ impl Boot {
     /// never written.
     ///
     /// Calling this also tells the node that the driver restores every slot. The node then persists small KV
-    /// changes incrementally, instead of rewriting the whole KV store each time (rule D14).
+    /// changes incrementally, instead of rewriting the whole KV store each time (rule D14). It also stores
+    /// its copy of the [registers](crate::registers), and waits for those writes to be confirmed.
     ///
     /// Pass exactly the bytes of [`Action::Store`](crate::Action::Store). The node cannot detect that they
     /// are damaged, so use this method only with storage that has its own checksums, such as a database. For
@@ -91,10 +92,10 @@ impl Boot {
         self.restored = Slot::ALL.iter().filter_map(content).collect();
     }
 
-    /// Returns the content to restore for a slot that was never written. The slots for recent KV changes get
-    /// empty content, which tells the node that the driver supports those slots.
+    /// Returns the content to restore for a slot that was never written. The slots for recent KV changes and
+    /// for registers get empty content, which tells the node that the driver supports those slots.
     pub(crate) fn default_content(slot: Slot) -> Option<Vec<u8>> {
-        matches!(slot, Slot::KvRecent | Slot::KvLatest).then(Vec::new)
+        matches!(slot, Slot::KvRecent | Slot::KvLatest | Slot::Registers | Slot::RegistersLog).then(Vec::new)
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {

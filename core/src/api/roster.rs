@@ -248,6 +248,11 @@ impl Roster {
         self.voters().filter(|(_, seat)| self.is_active(&seat.domain))
     }
 
+    /// Iterates over the voters that are neither removed nor in an inactive domain.
+    pub(crate) fn usable_voters(&self) -> impl Iterator<Item = NodeId> {
+        self.active_voters().filter(|(_, seat)| !seat.removed).map(|(id, _)| id)
+    }
+
     /// Returns the domain of a roster node.
     #[must_use]
     pub fn domain(&self, id: NodeId) -> Option<&str> {

@@ -273,6 +273,12 @@ pub enum Slot {
     /// The summary of the held locks, which a sole voter writes when it leaves. It lets the next start skip
     /// the start-up wait, and is valid only once. **Do not restore it from a backup.**
     Locks,
+    /// A snapshot of this member's copy of the [registers](crate::registers). **Restore it from a backup only
+    /// if all voters are restored**, because an old copy can lose acknowledged writes.
+    Registers,
+    /// The changes since [`Slot::Registers`] was written, with the disk's id and the promised ballot. Commits
+    /// wait for this slot. Keep or remove both slots together.
+    RegistersLog,
 }
 
 impl Slot {
@@ -289,6 +295,8 @@ impl Slot {
         Self::KvLatest,
         Self::Members,
         Self::Locks,
+        Self::Registers,
+        Self::RegistersLog,
     ];
 
     /// Returns the file name that bruit's drivers use for this slot. Those files contain a header before the
@@ -307,6 +315,8 @@ impl Slot {
             Self::KvLatest => "kv-latest.slot",
             Self::Members => "members.slot",
             Self::Locks => "locks.slot",
+            Self::Registers => "registers.slot",
+            Self::RegistersLog => "registers-log.slot",
         }
     }
 }

@@ -104,6 +104,15 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     u64::try_from(total).map(Duration::from_nanos).map_err(|_| format!("{text:?} is longer than 584 years"))
 }
 
+/// Joins names in the form `a, b and c`.
+pub(crate) fn join_names(names: &[String]) -> String {
+    match names {
+        [] => String::new(),
+        [name] => name.clone(),
+        [first @ .., last] => alloc::format!("{} and {last}", first.join(", ")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use alloc::vec::Vec;

@@ -113,7 +113,7 @@ impl Delay {
 
 /// The congestion state of the path to one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Path {
+pub(crate) struct Path {
     sent: Position,
     /// Everything before this position has arrived or is lost.
     passed: Position,
@@ -153,7 +153,7 @@ impl Path {
         self.sent.bytes - self.passed.bytes
     }
 
-    pub(super) const fn is_full(&self) -> bool {
+    pub(crate) const fn is_full(&self) -> bool {
         self.in_flight() > 0 && self.in_flight() >= self.window
     }
 
@@ -163,47 +163,47 @@ impl Path {
     }
 
     /// Whether a datagram with payloads may be sent.
-    pub(super) fn is_open(&self, now: Time) -> bool {
+    pub(crate) fn is_open(&self, now: Time) -> bool {
         !self.is_full() && now >= self.resumes_at
     }
 
     /// Whether so much is in flight that a missing acknowledgement is more likely delayed than lost.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.in_flight() > self.window.min(WINDOW_INITIAL) / 2 || self.delay.queueing() > DELAY_MAX / 2
     }
 
     /// Whether the path has carried so little that its state may be dropped.
-    pub(super) const fn is_unused(&self) -> bool {
+    pub(crate) const fn is_unused(&self) -> bool {
         self.marked == 0
     }
 
     /// Returns the number of transmissions that were sent.
-    pub(super) const fn transmissions(&self) -> u64 {
+    pub(crate) const fn transmissions(&self) -> u64 {
         self.sent.transmissions
     }
 
     /// Whether the transmission with this number has arrived or is lost. The first one has the number 1.
-    pub(super) const fn has_passed(&self, transmission: u64) -> bool {
+    pub(crate) const fn has_passed(&self, transmission: u64) -> bool {
         transmission <= self.passed.transmissions
     }
 
     /// Returns how long this path has been waiting for the echo of a marker.
-    pub(super) fn silence(&self, now: Time) -> Duration {
+    pub(crate) fn silence(&self, now: Time) -> Duration {
         if self.awaits_marker_echo() { now.since(self.progress_at) } else { Duration::ZERO }
     }
 
-    pub(super) fn is_unreachable(&self, now: Time) -> bool {
+    pub(crate) fn is_unreachable(&self, now: Time) -> bool {
         self.polls >= 3 && self.silence(now) >= (self.delay.timeout() * 3).clamp(SILENCE_MAX, SILENCE_MAX * 2)
     }
 
     /// Returns when this path may next send data or a marker (probe), unless a response arrives first. The
     /// caller must have data to send, or be waiting for a response.
-    pub(super) fn next_wake(&self, has_data: bool) -> Time {
+    pub(crate) fn next_wake(&self, has_data: bool) -> Time {
         if has_data && !self.is_full() { self.resumes_at } else { self.poll_at() }
     }
 
     /// Returns when a marker may be sent without new data. The interval doubles until an echo arrives.
-    pub(super) fn poll_at(&self) -> Time {
+    pub(crate) fn poll_at(&self) -> Time {
         let Some(last) = self.markers.back() else { return Time::ZERO };
         if !self.awaits_marker_echo() {
             return Time::ZERO;
@@ -215,7 +215,7 @@ impl Path {
     }
 
     /// Counts bytes of a transmission.
-    pub(super) fn on_sent(&mut self, bytes: usize, now: Time) {
+    pub(crate) fn on_sent(&mut self, bytes: usize, now: Time) {
         // The window of an idle path says nothing about the network (RFC 9002, section 7.8).
         if self.window == 0
             || now.since(self.sent_at.max(self.resumes_at).max(self.progress_at)) >= SILENCE_MAX
@@ -235,18 +235,18 @@ impl Path {
     }
 
     /// Counts a transmission that was sent completely, or was cancelled.
-    pub(super) const fn on_transmitted(&mut self) {
+    pub(crate) const fn on_transmitted(&mut self) {
         self.sent.transmissions += 1;
     }
 
     /// Whether a marker (probe) must follow the data that was sent.
-    pub(super) fn needs_marker(&self) -> bool {
+    pub(crate) fn needs_marker(&self) -> bool {
         let unmarked = self.sent.bytes - self.marked;
         let spacing = (self.window / MARKERS_PER_WINDOW).max((self.window / 2).min(2 * SEGMENT));
         unmarked > 0 && (unmarked >= spacing || self.needs_sample)
     }
 
-    pub(super) fn on_marker(&mut self, tag: u32, now: Time) {
+    pub(crate) fn on_marker(&mut self, tag: u32, now: Time) {
         self.needs_sample = false;
         if !self.awaits_marker_echo() {
             self.progress_at = now;
@@ -264,13 +264,13 @@ impl Path {
 
     /// Initialises the estimate of the round trip without queueing, if there is none. The first markers
     /// (probes) would overestimate it, because they queue behind the first burst of data.
-    pub(super) fn seed_round_trip(&mut self, unloaded: impl FnOnce() -> Option<Duration>) {
+    pub(crate) fn seed_round_trip(&mut self, unloaded: impl FnOnce() -> Option<Duration>) {
         self.delay.base = self.delay.base.or_else(unloaded);
     }
 
     /// Handles an echo, and returns its round trip. Returns `None` if no marker has this tag. `paths` is the
     /// number of paths on which this node is sending.
-    pub(super) fn on_marker_echo(&mut self, tag: u32, paths: usize, now: Time) -> Option<Duration> {
+    pub(crate) fn on_marker_echo(&mut self, tag: u32, paths: usize, now: Time) -> Option<Duration> {
         let index = self.markers.iter().position(|marker| marker.tag == tag)?;
         let marker = self.markers.remove(index)?;
         let sample = now.since(marker.sent);
@@ -337,7 +337,7 @@ impl Path {
 
     /// Handles a loss that the caller has detected. This path's own probes can miss a loss, because they are
     /// far apart in a large window.
-    pub(super) fn on_lost(&mut self, transmission: u64) {
+    pub(crate) fn on_lost(&mut self, transmission: u64) {
         // The caller's timeout may be outdated, and a retransmission yields no round-trip sample (Karn's
         // rule), so take a sample with a marker.
         self.needs_sample = !self.awaits_marker_echo();
@@ -390,7 +390,7 @@ impl Path {
 
     /// Gives up everything in flight, and restarts from the minimum window (RFC 9002, section 7.6). The
     /// markers stay, because their late echoes still measure the round trip.
-    pub(super) fn on_unreachable(&mut self, now: Time) {
+    pub(crate) fn on_unreachable(&mut self, now: Time) {
         self.threshold = None;
         self.window = WINDOW_MIN;
         self.clear_in_flight(now);
@@ -404,7 +404,7 @@ impl Path {
     }
 
     /// Lifts the window limit for the last messages before a leave, because no echo can arrive afterwards.
-    pub(super) const fn open_for_leave(&mut self, now: Time) {
+    pub(crate) const fn open_for_leave(&mut self, now: Time) {
         self.window = WINDOW_MAX;
         self.resumes_at = now;
         self.clear_in_flight(now);

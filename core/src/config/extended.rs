@@ -5,6 +5,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Config, ElectionConfig, check_at_most};
+use crate::base::limits::REGISTERS_QUOTA_MAX;
 use crate::error::ConfigError;
 
 /// How often a leader renews its lease within `election.lease_term`.
@@ -32,6 +33,8 @@ pub(crate) const TERM_RENEWALS: u32 = 10;
 pub struct ExtendedConfig {
     /// Settings for leader election.
     pub election: ExtendedElectionConfig,
+    /// Settings for registers.
+    pub registers: RegistersConfig,
 }
 
 /// Further settings for leader election, in addition to [`ElectionConfig`].
@@ -55,13 +58,66 @@ pub struct ExtendedElectionConfig {
     pub lease_term: Option<Duration>,
 }
 
+/// Settings for [registers](crate::registers).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RegistersConfig {
+    /// How long a request waits for its result. From one millisecond to one hour.
+    ///
+    /// Default `None` in every preset: twice `election.lease`, so that a request outlasts a failover. With a
+    /// shorter timeout, more writes end with an unknown outcome.
+    pub timeout: Option<Duration>,
+    /// The maximum size of all keys and values, plus 24 bytes per register. The leader's value applies.
+    ///
+    /// Default 4 MiB in every preset, which is also the maximum, because larger snapshots slow down each
+    /// commit (measured). Lower it for voters with little memory.
+    pub quota_bytes: u32,
+    /// Whether this voter counts towards a majority as soon as it restarts with its register files.
+    ///
+    /// Default `true` in every preset, as in Raft. Missing and damaged files are always detected, but old files
+    /// are not, and can lose acknowledged writes. Turn this off if the disk may be rolled back, for example to a
+    /// volume snapshot. A restarted voter then counts only after the others have admitted it, so the registers
+    /// stop if one of three voters is down and another restarts.
+    pub trust_disk: bool,
+}
+
+impl Default for RegistersConfig {
+    fn default() -> Self {
+        Self { timeout: None, quota_bytes: REGISTERS_QUOTA_MAX, trust_disk: true }
+    }
+}
+
+impl RegistersConfig {
+    /// Returns the timeout of a request, with the default applied.
+    #[must_use]
+    pub fn effective_timeout(&self, config: &Config) -> Duration {
+        self.timeout.unwrap_or(config.election.lease.saturating_mul(2))
+    }
+
+    fn validate(&self) -> Result<(), ConfigError> {
+        if let Some(timeout) = self.timeout {
+            check_at_most("one millisecond", Duration::from_millis(1), "registers.timeout", timeout)?;
+            check_at_most("registers.timeout", timeout, "one hour", Duration::from_secs(3_600))?;
+        }
+
+        if self.quota_bytes > REGISTERS_QUOTA_MAX {
+            let value = self.quota_bytes.into();
+            let max = REGISTERS_QUOTA_MAX.into();
+            return Err(ConfigError::OutOfRange { field: "registers.quota_bytes", value, min: 0, max });
+        }
+        Ok(())
+    }
+}
+
 impl ExtendedConfig {
     /// Checks the range of every setting, which may depend on `config`. `Node::new_extended` calls this.
     ///
     /// # Errors
     /// Returns the first invalid setting, with its value and the limit that it violates.
     pub fn validate(&self, config: &Config) -> Result<(), ConfigError> {
-        self.election.validate(&config.election)
+        self.election.validate(&config.election)?;
+        self.registers.validate()
     }
 }
 

@@ -99,7 +99,7 @@ impl Members {
     }
 
     /// Publishes a change to the local record, unless the record has never been published.
-    pub(super) fn publish_change(&mut self, cx: &mut Ctx<'_>) {
+    pub(crate) fn publish_change(&mut self, cx: &mut Ctx<'_>) {
         if self.phase == Phase::Running {
             self.bump_incarnation(cx);
         }

@@ -10,6 +10,7 @@ mod change;
 mod disk;
 mod fetch;
 mod local;
+mod replicas;
 mod verify;
 mod vote_removal;
 
@@ -35,6 +36,7 @@ use disk::Disk;
 use fetch::{Fetch, ResponseLimiter};
 
 pub(crate) use local::LocalRoster;
+pub(crate) use replicas::RegisterReplicas;
 
 /// The roster timers. Timers that are due at the same time fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -79,6 +81,8 @@ pub(crate) struct Rosters {
     committed_at: Option<Time>,
     /// With leases, the fencing token under which this node last published a roster.
     last_publish_token: u64,
+    /// The replica set of the registers. It is updated before each event that can change the voters.
+    pub(crate) register_replicas: RegisterReplicas,
     pub(crate) disk: Disk,
     /// Whether the member map restored from disk may be published, because it belongs to this generation.
     pub(crate) trusts_disk: bool,
@@ -116,6 +120,7 @@ impl Rosters {
             response_limiter: ResponseLimiter::default(),
             committed_at: None,
             last_publish_token: 0,
+            register_replicas: RegisterReplicas::Unused,
             disk: Disk::new(boot.name.clone(), local.roster_ref, slot(Slot::Life).is_some()),
             trusts_disk: false,
             archived: None,

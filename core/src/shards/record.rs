@@ -15,6 +15,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::extension::Extension;
+use crate::api::register::Fence;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::SHARDS_MAX;
 use crate::membership::Membership;
@@ -38,6 +39,14 @@ pub(super) fn parse_set_name_from_key(key: &str) -> Option<&str> {
 
 pub(super) fn lock(set_name: &str, shard: u16) -> String {
     format!("{LOCK_PREFIX}{set_name}/{shard}")
+}
+
+impl Fence {
+    /// Creates the fence of a shard that was gained with `token`.
+    #[must_use]
+    pub fn shard(set: &str, shard: u16, token: u64) -> Self {
+        Self::lock(&lock(set, shard), token)
+    }
 }
 
 pub(super) fn parse_lock(lock: &str) -> Option<(&str, u16)> {

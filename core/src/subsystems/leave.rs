@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! LeavePermanently ─► RemovingVote ─┐
-//!                           Leave ──┴─► DrainingShards ─► ReleasingLocks ─► HandingOverKv ─► announcement
+//!                           Leave ──┴─► DrainingShards ─► ReleasingLocks ─► HandingOverKv
+//!                                       ─► FinishingRegisters ─► announcement
 //! ```
 //!
 //! The announcement comes last, because members ignore a member that has left. A stage without work is
@@ -22,6 +23,8 @@ use crate::shards::Shards;
 
 /// The time limit of the ordinary leave that follows the vote removal in a permanent leave.
 const FINAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest wait for register requests. They may have no quorum, and must not hold up the leave.
+const REGISTERS_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Stage {
@@ -29,6 +32,7 @@ enum Stage {
     DrainingShards,
     ReleasingLocks,
     HandingOverKv,
+    FinishingRegisters,
 }
 
 /// A leave that is not announced yet.
@@ -46,6 +50,7 @@ impl Leave {
             Stage::RemovingVote => FINAL_LEAVE_TIMEOUT,
             Stage::DrainingShards | Stage::ReleasingLocks => within / 4,
             Stage::HandingOverKv => within / 5,
+            Stage::FinishingRegisters => within - REGISTERS_WAIT_MAX.min(within / 2),
         };
         Self { stage, stage_deadline: now + within.saturating_sub(reserved), deadline: now + within }
     }
@@ -115,6 +120,14 @@ impl Subsystems {
         if !within.is_zero() && self.upper.get_mut().kv.hand_over(self.membership.peers(), cx) {
             return self.enter(Stage::HandingOverKv, within, cx);
         }
+        self.finish_registers(within, cx)
+    }
+
+    /// Lets the register requests in flight finish, so that none has an unknown outcome.
+    fn finish_registers(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        if !within.is_zero() && self.upper.get_mut().registers.begin_leave() {
+            return self.enter(Stage::FinishingRegisters, within, cx);
+        }
         self.announce_leave(within, cx)
     }
 
@@ -154,7 +167,7 @@ impl Subsystems {
     /// Advances past the stages that are complete or have timed out.
     pub(super) fn continue_leave(&mut self, cx: &mut Ctx<'_>) {
         while let Some(Leave { stage, stage_deadline, deadline }) = self.upper.get().leave
-            && (stage_deadline <= cx.now || self.is_complete(stage) || !self.is_running())
+            && (stage_deadline <= cx.now || self.is_complete(stage, cx.now) || !self.is_running())
         {
             self.upper.get_mut().leave = None;
             let remaining = deadline.since(cx.now);
@@ -165,22 +178,27 @@ impl Subsystems {
                 Stage::RemovingVote => self.leave(remaining.min(FINAL_LEAVE_TIMEOUT), cx),
                 Stage::DrainingShards => self.release_locks(remaining, cx),
                 Stage::ReleasingLocks => self.hand_over_kv(remaining, cx),
-                Stage::HandingOverKv => self.announce_leave(remaining, cx),
+                Stage::HandingOverKv => self.finish_registers(remaining, cx),
+                Stage::FinishingRegisters => self.announce_leave(remaining, cx),
             };
             self.drain_signals(cx);
         }
     }
 
-    fn is_complete(&self, stage: Stage) -> bool {
+    fn is_complete(&self, stage: Stage, now: Time) -> bool {
         let upper = self.upper.get();
         match stage {
             Stage::RemovingVote => {
                 let is_removing_vote = self.membership.peers().gives_up_vote(self.membership.members.id());
-                !is_removing_vote && upper.shards.are_drained()
+                let me = self.membership.members.id();
+                let has_vote = upper.quorum.rosters.local.voters().any(|(id, _)| id == me);
+                let is_leaving_replicas = !has_vote && upper.registers.replica_set().contains(&me);
+                !is_removing_vote && !is_leaving_replicas && upper.shards.are_drained()
             }
             Stage::DrainingShards => upper.shards.are_drained(),
             Stage::ReleasingLocks => upper.locks().are_released(),
             Stage::HandingOverKv => upper.kv.has_handed_over(),
+            Stage::FinishingRegisters => upper.registers.has_wound_down(now),
         }
     }
 

@@ -24,9 +24,10 @@ use crate::membership::{Membership, Peers};
 use crate::query::Queries;
 use crate::quorum::Quorum;
 use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Peer, TABLES};
+use crate::registers::{self, Registers};
 use crate::shards::{Services, Shards};
 use crate::store::Store;
-use crate::wire::{KvSummary, LeaseTrailer, Message, Scuttle};
+use crate::wire::{self, KvSummary, LeaseTrailer, Message, Scuttle};
 
 /// The subsystems above membership.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,6 +39,7 @@ pub(crate) struct UpperLayers {
     pub(crate) quorum: Quorum,
     pub(crate) election: Election,
     pub(crate) shards: Shards,
+    pub(crate) registers: Registers,
     pub(super) leave: Option<Leave>,
     /// Private, so that every change passes through [`UpperLayers::locks_mut`].
     locks: Locks,
@@ -76,6 +78,7 @@ impl CachedUpperLayers {
             quorum: Quorum::new(boot, &config.cluster)?,
             election: Election::new(boot, epoch, config, now)?,
             shards: Shards::default(),
+            registers: Registers::new(boot)?,
             leave: None,
             locks: Locks::new(boot),
             supports_lock_summaries: true,
@@ -152,6 +155,7 @@ impl UpperLayers {
         let is_idle = !quorum.has_roster()
             && !quorum.is_bootstrapping()
             && self.shards.is_idle()
+            && !self.registers.is_active()
             && self.leave.is_none()
             && config.election.mode == ElectionMode::Off
             && broadcast.is_idle()
@@ -164,6 +168,7 @@ impl UpperLayers {
         let tables = soonest(self.store.next_wake(), self.kv.next_wake());
         let messages = soonest(self.broadcast.next_wake(), self.queries.next_wake());
         let work = soonest(self.shards.next_wake(), self.leave.and_then(Leave::next_wake));
+        let work = soonest(work, self.registers.next_wake());
         soonest(soonest(messages, tables), soonest(work, self.next_coordination_wake()))
     }
 
@@ -210,6 +215,10 @@ impl UpperLayers {
                 self.election.on_message(from, message, trailer, peers, cx)
             }
             Message::Locks(message) => self.locks_mut(cx).on_message(from, message, peers, cx),
+            Message::Registers(wire::Registers::RegisterBatch(batch)) => {
+                let (registers, services) = self.register_services(peers);
+                registers.on_batch(from.id, *batch, services, cx)
+            }
             Message::Swim(_) | Message::Forwarding(_) | Message::Unknown { .. } => {}
         }
     }
@@ -245,6 +254,7 @@ impl UpperLayers {
         self.locks.shrink_limits();
         self.queries.shrink_limits();
         self.kv.shrink_limits();
+        self.registers.shrink_limits();
     }
 
     pub(crate) const fn locks(&self) -> &Locks {
@@ -269,6 +279,23 @@ impl UpperLayers {
         let Self { shards, quorum, store, locks, .. } = self;
         let has_leader = locks.knows_leader() && quorum.rosters.require_leases().is_ok();
         (shards, Services { membership, quorum, store, locks, has_leader })
+    }
+
+    /// Returns the registers and the subsystems that they use.
+    pub(super) const fn register_services<'a>(
+        &'a mut self,
+        peers: Peers<'a>,
+    ) -> (&'a mut Registers, registers::Services<'a>) {
+        let Self { registers, quorum, election, .. } = self;
+        (registers, registers::Services { peers, roster: &quorum.rosters.local, election })
+    }
+
+    /// On the leader, passes the replica set of the registers to the roster, which may be about to change.
+    pub(super) fn pass_replicas_to_quorum(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        if self.lease(cx).is_some() {
+            let (registers, services) = self.register_services(peers);
+            self.quorum.rosters.register_replicas = registers.replicas(services);
+        }
     }
 
     /// Returns the token of this node's lease if it is valid now. A bully leader has no lease.
@@ -354,6 +381,7 @@ impl UpperLayers {
         self.store.on_tick(self.broadcast.send_delay(cx.now), peers, cx);
         self.kv_mut(cx.now).on_tick(peers, cx);
         self.queries.on_tick(peers, cx);
+        self.pass_replicas_to_quorum(peers, cx);
         self.quorum.on_tick(self.election.leads(cx.config, cx.now), peers, cx);
         self.election.on_tick(peers, cx);
         self.locks_mut(cx).on_tick(peers, cx);
@@ -367,5 +395,6 @@ impl UpperLayers {
         self.quorum.on_seed(seed);
         self.election.on_seed(seed);
         self.locks.on_seed(seed);
+        self.registers.on_seed(seed);
     }
 }

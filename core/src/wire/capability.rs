@@ -29,6 +29,10 @@ capabilities! {
     RecentKvKeys = 8,
     /// The member responds to direct queries (rule C15).
     DirectQuery = 16,
+    /// The member supports registers (rule I11).
+    Registers = 32,
+    /// The member has a copy of the registers. A member without a copy does not advertise this flag.
+    RegisterTable = 64,
 }
 
 impl Capability {
@@ -41,6 +45,13 @@ impl Capability {
 pub(crate) struct Capabilities(pub(super) u8);
 
 impl Capabilities {
+    /// The flags that a node advertises from its start.
+    pub(crate) const INITIAL: Self = Self(Self::ALL.0 & !(Capability::RegisterTable as u8));
+
+    pub(crate) const fn insert(&mut self, capability: Capability) {
+        self.0 |= capability as u8;
+    }
+
     /// Removes the capability `first` and all newer capabilities, to emulate an older release.
     pub(crate) const fn remove_since(&mut self, first: Capability) {
         self.0 &= first as u8 - 1;

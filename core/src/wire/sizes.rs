@@ -150,3 +150,7 @@ const _: () = assert!(FORWARDED_BYTES + RESPONSE_BYTES_MAX <= MESSAGE_SPACE_MIN)
 const DIRECT_QUERY_BYTES_MAX: usize = MESSAGE_BYTES + 3 * 8 + 4 + 1 + 1 + 2 + QUERY_BYTES_MAX;
 const _: () = assert!(FORWARDED_BYTES + DIRECT_QUERY_BYTES_MAX <= MESSAGE_SPACE_MIN);
 const _: () = assert!(FORWARDED_BYTES + ROSTER_PART_BYTES_MAX <= MESSAGE_SPACE_MIN);
+
+/// The space for register messages in a forwarded batch, after its tag, length and origin. A test in the
+/// `registers` module checks that the largest messages fit.
+pub(crate) const REGISTER_BATCH_BYTES: usize = MESSAGE_SPACE_MIN - FORWARDED_BYTES - MESSAGE_BYTES - 8;

@@ -81,7 +81,7 @@ impl LocalMember {
             roster_ref: RosterRef::NONE,
             candidacy: config.election.candidacy(),
             gives_up_vote: false,
-            capabilities: Capabilities::ALL,
+            capabilities: Capabilities::INITIAL,
             key_ids: KeyIds::UNSEALED,
             epoch_write_serial: 0,
         }

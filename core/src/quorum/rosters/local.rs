@@ -37,7 +37,7 @@ impl LocalRoster {
     }
 
     /// Returns the roster if it is verified.
-    pub(super) fn followed(&self) -> Option<&Roster> {
+    pub(crate) fn followed(&self) -> Option<&Roster> {
         if self.roster_ref.is_verified { self.roster.as_ref() } else { None }
     }
 

@@ -80,7 +80,11 @@ impl Rosters {
         if let (Err(Rejected::RosterUnsettled), Some(since)) =
             (self.change(change, token, peers, cx), self.committed_at)
         {
-            self.deadlines.arm(Timer::VoteRemoval, since + cx.config.election.grant(), cx.now);
+            // If the previous change has settled, the removal waits for the replica set of the registers.
+            let settled_at = since + cx.config.election.grant();
+            let retry_at =
+                if cx.now < settled_at { settled_at } else { cx.now + cx.config.membership.gossip_interval };
+            self.deadlines.arm(Timer::VoteRemoval, retry_at, cx.now);
         }
     }
 

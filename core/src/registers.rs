@@ -1,0 +1,389 @@
+//! Registers: linearizable, durable keys that a lock can fence.
+//!
+//! Submit a [`RegisterRequest`] with [`Command::Register`](crate::Command::Register) on any member. A write
+//! succeeds once a majority of the voters has stored it, and a read returns the latest write.
+//!
+//! The whole table is one Paxos value, which is sent as deltas. The lease only selects the proposer, so no
+//! clock affects safety. The table contains its own replica set, which lists processes instead of members.
+//! Restarts, wiped disks and roster changes therefore share one mechanism. Part I of `bruit::guides::rules`
+//! specifies the protocol.
+//!
+//! ```text
+//! client ─► sessions ─► term ─► rounds ─► replica ─► disk
+//!              ▲          ▲                  ▲
+//!              └─ leader ─┴─ takeover        └─ transfer
+//! ```
+
+mod client;
+mod codec;
+mod disk;
+mod env;
+mod leader;
+mod message;
+mod protocol;
+mod quorum;
+mod read;
+mod replica;
+mod rounds;
+mod services;
+mod sessions;
+mod table;
+mod takeover;
+mod term;
+#[cfg(test)]
+mod tests;
+mod transfer;
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::boot::{Boot, Phase};
+use crate::api::command::Answer;
+use crate::api::roster_ref::RosterRef;
+use crate::base::id::{NodeId, Slot};
+use crate::base::limits::REGISTER_REQUESTS_MAX;
+use crate::base::rng::{Rng, Stream};
+use crate::base::time::Time;
+use crate::context::{Ctx, Signal};
+use crate::error::{ConfigError, Field, Rejected};
+use crate::quorum::RegisterReplicas;
+use crate::wire::RegisterBatch;
+use codec::Codec as _;
+use disk::Disk;
+use env::{Env, Limits, Output};
+use message::{Message, ReplicaSet};
+use protocol::Protocol;
+use replica::Replica;
+
+pub use crate::api::register::{
+    Fence, Recovery, Register, RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RegisterState,
+    RequestId,
+};
+pub use read::{ReplicaStatus, View};
+pub(crate) use services::Services;
+
+/// The time that a response timeout allows for a disk flush, in addition to the round trip.
+const FLUSH_ALLOWANCE: Duration = Duration::from_millis(25);
+
+/// The inputs from other subsystems. [`Registers::follow`] has no work to do while they stay the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Inputs {
+    view: u64,
+    phase: Phase,
+    lease: Option<u64>,
+    roster: RosterRef,
+}
+
+/// The progress of a graceful leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum LeaveStage {
+    FinishingOwnRequests,
+    /// The leader finishes its round, and refuses the requests that are still in flight until this time.
+    RefusingUntil(Time),
+}
+
+/// The state of a member that has used the registers.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct ActiveState {
+    protocol: Protocol,
+    rng: Rng,
+    /// The inputs of the last step. `None` forces another step.
+    inputs: Option<Inputs>,
+    next_wake: Option<Time>,
+    leave: Option<LeaveStage>,
+}
+
+impl ActiveState {
+    fn new(replica: Replica, rng: Rng) -> Self {
+        Self { protocol: Protocol::new(replica), rng, inputs: None, next_wake: None, leave: None }
+    }
+}
+
+/// The register subsystem of one node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Registers {
+    /// `None` until the first use, so that unused registers take no memory (rule I11).
+    active: Option<Box<ActiveState>>,
+    /// The seed of the random number generator that is created at the first use.
+    seed: u64,
+    has_disk: bool,
+    /// False if this node imitates a release without registers.
+    is_supported: bool,
+    has_tiny_limits: bool,
+}
+
+impl Registers {
+    pub(crate) fn new(boot: &Boot) -> Result<Self, ConfigError> {
+        let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
+        let slots = slot(Slot::Registers).zip(slot(Slot::RegistersLog));
+        let mut rng = Rng::new(boot.seed, Stream::Registers);
+        let seed = rng.next_u64();
+
+        let mut active = None;
+        if let Some((snapshot, log)) = slots.filter(|(snapshot, log)| !snapshot.is_empty() || !log.is_empty())
+        {
+            let replica = Replica::restore(snapshot, log, rng.next_u64())
+                .map_err(|slot| ConfigError::Restored { slot })?;
+            active = Some(Box::new(ActiveState::new(replica, rng)));
+        }
+
+        Ok(Self { active, seed, has_disk: slots.is_some(), is_supported: true, has_tiny_limits: false })
+    }
+
+    pub(crate) fn disable(&mut self) {
+        self.is_supported = false;
+        self.active = None;
+    }
+
+    pub(crate) const fn shrink_limits(&mut self) {
+        self.has_tiny_limits = true;
+    }
+
+    pub(crate) const fn is_active(&self) -> bool {
+        self.active.is_some()
+    }
+
+    pub(crate) fn has_table(&self) -> bool {
+        self.active.as_ref().is_some_and(|active| active.protocol.replica.table.exists())
+    }
+
+    pub(crate) fn next_wake(&self) -> Option<Time> {
+        self.active.as_ref()?.next_wake
+    }
+
+    /// Returns the members of all replica sets in the local table of the current generation.
+    pub(crate) fn replica_set(&self) -> Vec<NodeId> {
+        let replica = self.active.as_ref().map(|active| &active.protocol.replica);
+        let sets = replica.filter(|replica| !replica.status().is_foreign).map(|replica| &replica.table.sets);
+
+        let mut ids: Vec<NodeId> = sets.into_iter().flatten().flat_map(ReplicaSet::keys).copied().collect();
+        ids.sort_unstable();
+        ids.dedup();
+        ids
+    }
+
+    /// Returns the replica set that this leader must consider before it changes the voters (rule I6).
+    pub(crate) fn replicas(&self, services: Services<'_>) -> RegisterReplicas {
+        if !self.is_supported || !services.has_voter_with_table() {
+            return RegisterReplicas::Unused;
+        }
+
+        let ids = self.replica_set();
+        let committed =
+            self.active.as_ref().map_or(&[][..], |active| active.protocol.leader.committed_sets());
+        let is_settled = !committed.is_empty() && committed.iter().all(|set| set.keys().eq(&ids));
+        if is_settled { RegisterReplicas::Committed(ids) } else { RegisterReplicas::Unsettled }
+    }
+
+    /// Returns the state for a change, and makes the next [`Self::follow`] take a step.
+    fn activate(&mut self) -> &mut ActiveState {
+        let active = self.active.get_or_insert_with(|| {
+            let mut seed = [0; 32];
+            seed[..8].copy_from_slice(&self.seed.to_le_bytes());
+            let mut rng = Rng::new(seed, Stream::Registers);
+            Box::new(ActiveState::new(Replica::new(rng.next_u64(), self.has_disk.then(Disk::default)), rng))
+        });
+
+        active.inputs = None;
+        active
+    }
+
+    pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
+        let mut rng = Rng::new(seed, Stream::Registers);
+        self.seed = rng.next_u64();
+
+        if let Some(active) = &mut self.active {
+            active.rng = rng;
+            active.inputs = None;
+            active.protocol.replica.on_seed();
+        }
+    }
+
+    /// Accepts a request. It starts in [`Self::follow`], so that its id precedes its result.
+    pub(crate) fn submit(&mut self, request: RegisterRequest, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
+        request.validate()?;
+        let client = &mut self.protocol_for_command()?.client;
+        if client.len() >= REGISTER_REQUESTS_MAX {
+            let len = client.len() + 1;
+            return Err(Rejected::TooMany { what: Field::RegisterRequests, len, max: REGISTER_REQUESTS_MAX });
+        }
+
+        let deadline = cx.now + cx.extended.registers.effective_timeout(cx.config);
+        Ok(Answer::Requested(RequestId(client.submit(request, deadline))))
+    }
+
+    pub(crate) fn recover(
+        &mut self,
+        source: Recovery,
+        services: Services<'_>,
+        cx: &Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        services.election.leads(cx.config, cx.now).ok_or(Rejected::RecoveryNeedsLeader)?;
+        if let Recovery::From(id) = source
+            && !services.peers.has_record(id)
+        {
+            return Err(Rejected::UnknownMember(id));
+        }
+
+        let protocol = self.protocol_for_command()?;
+        let seq = protocol.client.next_seq();
+        protocol.leader.request_recovery(
+            seq,
+            source,
+            cx.now + cx.extended.registers.effective_timeout(cx.config),
+        )?;
+        Ok(Answer::Requested(RequestId(seq)))
+    }
+
+    fn protocol_for_command(&mut self) -> Result<&mut Protocol, Rejected> {
+        if !self.is_supported {
+            return Err(Rejected::NoLeases);
+        }
+
+        let active = self.activate();
+        if active.leave.is_some() { Err(Rejected::Leaving) } else { Ok(&mut active.protocol) }
+    }
+
+    /// Starts to wind down for a leave. Returns whether the leave must wait for [`Self::has_wound_down`].
+    pub(crate) fn begin_leave(&mut self) -> bool {
+        let has_work = |protocol: &Protocol| protocol.client.len() > 0 || protocol.leader.has_term();
+        let must_wait = self.active.as_ref().is_some_and(|active| has_work(&active.protocol));
+        if must_wait {
+            self.activate().leave = Some(LeaveStage::FinishingOwnRequests);
+        }
+        must_wait
+    }
+
+    pub(crate) fn has_wound_down(&self, now: Time) -> bool {
+        self.active.as_ref().is_none_or(|active| match active.leave {
+            Some(LeaveStage::FinishingOwnRequests) => false,
+            Some(LeaveStage::RefusingUntil(until)) => until <= now && !active.protocol.leader.has_term(),
+            None => true,
+        })
+    }
+
+    pub(crate) fn on_batch(
+        &mut self,
+        from: NodeId,
+        batch: RegisterBatch<'_>,
+        services: Services<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let is_same_generation = batch.origin != 0 && batch.origin == services.origin();
+        if !self.is_supported
+            || !is_same_generation
+            || !services.peers.is_running()
+            || from == services.roster.me
+        {
+            cx.stats.requests_ignored += 1;
+            return;
+        }
+
+        let mut invalid = 0;
+        self.step(services, cx, &mut |protocol, env| {
+            for bytes in batch.messages() {
+                match Message::decode(bytes).filter(Message::is_valid) {
+                    Some(message) => protocol.on_message(from, message, env),
+                    None => invalid += 1,
+                }
+            }
+        });
+        cx.stats.dropped_invalid += invalid;
+    }
+
+    pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, services: Services<'_>, cx: &mut Ctx<'_>) {
+        if self.is_active() {
+            self.step(services, cx, &mut |protocol, env| protocol.on_stored(slot, serial, env));
+        }
+    }
+
+    /// Reacts to new requests, due timers and changes in the cluster. Called at the end of each event.
+    pub(crate) fn follow(&mut self, services: Services<'_>, cx: &mut Ctx<'_>) {
+        let inputs = Inputs::new(services, cx);
+        let has_work = match &self.active {
+            Some(active) => active.inputs != Some(inputs) || active.next_wake.is_some_and(|at| at <= cx.now),
+            None => self.is_supported && inputs.lease.is_some() && services.has_voter_with_table(),
+        };
+
+        if has_work {
+            self.step(services, cx, &mut |_, _| {});
+        }
+    }
+
+    fn step(
+        &mut self,
+        services: Services<'_>,
+        cx: &mut Ctx<'_>,
+        input: &mut dyn FnMut(&mut Protocol, &mut Env<'_>),
+    ) {
+        let limits = if self.has_tiny_limits { &Limits::TINY } else { &Limits::DEFAULT };
+        let had_table = self.has_table();
+        let ActiveState { protocol, rng, inputs, next_wake, leave } = self.activate();
+        let peers = services.peers;
+
+        let voters: Vec<NodeId> = services.voters().collect();
+        let takes_part = peers.is_running()
+            && services.origin() != 0
+            && !matches!(leave, Some(LeaveStage::RefusingUntil(_)));
+        let response_timeout = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
+        let mut env = Env {
+            now: cx.now,
+            me: services.roster.me,
+            boot: peers.boot(),
+            origin: services.origin(),
+            leader: if takes_part { services.election.leader(peers, cx) } else { None },
+            voters: &voters,
+            is_in_use: services.has_voter_with_table(),
+            directory: &services,
+            settings: &cx.extended.registers,
+            limits,
+            request_timeout: cx.extended.registers.effective_timeout(cx.config),
+            response_timeout: response_timeout + FLUSH_ALLOWANCE,
+            rng,
+            out: Output::default(),
+        };
+
+        if let Err(reason) = peers.may_write() {
+            *leave = None;
+            protocol.stop(&reason, &mut env);
+        }
+        protocol.step(&mut env, input);
+        continue_leave(leave, protocol, &mut env);
+
+        let out = env.out;
+        *inputs = Some(Inputs::new(services, cx));
+        *next_wake = out.next_wake;
+        services.perform(out, rng, cx);
+        if !had_table && self.has_table() {
+            cx.signals.push(Signal::RegisterTableCreated);
+        }
+    }
+}
+
+impl Inputs {
+    fn new(services: Services<'_>, cx: &Ctx<'_>) -> Self {
+        Self {
+            view: services.peers.version(),
+            phase: services.peers.phase(),
+            lease: services.election.leads(cx.config, cx.now),
+            roster: services.roster.roster_ref,
+        }
+    }
+}
+
+/// Ends the term of a leaving node once its own requests have finished.
+fn continue_leave(leave: &mut Option<LeaveStage>, protocol: &mut Protocol, env: &mut Env<'_>) {
+    if *leave == Some(LeaveStage::FinishingOwnRequests) && protocol.client.len() == 0 {
+        let wait = if protocol.leader.has_term() { env.response_timeout } else { Duration::ZERO };
+        *leave = Some(LeaveStage::RefusingUntil(env.now + wait));
+        env.leader = None;
+        protocol.step(env, &mut |_, _| {});
+    }
+
+    if let Some(LeaveStage::RefusingUntil(until)) = *leave {
+        env.wake_at(until);
+    }
+}

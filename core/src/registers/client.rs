@@ -1,0 +1,331 @@
+//! This member's requests, from submission to result (rule I8).
+//!
+//! A request is *bound* to the term to which it is sent, and only that term may execute it. Overdue requests
+//! are not resent blindly: one small poll asks the leader which of them are missing.
+
+use alloc::collections::VecDeque;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::task::Poll;
+
+use serde::{Deserialize, Serialize};
+
+use super::env::{Env, RetryTimer, WINDOW_BYTES};
+use super::message::{Ballot, Message, Outcome, Reply};
+use super::table::decode_list;
+use super::transfer::Download;
+use crate::api::register::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RegisterState};
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::error::Rejected;
+
+/// The approximate size of a request without its key and value.
+const REQUEST_OVERHEAD_BYTES: usize = 96;
+
+/// The term to which a request was sent.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Binding {
+    leader: NodeId,
+    term: Ballot,
+    sent_at: Time,
+    /// The number of polls before the latest transmission. Only a later poll can show that it was lost.
+    polls_before: u64,
+    /// When to stop waiting for this term. It is `Time::MAX` until a later term serves.
+    gives_up_at: Time,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct PendingRequest {
+    seq: u64,
+    request: RegisterRequest,
+    deadline: Time,
+    binding: Option<Binding>,
+}
+
+impl PendingRequest {
+    const fn may_have_taken_effect(&self) -> bool {
+        self.binding.is_some() && self.request.has_effect()
+    }
+
+    fn send(&mut self, leader: NodeId, term: Ballot, floor: u64, polls_before: u64, env: &mut Env<'_>) {
+        self.binding = Some(Binding { leader, term, sent_at: env.now, polls_before, gives_up_at: Time::MAX });
+        let request = self.request.clone();
+        env.send(leader, Message::Request { boot: env.boot, seq: self.seq, floor, term, request });
+    }
+}
+
+/// What the current leader has last reported.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct LeaderReport {
+    term: Ballot,
+    state: RegisterState,
+    received_at: Time,
+}
+
+/// A committed list whose content is being downloaded.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct IncomingList {
+    seq: u64,
+    is_fenced: bool,
+    download: Download,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Client {
+    last_seq: u64,
+    /// The requests without a result, oldest first. They share one timeout, so they expire in this order.
+    pending: VecDeque<PendingRequest>,
+    list: Option<IncomingList>,
+    /// The leader and its lease token, as of the last step.
+    leader: Option<(NodeId, u64)>,
+    report: Option<LeaderReport>,
+    state_poll: RetryTimer,
+    result_poll: RetryTimer,
+    poll_count: u64,
+}
+
+impl Client {
+    pub(super) fn len(&self) -> usize {
+        self.pending.len() + usize::from(self.list.is_some())
+    }
+
+    pub(super) const fn next_seq(&mut self) -> u64 {
+        self.last_seq += 1;
+        self.last_seq
+    }
+
+    pub(super) fn submit(&mut self, request: RegisterRequest, deadline: Time) -> u64 {
+        let seq = self.next_seq();
+        self.pending.push_back(PendingRequest { seq, request, deadline, binding: None });
+        seq
+    }
+
+    pub(super) fn download(&mut self) -> Option<&mut Download> {
+        self.list.as_mut().map(|list| &mut list.download)
+    }
+
+    /// Returns the state of the registers, unless the leader has not reported it recently.
+    pub(super) fn state(&self, env: &mut Env<'_>) -> Option<RegisterState> {
+        let Some((leader, _)) = env.leader else { return Some(RegisterState::NoLeader) };
+        if env.directory.has_old_release(leader) {
+            return Some(RegisterState::OldRelease(vec![leader]));
+        }
+
+        let report = self.report.as_ref()?;
+        (!env.is_due(report.received_at + env.request_timeout / 2)).then(|| report.state.clone())
+    }
+
+    /// Returns the term that new requests may be bound to. A leader that has been silent for a while must
+    /// confirm its term first, because a write to a crashed leader would have an unknown outcome.
+    fn serving_term(&self, env: &Env<'_>) -> Option<Ballot> {
+        let report = self.report.as_ref().filter(|report| report.state == RegisterState::Serving)?;
+        let valid_for = (env.request_timeout / 20).max(env.response_timeout * 4);
+        (env.now <= report.received_at + valid_for).then_some(report.term)
+    }
+
+    pub(super) fn follow_leader(&mut self, env: &Env<'_>) {
+        if core::mem::replace(&mut self.leader, env.leader) != env.leader {
+            self.report = None;
+            self.state_poll = RetryTimer::default();
+            self.result_poll = RetryTimer::default();
+        }
+    }
+
+    /// Gives up the bound requests, because this node has a new boot number and so a new session (rule I1).
+    pub(super) fn on_new_boot(&mut self, env: &mut Env<'_>) {
+        self.report = None;
+        self.pending.retain_mut(|pending| {
+            let is_unknown = pending.may_have_taken_effect();
+            if is_unknown {
+                env.complete(pending.seq, Err(RegisterError::Unknown));
+            }
+            pending.binding = None;
+            !is_unknown
+        });
+    }
+
+    pub(super) fn on_stopped(&mut self, reason: &Rejected, env: &mut Env<'_>) {
+        self.on_new_boot(env);
+        for pending in self.pending.drain(..) {
+            env.complete(pending.seq, Err(reason.clone().into()));
+        }
+        self.finish_list(Err(reason.clone().into()), env);
+    }
+
+    pub(super) fn on_reply(&mut self, from: NodeId, reply: Reply, env: &mut Env<'_>) {
+        let floor = self.pending.front().map_or(0, |oldest| oldest.seq);
+
+        match reply {
+            Reply::Done { seq, outcome } => self.on_result(from, seq, outcome, env),
+            Reply::NotExecuted { seq, term } => {
+                self.report.take_if(|report| report.term == term);
+                if let Some(pending) = self.pending.iter_mut().find(|pending| pending.seq == seq) {
+                    pending.binding.take_if(|binding| binding.term == term);
+                }
+            }
+            Reply::Missing { seq, poll } => {
+                if let Some(pending) = self.pending.iter_mut().find(|pending| pending.seq == seq)
+                    && let Some(binding) = pending.binding.filter(|binding| binding.polls_before < poll)
+                {
+                    pending.send(binding.leader, binding.term, floor, self.poll_count, env);
+                }
+            }
+            Reply::State { term, state } => {
+                let is_from_leader = self.leader.is_some_and(|(leader, _)| leader == from);
+                let is_reordered = self.serving_term(env).is_some_and(|serving| term < serving);
+                if is_from_leader && !is_reordered {
+                    self.report = Some(LeaderReport { term, state, received_at: env.now });
+                }
+            }
+        }
+    }
+
+    fn on_result(&mut self, from: NodeId, seq: u64, outcome: Outcome, env: &mut Env<'_>) {
+        let is_list = matches!(outcome, Outcome::Listed(_));
+        let Some(index) = self.pending.iter().position(|pending| pending.seq == seq) else { return };
+        if is_list && self.list.is_some() {
+            return;
+        }
+        let Some(pending) = self.pending.remove(index) else { return };
+
+        self.result_poll.on_response();
+        if let (Some(report), Some(binding)) = (&mut self.report, pending.binding)
+            && report.term == binding.term
+        {
+            report.received_at = env.now;
+        }
+
+        let result = match outcome {
+            Outcome::Value(register) => Ok(RegisterResponse::Value(register)),
+            Outcome::Written(version) => Ok(RegisterResponse::Written(version)),
+            Outcome::Conflict(version) => Err(RegisterError::Conflict { version }),
+            Outcome::Fenced(by) => Err(RegisterError::Fenced { by }),
+            Outcome::OverQuota { bytes, max } => Err(Rejected::OverQuota { bytes, max }.into()),
+            Outcome::UnissuedToken(token) => Err(Rejected::UnissuedToken(token).into()),
+            Outcome::Listed(blob) => {
+                let download = Download::of_blob(from, blob, env.now);
+                self.list = Some(IncomingList { seq, is_fenced: pending.request.has_effect(), download });
+                return;
+            }
+        };
+        env.complete(seq, result);
+    }
+
+    pub(super) fn step(&mut self, env: &mut Env<'_>) {
+        if let Some(list) = &mut self.list
+            && let Poll::Ready(bytes) = list.download.poll(env)
+        {
+            let rows = bytes.and_then(|bytes| decode_list(&bytes));
+            let failure = RegisterError::Unavailable(RegisterState::WaitingFor(vec![list.download.source]));
+            self.finish_list(rows.map(RegisterResponse::List).ok_or(failure), env);
+        }
+
+        self.expire(env);
+        if self.pending.is_empty() {
+            self.state_poll = RetryTimer::default();
+            return;
+        }
+
+        if let Some((leader, _)) = self.leader.filter(|(leader, _)| env.reachable_boot(*leader).is_some()) {
+            if let Some(term) = self.serving_term(env) {
+                self.state_poll = RetryTimer::default();
+                self.leave_earlier_terms(term, env);
+                self.send_unbound(leader, term, env);
+            } else if let Some(attempt) = self.state_poll.next_attempt(env) {
+                let poll =
+                    Message::Poll { boot: env.boot, number: 0, term: Ballot::default(), seqs: Vec::new() };
+                env.send_attempt(leader, poll, attempt);
+            }
+        }
+        self.poll_overdue(env);
+    }
+
+    fn finish_list(&mut self, result: Result<RegisterResponse, RegisterError>, env: &mut Env<'_>) {
+        let Some(list) = self.list.take() else { return };
+
+        // Other errors promise that the request had no effect, but a fenced list has recorded its token.
+        env.complete(
+            list.seq,
+            if result.is_err() && list.is_fenced { Err(RegisterError::Unknown) } else { result },
+        );
+    }
+
+    fn expire(&mut self, env: &mut Env<'_>) {
+        let deadline = |pending: &PendingRequest| {
+            pending.deadline.min(pending.binding.map_or(Time::MAX, |binding| binding.gives_up_at))
+        };
+
+        while let Some(index) = self.pending.iter().position(|pending| env.is_due(deadline(pending)))
+            && let Some(pending) = self.pending.remove(index)
+        {
+            let error = match self.state(env) {
+                _ if pending.may_have_taken_effect() => RegisterError::Unknown,
+                Some(state) if state != RegisterState::Serving => RegisterError::Unavailable(state),
+                Some(_) | None => {
+                    let leader = self.leader.map(|(leader, _)| leader);
+                    RegisterError::Unavailable(RegisterState::WaitingFor(leader.into_iter().collect()))
+                }
+            };
+            env.complete(pending.seq, Err(error));
+        }
+    }
+
+    /// Handles the requests that are bound to a term before `serving`. Reads move to the new term. Writes must
+    /// not, so they wait briefly for a last reply from the former leader.
+    fn leave_earlier_terms(&mut self, serving: Ballot, env: &mut Env<'_>) {
+        let grace = (env.request_timeout / 20).max(env.response_timeout * 4);
+
+        for pending in &mut self.pending {
+            let Some(binding) = pending.binding.as_mut().filter(|binding| binding.term < serving) else {
+                continue;
+            };
+            if pending.request.has_effect() {
+                binding.gives_up_at = binding.gives_up_at.min(env.now + grace);
+                env.wake_at(binding.gives_up_at);
+            } else {
+                pending.binding = None;
+            }
+        }
+    }
+
+    /// Sends the oldest unbound requests that fit into the window. Lists are sent one at a time.
+    fn send_unbound(&mut self, leader: NodeId, term: Ballot, env: &mut Env<'_>) {
+        let floor = self.pending.front().map_or(0, |oldest| oldest.seq);
+        let mut has_list = self.list.is_some();
+        let mut in_flight = 0;
+
+        for pending in &mut self.pending {
+            if pending.request.op == RegisterOp::List && core::mem::replace(&mut has_list, true) {
+                continue;
+            }
+            if pending.binding.is_none() && in_flight < WINDOW_BYTES {
+                pending.send(leader, term, floor, self.poll_count, env);
+            }
+            in_flight += pending.request.payload_bytes() + REQUEST_OVERHEAD_BYTES;
+        }
+    }
+
+    /// Asks each leader about its requests, once the oldest request is overdue.
+    fn poll_overdue(&mut self, env: &mut Env<'_>) {
+        let bound = self.pending.iter().filter_map(|pending| Some((pending.seq, pending.binding?)));
+        let Some(oldest) = bound.clone().map(|(_, binding)| binding.sent_at).min() else { return };
+        if !env.is_due(oldest + self.result_poll.interval(env)) {
+            return;
+        }
+        let Some(attempt) = self.result_poll.next_attempt(env) else { return };
+        self.poll_count += 1;
+
+        let mut overdue: Vec<_> =
+            bound.filter(|(_, binding)| binding.sent_at + env.response_timeout <= env.now).collect();
+        while let Some(&(_, Binding { leader, term, .. })) = overdue.first() {
+            let seqs =
+                overdue.iter().filter(|(_, binding)| binding.term == term).map(|(seq, _)| *seq).collect();
+            env.send_attempt(
+                leader,
+                Message::Poll { boot: env.boot, number: self.poll_count, term, seqs },
+                attempt,
+            );
+            overdue.retain(|(_, binding)| binding.term != term);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! A replica's two slots, and the responses that wait for them (rule I4).
+//!
+//! Each commit rewrites the log slot. A snapshot is written once those writes add up to its size, which
+//! minimises the bytes written. Only one write is in flight, so later commits share the next write.
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::codec::{Codec, codec};
+use super::env::Env;
+use super::message::{Ack, Ballot, Message, Stamp};
+use super::table::Table;
+use crate::base::id::{NodeId, Slot};
+
+/// The number of leaders whose responses may wait for one write.
+const WAITING_ACKS_MAX: usize = 4;
+
+/// The start of the log slot. The entries since the snapshot follow it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LogHeader {
+    pub(super) disk_id: u64,
+    pub(super) may_be_rolled_back: bool,
+    pub(super) promised: Ballot,
+    /// The origin and the stamp that the table has after all entries.
+    pub(super) origin: u64,
+    pub(super) stamp: Stamp,
+}
+
+codec!(struct LogHeader { disk_id, may_be_rolled_back, promised, origin, stamp });
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Disk {
+    /// The encoded entries since the snapshot.
+    log: Vec<u8>,
+    /// Whether the latest write of the log contains the replica's current state.
+    is_log_current: bool,
+    needs_snapshot: bool,
+    bytes_written_since_snapshot: usize,
+    serial: u64,
+    writing: Option<Slot>,
+    acks_after_this_write: Vec<(NodeId, Ack)>,
+    acks_after_next_write: Vec<(NodeId, Ack)>,
+}
+
+impl Disk {
+    pub(super) const fn on_header_changed(&mut self) {
+        self.is_log_current = false;
+    }
+
+    /// Appends an encoded entry. If the disk stalls, the log is dropped in favour of a snapshot.
+    pub(super) fn append(&mut self, entry: &[u8], log_bytes_max: usize) {
+        self.is_log_current = false;
+        self.log.extend_from_slice(entry);
+        if self.log.len() > log_bytes_max {
+            self.require_snapshot();
+        }
+    }
+
+    pub(super) fn require_snapshot(&mut self) {
+        self.is_log_current = false;
+        self.needs_snapshot = true;
+        self.log.clear();
+    }
+
+    /// Forgets what the slots contain, because a clone of this process may have written them.
+    pub(super) fn reset(&mut self) {
+        *self = Self { serial: self.serial, needs_snapshot: true, ..Self::default() };
+    }
+
+    /// Sends a response as soon as the replica's current state is durable.
+    pub(super) fn send_when_durable(&mut self, to: NodeId, ack: Ack, env: &mut Env<'_>) {
+        let waiting = match self.writing {
+            _ if !self.is_log_current => &mut self.acks_after_next_write,
+            Some(_) => &mut self.acks_after_this_write,
+            None => return env.send(to, Message::Ack(ack)),
+        };
+
+        // The response to a former leader stays, so that a leader that has resigned can finish its round.
+        waiting.retain(|(_, other)| other.ballot != ack.ballot);
+        waiting.truncate(WAITING_ACKS_MAX - 1);
+        waiting.push((to, ack));
+    }
+
+    /// Starts the next write, if a response waits for it.
+    pub(super) fn flush(&mut self, header: LogHeader, table: &Table, env: &mut Env<'_>) {
+        if self.writing.is_some() || self.acks_after_next_write.is_empty() {
+            return;
+        }
+
+        let snapshot_after = table.snapshot_bytes().max(env.limits.log_bytes_per_snapshot);
+        let (slot, bytes) = if self.needs_snapshot || self.bytes_written_since_snapshot > snapshot_after {
+            self.needs_snapshot = false;
+            self.bytes_written_since_snapshot = 0;
+            self.log.clear();
+
+            let mut bytes = Vec::with_capacity(table.snapshot_bytes());
+            table.write(&mut bytes);
+            (Slot::Registers, bytes)
+        } else {
+            self.is_log_current = true;
+            self.bytes_written_since_snapshot += self.log.len();
+            self.acks_after_this_write.append(&mut self.acks_after_next_write);
+
+            let mut bytes = header.encode();
+            bytes.extend_from_slice(&self.log);
+            (Slot::RegistersLog, bytes)
+        };
+
+        self.serial += 1;
+        self.writing = Some(slot);
+        env.out.write = Some((slot, self.serial, bytes));
+    }
+
+    pub(super) fn on_stored(&mut self, slot: Slot, serial: u64, env: &mut Env<'_>) {
+        if (Some(slot), serial) == (self.writing, self.serial) {
+            self.writing = None;
+            for (to, ack) in self.acks_after_this_write.drain(..) {
+                env.send(to, Message::Ack(ack));
+            }
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! The Paxos proposer: starts and ends terms as the lease comes and goes, and responds to clients.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::task::Poll;
+
+use serde::{Deserialize, Serialize};
+
+use super::env::{Env, RetryTimer};
+use super::message::{Ack, Ballot, ReplicaSet, Reply, Status};
+use super::replica::Replica;
+use super::sessions::{ClientId, Sessions};
+use super::table::Table;
+use super::takeover::{Obstacle, choose_table};
+use super::term::{Stage, Term};
+use super::transfer::{Download, Uploads};
+use crate::api::action::Notice;
+use crate::api::register::{Recovery, RegisterError, RegisterResponse, RegisterState};
+use crate::base::id::NodeId;
+use crate::base::limits::LOCK_TOKENS;
+use crate::base::time::Time;
+use crate::error::Rejected;
+
+/// A recovery that an operator has requested.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct PendingRecovery {
+    seq: u64,
+    source: Recovery,
+    deadline: Time,
+    /// The era of the recovered table, once that table has been proposed.
+    proposed_era: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Leader {
+    term: Option<Term>,
+    /// The sessions of the latest term that has served, and of the term before it.
+    sessions: Sessions,
+    previous_sessions: Sessions,
+    /// The boot number of each member that waits for this leader to serve.
+    waiting_clients: BTreeMap<NodeId, u64>,
+    highest_round: u64,
+    /// Delays the next term after a term has failed.
+    restart: RetryTimer,
+    recovery: Option<PendingRecovery>,
+    /// The state as of the last step, if this node has a term and the lease.
+    pub(super) state: Option<RegisterState>,
+}
+
+impl Leader {
+    pub(super) const fn has_term(&self) -> bool {
+        self.term.is_some()
+    }
+
+    pub(super) fn statuses(&self) -> Vec<(NodeId, Status)> {
+        self.term
+            .iter()
+            .flat_map(|term| term.rounds.latest_acks())
+            .map(|(id, ack)| (id, ack.status))
+            .collect()
+    }
+
+    /// Returns the replica sets that this term has committed last.
+    pub(super) fn committed_sets(&self) -> &[ReplicaSet] {
+        self.term.as_ref().map_or(&[], |term| &term.committed_sets)
+    }
+
+    pub(super) const fn download(&mut self) -> Option<&mut Download> {
+        if let Some(Term { stage: Stage::Downloading(_, download), .. }) = &mut self.term {
+            Some(download)
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn sessions_of(&mut self, term: Ballot) -> Option<&mut Sessions> {
+        [&mut self.sessions, &mut self.previous_sessions].into_iter().find(|sessions| sessions.term == term)
+    }
+
+    /// Tells a client whether this leader serves. If it does not, the client is told again when it does.
+    pub(super) fn send_state(&mut self, client: ClientId, env: &mut Env<'_>) {
+        let state = self.state.clone().unwrap_or(RegisterState::NoLeader);
+        if state != RegisterState::Serving {
+            self.waiting_clients.insert(client.member, client.boot);
+        }
+        client.reply(Reply::State { term: self.sessions.term, state }, env);
+    }
+
+    pub(super) fn request_recovery(
+        &mut self,
+        seq: u64,
+        source: Recovery,
+        deadline: Time,
+    ) -> Result<(), Rejected> {
+        if self.recovery.is_some() {
+            return Err(Rejected::RecoveryNotNeeded);
+        }
+        self.recovery = Some(PendingRecovery { seq, source, deadline, proposed_era: None });
+
+        // The decision needs current responses, so it takes a new term.
+        self.restart = RetryTimer::default();
+        if let Some(term) = &mut self.term {
+            term.is_ending = true;
+        }
+        Ok(())
+    }
+
+    fn finish_recovery(&mut self, result: Result<RegisterResponse, RegisterError>, env: &mut Env<'_>) {
+        let Some(recovery) = self.recovery.take() else { return };
+        let is_uncertain = result.is_err() && recovery.proposed_era.is_some();
+        env.complete(recovery.seq, if is_uncertain { Err(RegisterError::Unknown) } else { result });
+    }
+
+    pub(super) fn on_ack(&mut self, from: NodeId, ack: Ack) {
+        let Some(term) = self.term.as_mut().filter(|term| term.rounds.ballot == ack.ballot) else { return };
+        self.highest_round = self.highest_round.max(ack.status.promised.round);
+
+        let has_later_table = term.rounds.head.is_some_and(|head| ack.status.current_stamp() > head);
+        if ack.status.promised > ack.ballot || has_later_table {
+            term.is_ending = true;
+        } else {
+            term.rounds.on_ack(from, ack);
+        }
+    }
+
+    /// Forgets all requests. After a rollback of the memory, a request could be executed although it looks new.
+    pub(super) fn forget_sessions(&mut self) {
+        self.sessions = Sessions::default();
+        self.previous_sessions = Sessions::default();
+    }
+
+    /// Ends the term without finishing its round.
+    pub(super) fn abandon_term(&mut self, env: &mut Env<'_>) {
+        self.sessions.close(env);
+        self.sessions.uncommitted.clear();
+        self.term = None;
+        self.state = None;
+    }
+
+    pub(super) fn step(&mut self, replica: &mut Replica, uploads: &mut Uploads, env: &mut Env<'_>) {
+        if let Some(term) = &mut self.term {
+            term.is_ending |= env.lease().is_none() || replica.promised > term.rounds.ballot;
+            if matches!(term.stage, Stage::Committing) && term.try_commit() {
+                self.on_committed(replica, env);
+            }
+        }
+
+        self.expire_recovery(env);
+        self.prepare(replica, env);
+        self.continue_download(replica, env);
+        self.end_term_if_over(env);
+        self.start_term_if_needed(replica, env);
+
+        if let Some(term) = &mut self.term {
+            if matches!(term.stage, Stage::Idle) {
+                term.serve(&mut self.sessions, replica, uploads, env);
+            }
+            term.update_followers(env);
+            term.rounds.transmit(env);
+        }
+        self.publish_state(env);
+    }
+
+    fn on_committed(&mut self, replica: &Replica, env: &mut Env<'_>) {
+        let Some(term) = &mut self.term else { return };
+        if self.sessions.term == term.rounds.ballot {
+            // A forgotten session could repeat a write, so only a new term frees the memory (rule I8).
+            term.is_ending |= self.sessions.entry_count >= env.limits.session_entries;
+            return self.sessions.release_results(env);
+        }
+
+        self.previous_sessions = core::mem::replace(&mut self.sessions, Sessions::open(term.rounds.ballot));
+        self.restart = RetryTimer::default();
+
+        // Tokens can decrease if all voters lose their ballots and the clocks go back (rules E5 and I9).
+        let highest_token = replica.table.highest_token();
+        if env.lease().is_some_and(|token| highest_token >= token.saturating_add(LOCK_TOKENS)) {
+            env.out.token_to_exceed = Some(highest_token);
+        }
+
+        let era = term.rounds.head.map(|head| head.era);
+        let is_recovered = self.recovery.is_some_and(|recovery| recovery.proposed_era == era);
+        let result = if is_recovered {
+            Ok(RegisterResponse::Recovered)
+        } else {
+            Err(Rejected::RecoveryNotNeeded.into())
+        };
+        self.finish_recovery(result, env);
+    }
+
+    fn expire_recovery(&mut self, env: &mut Env<'_>) {
+        // A download has its own timeout, which lets a large table cross a slow link.
+        let is_downloading = self.download().is_some();
+        let Some(recovery) = &mut self.recovery else { return };
+        if is_downloading {
+            recovery.deadline = recovery.deadline.max(env.now + env.request_timeout / 4);
+        }
+
+        if env.lease().is_none() || env.is_due(recovery.deadline) {
+            let state = self.state.clone().unwrap_or(RegisterState::NoLeader);
+            self.finish_recovery(Err(RegisterError::Unavailable(state)), env);
+        }
+    }
+
+    /// Ends a term that may not continue. After a handover, it first finishes its round, so that the clients
+    /// learn their results.
+    fn end_term_if_over(&mut self, env: &mut Env<'_>) {
+        let Some(term) = self.term.as_ref().filter(|term| term.is_ending) else { return };
+        self.sessions.close(env);
+
+        let finishes_round = env.lease().is_none() && !self.sessions.uncommitted.is_empty();
+        if !finishes_round || env.is_due(term.waiting_since + env.request_timeout / 2) {
+            self.abandon_term(env);
+        }
+    }
+
+    fn start_term_if_needed(&mut self, replica: &mut Replica, env: &mut Env<'_>) {
+        let Some(token) = env.lease() else { return self.waiting_clients.clear() };
+
+        // Unused registers send and store nothing (rule I11).
+        let is_needed = env.is_in_use || !self.waiting_clients.is_empty() || self.recovery.is_some();
+        if self.term.is_some() || !is_needed || self.restart.next_attempt(env).is_none() {
+            return;
+        }
+
+        let round = token.max(self.highest_round.max(replica.promised.round).saturating_add(1));
+        let ballot = Ballot { round, boot: env.boot };
+        replica.promise(ballot);
+        self.term = Some(Term::new(ballot, env.now));
+    }
+
+    /// Chooses the table to continue, once enough members have responded to the Prepare.
+    fn prepare(&mut self, replica: &mut Replica, env: &mut Env<'_>) {
+        let Some(term @ Term { stage: Stage::Preparing, is_ending: false, .. }) = &mut self.term else {
+            return;
+        };
+        term.blocked_by = None;
+
+        match choose_table(&mut term.rounds, self.recovery.map(|recovery| recovery.source), env) {
+            Ok(takeover) => {
+                if !takeover.stamp.exists() && replica.table.exists() {
+                    replica.replace_table(Table::default(), env);
+                }
+                let download = replica.start_download(takeover.source, env);
+                term.stage = Stage::Downloading(takeover, download);
+            }
+            Err(Obstacle::Waiting) => {}
+            Err(Obstacle::Blocked(state)) => term.blocked_by = Some(state),
+            Err(Obstacle::NothingToRecover) => {
+                self.finish_recovery(Err(Rejected::NothingToRecover.into()), env);
+                self.prepare(replica, env);
+            }
+        }
+    }
+
+    /// Downloads the chosen table unless this node already has it, and then proposes it.
+    fn continue_download(&mut self, replica: &mut Replica, env: &mut Env<'_>) {
+        let Some(term @ Term { is_ending: false, .. }) = &mut self.term else { return };
+        let Stage::Downloading(takeover, download) = &mut term.stage else { return };
+
+        if replica.table.stamp != takeover.stamp {
+            let Poll::Ready(update) = download.poll(env) else { return };
+            replica.install(&update.unwrap_or_default(), &|stamp| stamp == takeover.stamp, env);
+        }
+        if replica.table.stamp != takeover.stamp {
+            return self.abandon_term(env);
+        }
+
+        if let Some(recovery) = &mut self.recovery
+            && takeover.era == term.rounds.ballot.round
+        {
+            recovery.proposed_era = Some(takeover.era);
+        }
+        let takeover = takeover.clone();
+        term.propose_adopted_table(takeover, replica, env);
+    }
+
+    /// Reports a changed state to the application, and tells waiting clients when the term serves.
+    fn publish_state(&mut self, env: &mut Env<'_>) {
+        let usual = if self.sessions.is_open { RegisterState::Serving } else { RegisterState::NoLeader };
+        let term = self.term.as_ref().filter(|term| !term.is_ending);
+        let state = term.map(|term| term.stall_reason(env).unwrap_or(usual));
+
+        if let Some(new) = &state
+            && state != self.state
+            && *new != RegisterState::NoLeader
+        {
+            env.out.notices.push(Notice::RegisterState(new.clone()));
+        }
+        self.state = state;
+
+        if self.state == Some(RegisterState::Serving) {
+            for (member, boot) in core::mem::take(&mut self.waiting_clients) {
+                self.send_state(ClientId { member, boot }, env);
+            }
+        }
+    }
+}

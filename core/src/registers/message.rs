@@ -1,0 +1,298 @@
+//! The messages of the register protocol, and the values in them. Plain data.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::codec::{Codec, codec};
+use crate::api::register::{Fence, Register, RegisterRequest, RegisterState};
+use crate::base::id::{NodeId, Version};
+use crate::base::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REPLICAS_MAX};
+
+/// The maximum number of parts that one `Fetch` may request.
+pub(super) const FETCH_PARTS_MAX: usize = 16;
+/// Received rounds and indexes must be below this bound, so that they cannot overflow (rule A3).
+const COUNTER_END: u64 = 7 << 61;
+
+/// A Paxos ballot. It identifies a *term*: the period in which one leader proposes with this ballot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Ballot {
+    pub(super) round: u64,
+    /// The leader's boot number, which makes the ballot unique.
+    pub(super) boot: u64,
+}
+
+/// Identifies one state of the table. The greater stamp is the later state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Stamp {
+    /// The ballot round of the latest recovery, or 0. It lets a recovered table outrank all older copies.
+    pub(super) era: u64,
+    pub(super) ballot: Ballot,
+    /// The number of log entries that the table contains.
+    pub(super) index: u64,
+}
+
+impl Stamp {
+    /// Returns whether this stamp belongs to a table that has been created.
+    pub(super) const fn exists(self) -> bool {
+        self.index > 0
+    }
+
+    pub(super) const fn version(self) -> Version {
+        Version { epoch: self.ballot.round, number: self.index }
+    }
+
+    pub(super) const fn is_valid(self) -> bool {
+        self.ballot.round < COUNTER_END && self.index < COUNTER_END && self.era <= self.ballot.round
+    }
+}
+
+/// Identifies a running replica and its disk (rule I1).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Process {
+    /// A random number that changes whenever the replica loses its files.
+    pub(super) disk: u64,
+    /// The boot number. In a replica set, 0 means that no process is admitted yet.
+    pub(super) boot: u64,
+}
+
+/// The members that store the table, each with its admitted process.
+pub(super) type ReplicaSet = BTreeMap<NodeId, Process>;
+
+/// One modification of the table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Change {
+    /// Sets or deletes a register.
+    Row { key: String, value: Option<Vec<u8>> },
+    /// Records the fencing token of a lock.
+    Fence(Fence),
+    /// Drops the fence of the lock with this hash.
+    EvictFence(u64),
+    /// Replaces the replica sets. There are two during a change (joint consensus).
+    Sets(Vec<ReplicaSet>),
+    /// Assigns the table to the generation with this origin.
+    Origin(u64),
+}
+
+/// A log entry: the changes that lead from one state of the table to the next.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) previous: Stamp,
+    pub(super) stamp: Stamp,
+    pub(super) changes: Vec<Change>,
+}
+
+/// The state that a replica reports to a leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Status {
+    pub(super) process: Process,
+    pub(super) promised: Ballot,
+    pub(super) stamp: Stamp,
+    pub(super) trusts_disk: bool,
+    pub(super) has_disk: bool,
+    /// Whether `stamp` describes the table of another generation.
+    pub(super) is_foreign: bool,
+}
+
+impl Status {
+    /// Returns the replica's stamp in the current generation. A foreign table counts as no table.
+    pub(super) fn current_stamp(&self) -> Stamp {
+        if self.is_foreign { Stamp::default() } else { self.stamp }
+    }
+}
+
+/// A replica's response to a `Prepare` or an `Accept`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Ack {
+    /// The ballot and the ticket (sequence number) of the request.
+    pub(super) ballot: Ballot,
+    pub(super) ticket: u64,
+    pub(super) status: Status,
+    /// The replica sets of the replica's table. Only the response to a `Prepare` contains them.
+    pub(super) sets: Vec<ReplicaSet>,
+}
+
+/// Asks a replica to store the table up to `head`, and carries some of the entries for that.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Accept {
+    pub(super) ticket: u64,
+    pub(super) head: Stamp,
+    /// The stamp before the first entry. The entries have the next indexes, and the era and ballot of `head`.
+    pub(super) previous: Stamp,
+    pub(super) entries: Vec<Vec<Change>>,
+}
+
+/// A byte string that is either included, or must be downloaded from the sender.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Blob {
+    Inline(Vec<u8>),
+    /// The handle is random, so a request that contains it proves its sender's address (rule F6).
+    Remote {
+        handle: u64,
+        len: usize,
+    },
+}
+
+/// The result of executing a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Outcome {
+    Value(Option<Register>),
+    Written(Version),
+    Listed(Blob),
+    Conflict(Option<Version>),
+    Fenced(u64),
+    OverQuota { bytes: usize, max: usize },
+    UnissuedToken(u64),
+}
+
+/// A message from the leader to a member that has sent requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Reply {
+    Done {
+        seq: u64,
+        outcome: Outcome,
+    },
+    /// The term has ended without executing the request.
+    NotExecuted {
+        seq: u64,
+        term: Ballot,
+    },
+    /// The request had not arrived when the poll with this number did.
+    Missing {
+        seq: u64,
+        poll: u64,
+    },
+    /// The leader's state, and its latest term.
+    State {
+        term: Ballot,
+        state: RegisterState,
+    },
+}
+
+/// A message of a bulk transfer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Transfer {
+    /// Asks for the entries after a stamp, or for a snapshot.
+    Open {
+        id: u64,
+        after: Option<Stamp>,
+    },
+    Opened {
+        id: u64,
+        blob: Blob,
+    },
+    /// Requests parts of a blob, and then an `Echo` of the tag for congestion control.
+    Fetch {
+        handle: u64,
+        tag: u32,
+        parts: Vec<usize>,
+    },
+    Part {
+        handle: u64,
+        index: usize,
+        bytes: Vec<u8>,
+    },
+    Echo {
+        handle: u64,
+        tag: u32,
+    },
+    /// The receiver no longer needs the blob, or the source no longer has it.
+    Close {
+        handle: u64,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Message {
+    /// A request for one term. `floor` is the lowest sequence number that its process still waits for.
+    Request {
+        boot: u64,
+        seq: u64,
+        floor: u64,
+        term: Ballot,
+        request: RegisterRequest,
+    },
+    /// Asks for the leader's state, and for the results of overdue requests.
+    Poll {
+        boot: u64,
+        number: u64,
+        term: Ballot,
+        seqs: Vec<u64>,
+    },
+    Reply {
+        boot: u64,
+        reply: Reply,
+    },
+    Prepare {
+        ballot: Ballot,
+        ticket: u64,
+    },
+    Accept(Accept),
+    Ack(Ack),
+    Transfer(Transfer),
+}
+
+codec!(struct Ballot { round, boot });
+codec!(struct Stamp { era, ballot, index });
+codec!(struct Process { disk, boot });
+codec!(struct Entry { previous, stamp, changes });
+codec!(struct Status { process, promised, stamp, trusts_disk, has_disk, is_foreign });
+codec!(struct Ack { ballot, ticket, status, sets });
+codec!(struct Accept { ticket, head, previous, entries });
+codec!(enum Change { 0 Row { key, value }, 1 Fence(fence), 2 EvictFence(lock), 3 Sets(sets), 4 Origin(origin) });
+codec!(enum Blob { 0 Inline(bytes), 1 Remote { handle, len } });
+codec!(enum Outcome {
+    0 Value(register), 1 Written(version), 2 Listed(blob), 3 Conflict(version), 4 Fenced(by),
+    5 OverQuota { bytes, max }, 6 UnissuedToken(token),
+});
+codec!(enum Reply {
+    0 Done { seq, outcome }, 1 NotExecuted { seq, term }, 2 Missing { seq, poll }, 3 State { term, state },
+});
+codec!(enum Transfer {
+    0 Open { id, after }, 1 Opened { id, blob }, 2 Fetch { handle, tag, parts }, 3 Part { handle, index, bytes },
+    4 Echo { handle, tag }, 5 Close { handle },
+});
+codec!(enum Message {
+    0 Request { boot, seq, floor, term, request }, 1 Poll { boot, number, term, seqs }, 2 Reply { boot, reply },
+    3 Prepare { ballot, ticket }, 4 Accept(accept), 5 Ack(ack), 6 Transfer(transfer),
+});
+
+/// Returns whether there are at most two replica sets, and each has an allowed size.
+pub(super) fn are_valid_sets(sets: &[ReplicaSet]) -> bool {
+    sets.len() <= 2 && sets.iter().all(|set| (1..=REPLICAS_MAX).contains(&set.len()))
+}
+
+impl Entry {
+    /// Returns whether a correct leader could have created this entry.
+    pub(super) fn is_valid(&self) -> bool {
+        let is_valid_change = |change: &Change| match change {
+            Change::Row { key, value } => {
+                key.len() + value.as_ref().map_or(0, Vec::len) <= REGISTER_BYTES_MAX
+            }
+            Change::Sets(sets) => !sets.is_empty() && are_valid_sets(sets),
+            Change::Fence(_) | Change::EvictFence(_) | Change::Origin(_) => true,
+        };
+
+        let advances = self.stamp.is_valid() && self.stamp.exists() && self.previous < self.stamp;
+        advances && self.changes.len() <= 3 && self.changes.iter().all(is_valid_change)
+    }
+}
+
+impl Message {
+    /// Returns whether the sizes and numbers in a received message are within their limits.
+    pub(super) fn is_valid(&self) -> bool {
+        match self {
+            Self::Request { request, .. } => request.validate().is_ok(),
+            Self::Poll { seqs, .. } => seqs.len() <= REGISTER_REQUESTS_MAX,
+            Self::Prepare { ballot, .. } => ballot.round < COUNTER_END,
+            Self::Accept(accept) => accept.head.is_valid() && accept.previous.is_valid(),
+            Self::Ack(Ack { status, sets, .. }) => {
+                status.promised.round < COUNTER_END && status.stamp.is_valid() && are_valid_sets(sets)
+            }
+            Self::Transfer(Transfer::Fetch { parts, .. }) => parts.len() <= FETCH_PARTS_MAX,
+            Self::Reply { .. } | Self::Transfer(_) => true,
+        }
+    }
+}

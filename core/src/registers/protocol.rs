@@ -1,0 +1,125 @@
+//! Combines a member's three roles, and routes messages to them.
+
+use serde::{Deserialize, Serialize};
+
+use super::client::Client;
+use super::env::Env;
+use super::leader::Leader;
+use super::message::{Message, Transfer};
+use super::replica::Replica;
+use super::sessions::ClientId;
+use super::transfer::Uploads;
+use crate::api::register::RegisterState;
+use crate::base::id::{NodeId, Slot};
+use crate::error::Rejected;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Protocol {
+    pub(super) client: Client,
+    pub(super) leader: Leader,
+    pub(super) replica: Replica,
+    uploads: Uploads,
+    /// The state of the registers as of the last step, if this member knows it.
+    pub(super) state: Option<RegisterState>,
+}
+
+impl Protocol {
+    pub(super) fn new(replica: Replica) -> Self {
+        Self { replica, ..Self::default() }
+    }
+
+    /// Handles an input, and then does all work that is due.
+    pub(super) fn step(&mut self, env: &mut Env<'_>, input: &mut dyn FnMut(&mut Self, &mut Env<'_>)) {
+        self.follow_identity(env);
+        self.client.follow_leader(env);
+        input(self, env);
+
+        loop {
+            while let Some(message) = env.out.loopback.pop_front() {
+                self.on_message(env.me, message, env);
+            }
+
+            // Each pass requests all wake-ups that are still needed.
+            env.out.next_wake = None;
+            self.client.step(env);
+            self.replica.catch_up(env);
+            self.leader.step(&mut self.replica, &mut self.uploads, env);
+            if env.out.loopback.is_empty() {
+                break;
+            }
+        }
+
+        self.replica.flush(env);
+        self.uploads.expire(env);
+        self.state = self.leader.state.clone().or_else(|| self.client.state(env));
+    }
+
+    /// Ends the term if this node has a new boot number or has changed its generation (rule I1).
+    fn follow_identity(&mut self, env: &mut Env<'_>) {
+        self.replica.trusts_disk = env.settings.trust_disk;
+        let is_new_boot = core::mem::replace(&mut self.replica.process.boot, env.boot) != env.boot;
+        let is_new_origin = core::mem::replace(&mut self.replica.origin, env.origin) != env.origin;
+
+        if is_new_boot {
+            self.client.on_new_boot(env);
+            self.leader.forget_sessions();
+        }
+        if is_new_boot || is_new_origin {
+            self.leader.abandon_term(env);
+            self.replica.forget_leader();
+        }
+    }
+
+    /// Fails all requests and ends all transfers, because the node has stopped.
+    pub(super) fn stop(&mut self, reason: &Rejected, env: &mut Env<'_>) {
+        self.client.on_stopped(reason, env);
+        self.leader.abandon_term(env);
+        self.replica.forget_leader();
+        self.uploads = Uploads::default();
+    }
+
+    pub(super) fn on_stored(&mut self, slot: Slot, serial: u64, env: &mut Env<'_>) {
+        if let Some(disk) = &mut self.replica.disk {
+            disk.on_stored(slot, serial, env);
+        }
+    }
+
+    pub(super) fn on_message(&mut self, from: NodeId, message: Message, env: &mut Env<'_>) {
+        match message {
+            Message::Request { boot, seq, floor, term, request } => {
+                if let Some(sessions) = self.leader.sessions_of(term) {
+                    sessions.on_request(ClientId { member: from, boot }, seq, floor, request, env);
+                }
+            }
+            Message::Poll { boot, number, term, seqs } => {
+                let client = ClientId { member: from, boot };
+                if let Some(sessions) = self.leader.sessions_of(term) {
+                    sessions.on_poll(client, number, &seqs, env);
+                }
+                self.leader.send_state(client, env);
+            }
+            Message::Reply { boot, reply } if boot == env.boot => self.client.on_reply(from, reply, env),
+            Message::Reply { .. } => {}
+            Message::Prepare { ballot, ticket } => self.replica.on_prepare(from, ballot, ticket, env),
+            Message::Accept(accept) => self.replica.on_accept(from, accept, env),
+            Message::Ack(ack) => self.leader.on_ack(from, ack),
+            Message::Transfer(message) => self.on_transfer(from, &message, env),
+        }
+    }
+
+    fn on_transfer(&mut self, from: NodeId, message: &Transfer, env: &mut Env<'_>) {
+        match message {
+            Transfer::Open { id, after } => {
+                self.uploads.on_open(from, *id, || self.replica.encode_update(*after), env)
+            }
+            Transfer::Fetch { handle, tag, parts } => self.uploads.on_fetch(from, *handle, *tag, parts, env),
+            Transfer::Close { handle } => self.uploads.on_close(*handle),
+            Transfer::Opened { .. } | Transfer::Part { .. } | Transfer::Echo { .. } => {}
+        }
+
+        let downloads = [self.replica.download.as_mut(), self.leader.download(), self.client.download()];
+        for download in downloads.into_iter().flatten().filter(|download| download.source == from) {
+            download.on_message(message, env);
+        }
+    }
+}

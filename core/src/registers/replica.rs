@@ -1,0 +1,318 @@
+//! The Paxos acceptor: one member's copy of the table, and its promise (rules I1 and I4).
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::task::Poll;
+
+use serde::{Deserialize, Serialize};
+
+use super::codec::{Codec, codec};
+use super::disk::{Disk, LogHeader};
+use super::env::{Env, Limits};
+use super::message::{Accept, Ack, Ballot, Entry, Message, Process, Stamp, Status};
+use super::table::{Table, decode_entries};
+use super::transfer::Download;
+use crate::api::action::Notice;
+use crate::base::id::{NodeId, Slot, hash64};
+use crate::wire::Reader;
+
+/// The maximum number of entries that are buffered while earlier entries are missing.
+const EARLY_ENTRIES_MAX: usize = 1_024;
+
+/// The content of a transfer between replicas. Both variants contain encoded data.
+enum TableUpdate {
+    Entries(Vec<u8>),
+    Snapshot(Vec<u8>),
+}
+
+codec!(enum TableUpdate { 0 Entries(bytes), 1 Snapshot(bytes) });
+
+/// The latest `Accept` of the promised ballot.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct LatestAccept {
+    leader: NodeId,
+    ticket: u64,
+    head: Stamp,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Replica {
+    /// The latest accepted table, which may be uncommitted.
+    pub(super) table: Table,
+    pub(super) promised: Ballot,
+    pub(super) process: Process,
+    /// The origin of this member's current generation, or 0 if it is unknown.
+    pub(super) origin: u64,
+    pub(super) trusts_disk: bool,
+    /// Whether this process was resumed from a memory snapshot, and has not been admitted again.
+    may_be_rolled_back: bool,
+    pub(super) disk: Option<Disk>,
+    /// The latest encoded entries, each with the stamp that precedes it.
+    tail: VecDeque<(Stamp, Vec<u8>)>,
+    tail_bytes: usize,
+    /// The entries that have arrived before their predecessors, ordered by stamp.
+    early_entries: VecDeque<Entry>,
+    latest_accept: Option<LatestAccept>,
+    pub(super) download: Option<Download>,
+}
+
+impl Replica {
+    pub(super) fn new(disk_id: u64, disk: Option<Disk>) -> Self {
+        Self { process: Process { disk: disk_id, boot: 0 }, disk, ..Self::default() }
+    }
+
+    /// Restores a replica from its slots, which are empty if they are missing. Returns the invalid slot on failure.
+    pub(super) fn restore(snapshot: &[u8], log: &[u8], new_disk_id: u64) -> Result<Self, Slot> {
+        let mut replica = Self::new(new_disk_id, Some(Disk::default()));
+        if !snapshot.is_empty() {
+            replica.table = Table::decode(snapshot).filter(Table::is_valid).ok_or(Slot::Registers)?;
+        }
+
+        if !log.is_empty() {
+            let mut reader = Reader::new(log);
+            let header = LogHeader::read(&mut reader).ok_or(Slot::RegistersLog)?;
+            for entry in decode_entries(reader.rest()).ok_or(Slot::RegistersLog)? {
+                replica.apply(entry, &Limits::DEFAULT);
+            }
+            replica.promised = header.promised;
+            replica.may_be_rolled_back = header.may_be_rolled_back;
+
+            // The disk keeps its id only if it still has everything that it may have acknowledged.
+            let is_same_generation = !header.stamp.exists() || header.origin == replica.table.origin;
+            if is_same_generation && replica.table.stamp >= header.stamp {
+                replica.process.disk = header.disk_id;
+            }
+        }
+
+        replica.promised = replica.promised.max(replica.table.stamp.ballot);
+        Ok(replica)
+    }
+
+    /// Handles a reseed. The memory may come from an old snapshot, and then lacks acknowledged writes.
+    pub(super) fn on_seed(&mut self) {
+        self.may_be_rolled_back = true;
+        if let Some(disk) = &mut self.disk {
+            disk.reset();
+        }
+    }
+
+    const fn is_foreign(&self) -> bool {
+        self.table.exists() && self.origin != 0 && self.table.origin != self.origin
+    }
+
+    pub(super) fn status(&self) -> Status {
+        // A disk with another generation's table must count as wiped, even if this generation once listed it.
+        let mut process = self.process;
+        if self.is_foreign() {
+            process.disk = hash64([process.disk, self.origin].map(u64::to_le_bytes).as_flattened());
+        }
+
+        Status {
+            process,
+            promised: self.promised,
+            stamp: self.table.stamp,
+            trusts_disk: self.trusts_disk && !self.may_be_rolled_back,
+            has_disk: self.disk.is_some(),
+            is_foreign: self.is_foreign(),
+        }
+    }
+
+    /// Raises the promise to `ballot`. Returns false if the promise is already higher.
+    pub(super) fn promise(&mut self, ballot: Ballot) -> bool {
+        if ballot > self.promised {
+            self.promised = ballot;
+            self.forget_leader();
+            if let Some(disk) = &mut self.disk {
+                disk.on_header_changed();
+            }
+        }
+        ballot == self.promised
+    }
+
+    pub(super) fn forget_leader(&mut self) {
+        self.latest_accept = None;
+        self.early_entries.clear();
+        self.download = None;
+    }
+
+    /// Applies an entry if it directly follows the table.
+    pub(super) fn apply(&mut self, entry: Entry, limits: &Limits) {
+        if entry.previous != self.table.stamp || self.table.is_oversized() {
+            return;
+        }
+
+        let bytes = entry.encode();
+        if let Some(disk) = &mut self.disk {
+            disk.append(&bytes, limits.tail_bytes);
+        }
+
+        self.tail_bytes += bytes.len();
+        self.tail.push_back((entry.previous, bytes));
+        while self.tail_bytes > limits.tail_bytes
+            && let Some((_, oldest)) = self.tail.pop_front()
+        {
+            self.tail_bytes -= oldest.len();
+        }
+
+        self.table.apply(entry);
+    }
+
+    pub(super) fn on_prepare(&mut self, from: NodeId, ballot: Ballot, ticket: u64, env: &mut Env<'_>) {
+        self.promise(ballot);
+        self.respond(from, Ack { ballot, ticket, status: self.status(), sets: self.table.sets.clone() }, env);
+    }
+
+    pub(super) fn on_accept(&mut self, from: NodeId, accept: Accept, env: &mut Env<'_>) {
+        let Accept { ticket, head, mut previous, entries } = accept;
+        let request = LatestAccept { leader: from, ticket, head };
+        if !self.promise(head.ballot) {
+            return self.acknowledge(request, env);
+        }
+        let latest = self.latest_accept.filter(|latest| latest.ticket > ticket).unwrap_or(request);
+        self.latest_accept = Some(latest);
+
+        for changes in entries {
+            let stamp = Stamp { index: previous.index + 1, ..head };
+            self.buffer(Entry { previous, stamp, changes });
+            previous = stamp;
+        }
+        self.apply_buffered(env.limits);
+
+        // A round may span several datagrams, so only entries missing before this datagram count as a gap.
+        let stamp = self.status().current_stamp();
+        if stamp >= latest.head {
+            self.download = None;
+            self.acknowledge(latest, env);
+        } else if stamp < previous && self.download.is_none() {
+            self.download = Some(self.start_download(from, env));
+        }
+    }
+
+    fn buffer(&mut self, entry: Entry) {
+        if entry.is_valid()
+            && let Err(index) = self.early_entries.binary_search_by_key(&entry.stamp, |early| early.stamp)
+        {
+            self.early_entries.insert(index, entry);
+            self.early_entries.truncate(EARLY_ENTRIES_MAX);
+        }
+    }
+
+    fn apply_buffered(&mut self, limits: &Limits) {
+        while !self.is_foreign()
+            && self.early_entries.front().is_some_and(|entry| entry.previous <= self.table.stamp)
+            && let Some(entry) = self.early_entries.pop_front()
+        {
+            self.apply(entry, limits);
+        }
+    }
+
+    fn acknowledge(&mut self, accept: LatestAccept, env: &mut Env<'_>) {
+        let ack = Ack {
+            ballot: accept.head.ballot,
+            ticket: accept.ticket,
+            status: self.status(),
+            sets: Vec::new(),
+        };
+        self.respond(accept.leader, ack, env);
+    }
+
+    /// Sends a response. A refusal counts towards no quorum, so it does not wait for the disk.
+    fn respond(&mut self, to: NodeId, ack: Ack, env: &mut Env<'_>) {
+        match &mut self.disk {
+            Some(disk) if ack.ballot == self.promised => disk.send_when_durable(to, ack, env),
+            Some(_) | None => env.send(to, Message::Ack(ack)),
+        }
+    }
+
+    /// Starts to download what this replica lacks of another member's table.
+    pub(super) fn start_download(&self, source: NodeId, env: &mut Env<'_>) -> Download {
+        let after = if self.is_foreign() { None } else { Some(self.table.stamp) };
+        Download::of_table(source, after, env)
+    }
+
+    /// Encodes the entries after a stamp if they are still in memory, or else the whole table.
+    pub(super) fn encode_update(&self, after: Option<Stamp>) -> Vec<u8> {
+        let first = self.tail.iter().rposition(|(previous, _)| Some(*previous) == after);
+        let Some(first) = first.or_else(|| (after == Some(self.table.stamp)).then_some(self.tail.len()))
+        else {
+            return TableUpdate::Snapshot(self.table.encode()).encode();
+        };
+
+        let mut bytes = Vec::new();
+        for (_, entry) in self.tail.range(first..) {
+            bytes.extend_from_slice(entry);
+        }
+        TableUpdate::Entries(bytes).encode()
+    }
+
+    /// Installs the output of [`Self::encode_update`], if the resulting stamp is acceptable.
+    pub(super) fn install(&mut self, update: &[u8], accepts: &dyn Fn(Stamp) -> bool, env: &mut Env<'_>) {
+        match TableUpdate::decode(update) {
+            Some(TableUpdate::Entries(bytes)) => {
+                let entries = decode_entries(&bytes).unwrap_or_default();
+                if entries.last().is_some_and(|last| accepts(last.stamp)) {
+                    for entry in entries {
+                        self.apply(entry, env.limits);
+                    }
+                }
+            }
+            Some(TableUpdate::Snapshot(bytes)) => {
+                if let Some(table) =
+                    Table::decode(&bytes).filter(|table| accepts(table.stamp) && table.is_valid())
+                {
+                    self.replace_table(table, env);
+                }
+            }
+            None => {}
+        }
+    }
+
+    pub(super) fn replace_table(&mut self, table: Table, env: &mut Env<'_>) {
+        let continues_history = (table.origin, table.stamp.era) == (self.table.origin, self.table.stamp.era)
+            && table.stamp >= self.table.stamp;
+        if self.table.exists() && !continues_history {
+            env.out.notices.push(Notice::RegistersReplaced { keys: self.table.keys() });
+        }
+
+        // Keep the disk id that this replica has reported while its table was foreign.
+        self.process = self.status().process;
+        self.table = table;
+        self.tail.clear();
+        self.tail_bytes = 0;
+        if let Some(disk) = &mut self.disk {
+            disk.require_snapshot();
+        }
+    }
+
+    /// Continues to catch up with the leader. After a failed download, the leader's next retry starts another.
+    pub(super) fn catch_up(&mut self, env: &mut Env<'_>) {
+        let Some(Poll::Ready(result)) = self.download.as_mut().map(|download| download.poll(env)) else {
+            return;
+        };
+        self.download = None;
+        let (Some(update), Some(latest)) = (result, self.latest_accept) else { return };
+
+        let before = self.status().current_stamp();
+        let promised = self.promised;
+        self.install(&update, &|stamp| stamp > before && stamp.ballot == promised, env);
+        self.apply_buffered(env.limits);
+        self.acknowledge(latest, env);
+    }
+
+    pub(super) fn flush(&mut self, env: &mut Env<'_>) {
+        if self.may_be_rolled_back && self.status().is_admitted_by(env.me, &self.table.sets) {
+            self.may_be_rolled_back = false;
+        }
+
+        let header = LogHeader {
+            disk_id: self.process.disk,
+            may_be_rolled_back: self.may_be_rolled_back,
+            promised: self.promised,
+            origin: self.table.origin,
+            stamp: self.table.stamp,
+        };
+        if let Some(disk) = &mut self.disk {
+            disk.flush(header, &self.table, env);
+        }
+    }
+}

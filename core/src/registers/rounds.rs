@@ -1,0 +1,199 @@
+//! Sends a leader's current request to the replicas, and collects their responses (rules I2 and I5).
+//!
+//! Entries are sent only once. A retry names just the stamp to reach, and a replica that lacks entries
+//! downloads them under congestion control.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::codec::Codec as _;
+use super::env::{Env, RetryTimer, WINDOW_BYTES};
+use super::message::{Accept, Ack, Ballot, Entry, Message, Process, Stamp, Status};
+use crate::base::id::NodeId;
+
+/// The space for entries in one `Accept`. The largest write with its fence changes just fits.
+const ACCEPT_ENTRY_BYTES: usize = 1_000;
+/// The approximate overhead of a datagram with an `Accept`.
+const ACCEPT_OVERHEAD_BYTES: usize = 200;
+
+/// A leader's record of one replica.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Follower {
+    latest_ack: Option<Ack>,
+    /// The ticket that was current when the leader first heard from the replica's current process.
+    first_seen_ticket: u64,
+    /// The boot number to which requests were sent.
+    boot: u64,
+    sent_ticket: u64,
+    /// The ticket and the size of each request that has no response yet.
+    in_flight: VecDeque<(u64, usize)>,
+    retry: RetryTimer,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Rounds {
+    pub(super) ballot: Ballot,
+    /// The sequence number of the current request. Only responses with this ticket count.
+    ticket: u64,
+    /// The stamp that the replicas must reach, or `None` during the Prepare phase.
+    pub(super) head: Option<Stamp>,
+    /// The entries that have not been sent yet, each with its encoded size.
+    unsent: Vec<(Entry, usize)>,
+    pub(super) unsent_bytes: usize,
+    followers: BTreeMap<NodeId, Follower>,
+}
+
+impl Rounds {
+    pub(super) fn new(ballot: Ballot) -> Self {
+        Self { ballot, ticket: 1, ..Self::default() }
+    }
+
+    pub(super) fn push(&mut self, entry: Entry) {
+        let bytes = entry.changes.encode().len();
+        self.head = Some(entry.stamp);
+        self.unsent_bytes += bytes;
+        self.unsent.push((entry, bytes));
+    }
+
+    pub(super) const fn start_round(&mut self) {
+        self.ticket += 1;
+    }
+
+    /// Includes a member in all further requests.
+    pub(super) fn add_follower(&mut self, id: NodeId) {
+        self.followers.entry(id).or_default();
+    }
+
+    pub(super) fn retain_followers(&mut self, keeps: impl Fn(NodeId) -> bool) {
+        self.followers.retain(|id, _| keeps(*id));
+    }
+
+    pub(super) fn on_ack(&mut self, from: NodeId, ack: Ack) {
+        let Some(follower) = self.followers.get_mut(&from) else { return };
+        let progress = |ack: &Ack| (ack.ticket, ack.status.current_stamp());
+        match &follower.latest_ack {
+            _ if ack.ticket > self.ticket => return,
+            Some(known) if known.ticket > ack.ticket => return,
+            Some(known) if known.status.process == ack.status.process => {
+                if progress(known) >= progress(&ack) {
+                    return;
+                }
+            }
+            Some(_) | None => follower.first_seen_ticket = self.ticket,
+        }
+
+        follower.in_flight.retain(|(ticket, _)| *ticket > ack.ticket);
+        follower.retry.on_response();
+        follower.latest_ack = Some(ack);
+    }
+
+    /// Returns each replica's latest response, to any request of this term.
+    pub(super) fn latest_acks(&self) -> impl Iterator<Item = (NodeId, &Ack)> {
+        self.followers.iter().filter_map(|(id, follower)| Some((*id, follower.latest_ack.as_ref()?)))
+    }
+
+    pub(super) fn latest_status(&self, id: NodeId) -> Option<Status> {
+        Some(self.followers.get(&id)?.latest_ack.as_ref()?.status)
+    }
+
+    /// Returns a replica's status if the replica has completed the current request.
+    pub(super) fn response(&self, id: NodeId) -> Option<Status> {
+        let ack = self.followers.get(&id)?.latest_ack.as_ref()?;
+        let has_head = self.head.is_none_or(|head| ack.status.current_stamp() == head);
+        (ack.ticket == self.ticket && has_head).then_some(ack.status)
+    }
+
+    /// Returns the members that have not completed the current request.
+    pub(super) fn missing(&self) -> Vec<NodeId> {
+        self.followers.keys().copied().filter(|id| self.response(*id).is_none()).collect()
+    }
+
+    /// Returns a member's current process if that process has stored an entry of this term.
+    pub(super) fn caught_up(&self, id: NodeId, env: &Env<'_>) -> Option<Process> {
+        let status = self.latest_status(id)?;
+        let is_current = env.reachable_boot(id) == Some(status.process.boot);
+        (is_current && status.current_stamp().ballot == self.ballot).then_some(status.process)
+    }
+
+    /// Returns whether all these members have responded from processes that ran when the request was issued.
+    ///
+    /// A process that started later may have lost a promise that it made during this round. If there is such
+    /// a process, the request is repeated with a new ticket (rule I2).
+    pub(super) fn confirm_attendance(&mut self, ids: &[NodeId]) -> bool {
+        if ids.iter().any(|id| self.response(*id).is_none()) {
+            return false;
+        }
+
+        let has_late_process = ids.iter().any(|id| self.followers[id].first_seen_ticket == self.ticket);
+        if has_late_process {
+            self.start_round();
+        }
+        !has_late_process
+    }
+
+    /// Sends the current request to each live replica whose current process has not completed it.
+    pub(super) fn transmit(&mut self, env: &mut Env<'_>) {
+        let bytes = core::mem::take(&mut self.unsent_bytes) + ACCEPT_OVERHEAD_BYTES;
+        let accepts = self.pack_unsent();
+        let ticket = self.ticket;
+        let without_entries = match self.head {
+            Some(head) => Message::Accept(Accept { ticket, head, previous: head, entries: Vec::new() }),
+            None => Message::Prepare { ballot: self.ballot, ticket },
+        };
+
+        for (id, boot) in self.awaited_processes(env) {
+            let follower = self.followers.entry(id).or_default();
+            if core::mem::replace(&mut follower.boot, boot) != boot {
+                follower.in_flight.clear();
+                follower.retry = RetryTimer::default();
+            }
+
+            // The majority sets the pace, so a slower replica is skipped while its window is full.
+            let in_flight: usize = follower.in_flight.iter().map(|(_, bytes)| bytes).sum();
+            if follower.sent_ticket < ticket && in_flight < WINDOW_BYTES {
+                follower.sent_ticket = ticket;
+                follower.in_flight.push_back((ticket, bytes));
+                follower.retry.on_sent(env);
+
+                if accepts.is_empty() || id == env.me {
+                    env.send(id, without_entries.clone());
+                } else {
+                    for accept in &accepts {
+                        env.send(id, Message::Accept(accept.clone()));
+                    }
+                }
+            } else if let Some(attempt) = follower.retry.next_attempt(env) {
+                env.send_attempt(id, without_entries.clone(), attempt);
+            }
+        }
+    }
+
+    /// Returns the id and the boot number of each live process that has not completed the current request.
+    fn awaited_processes(&self, env: &Env<'_>) -> Vec<(NodeId, u64)> {
+        let live = self.followers.keys().filter_map(|id| Some((*id, env.reachable_boot(*id)?)));
+        live.filter(|(id, boot)| self.response(*id).is_none_or(|status| status.process.boot != *boot))
+            .collect()
+    }
+
+    /// Divides the unsent entries into messages that each fit a datagram.
+    fn pack_unsent(&mut self) -> Vec<Accept> {
+        let head = self.head.unwrap_or_default();
+        let mut accepts: Vec<Accept> = Vec::new();
+        let mut used = 0;
+
+        for (Entry { previous, changes, .. }, bytes) in self.unsent.drain(..) {
+            used += bytes;
+            match accepts.last_mut() {
+                Some(accept) if used <= ACCEPT_ENTRY_BYTES => accept.entries.push(changes),
+                Some(_) | None => {
+                    accepts.push(Accept { ticket: self.ticket, head, previous, entries: vec![changes] });
+                    used = bytes;
+                }
+            }
+        }
+        accepts
+    }
+}

@@ -1,0 +1,107 @@
+//! The other subsystems, as the registers use them.
+
+use alloc::vec::Vec;
+
+use super::codec::Codec as _;
+use super::env::{Directory, Output};
+use super::message::Message;
+use crate::api::roster::Roster;
+use crate::base::id::NodeId;
+use crate::base::limits::REPLICAS_MAX;
+use crate::base::rng::Rng;
+use crate::context::{Ctx, Signal};
+use crate::election::Election;
+use crate::membership::{Attempt, Peers};
+use crate::quorum::LocalRoster;
+use crate::reconcile::Peer;
+use crate::wire::{Capability, REGISTER_BATCH_BYTES, RegisterBatch};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Services<'a> {
+    pub(crate) peers: Peers<'a>,
+    pub(crate) roster: &'a LocalRoster,
+    pub(crate) election: &'a Election,
+}
+
+impl<'a> Services<'a> {
+    /// Returns the roster if it is verified and its voters grant leases.
+    fn leased_roster(self) -> Option<&'a Roster> {
+        self.roster.followed().filter(|roster| roster.leased)
+    }
+
+    pub(super) fn voters(self) -> impl Iterator<Item = NodeId> + 'a {
+        self.leased_roster().into_iter().flat_map(Roster::usable_voters)
+    }
+
+    /// Returns the origin of the current generation, or 0 if there is no usable roster.
+    pub(super) fn origin(self) -> u64 {
+        self.leased_roster().map_or(0, |_| self.roster.roster_ref.known_generation().origin())
+    }
+
+    pub(super) fn has_voter_with_table(self) -> bool {
+        self.voters().any(|id| self.peers.supports(id, Capability::RegisterTable))
+    }
+
+    /// Returns whether a member can expect to join the replica set. A voter with an older release may prevent
+    /// that, and a rolling upgrade must not wait for it.
+    pub(super) fn can_admit(self, id: NodeId) -> bool {
+        self.voters().any(|voter| voter == id)
+            && self.voters().count() <= REPLICAS_MAX
+            && !self.voters().any(|voter| self.has_old_release(voter))
+    }
+
+    /// Turns the effects of a step into actions and signals.
+    pub(super) fn perform(self, out: Output, rng: &mut Rng, cx: &mut Ctx<'_>) {
+        if self.peers.is_running() {
+            self.send(&out.messages, rng, cx);
+        }
+
+        // Notices precede the write, so that a driver can back up a table before it is replaced.
+        for notice in out.notices {
+            cx.out.notify(notice);
+        }
+        if let Some((slot, serial, bytes)) = out.write {
+            cx.out.store(slot, serial, &bytes);
+        }
+        if let Some(token) = out.token_to_exceed {
+            cx.signals.push(Signal::TokenUsed(token));
+        }
+    }
+
+    /// Sends messages. Those for the same member share datagrams, and keep their order.
+    fn send(self, messages: &[(NodeId, Message, Attempt)], rng: &mut Rng, cx: &mut Ctx<'_>) {
+        let mut batches: Vec<(NodeId, Attempt, Vec<u8>)> = Vec::new();
+        for (to, message, attempt) in messages {
+            let framed = message.encode().encode();
+            match batches.iter_mut().rfind(|(receiver, ..)| receiver == to) {
+                Some((_, other, bytes))
+                    if other == attempt && bytes.len() + framed.len() <= REGISTER_BATCH_BYTES =>
+                {
+                    bytes.extend(framed);
+                }
+                Some(_) | None => batches.push((*to, *attempt, framed)),
+            }
+        }
+
+        for (id, attempt, bytes) in batches {
+            if let Some(addr) = self.peers.live_addr(id) {
+                let batch = RegisterBatch { origin: self.origin(), bytes: &bytes };
+                self.peers.send(Peer { id, addr }, &batch.into(), attempt, rng, cx);
+            }
+        }
+    }
+}
+
+impl Directory for Services<'_> {
+    fn live_boot(&self, id: NodeId) -> Option<u64> {
+        self.peers.live_addr(id).and_then(|_| self.peers.boot_of(id))
+    }
+
+    fn has_old_release(&self, id: NodeId) -> bool {
+        !self.peers.supports(id, Capability::Registers) && self.peers.has_record(id)
+    }
+
+    fn table_holders(&self) -> Vec<NodeId> {
+        self.peers.members_with(Capability::RegisterTable).collect()
+    }
+}

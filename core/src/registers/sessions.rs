@@ -1,0 +1,146 @@
+//! The requests that a leader has received in one term, and their results (rule I8).
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::codec::Codec as _;
+use super::env::Env;
+use super::message::{Ballot, Message, Outcome, Reply};
+use crate::api::register::{RegisterRequest, RegisterState};
+use crate::base::id::NodeId;
+
+/// One poll is answered with about this many bytes of repeated results, so that polls cannot flood a link.
+const REPEATED_BYTES_MAX: usize = 900;
+
+/// A process that sends requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct ClientId {
+    pub(super) member: NodeId,
+    pub(super) boot: u64,
+}
+
+impl ClientId {
+    pub(super) fn reply(self, reply: Reply, env: &mut Env<'_>) {
+        env.send(self.member, Message::Reply { boot: self.boot, reply });
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Session {
+    /// The client no longer waits for requests below this sequence number, so they must never start.
+    floor: u64,
+    /// The received requests, each with its result once that is committed.
+    results: BTreeMap<u64, Option<Outcome>>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Sessions {
+    pub(super) term: Ballot,
+    /// Whether the term still executes requests.
+    pub(super) is_open: bool,
+    /// The number of sessions plus the number of their requests.
+    pub(super) entry_count: usize,
+    by_client: BTreeMap<ClientId, Session>,
+    queue: VecDeque<(ClientId, u64, RegisterRequest)>,
+    /// The results that wait for the current round to commit.
+    pub(super) uncommitted: Vec<(ClientId, u64, Outcome)>,
+}
+
+impl Sessions {
+    pub(super) fn open(term: Ballot) -> Self {
+        Self { term, is_open: true, ..Self::default() }
+    }
+
+    /// Queues a request, unless it is a duplicate. A client asks for a lost result with a poll.
+    pub(super) fn on_request(
+        &mut self,
+        client: ClientId,
+        seq: u64,
+        floor: u64,
+        request: RegisterRequest,
+        env: &mut Env<'_>,
+    ) {
+        if !self.is_open {
+            return self.on_poll(client, 0, &[seq], env);
+        }
+        if self.queue.len() >= env.limits.queued_requests || seq < floor {
+            return;
+        }
+
+        self.entry_count += usize::from(!self.by_client.contains_key(&client));
+        let session = self.by_client.entry(client).or_default();
+        session.floor = session.floor.max(floor);
+        while let Some(oldest) = session.results.first_entry().filter(|oldest| *oldest.key() < floor) {
+            oldest.remove();
+            self.entry_count -= 1;
+        }
+
+        if seq >= session.floor && !session.results.contains_key(&seq) {
+            session.results.insert(seq, None);
+            self.entry_count += 1;
+            self.queue.push_back((client, seq, request));
+        }
+    }
+
+    /// Tells a client what has happened to its overdue requests.
+    pub(super) fn on_poll(&self, client: ClientId, poll: u64, seqs: &[u64], env: &mut Env<'_>) {
+        let new_session = Session::default();
+        let session = self.by_client.get(&client).unwrap_or(&new_session);
+
+        let mut repeated_bytes = 0;
+        for &seq in seqs.iter().filter(|seq| **seq >= session.floor) {
+            match session.results.get(&seq) {
+                Some(Some(outcome)) if repeated_bytes < REPEATED_BYTES_MAX => {
+                    repeated_bytes += outcome.encode().len();
+                    client.reply(Reply::Done { seq, outcome: outcome.clone() }, env);
+                }
+                Some(_) => {}
+                None if self.is_open => client.reply(Reply::Missing { seq, poll }, env),
+                None => client.reply(Reply::NotExecuted { seq, term: self.term }, env),
+            }
+        }
+    }
+
+    pub(super) fn pop_request(&mut self) -> Option<(ClientId, u64, RegisterRequest)> {
+        self.queue.pop_front()
+    }
+
+    /// Forgets a request that was not executed, as if it had never arrived.
+    pub(super) fn forget_request(&mut self, client: ClientId, seq: u64) {
+        let removed = self.by_client.get_mut(&client).and_then(|session| session.results.remove(&seq));
+        self.entry_count -= usize::from(removed.is_some());
+    }
+
+    /// Sends the results of the round that has just committed.
+    pub(super) fn release_results(&mut self, env: &mut Env<'_>) {
+        for (client, seq, outcome) in self.uncommitted.drain(..) {
+            // A local reply cannot be lost, and may contain a large list, so it is not kept.
+            let result = self.by_client.get_mut(&client).and_then(|session| session.results.get_mut(&seq));
+            if let Some(result) = result
+                && client.member != env.me
+            {
+                *result = Some(outcome.clone());
+            }
+            client.reply(Reply::Done { seq, outcome }, env);
+        }
+    }
+
+    /// Stops executing requests, and tells the clients, so that they turn to the next term.
+    pub(super) fn close(&mut self, env: &mut Env<'_>) {
+        if !core::mem::take(&mut self.is_open) {
+            return;
+        }
+
+        while let Some((client, seq, _)) = self.pop_request() {
+            self.forget_request(client, seq);
+            client.reply(Reply::NotExecuted { seq, term: self.term }, env);
+        }
+        for client in self.by_client.keys() {
+            if env.reachable_boot(client.member) == Some(client.boot) {
+                client.reply(Reply::State { term: self.term, state: RegisterState::NoLeader }, env);
+            }
+        }
+    }
+}

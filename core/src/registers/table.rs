@@ -1,0 +1,191 @@
+//! The replicated table: registers, fences and replica sets (rules I9 and I10).
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use serde::{Deserialize, Serialize};
+
+use super::codec::{Codec, codec};
+use super::message::{Change, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
+use crate::api::expect::Expect;
+use crate::api::register::{Fence, Register};
+use crate::base::limits::{FENCES_MAX, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX};
+use crate::wire::Reader;
+
+/// The overhead in bytes that each register counts towards the quota.
+const ROW_BYTES: usize = 24;
+
+/// The highest fencing token of one lock.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct StoredFence {
+    token: u64,
+    /// The index of the last log entry that used this fence. The least recently used fence is evicted first.
+    used_at: u64,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Table {
+    /// The origin of the generation that this table belongs to.
+    pub(super) origin: u64,
+    pub(super) stamp: Stamp,
+    pub(super) sets: Vec<ReplicaSet>,
+    /// The highest token of any evicted fence. A lock without a fence needs at least this token.
+    evicted_token: u64,
+    fences: BTreeMap<u64, StoredFence>,
+    /// The size of the rows, as counted against the quota.
+    bytes: usize,
+    rows: BTreeMap<String, Register>,
+}
+
+codec!(struct StoredFence { token, used_at });
+codec!(struct Table { origin, stamp, sets, evicted_token, fences, bytes, rows });
+
+fn row_bytes(key: &str, value: Option<&Vec<u8>>) -> usize {
+    value.map_or(0, |value| ROW_BYTES + key.len() + value.len())
+}
+
+impl Table {
+    pub(super) const fn exists(&self) -> bool {
+        self.stamp.exists()
+    }
+
+    pub(super) fn keys(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns an upper bound for the size of the encoded table.
+    pub(super) fn snapshot_bytes(&self) -> usize {
+        1_024 + self.bytes + self.fences.len() * size_of::<(u64, StoredFence)>()
+    }
+
+    /// Returns whether the table is larger than any correct leader would make it.
+    pub(super) fn is_oversized(&self) -> bool {
+        self.bytes > REGISTERS_QUOTA_MAX as usize || self.fences.len() > FENCES_MAX
+    }
+
+    /// Returns whether a decoded table is consistent.
+    pub(super) fn is_valid(&self) -> bool {
+        let mut sizes = self.rows.iter().map(|(key, row)| row_bytes(key, Some(&row.value)));
+        let has_valid_rows = sizes.clone().sum::<usize>() == self.bytes
+            && sizes.all(|size| size <= ROW_BYTES + REGISTER_BYTES_MAX);
+
+        has_valid_rows && self.stamp.is_valid() && are_valid_sets(&self.sets)
+    }
+
+    pub(super) fn highest_token(&self) -> u64 {
+        self.fences.values().map(|fence| fence.token).fold(self.evicted_token, u64::max)
+    }
+
+    pub(super) fn apply(&mut self, entry: Entry) {
+        self.stamp = entry.stamp;
+
+        for change in entry.changes {
+            match change {
+                Change::Row { key, value } => {
+                    self.bytes = self.bytes_after_write(&key, value.as_ref());
+                    match value {
+                        Some(value) => {
+                            self.rows.insert(key, Register { value, version: self.stamp.version() })
+                        }
+                        None => self.rows.remove(&key),
+                    };
+                }
+                Change::Fence(Fence { lock, token }) => {
+                    self.fences.insert(lock, StoredFence { token, used_at: self.stamp.index });
+                }
+                Change::EvictFence(lock) => {
+                    let token = self.fences.remove(&lock).map_or(0, |fence| fence.token);
+                    self.evicted_token = self.evicted_token.max(token);
+                }
+                Change::Sets(sets) => self.sets = sets,
+                Change::Origin(origin) => self.origin = origin,
+            }
+        }
+    }
+
+    fn bytes_after_write(&self, key: &str, value: Option<&Vec<u8>>) -> usize {
+        self.bytes - row_bytes(key, self.rows.get(key).map(|row| &row.value)) + row_bytes(key, value)
+    }
+
+    /// Checks a fencing token, and returns the changes that record it, if it is new (rule I9).
+    pub(super) fn check_fence(&self, fence: Fence, fences_max: usize) -> Result<Vec<Change>, Outcome> {
+        let stored = self.fences.get(&fence.lock).map(|stored| stored.token);
+        let lowest_allowed = stored.unwrap_or(self.evicted_token);
+        if fence.token < lowest_allowed {
+            return Err(Outcome::Fenced(lowest_allowed));
+        }
+
+        let mut changes = Vec::new();
+        if stored.is_none() && self.fences.len() >= fences_max {
+            let oldest = self.fences.iter().min_by_key(|(_, stored)| stored.used_at);
+            changes.extend(oldest.map(|(lock, _)| Change::EvictFence(*lock)));
+        }
+        if stored != Some(fence.token) {
+            changes.push(Change::Fence(fence));
+        }
+        Ok(changes)
+    }
+
+    /// Checks the precondition of a put or a delete, and the quota.
+    pub(super) fn check_write(
+        &self,
+        key: &str,
+        value: Option<&Vec<u8>>,
+        expect: Expect,
+        quota: usize,
+    ) -> Result<(), Outcome> {
+        let version = self.rows.get(key).map(|row| row.version);
+        if !expect.holds(version) {
+            return Err(Outcome::Conflict(version));
+        }
+
+        // A write that needs no more space is allowed even if the quota was lowered below the table's size.
+        let bytes = self.bytes_after_write(key, value);
+        if bytes > quota.max(self.bytes) { Err(Outcome::OverQuota { bytes, max: quota }) } else { Ok(()) }
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<Register> {
+        self.rows.get(key).cloned()
+    }
+
+    /// Encodes the registers with a prefix. Returns `None` if they take more than `bytes_max`.
+    pub(super) fn encode_list(&self, prefix: &str, bytes_max: usize) -> Option<Vec<u8>> {
+        let rows = self.rows.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+
+        let mut out = Vec::new();
+        for (key, register) in rows.take_while(|(key, _)| key.starts_with(prefix)) {
+            key.write(&mut out);
+            register.write(&mut out);
+            if out.len() > bytes_max {
+                return None;
+            }
+        }
+        Some(out)
+    }
+}
+
+/// Decodes the output of [`Table::encode_list`].
+pub(super) fn decode_list(bytes: &[u8]) -> Option<Vec<(String, Register)>> {
+    let mut reader = Reader::new(bytes);
+    let mut rows = Vec::new();
+    while reader.remaining() > 0 {
+        rows.push((Codec::read(&mut reader)?, Codec::read(&mut reader)?));
+    }
+    Some(rows)
+}
+
+/// Decodes consecutive log entries. Returns `None` if one of them is invalid.
+pub(super) fn decode_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
+    let mut reader = Reader::new(bytes);
+    let mut entries = Vec::new();
+    while reader.remaining() > 0 {
+        entries.push(Entry::read(&mut reader).filter(Entry::is_valid)?);
+    }
+    Some(entries)
+}

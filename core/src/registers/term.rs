@@ -1,0 +1,239 @@
+//! One term of a leader: it appends entries to the local table and commits them (rules I3, I5 and I6).
+//!
+//! ```text
+//! Preparing ─► Downloading ─► Committing ◄─► Idle
+//! ```
+
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::env::{Env, WINDOW_BYTES};
+use super::message::{Ballot, Change, Entry, Outcome, ReplicaSet, Stamp};
+use super::quorum::{Quorum, count_responses, next_sets};
+use super::replica::Replica;
+use super::rounds::Rounds;
+use super::sessions::Sessions;
+use super::takeover::Takeover;
+use super::transfer::{Download, Uploads};
+use crate::api::register::{RegisterOp, RegisterRequest, RegisterState};
+use crate::base::id::NodeId;
+use crate::base::limits::{LOCK_TOKENS, REPLICAS_MAX};
+use crate::base::time::Time;
+
+const ROUND_REQUESTS_MAX: usize = 128;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Stage {
+    Preparing,
+    /// The leader downloads the latest table from another member.
+    Downloading(Takeover, Download),
+    Committing,
+    Idle,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Term {
+    pub(super) stage: Stage,
+    /// When the takeover or the current round began.
+    pub(super) waiting_since: Time,
+    pub(super) rounds: Rounds,
+    /// Whether the term may only finish its round, because the lease has ended or a later term exists.
+    pub(super) is_ending: bool,
+    /// The reason why the term cannot continue without an operator.
+    pub(super) blocked_by: Option<RegisterState>,
+    /// The replica sets of the current round. A later leader may replace the local table before the round ends.
+    sets: Vec<ReplicaSet>,
+    pub(super) committed_sets: Vec<ReplicaSet>,
+    /// The removed replicas that do not know of their removal yet, each with the stamp that contains it.
+    removed: Vec<(NodeId, Stamp)>,
+}
+
+impl Term {
+    pub(super) fn new(ballot: Ballot, now: Time) -> Self {
+        Self {
+            stage: Stage::Preparing,
+            waiting_since: now,
+            rounds: Rounds::new(ballot),
+            is_ending: false,
+            blocked_by: None,
+            sets: Vec::new(),
+            committed_sets: Vec::new(),
+            removed: Vec::new(),
+        }
+    }
+
+    /// Updates the members that get this term's requests.
+    pub(super) fn update_followers(&mut self, env: &Env<'_>) {
+        let Self { rounds, sets, removed, .. } = self;
+        removed.retain(|(id, stamp)| {
+            env.reachable_boot(*id).is_some()
+                && rounds.latest_status(*id).is_none_or(|status| status.stamp < *stamp)
+        });
+
+        let replicas = sets.iter().flat_map(ReplicaSet::keys).chain(removed.iter().map(|(id, _)| id));
+        let followers = replicas.chain(env.voters).chain([&env.me]);
+        if rounds.head.is_some() {
+            rounds.retain_followers(|id| followers.clone().any(|follower| *follower == id));
+        }
+        for id in followers {
+            rounds.add_follower(*id);
+        }
+    }
+
+    /// Proposes the adopted table again under this term's ballot, because it may be uncommitted (rule I3).
+    pub(super) fn propose_adopted_table(&mut self, takeover: Takeover, replica: &mut Replica, env: &Env<'_>) {
+        // After the adoption of a foreign table, the replica keeps the disk id that it has reported.
+        if let Some(status) = self.rounds.latest_status(env.me) {
+            replica.process = status.process;
+        }
+
+        let changes = takeover.first_set.map(|set| vec![Change::Origin(env.origin), Change::Sets(vec![set])]);
+        self.append(takeover.era, changes.unwrap_or_default(), replica, env);
+        self.start_round(replica, env);
+    }
+
+    fn append(&mut self, era: u64, changes: Vec<Change>, replica: &mut Replica, env: &Env<'_>) {
+        let previous = replica.table.stamp;
+        let stamp = Stamp { era, ballot: self.rounds.ballot, index: previous.index + 1 };
+        let entry = Entry { previous, stamp, changes };
+
+        self.rounds.push(entry.clone());
+        replica.apply(entry, env.limits);
+    }
+
+    fn start_round(&mut self, replica: &Replica, env: &Env<'_>) {
+        if self.sets != replica.table.sets {
+            self.sets = replica.table.sets.clone();
+        }
+        self.stage = Stage::Committing;
+        self.waiting_since = env.now;
+        self.rounds.start_round();
+    }
+
+    /// Ends the current round if a quorum has responded, and returns whether it has.
+    pub(super) fn try_commit(&mut self) -> bool {
+        self.blocked_by = None;
+        match count_responses(&self.sets, |id| self.rounds.response(id)) {
+            Quorum::Majority => {}
+            Quorum::NeedsAll(needed) if self.rounds.confirm_attendance(&needed) => {}
+            Quorum::NeedsAll(_) => return false,
+            Quorum::Lost(wiped) => {
+                self.blocked_by = Some(RegisterState::NeedsRecovery(wiped));
+                return false;
+            }
+        }
+
+        // A leaving replica stops when it sees its removal, so it gets the new set only after the commit.
+        if self.committed_sets != self.sets {
+            let before = core::mem::replace(&mut self.committed_sets, self.sets.clone());
+            for id in before.iter().flat_map(ReplicaSet::keys) {
+                if !self.sets.iter().any(|set| set.contains_key(id)) {
+                    self.removed.push((*id, self.rounds.head.unwrap_or_default()));
+                }
+            }
+        }
+
+        self.stage = Stage::Idle;
+        true
+    }
+
+    /// Starts the next round, if the replica set must change or requests are waiting.
+    pub(super) fn serve(
+        &mut self,
+        sessions: &mut Sessions,
+        replica: &mut Replica,
+        uploads: &mut Uploads,
+        env: &mut Env<'_>,
+    ) {
+        if let Some(sets) = next_sets(&self.sets, env.voters, |id| self.rounds.caught_up(id, env)) {
+            self.append(replica.table.stamp.era, vec![Change::Sets(sets)], replica, env);
+            return self.start_round(replica, env);
+        }
+
+        while sessions.uncommitted.len() < ROUND_REQUESTS_MAX
+            && self.rounds.unsent_bytes < WINDOW_BYTES
+            && let Some((client, seq, request)) = sessions.pop_request()
+        {
+            match self.execute(client.member, request, replica, uploads, env) {
+                Some(outcome) => sessions.uncommitted.push((client, seq, outcome)),
+                None => sessions.forget_request(client, seq),
+            }
+        }
+
+        // Reads and refusals need a round too, because a later leader may have changed the table (rule I5).
+        if !sessions.uncommitted.is_empty() {
+            self.start_round(replica, env);
+        }
+    }
+
+    /// Executes a request on the local table. Returns `None`, without any effect, if a list must wait for memory.
+    fn execute(
+        &mut self,
+        client: NodeId,
+        request: RegisterRequest,
+        replica: &mut Replica,
+        uploads: &mut Uploads,
+        env: &mut Env<'_>,
+    ) -> Option<Outcome> {
+        let RegisterRequest { key, op, expect, fence } = request;
+        let table = &replica.table;
+
+        // A mistyped token that is too high would lock out all real holders of the lock (rule I9).
+        let fence_check = match fence {
+            Some(fence) if fence.token >= env.lease()?.saturating_add(LOCK_TOKENS) => {
+                Err(Outcome::UnissuedToken(fence.token))
+            }
+            Some(fence) => table.check_fence(fence, env.limits.fences),
+            None => Ok(Vec::new()),
+        };
+        let mut changes = match fence_check {
+            Ok(changes) => changes,
+            Err(refusal) => return Some(refusal),
+        };
+
+        let quota = env.settings.quota_bytes as usize;
+        let mut write = |key: String, value: Option<Vec<u8>>| {
+            if let Err(refusal) = table.check_write(&key, value.as_ref(), expect, quota) {
+                return refusal;
+            }
+            // Recording an unchanged fence again protects it from eviction.
+            if changes.is_empty() {
+                changes.extend(fence.map(Change::Fence));
+            }
+            changes.push(Change::Row { key, value });
+            Outcome::Written(Stamp { index: table.stamp.index + 1, ..table.stamp }.version())
+        };
+        let outcome = match op {
+            RegisterOp::Get => Outcome::Value(table.get(&key)),
+            RegisterOp::List => {
+                Outcome::Listed(uploads.offer_list(client, |max| table.encode_list(&key, max), env)?)
+            }
+            RegisterOp::Put(value) => write(key, Some(value)),
+            RegisterOp::Delete => write(key, None),
+        };
+
+        if !changes.is_empty() {
+            self.append(table.stamp.era, changes, replica, env);
+        }
+        Some(outcome)
+    }
+
+    /// Returns why the term makes no progress, once it has waited for a quarter of the request timeout.
+    pub(super) fn stall_reason(&self, env: &mut Env<'_>) -> Option<RegisterState> {
+        let mut missing = match &self.stage {
+            _ if self.blocked_by.is_some() => return self.blocked_by.clone(),
+            Stage::Idle => return None,
+            _ if !env.is_due(self.waiting_since + env.request_timeout / 4) => return None,
+            Stage::Downloading(takeover, _) => vec![takeover.source],
+            Stage::Preparing | Stage::Committing => self.rounds.missing(),
+        };
+        missing.truncate(REPLICAS_MAX);
+
+        let old: Vec<NodeId> =
+            missing.iter().copied().filter(|id| env.directory.has_old_release(*id)).collect();
+        Some(if old.is_empty() { RegisterState::WaitingFor(missing) } else { RegisterState::OldRelease(old) })
+    }
+}
