@@ -73,6 +73,8 @@ pub(crate) struct Lan {
     pub(crate) stored: Vec<(u64, Slot, u64, Vec<u8>)>,
     /// Whether ballot writes are confirmed automatically. Otherwise the test must confirm them.
     pub(crate) confirms_ballots: bool,
+    /// The nodes whose writes to the register slots are never confirmed.
+    pub(crate) stalled_register_disks: Vec<u64>,
     /// The latency of a ballot write.
     pub(crate) ballot_delay: Duration,
     /// The ballot writes in flight, as (completion time, node, serial number).
@@ -123,6 +125,7 @@ impl Lan {
             answers: Vec::new(),
             stored: Vec::new(),
             confirms_ballots: false,
+            stalled_register_disks: Vec::new(),
             ballot_delay: Duration::ZERO,
             ballot_writes: BTreeSet::new(),
             delay: Duration::from_millis(1),
@@ -236,7 +239,11 @@ impl Lan {
                 Action::Notify(notice) => self.record_notice(id, notice),
                 Action::Answer(answer) => self.answers.push((id, answer)),
                 Action::Store { slot, serial, bytes } => {
-                    if slot == Slot::Ballot && !self.ballot_delay.is_zero() {
+                    if matches!(slot, Slot::Registers | Slot::RegistersLog) {
+                        if !self.stalled_register_disks.contains(&id) {
+                            durable.push((slot, serial));
+                        }
+                    } else if slot == Slot::Ballot && !self.ballot_delay.is_zero() {
                         self.ballot_writes.insert((self.now + self.ballot_delay, id, serial));
                     } else if matches!(slot, Slot::Map | Slot::Life | Slot::Roster)
                         || slot == Slot::Ballot && self.confirms_ballots

@@ -198,7 +198,7 @@ impl Registers {
         if let Some(active) = &mut self.active {
             active.rng = rng;
             active.inputs = None;
-            active.protocol.replica.on_seed();
+            active.protocol.on_seed();
         }
     }
 

@@ -14,6 +14,7 @@ use crate::limits::{
     WRITE_BYTES_MAX, ZONE_BYTES_MAX,
 };
 use crate::quorum::{NodeStatus, Roster, RosterChange, Seat, Voters};
+use crate::registers::{Fence, Recovery, RegisterRequest};
 use crate::shards::ShardSet;
 use crate::{
     Action, Admission, Broadcast, Command, Config, Discovery, ElectionMode, Event, MessageId, NodeId, Notice,
@@ -120,6 +121,8 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::SetWallClock { nanos: number },
         Command::LeavePermanently { within: time },
         Command::CancelQuery(MessageId { origin: id, epoch: number, seq: number }),
+        Command::Register(RegisterRequest::put(name(), vec![0; sizes.payload]).fenced(Fence::leader(number))),
+        Command::RecoverRegisters(Recovery::From(id)),
     ]
 }
 
@@ -143,10 +146,12 @@ const fn has_limits(command: &Command) -> bool {
         | Command::WriteIfChanged(_)
         | Command::KvIfChanged(_)
         | Command::QueryTo { .. }
+        | Command::Register(_)
         | Command::OpenShards(_) => true,
         Command::Leave { .. }
         | Command::LeavePermanently { .. }
         | Command::CancelQuery(_)
+        | Command::RecoverRegisters(_)
         | Command::SetAddr(_)
         | Command::Ping { .. }
         | Command::AddPeer(_)

@@ -43,10 +43,6 @@ struct PendingRequest {
 }
 
 impl PendingRequest {
-    const fn may_have_taken_effect(&self) -> bool {
-        self.binding.is_some() && self.request.has_effect()
-    }
-
     fn send(&mut self, leader: NodeId, term: Ballot, floor: u64, polls_before: u64, env: &mut Env<'_>) {
         self.binding = Some(Binding { leader, term, sent_at: env.now, polls_before, gives_up_at: Time::MAX });
         let request = self.request.clone();
@@ -73,6 +69,8 @@ struct IncomingList {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Client {
     last_seq: u64,
+    /// The last request before the latest reseed. A clone of this process may have sent it and all earlier ones.
+    last_seq_before_reseed: u64,
     /// The requests without a result, oldest first. They share one timeout, so they expire in this order.
     pending: VecDeque<PendingRequest>,
     list: Option<IncomingList>,
@@ -131,11 +129,16 @@ impl Client {
         }
     }
 
+    pub(super) const fn on_seed(&mut self) {
+        self.last_seq_before_reseed = self.last_seq;
+    }
+
     /// Gives up the bound requests, because this node has a new boot number and so a new session (rule I1).
     pub(super) fn on_new_boot(&mut self, env: &mut Env<'_>) {
         self.report = None;
         self.pending.retain_mut(|pending| {
-            let is_unknown = pending.may_have_taken_effect();
+            let may_be_sent = pending.binding.is_some() || pending.seq <= self.last_seq_before_reseed;
+            let is_unknown = may_be_sent && pending.request.has_effect();
             if is_unknown {
                 env.complete(pending.seq, Err(RegisterError::Unknown));
             }
@@ -202,6 +205,7 @@ impl Client {
             Outcome::Fenced(by) => Err(RegisterError::Fenced { by }),
             Outcome::OverQuota { bytes, max } => Err(Rejected::OverQuota { bytes, max }.into()),
             Outcome::UnissuedToken(token) => Err(Rejected::UnissuedToken(token).into()),
+            Outcome::Expired => Err(self.unavailable_error(env)),
             Outcome::Listed(blob) => {
                 let download = Download::of_blob(from, blob, env.now);
                 self.list = Some(IncomingList { seq, is_fenced: pending.request.has_effect(), download });
@@ -258,16 +262,19 @@ impl Client {
         while let Some(index) = self.pending.iter().position(|pending| env.is_due(deadline(pending)))
             && let Some(pending) = self.pending.remove(index)
         {
-            let error = match self.state(env) {
-                _ if pending.may_have_taken_effect() => RegisterError::Unknown,
-                Some(state) if state != RegisterState::Serving => RegisterError::Unavailable(state),
-                Some(_) | None => {
-                    let leader = self.leader.map(|(leader, _)| leader);
-                    RegisterError::Unavailable(RegisterState::WaitingFor(leader.into_iter().collect()))
-                }
-            };
+            let is_unknown = pending.binding.is_some() && pending.request.has_effect();
+            let error = if is_unknown { RegisterError::Unknown } else { self.unavailable_error(env) };
             env.complete(pending.seq, Err(error));
         }
+    }
+
+    /// Returns the error for a request that was not executed in time. It blames the leader if no reason is known.
+    fn unavailable_error(&self, env: &mut Env<'_>) -> RegisterError {
+        let known = self.state(env).filter(|state| *state != RegisterState::Serving);
+        let leader = self.leader.map(|(leader, _)| leader);
+        RegisterError::Unavailable(
+            known.unwrap_or_else(|| RegisterState::WaitingFor(leader.into_iter().collect())),
+        )
     }
 
     /// Handles the requests that are bound to a term before `serving`. Reads move to the new term. Writes must

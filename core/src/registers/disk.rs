@@ -36,6 +36,10 @@ pub(super) struct Disk {
     /// Whether the latest write of the log contains the replica's current state.
     is_log_current: bool,
     needs_snapshot: bool,
+    /// Whether to write although no response waits.
+    is_write_forced: bool,
+    /// The encoded log header that matches the latest snapshot, until the log has been written after it.
+    header_at_snapshot: Option<Vec<u8>>,
     bytes_written_since_snapshot: usize,
     serial: u64,
     writing: Option<Slot>,
@@ -63,9 +67,9 @@ impl Disk {
         self.log.clear();
     }
 
-    /// Forgets what the slots contain, because a clone of this process may have written them.
-    pub(super) fn reset(&mut self) {
-        *self = Self { serial: self.serial, needs_snapshot: true, ..Self::default() };
+    /// Writes both slots again, because a clone of this process may have changed them.
+    pub(super) fn rewrite(&mut self) {
+        *self = Self { serial: self.serial, needs_snapshot: true, is_write_forced: true, ..Self::default() };
     }
 
     /// Sends a response as soon as the replica's current state is durable.
@@ -84,27 +88,18 @@ impl Disk {
 
     /// Starts the next write, if a response waits for it.
     pub(super) fn flush(&mut self, header: LogHeader, table: &Table, env: &mut Env<'_>) {
-        if self.writing.is_some() || self.acks_after_next_write.is_empty() {
+        let is_awaited = !self.acks_after_next_write.is_empty() || self.header_at_snapshot.is_some();
+        if self.writing.is_some() || !(is_awaited || self.is_write_forced) {
             return;
         }
 
         let snapshot_after = table.snapshot_bytes().max(env.limits.log_bytes_per_snapshot);
-        let (slot, bytes) = if self.needs_snapshot || self.bytes_written_since_snapshot > snapshot_after {
-            self.needs_snapshot = false;
-            self.bytes_written_since_snapshot = 0;
-            self.log.clear();
-
-            let mut bytes = Vec::with_capacity(table.snapshot_bytes());
-            table.write(&mut bytes);
-            (Slot::Registers, bytes)
-        } else {
-            self.is_log_current = true;
-            self.bytes_written_since_snapshot += self.log.len();
-            self.acks_after_this_write.append(&mut self.acks_after_next_write);
-
-            let mut bytes = header.encode();
-            bytes.extend_from_slice(&self.log);
-            (Slot::RegistersLog, bytes)
+        let needs_snapshot = self.needs_snapshot || self.bytes_written_since_snapshot > snapshot_after;
+        let (slot, bytes) = match self.header_at_snapshot.take() {
+            // The snapshot is already outdated. Complete it anyway, or a slow disk would never release a response.
+            Some(header) if needs_snapshot => (Slot::RegistersLog, header),
+            None if needs_snapshot => (Slot::Registers, self.start_snapshot(header, table)),
+            Some(_) | None => (Slot::RegistersLog, self.start_log_write(header)),
         };
 
         self.serial += 1;
@@ -112,9 +107,37 @@ impl Disk {
         env.out.write = Some((slot, self.serial, bytes));
     }
 
+    fn start_snapshot(&mut self, header: LogHeader, table: &Table) -> Vec<u8> {
+        self.needs_snapshot = false;
+        self.is_write_forced = false;
+        self.bytes_written_since_snapshot = 0;
+        self.log.clear();
+        self.header_at_snapshot = Some(header.encode());
+        self.acks_after_this_write.append(&mut self.acks_after_next_write);
+
+        let mut bytes = Vec::with_capacity(table.snapshot_bytes());
+        table.write(&mut bytes);
+        bytes
+    }
+
+    fn start_log_write(&mut self, header: LogHeader) -> Vec<u8> {
+        self.is_log_current = true;
+        self.bytes_written_since_snapshot += self.log.len();
+        self.acks_after_this_write.append(&mut self.acks_after_next_write);
+
+        let mut bytes = header.encode();
+        bytes.extend_from_slice(&self.log);
+        bytes
+    }
+
     pub(super) fn on_stored(&mut self, slot: Slot, serial: u64, env: &mut Env<'_>) {
-        if (Some(slot), serial) == (self.writing, self.serial) {
-            self.writing = None;
+        if (Some(slot), serial) != (self.writing, self.serial) {
+            return;
+        }
+        self.writing = None;
+
+        // Only the log contains the promise and the disk id, so a snapshot alone releases no response.
+        if slot == Slot::RegistersLog {
             for (to, ack) in self.acks_after_this_write.drain(..) {
                 env.send(to, Message::Ack(ack));
             }

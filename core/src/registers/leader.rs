@@ -158,6 +158,7 @@ impl Leader {
             term.update_followers(env);
             term.rounds.transmit(env);
         }
+        self.sessions.expire_queued(env);
         self.publish_state(env);
     }
 
@@ -208,7 +209,8 @@ impl Leader {
         let Some(term) = self.term.as_ref().filter(|term| term.is_ending) else { return };
         self.sessions.close(env);
 
-        let finishes_round = env.lease().is_none() && !self.sessions.uncommitted.is_empty();
+        let may_wait = env.lease().is_none() || self.recovery.is_some();
+        let finishes_round = may_wait && !self.sessions.uncommitted.is_empty();
         if !finishes_round || env.is_due(term.waiting_since + env.request_timeout / 2) {
             self.abandon_term(env);
         }

@@ -14,7 +14,7 @@ use crate::base::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REPLICAS_MA
 /// The maximum number of parts that one `Fetch` may request.
 pub(super) const FETCH_PARTS_MAX: usize = 16;
 /// Received rounds and indexes must be below this bound, so that they cannot overflow (rule A3).
-const COUNTER_END: u64 = 7 << 61;
+pub(super) const COUNTER_END: u64 = 7 << 61;
 
 /// A Paxos ballot. It identifies a *term*: the period in which one leader proposes with this ballot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -143,8 +143,13 @@ pub(super) enum Outcome {
     Listed(Blob),
     Conflict(Option<Version>),
     Fenced(u64),
-    OverQuota { bytes: usize, max: usize },
+    OverQuota {
+        bytes: usize,
+        max: usize,
+    },
     UnissuedToken(u64),
+    /// The request has waited at the leader for too long, and will not be executed.
+    Expired,
 }
 
 /// A message from the leader to a member that has sent requests.
@@ -245,7 +250,7 @@ codec!(enum Change { 0 Row { key, value }, 1 Fence(fence), 2 EvictFence(lock), 3
 codec!(enum Blob { 0 Inline(bytes), 1 Remote { handle, len } });
 codec!(enum Outcome {
     0 Value(register), 1 Written(version), 2 Listed(blob), 3 Conflict(version), 4 Fenced(by),
-    5 OverQuota { bytes, max }, 6 UnissuedToken(token),
+    5 OverQuota { bytes, max }, 6 UnissuedToken(token), 7 Expired,
 });
 codec!(enum Reply {
     0 Done { seq, outcome }, 1 NotExecuted { seq, term }, 2 Missing { seq, poll }, 3 State { term, state },
@@ -281,6 +286,16 @@ impl Entry {
 }
 
 impl Message {
+    /// Returns the highest ballot round that this message can make its receiver adopt.
+    pub(super) fn highest_round(&self) -> u64 {
+        match self {
+            Self::Prepare { ballot, .. } => ballot.round,
+            Self::Accept(accept) => accept.head.ballot.round,
+            Self::Ack(Ack { status, .. }) => status.promised.round,
+            Self::Request { .. } | Self::Poll { .. } | Self::Reply { .. } | Self::Transfer(_) => 0,
+        }
+    }
+
     /// Returns whether the sizes and numbers in a received message are within their limits.
     pub(super) fn is_valid(&self) -> bool {
         match self {
@@ -289,7 +304,10 @@ impl Message {
             Self::Prepare { ballot, .. } => ballot.round < COUNTER_END,
             Self::Accept(accept) => accept.head.is_valid() && accept.previous.is_valid(),
             Self::Ack(Ack { status, sets, .. }) => {
-                status.promised.round < COUNTER_END && status.stamp.is_valid() && are_valid_sets(sets)
+                status.promised.round < COUNTER_END
+                    && status.stamp.ballot <= status.promised
+                    && status.stamp.is_valid()
+                    && are_valid_sets(sets)
             }
             Self::Transfer(Transfer::Fetch { parts, .. }) => parts.len() <= FETCH_PARTS_MAX,
             Self::Reply { .. } | Self::Transfer(_) => true,

@@ -9,9 +9,13 @@ use super::message::{Message, Transfer};
 use super::replica::Replica;
 use super::sessions::ClientId;
 use super::transfer::Uploads;
+use crate::api::boot::PLAUSIBLE_EPOCH_END;
 use crate::api::register::RegisterState;
 use crate::base::id::{NodeId, Slot};
 use crate::error::Rejected;
+
+/// How far one message can raise the highest plausible ballot round.
+const ROUND_JUMP_MAX: u64 = 1 << 32;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Protocol {
@@ -19,6 +23,8 @@ pub(super) struct Protocol {
     pub(super) leader: Leader,
     pub(super) replica: Replica,
     uploads: Uploads,
+    /// The bound that the latest implausible ballot round exceeded.
+    exceeded_round_limit: u64,
     /// The state of the registers as of the last step, if this member knows it.
     pub(super) state: Option<RegisterState>,
 }
@@ -84,7 +90,29 @@ impl Protocol {
         }
     }
 
+    /// Handles a reseed. The memory may come from a snapshot, after which the original process continued.
+    pub(super) fn on_seed(&mut self) {
+        self.replica.on_seed();
+        self.client.on_seed();
+    }
+
+    /// Returns whether a ballot round is low enough, so that one message cannot use up all rounds (rule A3). Each
+    /// refusal raises the limit, so a correct leader's retry eventually passes.
+    fn admit_round(&mut self, round: u64, env: &Env<'_>) -> bool {
+        let known = self.replica.promised.round.max(env.leader.map_or(0, |(_, token)| token));
+        let limit =
+            known.max(self.exceeded_round_limit).max(PLAUSIBLE_EPOCH_END).saturating_add(ROUND_JUMP_MAX);
+        if round > limit {
+            self.exceeded_round_limit = limit;
+        }
+        round <= limit
+    }
+
     pub(super) fn on_message(&mut self, from: NodeId, message: Message, env: &mut Env<'_>) {
+        if !self.admit_round(message.highest_round(), env) {
+            return;
+        }
+
         match message {
             Message::Request { boot, seq, floor, term, request } => {
                 if let Some(sessions) = self.leader.sessions_of(term) {

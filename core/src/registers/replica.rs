@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::codec::{Codec, codec};
 use super::disk::{Disk, LogHeader};
 use super::env::{Env, Limits};
-use super::message::{Accept, Ack, Ballot, Entry, Message, Process, Stamp, Status};
+use super::message::{Accept, Ack, Ballot, COUNTER_END, Entry, Message, Process, Stamp, Status};
 use super::table::{Table, decode_entries};
 use super::transfer::Download;
 use crate::api::action::Notice;
@@ -70,7 +70,8 @@ impl Replica {
 
         if !log.is_empty() {
             let mut reader = Reader::new(log);
-            let header = LogHeader::read(&mut reader).ok_or(Slot::RegistersLog)?;
+            let header = LogHeader::read(&mut reader).filter(|header| header.promised.round < COUNTER_END);
+            let header = header.ok_or(Slot::RegistersLog)?;
             for entry in decode_entries(reader.rest()).ok_or(Slot::RegistersLog)? {
                 replica.apply(entry, &Limits::DEFAULT);
             }
@@ -91,8 +92,12 @@ impl Replica {
     /// Handles a reseed. The memory may come from an old snapshot, and then lacks acknowledged writes.
     pub(super) fn on_seed(&mut self) {
         self.may_be_rolled_back = true;
-        if let Some(disk) = &mut self.disk {
-            disk.reset();
+
+        // A member that has never responded to a leader has no files to correct.
+        if let Some(disk) = &mut self.disk
+            && self.promised != Ballot::default()
+        {
+            disk.rewrite();
         }
     }
 

@@ -10,6 +10,7 @@ use super::env::Env;
 use super::message::{Ballot, Message, Outcome, Reply};
 use crate::api::register::{RegisterRequest, RegisterState};
 use crate::base::id::NodeId;
+use crate::base::time::Time;
 
 /// One poll is answered with about this many bytes of repeated results, so that polls cannot flood a link.
 const REPEATED_BYTES_MAX: usize = 900;
@@ -43,7 +44,8 @@ pub(super) struct Sessions {
     /// The number of sessions plus the number of their requests.
     pub(super) entry_count: usize,
     by_client: BTreeMap<ClientId, Session>,
-    queue: VecDeque<(ClientId, u64, RegisterRequest)>,
+    /// The requests that wait for a round, each with its arrival time.
+    queue: VecDeque<(Time, (ClientId, u64, RegisterRequest))>,
     /// The results that wait for the current round to commit.
     pub(super) uncommitted: Vec<(ClientId, u64, Outcome)>,
 }
@@ -80,7 +82,7 @@ impl Sessions {
         if seq >= session.floor && !session.results.contains_key(&seq) {
             session.results.insert(seq, None);
             self.entry_count += 1;
-            self.queue.push_back((client, seq, request));
+            self.queue.push_back((env.now, (client, seq, request)));
         }
     }
 
@@ -104,7 +106,17 @@ impl Sessions {
     }
 
     pub(super) fn pop_request(&mut self) -> Option<(ClientId, u64, RegisterRequest)> {
-        self.queue.pop_front()
+        self.queue.pop_front().map(|(_, request)| request)
+    }
+
+    /// Refuses the requests that have waited for half of their timeout. An overloaded leader would otherwise
+    /// execute only requests whose clients have given up.
+    pub(super) fn expire_queued(&mut self, env: &mut Env<'_>) {
+        while self.queue.front().is_some_and(|(arrival, _)| env.is_due(*arrival + env.request_timeout / 2))
+            && let Some((client, seq, _)) = self.pop_request()
+        {
+            self.send_result(client, seq, Outcome::Expired, env);
+        }
     }
 
     /// Forgets a request that was not executed, as if it had never arrived.
@@ -115,16 +127,21 @@ impl Sessions {
 
     /// Sends the results of the round that has just committed.
     pub(super) fn release_results(&mut self, env: &mut Env<'_>) {
-        for (client, seq, outcome) in self.uncommitted.drain(..) {
-            // A local reply cannot be lost, and may contain a large list, so it is not kept.
-            let result = self.by_client.get_mut(&client).and_then(|session| session.results.get_mut(&seq));
-            if let Some(result) = result
-                && client.member != env.me
-            {
-                *result = Some(outcome.clone());
-            }
-            client.reply(Reply::Done { seq, outcome }, env);
+        for (client, seq, outcome) in core::mem::take(&mut self.uncommitted) {
+            self.send_result(client, seq, outcome, env);
         }
+    }
+
+    fn send_result(&mut self, client: ClientId, seq: u64, outcome: Outcome, env: &mut Env<'_>) {
+        // A local reply cannot be lost, and may contain a large list, so it is not kept.
+        let result = self.by_client.get_mut(&client).and_then(|session| session.results.get_mut(&seq));
+        if let Some(result) = result
+            && client.member != env.me
+        {
+            *result = Some(outcome.clone());
+        }
+
+        client.reply(Reply::Done { seq, outcome }, env);
     }
 
     /// Stops executing requests, and tells the clients, so that they turn to the next term.

@@ -38,6 +38,10 @@ struct Upload {
 }
 
 impl Upload {
+    fn may_be_replaced(&self, now: Time) -> bool {
+        now >= self.used_at + Duration::from_nanos(self.bytes.len() as u64 * REOPEN_NANOS_PER_BYTE)
+    }
+
     const fn blob(&self) -> Blob {
         Blob::Remote { handle: self.handle, len: self.bytes.len() }
     }
@@ -59,7 +63,11 @@ impl Uploads {
         encode: impl FnOnce(usize) -> Option<Vec<u8>>,
         env: &mut Env<'_>,
     ) -> Option<Blob> {
-        self.0.retain(|upload| upload.receiver != receiver || upload.open_id.is_some());
+        let is_previous_list = |upload: &Upload| upload.receiver == receiver && upload.open_id.is_none();
+        if self.0.iter().any(|upload| is_previous_list(upload) && !upload.may_be_replaced(env.now)) {
+            return None;
+        }
+        self.0.retain(|upload| !is_previous_list(upload));
 
         // Lists get only half of the memory, so that they cannot keep a replica from catching up.
         let has_room = self.total_bytes() < env.limits.upload_bytes / 2;
@@ -82,9 +90,7 @@ impl Uploads {
             if upload.open_id == Some(id) {
                 return env.send(from, Message::Transfer(Transfer::Opened { id, blob: upload.blob() }));
             }
-            if env.now
-                < upload.used_at + Duration::from_nanos(upload.bytes.len() as u64 * REOPEN_NANOS_PER_BYTE)
-            {
+            if !upload.may_be_replaced(env.now) {
                 return;
             }
             self.0.remove(index);

@@ -278,6 +278,7 @@ fn check_leases_locks_and_forwarding(golden: &mut GoldenChecker) {
     let Some(Message::Quorum(ask)) = forwardable(message) else { panic!("a roster request may be forwarded") };
     golden.check(Forwarded { from: NodeId(3), boot: 4, message }, &std::format!("forwarded from n3: {}", Message::Quorum(ask)),
         "81 1b00 0300000000000000 0400000000000000 60 0800 01000000 02000000");
+    golden.check(RegisterBatch::new(7, &[1, 3]), "registers prepare", "90 0a00 0700000000000000 01 03");
 }
 
 #[test]

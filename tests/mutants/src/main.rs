@@ -7,6 +7,7 @@ mod kv;
 mod locks;
 mod paths;
 mod quorum;
+mod registers;
 mod seal;
 mod shards;
 mod store;
@@ -262,6 +263,7 @@ fn main() -> ExitCode {
         locks::MUTANTS,
         paths::MUTANTS,
         quorum::MUTANTS,
+        registers::MUTANTS,
         seal::MUTANTS,
         shards::MUTANTS,
         store::MUTANTS,

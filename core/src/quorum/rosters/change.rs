@@ -135,7 +135,8 @@ impl Rosters {
             return Err(Rejected::GaveUpVote(id));
         }
 
-        self.register_replicas.allow_change(current, roster)?;
+        self.register_replicas
+            .allow_change(current, roster, |id| id == self.local.me || peers.live_addr(id).is_some())?;
 
         if self.last_publish_token != token {
             // Skip one version number, because a former leader may have used it for a change that reached no

@@ -20,16 +20,25 @@ pub(crate) enum RegisterReplicas {
 
 impl RegisterReplicas {
     /// Rejects a change of the voters, unless the replica set equals the voters before or after the change.
-    pub(super) fn allow_change(&self, current: &Roster, next: &Roster) -> Result<(), Rejected> {
+    pub(super) fn allow_change(
+        &self,
+        current: &Roster,
+        next: &Roster,
+        is_live: impl Fn(NodeId) -> bool,
+    ) -> Result<(), Rejected> {
         let before: Vec<NodeId> = current.usable_voters().collect();
         let after: Vec<NodeId> = next.usable_voters().collect();
+
+        // A recovery needs all voters, so the removal of a failed voter must not wait for the registers.
+        let adds_voter = after.iter().any(|id| !before.contains(id));
+        let removes_live_voter = before.iter().any(|id| !after.contains(id) && is_live(*id));
 
         match self {
             Self::Unused => Ok(()),
             _ if after.len() > REPLICAS_MAX.max(before.len()) => {
                 Err(Rejected::TooMany { what: Field::Replicas, len: after.len(), max: REPLICAS_MAX })
             }
-            _ if after == before => Ok(()),
+            _ if !adds_voter && !removes_live_voter => Ok(()),
             Self::Committed(ids) if *ids == before || *ids == after => Ok(()),
             Self::Committed(_) | Self::Unsettled => Err(Rejected::RosterUnsettled),
         }

@@ -1,0 +1,270 @@
+//! Restarts, lost disks, restored disks, generations and recovery.
+
+use core::time::Duration;
+
+use super::{Cluster, RegisterResult, config, node_ids, roster_of, unavailable};
+use crate::lan::boot;
+use crate::quorum::RosterChange;
+use crate::registers::RegisterState::{NeedsRecovery, OldRelease, WaitingFor};
+use crate::registers::{Recovery, RegisterError, RegisterRequest, RegisterResponse};
+use crate::wire::Kind;
+use crate::{Command, Node, NodeId, Notice, Readiness, Rejected, Slot};
+
+impl Cluster {
+    fn recover(&mut self, source: Recovery) -> RegisterResult {
+        self.execute(self.leader(), Command::RecoverRegisters(source))
+    }
+
+    fn has_replaced_its_table(&self, id: u64) -> bool {
+        self.lan.notices.contains(&(id, Notice::RegistersReplaced { keys: 1 }))
+    }
+
+    /// Returns a cluster in which member 1 has a table of an earlier generation, and no other member has one.
+    fn with_foreign_table() -> Self {
+        let mut cluster = Self::new();
+        cluster.crash(1);
+        cluster.lan.stored.retain(|(id, ..)| *id == 1);
+        cluster.restart(&[2, 3, 4]);
+        cluster.lan.command(2, Command::ChangeRoster(RosterChange::Replace(roster_of(&[1, 2, 3]))));
+
+        cluster.lan.run(10_000);
+        cluster.restart(&[1]);
+        cluster
+    }
+}
+
+// Rule I1.
+#[test]
+fn majority_with_trusted_disks_serves_after_a_power_cut() {
+    let mut cluster = Cluster::new();
+    cluster.crash(3);
+    cluster.restart(&[1, 2]);
+
+    assert_eq!(cluster.value(), "first");
+}
+
+// Rules I1 and I2.
+#[test]
+fn restored_voters_wait_for_the_latest_copy_if_disks_are_not_trusted() {
+    let mut cluster = Cluster::without_trusted_disks();
+    let backup = cluster.lan.stored.len();
+    cluster.put("second");
+
+    cluster.crash(3);
+    cluster.roll_back_registers(&[1, 2], backup);
+    cluster.restart(&[1, 2]);
+    assert_eq!(cluster.get(), unavailable(WaitingFor(node_ids(&[3]))));
+
+    cluster.restart(&[3]);
+    assert_eq!(cluster.value(), "second");
+}
+
+#[test]
+fn restoring_all_voters_returns_to_the_backup() {
+    let mut cluster = Cluster::new();
+    let backup = cluster.lan.stored.len();
+    let discarded = cluster.put("second");
+
+    cluster.lan.stored.truncate(backup);
+    cluster.restart(&[1, 2, 3, 4]);
+    assert_eq!(cluster.value(), "first");
+    assert!(cluster.put("third") > discarded);
+}
+
+// Rules I1 and I6.
+#[test]
+fn wiped_voter_does_not_count_until_it_is_admitted() {
+    let mut cluster = Cluster::new();
+    cluster.crash(1);
+    cluster.roll_back_registers(&[2], 0);
+    cluster.restart(&[2]);
+    assert_eq!(cluster.get(), unavailable(WaitingFor(node_ids(&[1]))));
+    assert_eq!(cluster.lan.nodes[&2].readiness(cluster.lan.now), Readiness::NotAdmitted);
+
+    cluster.restart(&[1]);
+    assert_eq!(cluster.lan.nodes[&2].readiness(cluster.lan.now), Readiness::Ready);
+    cluster.crash(1);
+    assert_eq!(cluster.value(), "first");
+}
+
+// Rule I1.
+#[test]
+fn voter_resumed_from_old_memory_does_not_count_even_after_a_restart() {
+    let mut cluster = Cluster::new();
+    let memory = cluster.lan.nodes[&2].clone();
+    let backup = cluster.lan.stored.len();
+    cluster.crash(1);
+    cluster.put("second");
+
+    cluster.crash(3);
+    cluster.roll_back_registers(&[2], backup);
+    cluster.lan.nodes.insert(2, memory);
+    cluster.lan.reseed(2);
+    cluster.restart(&[1, 2]);
+    assert_eq!(cluster.get(), unavailable(WaitingFor(node_ids(&[3]))));
+}
+
+// Rule I8.
+#[test]
+fn reseed_makes_the_outcome_of_an_unsent_write_unknown() {
+    let mut cluster = Cluster::new();
+    let request = cluster.submit(1, Command::Register(RegisterRequest::put("key", "twice")));
+
+    cluster.lan.reseed(1);
+    assert_eq!(cluster.await_result(1, request), Err(RegisterError::Unknown));
+}
+
+// Rule I1.
+#[test]
+fn rejoin_makes_the_outcome_of_a_sent_write_unknown() {
+    let mut cluster = Cluster::new();
+    cluster.lan.dropped_kinds = vec![Kind::RegisterBatch];
+    let request = cluster.submit(4, Command::Register(RegisterRequest::put("key", "lost")));
+    cluster.lan.command(4, Command::Leave { within: Duration::ZERO });
+    cluster.lan.dropped_kinds.clear();
+    cluster.lan.command(4, Command::Join { seeds: vec![] });
+
+    assert_eq!(cluster.await_result(4, request), Err(RegisterError::Unknown));
+    cluster.lan.run(5_000);
+    assert_eq!(cluster.value(), "first");
+}
+
+#[test]
+fn rolling_restart_without_disks_keeps_the_registers() {
+    let mut cluster = Cluster::new();
+    for id in [1, 2, 3] {
+        cluster.lan.start_with_seeds(id, boot(id, cluster.lan.now.as_nanos()), &config(), &[4]);
+        cluster.lan.run(25_000);
+    }
+
+    assert_eq!(cluster.value(), "first");
+    let replicas = cluster.lan.nodes[&cluster.leader()].registers().replicas();
+    assert_eq!(replicas.iter().filter(|replica| replica.is_admitted && !replica.has_disk).count(), 3);
+}
+
+// Rule I4.
+#[test]
+fn write_needs_the_disks_of_a_majority() {
+    let mut cluster = Cluster::new();
+    cluster.lan.stalled_register_disks = vec![3];
+    cluster.put("second");
+
+    cluster.lan.stalled_register_disks = vec![2, 3];
+    let executed = cluster.submit(4, Command::Register(RegisterRequest::put("key", "third")));
+    let queued = cluster.request(RegisterRequest::put("key", "fourth"));
+    assert_eq!(queued, unavailable(WaitingFor(node_ids(&[2, 3]))));
+    assert_eq!(cluster.await_result(4, executed), Err(RegisterError::Unknown));
+    assert!(cluster.lan.notices.contains(&(3, Notice::Unstored { slot: Slot::RegistersLog, messages: 0 })));
+}
+
+// Rule I7.
+#[test]
+fn creation_waits_for_all_voters() {
+    let mut cluster = Cluster::unused(|_| {});
+    cluster.crash(1);
+    assert_eq!(cluster.get(), unavailable(WaitingFor(node_ids(&[1]))));
+
+    cluster.restart(&[1]);
+    assert_eq!(cluster.get(), Ok(RegisterResponse::Value(None)));
+}
+
+// Rules I2 and I7.
+#[test]
+fn wiping_a_majority_requires_a_recovery() {
+    for wiped in [[1, 2], [2, 3]] {
+        let mut cluster = Cluster::new();
+        cluster.roll_back_registers(&wiped, 0);
+        cluster.restart(&wiped);
+        assert_eq!(cluster.get(), unavailable(NeedsRecovery(node_ids(&wiped))));
+
+        assert_eq!(cluster.recover(Recovery::Latest), Ok(RegisterResponse::Recovered));
+        assert_eq!(cluster.value(), "first");
+    }
+}
+
+#[test]
+fn recovery_of_working_registers_is_refused() {
+    let mut cluster = Cluster::new();
+
+    assert_eq!(
+        cluster.lan.refused(1, Command::RecoverRegisters(Recovery::Empty)),
+        Rejected::RecoveryNeedsLeader
+    );
+    assert_eq!(cluster.recover(Recovery::Empty), Err(Rejected::RecoveryNotNeeded.into()));
+    assert_eq!(cluster.value(), "first");
+}
+
+// Rule I7.
+#[test]
+fn returning_majority_does_not_undo_a_recovery() {
+    let mut cluster = Cluster::new();
+    cluster.crash(1);
+    cluster.put("lost");
+    cluster.crash(2);
+    cluster.crash(3);
+    cluster.restart(&[1]);
+    cluster.lan.command(1, Command::ChangeRoster(RosterChange::Force(roster_of(&[1]))));
+    cluster.lan.run(15_000);
+    assert_eq!(cluster.get(), unavailable(WaitingFor(node_ids(&[2, 3]))));
+    assert_eq!(cluster.recover(Recovery::Latest), Ok(RegisterResponse::Recovered));
+    cluster.put("recovered");
+
+    cluster.restart(&[2, 3]);
+    cluster.change_voters(&[1, 2]);
+    cluster.change_voters(&[1, 2, 3]);
+    cluster.crash(1);
+    assert_eq!(cluster.value(), "recovered");
+    assert!(cluster.has_replaced_its_table(2) && cluster.has_replaced_its_table(3));
+}
+
+// Rule I7.
+#[test]
+fn table_of_an_earlier_generation_is_adopted_only_on_request() {
+    for leader_has_table in [false, true] {
+        let mut cluster = Cluster::with_foreign_table();
+        if leader_has_table {
+            cluster.lan.command(2, Command::Resign);
+            cluster.lan.command(3, Command::Resign);
+        }
+        assert_eq!(cluster.get(), unavailable(NeedsRecovery(node_ids(&[2, 3]))));
+        assert_eq!(cluster.recover(Recovery::Latest), Err(Rejected::NothingToRecover.into()));
+
+        assert_eq!(cluster.recover(Recovery::From(NodeId(1))), Ok(RegisterResponse::Recovered));
+        cluster.crash(3);
+        cluster.restart(&[1, 2]);
+        assert_eq!(cluster.value(), "first");
+    }
+}
+
+#[test]
+fn recovery_without_data_lets_the_driver_back_up_the_old_table() {
+    let mut cluster = Cluster::with_foreign_table();
+
+    assert_eq!(cluster.recover(Recovery::Empty), Ok(RegisterResponse::Recovered));
+    assert_eq!(cluster.get(), Ok(RegisterResponse::Value(None)));
+    assert!(cluster.has_replaced_its_table(1));
+}
+
+#[test]
+fn error_names_the_old_voter_that_blocks_creation() {
+    let mut cluster = Cluster::unused(|_| {});
+    cluster.restart_as(&[1], Node::without_registers);
+
+    let error = cluster.get().expect_err("creation needs all voters");
+    assert_eq!(
+        cluster.lan.nodes[&4].explain_register_error(&error),
+        "registers unavailable: a release without registers runs on node-1; upgrade to 0.1.3 or later"
+    );
+}
+
+#[test]
+fn registers_survive_a_downgrade_of_all_voters() {
+    let mut cluster = Cluster::new();
+    cluster.restart_as(&[1], Node::without_registers);
+    cluster.put("second");
+    cluster.restart_as(&[2, 3], Node::without_registers);
+    assert_eq!(cluster.get(), unavailable(OldRelease(node_ids(&[cluster.leader()]))));
+
+    cluster.restart(&[1, 2, 3]);
+    assert_eq!(cluster.value(), "second");
+}

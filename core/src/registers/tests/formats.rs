@@ -1,0 +1,148 @@
+//! The bytes of messages and slots, and the rules that need no cluster.
+
+use std::string::String;
+use std::vec::Vec;
+
+use crate::limits::{FRAGMENT_BYTES, KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX};
+use crate::registers::codec::Codec;
+use crate::registers::disk::LogHeader;
+use crate::registers::message::{
+    Accept, Ack, Ballot, Blob, Change, Entry, Message, Outcome, Process, ReplicaSet, Reply, Stamp, Status,
+    Transfer,
+};
+use crate::registers::replica::Replica;
+use crate::registers::rounds::Rounds;
+use crate::registers::table::Table;
+use crate::registers::{Fence, RegisterRequest, RegisterState};
+use crate::wire::REGISTER_BATCH_BYTES;
+use crate::{Expect, NodeId};
+
+const BALLOT: Ballot = Ballot { round: 0xa1, boot: 0xa2 };
+const PROCESS: Process = Process { disk: 0xd1, boot: 0xd2 };
+
+const fn stamp(index: u64) -> Stamp {
+    Stamp { era: 9, ballot: BALLOT, index }
+}
+
+/// Returns one message of each kind, with keys, values, blobs and replica sets of the given sizes.
+fn messages(key_len: usize, value_len: usize, blob_len: usize, replicas: usize) -> Vec<Message> {
+    let key = "k".repeat(key_len);
+    let value = vec![b'v'; value_len];
+    let blob = || Blob::Inline(vec![7; blob_len]);
+    let fence = Fence::leader(5);
+    let sets = vec![(1..=replicas as u64).map(|id| (NodeId(id), PROCESS)).collect::<ReplicaSet>(); 2];
+    let request =
+        RegisterRequest::put(&key, value.clone()).expect(Expect::Version(stamp(1).version())).fenced(fence);
+    let accept = |changes| {
+        Message::Accept(Accept { ticket: 3, head: stamp(2), previous: stamp(1), entries: vec![changes] })
+    };
+    let reply = |reply| Message::Reply { boot: 1, reply };
+    let status =
+        Status { process: PROCESS, promised: BALLOT, stamp: stamp(2), has_disk: true, ..Status::default() };
+
+    vec![
+        Message::Request { boot: 1, seq: 3, floor: 2, term: BALLOT, request },
+        Message::Poll { boot: 1, number: 2, term: BALLOT, seqs: vec![3] },
+        reply(Reply::Done { seq: 3, outcome: Outcome::Listed(blob()) }),
+        reply(Reply::NotExecuted { seq: 3, term: BALLOT }),
+        reply(Reply::Missing { seq: 3, poll: 2 }),
+        reply(Reply::State { term: BALLOT, state: RegisterState::WaitingFor(vec![NodeId(2); replicas]) }),
+        Message::Prepare { ballot: BALLOT, ticket: 3 },
+        accept(vec![Change::EvictFence(4), Change::Fence(fence), Change::Row { key, value: Some(value) }]),
+        accept(vec![Change::Origin(6), Change::Sets(sets.clone())]),
+        Message::Ack(Ack { ballot: BALLOT, ticket: 3, status, sets }),
+        Message::Transfer(Transfer::Open { id: 1, after: Some(stamp(1)) }),
+        Message::Transfer(Transfer::Opened { id: 1, blob: blob() }),
+        Message::Transfer(Transfer::Opened { id: 1, blob: Blob::Remote { handle: 2, len: 3_000 } }),
+        Message::Transfer(Transfer::Fetch { handle: 2, tag: 3, parts: vec![4] }),
+        Message::Transfer(Transfer::Part { handle: 2, index: 4_000, bytes: vec![7; blob_len] }),
+        Message::Transfer(Transfer::Echo { handle: 2, tag: 3 }),
+        Message::Transfer(Transfer::Close { handle: 2 }),
+    ]
+}
+
+/// Returns a snapshot with one entry, and a log with a second entry.
+fn slots() -> (Vec<u8>, Vec<u8>) {
+    let row = |key: &str| Change::Row { key: key.into(), value: Some(vec![b'v']) };
+    let sets = Change::Sets(vec![[(NodeId(1), PROCESS)].into()]);
+    let changes = vec![Change::Origin(6), sets, Change::Fence(Fence::leader(5)), row("a")];
+    let mut table = Table::default();
+    table.apply(Entry { previous: Stamp::default(), stamp: stamp(1), changes });
+
+    let header = LogHeader {
+        disk_id: PROCESS.disk,
+        may_be_rolled_back: false,
+        promised: BALLOT,
+        origin: 6,
+        stamp: stamp(2),
+    };
+    let entry = Entry { previous: stamp(1), stamp: stamp(2), changes: vec![row("b")] };
+    (table.encode(), [header.encode(), entry.encode()].concat())
+}
+
+#[test]
+fn messages_and_slots_match_their_golden_bytes() {
+    let (snapshot, log) = slots();
+    let mut text =
+        String::from("The messages, the snapshot and the log. A dot stands for seven zero bytes.\n");
+    for bytes in messages(1, 1, 1, 1).iter().map(Message::encode).chain([snapshot, log]) {
+        let hex: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        text += &hex.join(" ").replace(&" 00".repeat(7), ".");
+        text.push('\n');
+    }
+
+    insta::assert_snapshot!(text);
+}
+
+// Rule G6.
+#[test]
+fn largest_messages_fit_into_a_forwarded_datagram() {
+    for message in messages(KEY_BYTES_MAX, REGISTER_BYTES_MAX - KEY_BYTES_MAX, FRAGMENT_BYTES, REPLICAS_MAX) {
+        let bytes = message.encode();
+        assert!(bytes.encode().len() <= REGISTER_BATCH_BYTES, "{message:?}");
+        assert_eq!(Message::decode(&bytes).filter(Message::is_valid), Some(message));
+    }
+}
+
+// Rule I1.
+#[test]
+fn replica_gets_a_new_disk_id_if_either_slot_is_missing() {
+    let (snapshot, log) = slots();
+    let restore = |snapshot: &[u8], log: &[u8]| {
+        Replica::restore(snapshot, log, 99).map(|replica| (replica.process.disk, replica.table.keys()))
+    };
+
+    assert_eq!(restore(&snapshot, &log), Ok((PROCESS.disk, 2)));
+    assert_eq!(restore(&snapshot, &[]), Ok((99, 1)));
+    assert_eq!(restore(&[], &log), Ok((99, 0)));
+}
+
+// Rule I4.
+#[test]
+fn promise_is_restored_from_the_log() {
+    let header = LogHeader {
+        disk_id: 1,
+        may_be_rolled_back: false,
+        promised: BALLOT,
+        origin: 0,
+        stamp: Stamp::default(),
+    };
+
+    assert_eq!(Replica::restore(&[], &header.encode(), 99).map(|replica| replica.promised), Ok(BALLOT));
+}
+
+// Rule I2.
+#[test]
+fn process_that_started_during_a_round_must_respond_again() {
+    let mut rounds = Rounds::new(BALLOT);
+    rounds.add_follower(NodeId(1));
+    let mut is_confirmed = |ticket, boot| {
+        let status = Status { process: Process { disk: 1, boot }, ..Status::default() };
+        rounds.on_ack(NodeId(1), Ack { ballot: BALLOT, ticket, status, sets: Vec::new() });
+        rounds.confirm_attendance(&[NodeId(1)])
+    };
+
+    assert!(!is_confirmed(1, 7));
+    assert!(!is_confirmed(2, 8));
+    assert!(is_confirmed(3, 8));
+}

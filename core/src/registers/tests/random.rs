@@ -1,0 +1,454 @@
+//! Runs the protocol alone under random faults, with an election that names several leaders at once.
+//!
+//! Real leases rarely overlap, so simulations of whole nodes seldom reach these interleavings.
+
+use core::ops::Range;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::string::ToString;
+use std::vec::Vec;
+
+use super::history::{Call, assert_linearizable};
+use crate::base::rng::{Rng, Stream};
+use crate::registers::codec::Codec as _;
+use crate::registers::env::{Directory, Env, Limits, Output};
+use crate::registers::message::{Ballot, Message, ReplicaSet};
+use crate::registers::protocol::Protocol;
+use crate::registers::replica::Replica;
+use crate::registers::{Fence, RegisterError, RegisterRequest, RegisterResponse};
+use crate::{Expect, NodeId, Notice, RegistersConfig, Slot, Time};
+
+const MEMBERS: [NodeId; 5] = [NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
+const KEYS: usize = 6;
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
+
+enum Event {
+    Message { from: NodeId, bytes: Vec<u8> },
+    Stored { boot: u64, slot: Slot, serial: u64, bytes: Vec<u8> },
+    Tick,
+}
+
+/// What a member believes about the cluster. It is updated at random times.
+#[derive(Clone, Default)]
+struct ClusterView {
+    leader: Option<(NodeId, u64)>,
+    voters: Vec<NodeId>,
+    boots: BTreeMap<NodeId, u64>,
+}
+
+impl Directory for ClusterView {
+    fn live_boot(&self, id: NodeId) -> Option<u64> {
+        self.boots.get(&id).copied()
+    }
+
+    fn has_old_release(&self, _: NodeId) -> bool {
+        false
+    }
+
+    fn table_holders(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+}
+
+#[derive(Default)]
+struct Host {
+    protocol: Option<Protocol>,
+    view: ClusterView,
+    next_wake: Option<Time>,
+    /// The contents of the snapshot slot and the log slot.
+    slots: [Vec<u8>; 2],
+    backup: [Vec<u8>; 2],
+    is_partitioned: bool,
+}
+
+struct World {
+    rng: Rng,
+    now: Time,
+    event_count: u64,
+    events: BTreeMap<(Time, u64), (NodeId, Event)>,
+    hosts: BTreeMap<NodeId, Host>,
+    current_view: ClusterView,
+    settings: RegistersConfig,
+    limits: Limits,
+    /// The percentage of messages that are lost, of those that are duplicated, and of those that are very late.
+    fault_percent: usize,
+    /// The member whose writes each take 400 ms.
+    slow_disk: Option<NodeId>,
+    /// The calls, by boot number and sequence number.
+    calls: BTreeMap<(u64, u64), Call>,
+    /// The member whose disk has lost data, until the member is admitted again.
+    damaged: Option<NodeId>,
+    /// The replica sets that the leader with the highest ballot has committed.
+    committed_sets: (Ballot, Vec<ReplicaSet>),
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let mut rng = Rng::new(crate::lan::boot(1, seed).seed, Stream::Registers);
+        let mut world = Self {
+            now: Time::ZERO,
+            event_count: 0,
+            events: BTreeMap::new(),
+            hosts: BTreeMap::new(),
+            current_view: ClusterView {
+                leader: Some((NodeId(0), 1)),
+                voters: MEMBERS[..3].to_vec(),
+                boots: BTreeMap::new(),
+            },
+            settings: RegistersConfig { trust_disk: seed.is_multiple_of(2), ..RegistersConfig::default() },
+            limits: if rng.below(2) == 0 { Limits::DEFAULT } else { Limits { fences: KEYS, ..Limits::TINY } },
+            fault_percent: rng.below(15),
+            calls: BTreeMap::new(),
+            damaged: None,
+            slow_disk: None,
+            committed_sets: Default::default(),
+            rng,
+        };
+
+        for id in MEMBERS {
+            world.restart(id);
+        }
+        world
+    }
+
+    fn host(&mut self, id: NodeId) -> &mut Host {
+        self.hosts.entry(id).or_default()
+    }
+
+    fn is_faulty(&mut self) -> bool {
+        self.rng.below(100) < self.fault_percent
+    }
+
+    fn schedule(&mut self, at: Time, id: NodeId, event: Event) {
+        self.event_count += 1;
+        self.events.insert((at, self.event_count), (id, event));
+    }
+
+    fn schedule_with_delay(&mut self, usual_millis: u64, late_millis: u64, id: NodeId, event: Event) {
+        let longest = if self.is_faulty() { late_millis } else { usual_millis };
+        let at = self.now + self.rng.jitter(Duration::from_millis(longest));
+        self.schedule(at, id, event);
+    }
+
+    fn restart(&mut self, id: NodeId) {
+        let boot = self.rng.next_u64();
+        self.current_view.boots.insert(id, boot);
+
+        let host = self.host(id);
+        let replica = Replica::restore(&host.slots[0], &host.slots[1], boot).expect("the slots are valid");
+        host.protocol = Some(Protocol::new(replica));
+        self.update_view(id);
+    }
+
+    /// Gives a member the current view, and starts the member if it is down.
+    fn update_view(&mut self, id: NodeId) {
+        if self.host(id).protocol.is_none() {
+            return self.restart(id);
+        }
+        self.host(id).view = self.current_view.clone();
+        self.step(id, &mut |_, _| {});
+    }
+
+    fn step(&mut self, me: NodeId, input: &mut dyn FnMut(&mut Protocol, &mut Env<'_>)) {
+        let Some(Host { protocol: Some(protocol), view, .. }) = self.hosts.get_mut(&me) else { return };
+        let mut env = Env {
+            now: self.now,
+            me,
+            boot: view.boots[&me],
+            origin: 1,
+            leader: view.leader,
+            voters: &view.voters,
+            is_in_use: true,
+            directory: view,
+            settings: &self.settings,
+            limits: &self.limits,
+            request_timeout: REQUEST_TIMEOUT,
+            response_timeout: Duration::from_millis(25),
+            rng: &mut self.rng,
+            out: Output::default(),
+        };
+        protocol.step(&mut env, input);
+
+        let sets = protocol.leader.committed_sets();
+        let ballot = protocol.replica.promised;
+        if !sets.is_empty() && ballot.boot == env.boot && ballot >= self.committed_sets.0 {
+            self.committed_sets = (ballot, sets.to_vec());
+        }
+
+        let out = env.out;
+        self.perform(me, out);
+    }
+
+    fn perform(&mut self, from: NodeId, out: Output) {
+        let boot = self.current_view.boots[&from];
+        for (to, message, _) in out.messages {
+            for _ in 0..=usize::from(self.is_faulty()) {
+                if !self.is_faulty() && self.host(from).is_partitioned == self.host(to).is_partitioned {
+                    self.schedule_with_delay(5, 2_000, to, Event::Message { from, bytes: message.encode() });
+                }
+            }
+        }
+
+        if let Some((slot, serial, bytes)) = out.write {
+            let event = Event::Stored { boot, slot, serial, bytes };
+            if self.slow_disk == Some(from) {
+                self.schedule(self.now + Duration::from_millis(400), from, event);
+            } else {
+                self.schedule_with_delay(15, 200, from, event);
+            }
+        }
+        if core::mem::replace(&mut self.host(from).next_wake, out.next_wake) != out.next_wake
+            && let Some(at) = out.next_wake
+        {
+            self.schedule(at, from, Event::Tick);
+        }
+
+        for notice in out.notices {
+            let Notice::Register { id, result } = notice else { continue };
+            let call = self.calls.get_mut(&(boot, id.0)).expect("the request was submitted");
+            assert_eq!(call.end, u64::MAX, "a request has only one result");
+            self.event_count += 1;
+            call.end = self.event_count;
+            call.result = result;
+        }
+    }
+
+    fn run(&mut self, millis: u64) {
+        let end = self.now + Duration::from_millis(millis);
+        while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= end) {
+            let ((at, _), (id, event)) = entry.remove_entry();
+            self.now = at;
+
+            match event {
+                Event::Message { from, bytes } => self.step(id, &mut |protocol, env| {
+                    protocol.on_message(
+                        from,
+                        Message::decode(&bytes).filter(Message::is_valid).expect("valid"),
+                        env,
+                    );
+                }),
+                Event::Stored { boot, slot, serial, bytes } if self.current_view.boots[&id] == boot => {
+                    self.host(id).slots[usize::from(slot == Slot::RegistersLog)] = bytes;
+                    self.step(id, &mut |protocol, env| protocol.on_stored(slot, serial, env));
+                }
+                Event::Tick if self.host(id).next_wake == Some(at) => self.step(id, &mut |_, _| {}),
+                Event::Stored { .. } | Event::Tick => {}
+            }
+        }
+        self.now = end;
+    }
+
+    fn submit(&mut self, id: NodeId, request: RegisterRequest) {
+        let deadline = self.now + REQUEST_TIMEOUT;
+        let Some(protocol) = &mut self.host(id).protocol else { return };
+        let seq = protocol.client.submit(request.clone(), deadline);
+
+        self.event_count += 1;
+        let boot = self.current_view.boots[&id];
+        let call = Call {
+            boot,
+            request,
+            start: self.event_count,
+            end: u64::MAX,
+            result: Err(RegisterError::Unknown),
+        };
+        self.calls.insert((boot, seq), call);
+        self.step(id, &mut |_, _| {});
+    }
+
+    fn submit_random_request(&mut self) {
+        let key = self.rng.below(KEYS).to_string();
+        let value = format!("{} ", self.rng.next_u64()).repeat(1 + self.rng.below(25));
+        let calls = self.calls.values().filter(|call| call.request.key == key);
+
+        let mut request = match self.rng.below(4) {
+            0 => RegisterRequest::put(&key, value),
+            1 => {
+                let latest = calls.filter_map(Call::observed_version).max().unwrap_or_default();
+                RegisterRequest::put(&key, value).expect(Expect::Version(latest))
+            }
+            _ => RegisterRequest::get(&key),
+        };
+        if self.rng.below(3) == 0 {
+            request = request.fenced(Fence::lock(&key, self.now.as_millis() / 500 + self.rng.next_u64() % 3));
+        }
+
+        let id = MEMBERS[self.rng.below(MEMBERS.len())];
+        self.submit(id, request);
+    }
+
+    /// Returns whether the committed replica set lists the member's current process, or omits the member.
+    fn is_admitted(&self, id: NodeId) -> bool {
+        let [set] = &self.committed_sets.1[..] else { return false };
+        set.get(&id).is_none_or(|listed| listed.boot == self.current_view.boots[&id])
+    }
+
+    /// Injects a fault. Only one disk at a time loses data, but anything else can happen at any time.
+    fn inject_fault(&mut self) {
+        let member = MEMBERS[self.rng.below(MEMBERS.len())];
+        let voter = self.current_view.voters[self.rng.below(self.current_view.voters.len())];
+        let is_settled =
+            matches!(&self.committed_sets.1[..], [set] if set.keys().eq(&self.current_view.voters));
+        self.damaged = self.damaged.filter(|id| !self.is_admitted(*id));
+
+        let kind = self.rng.below(16);
+        match kind {
+            0..=2 => self.current_view.leader = Some((voter, self.rng.next_u64() % 50)),
+            3 => self.host(member).protocol = None,
+            4..=6 if self.damaged.is_none() && is_settled => self.damage_disk(voter),
+            7 | 8 if is_settled => self.toggle_vote(member),
+            _ => {}
+        }
+        for id in MEMBERS {
+            match kind {
+                9 | 10 => self.host(id).is_partitioned = self.rng.below(3) == 0,
+                11..=13 => self.host(id).is_partitioned = false,
+                14 => self.host(id).backup = self.host(id).slots.clone(),
+                15 => self.restart(id),
+                _ => {}
+            }
+        }
+    }
+
+    fn damage_disk(&mut self, id: NodeId) {
+        let kind = self.rng.below(if self.settings.trust_disk { 3 } else { 8 });
+        let host = self.host(id);
+        match kind {
+            0 | 1 => host.slots[kind].clear(),
+            2 => host.slots = Default::default(),
+            3 | 4 => host.slots[kind - 3] = host.backup[kind - 3].clone(),
+            _ => host.slots = host.backup.clone(),
+        }
+
+        self.damaged = Some(id);
+        self.restart(id);
+    }
+
+    fn toggle_vote(&mut self, id: NodeId) {
+        let ClusterView { leader, voters, .. } = &mut self.current_view;
+        match voters.binary_search(&id) {
+            Ok(index) if voters.len() > 3 && leader.is_some_and(|(leader, _)| leader != id) => {
+                _ = voters.remove(index)
+            }
+            Ok(_) => {}
+            Err(index) => voters.insert(index, id),
+        }
+    }
+
+    fn heal(&mut self) {
+        self.fault_percent = 0;
+
+        // The first pass may restart members, which changes the view again.
+        for id in MEMBERS.into_iter().chain(MEMBERS) {
+            self.host(id).is_partitioned = false;
+            self.update_view(id);
+        }
+        self.run(4_000);
+    }
+
+    /// Asserts that every key can be read, and that nothing is sent or scheduled afterwards.
+    fn assert_recovered(&mut self) {
+        let before = self.event_count;
+        for key in 0..KEYS {
+            self.submit(MEMBERS[key % MEMBERS.len()], RegisterRequest::get(key.to_string()));
+        }
+        self.run(2_000);
+
+        let running: BTreeSet<u64> = self.current_view.boots.values().copied().collect();
+        for call in self.calls.values().filter(|call| running.contains(&call.boot)) {
+            assert!(
+                call.end < u64::MAX && (call.start <= before || call.result.is_ok()),
+                "no progress: {call:?}"
+            );
+        }
+        assert!(self.current_view.voters.iter().all(|id| self.is_admitted(*id)), "a voter is not admitted");
+        assert!(self.events.is_empty(), "idle registers are silent");
+    }
+}
+
+/// Runs one seed, and returns the number of acknowledged writes.
+fn run_seed(seed: u64) -> usize {
+    let mut world = World::new(seed);
+    let steps_per_fault = 4 + world.rng.below(30);
+    let steps_per_view_update = 2 + world.rng.below(40);
+
+    for _ in 0..600 {
+        if world.rng.below(steps_per_fault) == 0 {
+            world.inject_fault();
+        }
+        for id in MEMBERS {
+            if world.rng.below(steps_per_view_update) == 0 {
+                world.update_view(id);
+            }
+        }
+        world.submit_random_request();
+        world.run(20);
+    }
+
+    world.heal();
+    world.assert_recovered();
+    for key in (0..KEYS).map(|key| key.to_string()) {
+        assert_linearizable(&world.calls.values().filter(|call| call.request.key == key).collect::<Vec<_>>());
+    }
+    world.calls.values().filter(|call| matches!(call.result, Ok(RegisterResponse::Written(_)))).count()
+}
+
+fn run_seeds(seeds: Range<u64>) {
+    let mut writes = 0;
+    for seed in seeds.clone() {
+        writes += std::panic::catch_unwind(|| run_seed(seed)).unwrap_or_else(|_| panic!("seed {seed} fails"));
+    }
+
+    println!("{writes} writes were acknowledged");
+    assert!(writes > 50 * seeds.count(), "only {writes} writes were acknowledged");
+}
+
+// Rules I1 to I9, and rule I11.
+#[test]
+fn registers_are_linearizable_with_overlapping_leaders() {
+    run_seeds(0..12);
+}
+
+#[test]
+#[ignore = "takes minutes without optimisation"]
+fn registers_are_linearizable_in_2_000_random_runs() {
+    run_seeds(0..2_000);
+}
+
+// Rule A3.
+#[test]
+fn forged_ballot_cannot_use_up_all_rounds() {
+    for round in [(7 << 61) - 1, (1 << 61) + (1 << 32)] {
+        let mut world = World::new(1);
+        world.heal();
+        world.step(NodeId(1), &mut |protocol, env| {
+            protocol.on_message(
+                NodeId(4),
+                Message::Prepare { ballot: Ballot { round, boot: 1 }, ticket: 1 },
+                env,
+            );
+        });
+
+        world.assert_recovered();
+        world.assert_recovered();
+    }
+}
+
+// Rule I4.
+#[test]
+fn voter_with_a_slow_disk_is_admitted_under_constant_writes() {
+    let mut world = World::new(2);
+    world.limits = Limits::TINY;
+    world.heal();
+    world.slow_disk = Some(NodeId(3));
+
+    for step in 0..200 {
+        if step == 20 {
+            world.toggle_vote(NodeId(3));
+            world.update_view(NodeId(0));
+        }
+        world.submit(NodeId(0), RegisterRequest::put("key", [7; 900]));
+        world.run(20);
+    }
+    assert!(world.committed_sets.1.iter().all(|set| set.contains_key(&NodeId(3))));
+}

@@ -1,0 +1,119 @@
+//! How the replica set follows the roster (rule I6).
+
+use core::time::Duration;
+use std::vec::Vec;
+
+use super::{Cluster, node_ids, roster_of};
+use crate::quorum::{Roster, RosterChange, Rule};
+use crate::registers::{Recovery, RegisterResponse};
+use crate::wire::Kind;
+use crate::{Command, Event, Field, NodeId, Phase, Rejected};
+
+impl Cluster {
+    /// Repeats a roster change on the leader until it is accepted, for up to 15 seconds.
+    fn change_roster(&mut self, change: &RosterChange) -> Result<(), Rejected> {
+        let mut result = Ok(());
+        for _ in 0..15 {
+            self.lan.event(self.leader(), Event::Command(Command::ChangeRoster(change.clone())));
+            result = self.lan.answers.pop().expect("every command has a result").1.map(drop);
+            self.lan.run(1_000);
+            if result != Err(Rejected::RosterUnsettled) {
+                break;
+            }
+        }
+        result
+    }
+
+    #[track_caller]
+    pub(super) fn change_voters(&mut self, ids: &[u64]) {
+        assert_eq!(self.change_roster(&RosterChange::Replace(roster_of(ids))), Ok(()));
+    }
+
+    fn replica_set(&self) -> Vec<NodeId> {
+        self.lan.nodes[&self.leader()].registers().replica_set()
+    }
+}
+
+#[test]
+fn registers_survive_the_replacement_of_all_voters() {
+    let mut cluster = Cluster::new();
+    cluster.change_voters(&[1, 2, 3, 4]);
+
+    for id in [3, 1, 2] {
+        cluster.lan.command(id, Command::LeavePermanently { within: Duration::from_secs(60) });
+        cluster.lan.run(20_000);
+        assert_eq!(cluster.lan.nodes[&id].phase(), Phase::Left);
+    }
+    assert_eq!(cluster.replica_set(), node_ids(&[4]));
+    assert_eq!(cluster.value(), "first");
+}
+
+#[test]
+fn next_voter_change_waits_until_the_new_voter_has_the_table() {
+    let mut cluster = Cluster::new();
+    cluster.lan.stalled_register_disks = vec![4];
+    cluster.change_voters(&[1, 2, 3, 4]);
+
+    let result = cluster.change_roster(&RosterChange::Replace(roster_of(&[2, 3, 4])));
+    assert_eq!(result, Err(Rejected::RosterUnsettled));
+    assert!(cluster.lan.nodes[&3].explain(&Rejected::RosterUnsettled).contains("have not reached node-4"));
+
+    // Undoing the first change is allowed.
+    cluster.change_voters(&[1, 2, 3]);
+}
+
+#[test]
+fn permanent_leave_waits_for_the_removal_from_the_replica_set() {
+    let mut cluster = Cluster::new();
+    cluster.lan.dropped_kinds = vec![Kind::RegisterBatch, Kind::Forward];
+    cluster.lan.command(1, Command::LeavePermanently { within: Duration::from_secs(60) });
+    cluster.lan.run(20_000);
+    assert_eq!(cluster.lan.nodes[&1].phase(), Phase::Running);
+
+    cluster.lan.dropped_kinds.clear();
+    cluster.lan.run(5_000);
+    assert_eq!(cluster.lan.nodes[&1].phase(), Phase::Left);
+    assert_eq!(cluster.replica_set(), node_ids(&[2, 3]));
+}
+
+#[test]
+fn failed_voter_can_be_removed_before_a_recovery() {
+    let mut cluster = Cluster::new();
+    cluster.crash(3);
+    cluster.roll_back_registers(&[2], 0);
+    cluster.restart(&[2]);
+
+    cluster.change_voters(&[1, 2]);
+    let result = cluster.execute(cluster.leader(), Command::RecoverRegisters(Recovery::Latest));
+    assert_eq!(result, Ok(RegisterResponse::Recovered));
+    assert_eq!(cluster.value(), "first");
+}
+
+#[test]
+fn replica_set_follows_the_active_domains() {
+    let mut cluster = Cluster::new();
+    let mut roster = Roster { rule: Rule::ActiveDomains, ..roster_of(&[1, 2, 3]) };
+    roster.nodes.entry(NodeId(1)).or_default().domain = "west".into();
+    assert_eq!(cluster.change_roster(&RosterChange::Replace(roster)), Ok(()));
+
+    for (active, expected) in [(false, &[2, 3][..]), (true, &[1, 2, 3])] {
+        assert_eq!(cluster.change_roster(&RosterChange::SetActive { domain: "west".into(), active }), Ok(()));
+        cluster.lan.run(40_000);
+        assert_eq!(cluster.replica_set(), node_ids(expected));
+        assert_eq!(cluster.value(), "first");
+    }
+}
+
+#[test]
+fn sixteenth_voter_is_refused_while_registers_are_in_use() {
+    let mut cluster = Cluster::new();
+    for id in 5..=9 {
+        cluster.start(id, |node| node);
+    }
+    let ids: Vec<u64> = (1..=16).collect();
+    assert_eq!(cluster.change_roster(&RosterChange::Force(roster_of(&ids[..15]))), Ok(()));
+    cluster.lan.run(20_000);
+
+    let result = cluster.change_roster(&RosterChange::Replace(roster_of(&ids)));
+    assert_eq!(result, Err(Rejected::TooMany { what: Field::Replicas, len: 16, max: 15 }));
+}

@@ -1,0 +1,155 @@
+//! Bugs in registers.
+
+use super::{By, Mutant};
+
+/// The simulation with overlapping leaders, which the leases of a sweep almost never produce.
+const RANDOM_RUNS: By = By::Model("registers_are_linearizable_in_2_000_random_runs");
+
+pub(super) const MUTANTS: &[Mutant] = &[
+    Mutant {
+        name: "a-register-majority-counts-member-ids",
+        checks: &["I1"],
+        patches: &[(
+            "core/src/registers/quorum.rs",
+            "(self.process == listed || is_trusted)",
+            "(self.process.boot != 0 || is_trusted)",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "every-register-disk-is-trusted",
+        checks: &["I1"],
+        patches: &[(
+            "core/src/registers/quorum.rs",
+            "self.trusts_disk && self.process.disk",
+            "self.process.disk",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "full-attendance-ignores-wiped-disks",
+        checks: &["I2"],
+        patches: &[(
+            "core/src/registers/quorum.rs",
+            "wiped.len() > set.len() / 2",
+            "wiped.len() > set.len()",
+        )],
+        by: By::Unit("wiping_a_majority_requires_a_recovery"),
+    },
+    Mutant {
+        name: "full-attendance-counts-a-late-process",
+        checks: &["I2"],
+        patches: &[(
+            "core/src/registers/rounds.rs",
+            ".first_seen_ticket == self.ticket",
+            ".first_seen_ticket > self.ticket",
+        )],
+        by: By::Unit("process_that_started_during_a_round_must_respond_again"),
+    },
+    Mutant {
+        name: "the-replica-set-changes-in-one-step",
+        checks: &["I6"],
+        patches: &[("core/src/registers/quorum.rs", "vec![current.clone(), next]", "vec![next]")],
+        by: By::Unit("wiping_a_majority_requires_a_recovery"),
+    },
+    Mutant {
+        name: "a-takeover-counts-only-the-voters",
+        checks: &["I3"],
+        patches: &[(
+            "core/src/registers/takeover.rs",
+            "count_responses(&latest.sets,",
+            "count_responses(&[],",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-new-leader-keeps-its-own-table",
+        checks: &["I3"],
+        patches: &[(
+            "core/src/registers/takeover.rs",
+            "max_by_key(|(_, ack)| ack.status.current_stamp())",
+            "max_by_key(|(id, ack)| (ack.status.stamp.exists(), *id == env.me))",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "the-leader-reads-registers-locally",
+        checks: &["I5"],
+        patches: &[(
+            "core/src/registers/term.rs",
+            "if !sessions.uncommitted.is_empty() {",
+            "if self.rounds.unsent_bytes == 0 { sessions.release_results(env); } else {",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-replica-ignores-its-promise",
+        checks: &["I4"],
+        patches: &[(
+            "core/src/registers/replica.rs",
+            "if ballot > self.promised {",
+            "if ballot != self.promised {",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-replica-ignores-a-gap",
+        checks: &["I4"],
+        patches: &[(
+            "core/src/registers/replica.rs",
+            "let stamp = Stamp { index: previous.index + 1, ..head };",
+            "let stamp = Stamp { index: previous.index + 1, ..head };\nif self.table.exists() { previous = previous.min(self.table.stamp); }",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-replica-responds-before-its-write",
+        checks: &["I4"],
+        patches: &[(
+            "core/src/registers/disk.rs",
+            "let waiting = match self.writing {",
+            "env.send(to, Message::Ack(ack.clone()));\nlet waiting = match self.writing {",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-register-promise-is-not-restored",
+        checks: &["I4"],
+        patches: &[("core/src/registers/replica.rs", "replica.promised = header.promised;", "")],
+        by: By::Unit("promise_is_restored_from_the_log"),
+    },
+    Mutant {
+        name: "creation-discards-a-foreign-table",
+        checks: &["I7"],
+        patches: &[("core/src/registers/takeover.rs", "if has_foreign_table ||", "if has_foreign_table &&")],
+        by: By::Unit("table_of_an_earlier_generation_is_adopted_only_on_request"),
+    },
+    Mutant {
+        name: "a-duplicate-register-request-runs-again",
+        checks: &["I8"],
+        patches: &[("core/src/registers/sessions.rs", " && !session.results.contains_key(&seq)", "")],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-write-is-resent-to-the-next-term",
+        checks: &["I8"],
+        patches: &[("core/src/registers/client.rs", "if pending.request.has_effect() {", "if false {")],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-request-below-the-floor-runs",
+        checks: &["I8"],
+        patches: &[("core/src/registers/sessions.rs", "if seq >= session.floor && ", "if ")],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-read-records-no-fence",
+        checks: &["I9"],
+        patches: &[(
+            "core/src/registers/term.rs",
+            "if !changes.is_empty() {",
+            "if !changes.is_empty() && !matches!(outcome, Outcome::Value(_)) {",
+        )],
+        by: RANDOM_RUNS,
+    },
+];
