@@ -3,7 +3,8 @@
 use super::{By, Mutant};
 
 /// The simulation with overlapping leaders, which the leases of a sweep almost never produce.
-const RANDOM_RUNS: By = By::Model("registers_are_linearizable_in_2_000_random_runs");
+const RANDOM_RUNS: By =
+    By::Model("registers::tests::random::registers_are_linearizable_in_2_000_random_runs");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -34,7 +35,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "wiped.len() > set.len() / 2",
             "wiped.len() > set.len()",
         )],
-        by: By::Unit("wiping_a_majority_requires_a_recovery"),
+        by: By::Unit("registers::tests::failures::wiping_a_majority_requires_a_recovery"),
     },
     Mutant {
         name: "full-attendance-counts-a-late-process",
@@ -44,13 +45,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
             ".first_seen_ticket == self.ticket",
             ".first_seen_ticket > self.ticket",
         )],
-        by: By::Unit("process_that_started_during_a_round_must_respond_again"),
+        by: By::Unit("registers::tests::formats::process_that_started_during_a_round_must_respond_again"),
     },
     Mutant {
         name: "the-replica-set-changes-in-one-step",
         checks: &["I6"],
         patches: &[("core/src/registers/quorum.rs", "vec![current.clone(), next]", "vec![next]")],
-        by: By::Unit("wiping_a_majority_requires_a_recovery"),
+        by: By::Unit("registers::tests::failures::wiping_a_majority_requires_a_recovery"),
     },
     Mutant {
         name: "a-takeover-counts-only-the-voters",
@@ -116,13 +117,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-register-promise-is-not-restored",
         checks: &["I4"],
         patches: &[("core/src/registers/replica.rs", "replica.promised = header.promised;", "")],
-        by: By::Unit("promise_is_restored_from_the_log"),
+        by: By::Unit("registers::tests::formats::promise_is_restored_from_the_log"),
     },
     Mutant {
         name: "creation-discards-a-foreign-table",
         checks: &["I7"],
         patches: &[("core/src/registers/takeover.rs", "if has_foreign_table ||", "if has_foreign_table &&")],
-        by: By::Unit("table_of_an_earlier_generation_is_adopted_only_on_request"),
+        by: By::Unit("registers::tests::failures::table_of_an_earlier_generation_is_adopted_only_on_request"),
     },
     Mutant {
         name: "a-duplicate-register-request-runs-again",

@@ -410,7 +410,7 @@ fn registers_are_linearizable_with_overlapping_leaders() {
 }
 
 #[test]
-#[ignore = "takes minutes without optimisation"]
+#[ignore = "long"]
 fn registers_are_linearizable_in_2_000_random_runs() {
     run_seeds(0..2_000);
 }
