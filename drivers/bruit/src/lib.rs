@@ -17,6 +17,7 @@
 //! | Elect a leader, with failover and fencing tokens | [`Builder::voters`], [`Bruit::token`] |
 //! | Run a job on one member at a time | [`Bruit::lock`] |
 //! | Spread work over the members, with one owner per shard | [`Bruit::shards`], [`ShardSet`] |
+//! | Keep a checkpoint or a counter, with compare-and-set | [`Bruit::registers`], [`Shard::registers`] |
 //! | Choose members for a key (consistent hashing) | [`View::owners`], [`View::placement`] |
 //! | Encrypt traffic and rotate keys | [`Builder::keyring`], [`Bruit::rotate_keys`] |
 //! | Keep state across restarts | [`Builder::state_dir`] |

@@ -30,6 +30,7 @@ mod locks;
 mod node_cell;
 mod queries;
 mod recorder;
+mod registers;
 mod settings;
 mod setup;
 mod shards;
@@ -39,6 +40,7 @@ use locks::LockUsers;
 use node_cell::NodeCell;
 use queries::QueryReaders;
 use recorder::Recorder;
+use registers::RegisterCallers;
 pub use settings::{Settings, Started};
 use setup::Lookup;
 use shards::ShardUsers;
@@ -90,6 +92,7 @@ pub struct Driver {
     pub(crate) defers_end: bool,
     readers: Readers,
     query_readers: QueryReaders,
+    register_callers: RegisterCallers,
     pub(crate) waiters: Waiters,
     /// Set whenever the member's status changes. The owner of this driver clears it.
     pub(crate) has_changed: bool,
@@ -141,6 +144,7 @@ impl Driver {
             defers_end: false,
             readers: Readers::default(),
             query_readers: QueryReaders::default(),
+            register_callers: RegisterCallers::default(),
             waiters: Waiters::default(),
             has_changed: false,
             notices_max,
@@ -261,8 +265,10 @@ impl Driver {
         }
         let answer = self.perform_actions(out, first_action);
         self.release_untaken_shards(out);
+        self.submit_queued_register_requests(out);
 
-        if answer.is_some() || self.node.phase() != phase {
+        let may_change_status = !matches!(answer, None | Some(Ok(Answer::Requested(_))));
+        if may_change_status || self.node.phase() != phase {
             self.on_status_change();
         }
         self.halt_if_finished();
@@ -280,7 +286,13 @@ impl Driver {
             match action {
                 Action::Send { .. } | Action::WakeAt(_) => {}
                 Action::Reseed => reseed = true,
-                Action::Answer(answer) => result = Some(answer),
+                Action::Answer(answer) => {
+                    if let Ok(Answer::Requested(id)) = answer {
+                        self.register_callers.on_accepted(id);
+                    }
+                    result = Some(answer);
+                }
+                Action::Notify(Notice::Register { id, result }) => self.on_register_result(id, result),
                 Action::Notify(notice) => self.notify(notice.into_owned()),
                 Action::Store { slot, serial, bytes } => {
                     if let Some(store) = &self.store {
@@ -321,6 +333,11 @@ impl Driver {
             Notice::LeftAside { life, .. } => {
                 if let Some(store) = &self.store {
                     store.archive_generation(*life);
+                }
+            }
+            Notice::RegistersReplaced { .. } => {
+                if let Some(store) = &self.store {
+                    store.back_up_registers();
                 }
             }
             // Applications written for earlier releases expect these two notices as `Trouble`.
@@ -434,7 +451,10 @@ impl Driver {
     /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
-        let wake = self.node.next_wake().into_iter().chain(self.locks_due()).min();
+        let wake = [self.node.next_wake(), self.locks_due(), self.register_callers.next_deadline()]
+            .into_iter()
+            .flatten()
+            .min();
         if self.is_stopped() { None } else { wake }
     }
 
@@ -535,6 +555,7 @@ impl Driver {
     /// Invalidates all fencing tokens, and rejects further events.
     pub(crate) fn halt(&mut self) {
         self.state = RunState::Stopped;
+        self.register_callers.on_stopped();
         self.has_changed = true;
         self.waiters.wake_all();
         if !self.defers_end {

@@ -45,6 +45,7 @@ mod notices;
 pub mod overlay;
 mod peers;
 mod readers;
+mod register_call;
 mod responses;
 mod runtime;
 #[doc(hidden)]
@@ -79,6 +80,7 @@ pub use names::split_list;
 pub use names::{BadSeed, RESOLVE_INTERVAL, Seed};
 pub use notices::{DriverNotice, NOTICES_BYTES_MAX, NOTICES_MAX, NoticeSender, Notices, RecvError, notices};
 pub use readers::Readers;
+pub use register_call::RegisterError;
 pub use responses::{QueryEnd, Response, Responses};
 pub use runtime::{Runtime, Socket, Waiting};
 pub use sources::{Feed, Source, Sources};

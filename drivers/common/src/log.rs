@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `bruit::membership` | joins, failures and leaves; reachability; this member's name and address |
 //! | `bruit::broadcast` | delivered and lost messages, and delivery reports |
-//! | `bruit::store` | changed keys |
+//! | `bruit::store` | changed keys, and the state of the registers |
 //! | `bruit::quorum` | the quorum state and the roster |
 //! | `bruit::election` | leader changes |
 //! | `bruit::encryption` | members and unknown senders with different keys |

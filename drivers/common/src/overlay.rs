@@ -15,7 +15,7 @@ use crate::text::duration;
 const OPTIONAL_SETTINGS: [&str; 1] = ["broadcast.first.multicast.group"];
 
 /// The settings of type `Option<Duration>` in [`ExtendedConfig`]. TOML has no null, so `None` is [`OFF`].
-const OPTIONAL_DURATIONS: [&str; 1] = ["election.lease_term"];
+const OPTIONAL_DURATIONS: [&str; 2] = ["election.lease_term", "registers.timeout"];
 const OFF: &str = "off";
 
 /// Returns `config` with the overrides in `overrides` applied. The result is not validated.

@@ -5,6 +5,9 @@
 //! the directory is fsynced. A crash therefore leaves either the old or the new content. Each file records
 //! its owner and a checksum. A damaged file is never overwritten. [`StateDir::restore`] returns an error for
 //! it, and a member that finds it at startup renames it.
+//!
+//! A running member writes `registers-log.slot` through a write-ahead log instead, which needs only one fsync.
+//! After a crash, that file can be stale without `registers-log.wal`, until the member has started again.
 
 use std::fmt;
 use std::fs;
@@ -22,15 +25,19 @@ mod aside;
 mod damaged;
 pub(crate) mod file;
 mod owner;
+mod register_backup;
+mod register_wal;
 mod rewrite;
 
+pub(crate) use archive_names::REGISTER_SLOTS;
 pub use aside::Aside;
 pub(crate) use file::{SpaceBudget, check_space};
 pub(crate) use owner::Restored;
+pub(crate) use register_wal::RegisterWal;
 pub(crate) use rewrite::WrittenFiles;
 
-/// The maximum size of a slot in bytes. It does not apply to the member map and the KV store, which
-/// `store.quota_bytes` limits.
+/// The maximum size of a slot in bytes. It does not apply to the member map, the KV store and the
+/// registers, which have their own quotas.
 pub const SLOT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// A member that cannot write its new epoch may start only if the wall clock is this far past the stored
 /// epoch. The margin is needed because an epoch can be up to a millisecond ahead of the wall clock.
@@ -235,7 +242,8 @@ impl StateDir {
     ///
     /// Fails on an I/O error. The old content is preserved.
     pub fn write(&self, slot: Slot, content: &[u8]) -> Result<(), StateError> {
-        let is_store = matches!(slot, Slot::Map | Slot::Kv | Slot::KvRecent | Slot::KvLatest);
+        let is_store = matches!(slot, Slot::Map | Slot::Kv | Slot::KvRecent | Slot::KvLatest)
+            || REGISTER_SLOTS.contains(&slot);
         if !is_store && content.len() > SLOT_BYTES_MAX {
             return Err(StateError::Oversized { slot, len: content.len() });
         }
@@ -243,7 +251,7 @@ impl StateDir {
         let path = self.path.join(slot.file_name());
         let bytes = state_file::encode(self.owner, slot, content);
         let write = |temp: &Path| {
-            // The member map and the KV store must leave disk space for the other files, which hold essential
+            // The application's data must leave disk space for the other files, which hold essential
             // state such as election promises.
             if is_store {
                 check_space(temp, bytes.len() as u64, SpaceBudget::KeepReserve)?;

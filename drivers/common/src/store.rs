@@ -2,7 +2,8 @@
 //! pending write, which a newer write replaces.
 //!
 //! The slots that other members wait for have priority: a voter cannot vote until its ballot is on disk.
-//! Every other slot is delayed by a bounded number of writes.
+//! The registers come next, so a commit waits for at most one write of other data. Every other slot is delayed
+//! by a bounded number of writes.
 //!
 //! A failed write is retried, because the node requests it only once and may be waiting for it. Other slots
 //! are written in the meantime.
@@ -17,7 +18,7 @@ use std::{io, thread};
 
 use bruit_core::{Life, Slot};
 
-use crate::state::{StateDir, StateError, WrittenFiles};
+use crate::state::{REGISTER_SLOTS, RegisterWal, StateDir, StateError, WrittenFiles};
 use crate::trouble::Trouble;
 
 /// The initial delay before a failed write is retried.
@@ -73,6 +74,8 @@ struct PendingWrites {
     last_dequeued: Option<Slot>,
     /// The generations whose files must be archived before the next write.
     to_archive: Vec<Life>,
+    /// Whether the register files must be backed up before either of them is written again.
+    needs_register_backup: bool,
     closed: bool,
     /// Whether the thread has released the directory.
     has_ended: bool,
@@ -82,7 +85,8 @@ impl PendingWrites {
     /// Queues a write. If it replaces a queued write of the same slot, it keeps that write's position, so
     /// that a slot that changes constantly is not starved.
     fn add(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>) {
-        let overtakes = if URGENT_SLOTS.contains(&slot) { 0 } else { OVERTAKES_MAX };
+        let is_awaited = URGENT_SLOTS.contains(&slot) || REGISTER_SLOTS.contains(&slot);
+        let overtakes = if is_awaited { 0 } else { OVERTAKES_MAX };
         let position = self.slots.get(&slot).map_or(self.dequeued + overtakes, |older| older.position);
         self.slots.insert(slot, PendingWrite { serial, bytes, position });
     }
@@ -101,12 +105,31 @@ impl PendingWrites {
         let ready = self.slots.iter().filter(|(slot, write)| may_be_written(**slot, write));
         let urgency =
             |slot| URGENT_SLOTS.iter().position(|urgent| *urgent == slot).unwrap_or(URGENT_SLOTS.len());
-        let (slot, _) = ready.min_by_key(|(slot, write)| (write.position, urgency(**slot)))?;
-        let slot = *slot;
+        let mut ready: Vec<_> = ready.map(|(slot, write)| (write.position, urgency(*slot), *slot)).collect();
+        ready.sort_unstable();
+        let slot = self.choose(&ready.into_iter().map(|(.., slot)| slot).collect::<Vec<_>>())?;
 
         self.dequeued += 1;
         self.last_dequeued = Some(slot);
         self.slots.remove(&slot).map(|write| (slot, write.serial, write.bytes))
+    }
+
+    /// Chooses the next of the `ready` slots, which are in queue order.
+    ///
+    /// While a register commit waits, other data gets a turn only directly after the previous commit. Several
+    /// overdue snapshots would otherwise be written in a row.
+    fn choose(&self, ready: &[Slot]) -> Option<Slot> {
+        let first_of = |slots: &[Slot]| ready.iter().copied().find(|slot| slots.contains(slot));
+        let first = ready.first().copied();
+        let Some(commit) = first_of(&REGISTER_SLOTS) else { return first };
+
+        match self.last_dequeued {
+            Some(Slot::RegistersLog) => first,
+            Some(last) if URGENT_SLOTS.contains(&last) => {
+                first_of(&[&URGENT_SLOTS[..], &REGISTER_SLOTS].concat())
+            }
+            Some(_) | None => first_of(&URGENT_SLOTS).or(Some(commit)),
+        }
     }
 
     /// Queues a failed write for a retry, behind the other writes. A newer queued write of the same file is
@@ -186,7 +209,9 @@ impl Queue {
             let now = Instant::now();
             if let Some((slot, serial, bytes)) = pending.take(now) {
                 // Signal progress to `Store::close`, which gives up only if the writes stall.
-                self.changed.notify_all();
+                if pending.closed {
+                    self.changed.notify_all();
+                }
                 return Job::Write(slot, serial, bytes);
             }
             if pending.closed {
@@ -207,15 +232,47 @@ impl Queue {
 struct Files {
     dir: StateDir,
     written: WrittenFiles,
+    register_wal: RegisterWal,
+    /// Whether a requested backup of the register files has not succeeded yet.
+    needs_register_backup: bool,
     /// Whether the current failure to rewrite deleted files has already been reported.
     is_reported: bool,
 }
 
 impl Files {
+    fn new(dir: StateDir) -> Self {
+        Self {
+            written: WrittenFiles::all(&dir),
+            dir,
+            register_wal: RegisterWal::default(),
+            needs_register_backup: false,
+            is_reported: false,
+        }
+    }
+
+    /// Leaves only self-contained state files behind, unless another process has taken over the directory.
+    fn close(mut self) {
+        if self.dir.ensure_locked().is_ok() {
+            self.register_wal.close(&self.dir);
+        }
+    }
+
     /// Writes a slot, unless another process has taken over the directory.
     fn write(&mut self, slot: Slot, bytes: &[u8]) -> Result<(), StateError> {
         self.dir.ensure_locked()?;
-        self.dir.write(slot, bytes)?;
+        if self.needs_register_backup && REGISTER_SLOTS.contains(&slot) {
+            self.register_wal.close(&self.dir);
+            self.dir.back_up_registers()?;
+            self.needs_register_backup = false;
+        }
+
+        if slot != Slot::RegistersLog {
+            self.dir.write(slot, bytes)?;
+        } else if self.register_wal.try_append(&self.dir, bytes) {
+            return Ok(());
+        } else {
+            self.register_wal.restart(&self.dir, bytes)?;
+        }
         self.written.reopen(&self.dir, slot);
         Ok(())
     }
@@ -263,7 +320,7 @@ impl Store {
         let failures = unwritten.clone();
 
         let work = move || {
-            let mut files = Files { written: WrittenFiles::all(&dir), dir, is_reported: false };
+            let mut files = Files::new(dir);
             let mut check_at = Instant::now() + FILE_CHECK_INTERVAL;
             loop {
                 let next = pending.next(check_at);
@@ -278,7 +335,7 @@ impl Store {
                 let (slot, serial, bytes) = match next {
                     Job::Write(slot, serial, bytes) => (slot, serial, bytes),
                     Job::CheckFiles => continue,
-                    Job::Exit => return,
+                    Job::Exit => return files.close(),
                 };
 
                 let to_archive = std::mem::take(&mut pending.lock().to_archive);
@@ -289,6 +346,7 @@ impl Store {
                     on_result(slot, INTERNAL_SERIAL, Err(error));
                 }
 
+                files.needs_register_backup |= std::mem::take(&mut pending.lock().needs_register_backup);
                 match files.write(slot, &bytes) {
                     Ok(()) => {
                         failed.remove(&slot);
@@ -325,6 +383,11 @@ impl Store {
     /// Archives the files of this generation before the next write can overwrite them.
     pub(crate) fn archive_generation(&self, generation: Life) {
         self.queue.lock().to_archive.push(generation);
+    }
+
+    /// Backs up the register files. They are not overwritten until that has succeeded.
+    pub(crate) fn back_up_registers(&self) {
+        self.queue.lock().needs_register_backup = true;
     }
 
     pub(crate) fn write(&self, slot: Slot, serial: u64, bytes: &[u8]) {
@@ -431,6 +494,76 @@ mod tests {
             assert!(matches!(next(&mut pending, now), Some(Slot::SeenSet | Slot::Map)));
             pending.add(Slot::Ballot, serial, vec![]);
             assert_eq!(next(&mut pending, now), Some(Slot::Ballot), "ballot {serial}");
+        }
+    }
+
+    #[test]
+    fn register_commits_and_constantly_changing_snapshots_take_turns() {
+        let now = Instant::now();
+        let snapshots = [Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest];
+        let mut pending = PendingWrites::default();
+        let mut order = Vec::new();
+        for serial in 0..100 {
+            for slot in snapshots.into_iter().chain([Slot::RegistersLog]) {
+                pending.add(slot, serial, vec![]);
+            }
+            order.extend(next(&mut pending, now));
+        }
+
+        assert!(order.windows(2).all(|pair| pair.contains(&Slot::RegistersLog)), "a commit waits: {order:?}");
+        let bound = usize::try_from(OVERTAKES_MAX).expect("a small number") + 2 * snapshots.len();
+        let has_all_snapshots = |writes: &[Slot]| snapshots.iter().all(|slot| writes.contains(slot));
+        assert!(order.windows(bound).all(has_all_snapshots), "a snapshot starves: {order:?}");
+    }
+
+    #[test]
+    fn an_election_ballot_is_written_before_a_register_commit() {
+        let now = Instant::now();
+        let mut pending = PendingWrites::default();
+        for serial in 0..20 {
+            pending.add(Slot::RegistersLog, serial, vec![]);
+            pending.add(Slot::Ballot, serial, vec![]);
+            assert_eq!(next(&mut pending, now), Some(Slot::Ballot));
+            assert_eq!(next(&mut pending, now), Some(Slot::RegistersLog));
+        }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_register_commit_is_confirmed_only_after_its_retry_succeeds() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (store, results) = store_in(dir.path());
+        let obstacle = dir.path().join("registers-log.new");
+        std::fs::create_dir(&obstacle).expect("created");
+
+        store.write(Slot::RegistersLog, 1, b"commit");
+        assert!(matches!(results.recv(), Ok((Slot::RegistersLog, Err(_)))));
+        std::fs::remove_dir(&obstacle).expect("removed");
+        assert_eq!(results.recv(), Ok((Slot::RegistersLog, Ok(()))));
+        assert!(dir.path().join("registers-log.slot").exists());
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn register_files_survive_a_new_generation_and_are_backed_up_when_replaced() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (store, results) = store_in(dir.path());
+        let write = |slots: &[Slot], content: &[u8]| {
+            for slot in slots {
+                store.write(*slot, 1, content);
+                assert_eq!(results.recv(), Ok((*slot, Ok(()))));
+            }
+        };
+
+        write(&REGISTER_SLOTS, b"old");
+        store.archive_generation(Life(1 << 16));
+        write(&[Slot::Roster], b"roster");
+        store.back_up_registers();
+        write(&REGISTER_SLOTS, b"new");
+
+        for slot in REGISTER_SLOTS {
+            let backup = std::fs::read(dir.path().join(slot.file_name()).with_extension("replaced-1.slot"));
+            assert_eq!(backup.expect("kept"), bruit_core::state_file::encode(NodeId(1), slot, b"old"));
         }
     }
 

@@ -25,6 +25,7 @@ mod handle;
 mod lock;
 mod multicast;
 mod new_port;
+mod registers;
 mod setters;
 mod setup;
 mod shards;
@@ -45,6 +46,8 @@ pub use handle::{GOODBYE_WITHIN, LEAVE_SLACK, PING_TIMEOUT, has_given_up_vote};
 pub use lock::LockUse;
 pub use multicast::{Interface, Multicast};
 #[doc(hidden)]
+pub use registers::{REGISTER_PROBE_TIMEOUT, RegisterClient};
+#[doc(hidden)]
 pub use setup::{NodeSetup, Opened, addresses};
 #[doc(hidden)]
 pub use shards::{ShardUse, ShardsUse};
@@ -55,6 +58,8 @@ pub use trace::{Direction, Traced};
 #[doc(hidden)]
 pub use turn::{Sockets, Turn};
 
+#[doc(hidden)]
+pub use crate::register_call::RegisterCall;
 #[doc(hidden)]
 pub use crate::waiters::{Topic, Waiter};
 
@@ -72,14 +77,18 @@ pub mod exports {
     pub use bruit_core::quorum::{
         NodeStatus, QuorumState, Reason, Roster, RosterChange, RosterVersion, Rule, Seat,
     };
+    pub use bruit_core::registers::{
+        Fence, Recovery, Register, RegisterError as RegisterErrorKind, RegisterRequest, RegisterResponse,
+        RegisterState,
+    };
     pub use bruit_core::shards::{ShardChange, ShardSet, ShardsState};
     pub use bruit_core::store::{Change, Holding, Snapshot, Value};
     pub use bruit_core::{
         Admission, AdmissionPolicy, Answer, Broadcast, BroadcastConfig, Command, Config, ConfigError,
         ElectionConfig, ElectionMode, Expect, ExtendedConfig, ExtendedElectionConfig, Incarnation, Key,
         KeyId, Keyring, Member, MemberChange, MemberState, MembershipConfig, MessageId, Node, NodeId, Notice,
-        Obituary, Phase, PingId, Placement, Query, QuorumConfig, Rejected, Reply, Route, Slot, Stats,
-        StoreConfig, Tags, Time, Version, Write,
+        Obituary, Phase, PingId, Placement, Query, QuorumConfig, RegistersConfig, Rejected, Reply, Route,
+        Slot, Stats, StoreConfig, Tags, Time, Version, Write,
     };
 
     pub use crate::clock::Clock;
@@ -92,6 +101,7 @@ pub mod exports {
     pub use crate::memory::MemoryNetwork;
     pub use crate::messages::Message;
     pub use crate::notices::{DriverNotice, RecvError};
+    pub use crate::register_call::RegisterError;
     pub use crate::responses::{QueryEnd, Response};
     pub use crate::runtime::{Socket, Waiting};
     pub use crate::sources::Source;

@@ -3,7 +3,7 @@
 //! It runs a member on one task, and its API mirrors the blocking `bruit-udp`.
 //!
 //! The [`Bruit`] handle provides SWIM membership with Lifeguard, reliable broadcast, queries, a replicated
-//! key-value store, leader election and distributed locks.
+//! key-value store, leader election, distributed locks and linearizable registers.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -84,6 +84,7 @@ mod kv;
 mod lock;
 mod messages;
 mod notices;
+mod registers;
 mod responses;
 mod runtime;
 mod shards;
@@ -100,6 +101,7 @@ pub use kv::Kv;
 pub use lock::Lock;
 pub use messages::Messages;
 pub use notices::Notices;
+pub use registers::Registers;
 pub use responses::Responses;
 pub use runtime::{RuntimeGuard, use_runtime};
 pub use shards::{Shard, Shards};

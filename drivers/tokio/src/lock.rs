@@ -6,6 +6,7 @@ use bruit_core::locks::LockState;
 use bruit_driver::udp::LockUse;
 use bruit_driver::{AcquireError, Driver};
 
+use crate::registers::Registers;
 use crate::wake::{TaskWakeUp, wait};
 
 /// A distributed lock that this member holds or is waiting for, returned by
@@ -16,6 +17,7 @@ use crate::wake::{TaskWakeUp, wait};
 /// sends no release, so the next holder must wait until the lock expires.
 ///
 /// A lock does not synchronise the KV store: a new holder may not yet see the previous holder's writes.
+/// Keep the data that a lock protects in [registers](Self::registers).
 #[doc(alias = "distributed lock", alias = "mutex")]
 #[derive(Debug)]
 pub struct Lock {
@@ -50,6 +52,16 @@ impl Lock {
     #[must_use]
     pub fn token(&self) -> Option<u64> {
         self.inner.token()
+    }
+
+    /// Returns a handle to the registers that is fenced with this lock's current token. After its first
+    /// request, earlier holders of the lock cannot write.
+    ///
+    /// The handle keeps that token, so get a new handle when you acquire the lock again. If the lock is not
+    /// held now, all requests fail as [`Fenced`](crate::RegisterErrorKind::Fenced), with `by` set to `u64::MAX`.
+    #[must_use]
+    pub fn registers(&self) -> Registers {
+        Registers::new(self.inner.registers())
     }
 
     /// Returns the state of this lock request, as last reported by the leader. Returns `None` if the lock is

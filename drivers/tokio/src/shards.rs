@@ -12,6 +12,7 @@ use bruit_driver::Driver;
 use bruit_driver::udp::{ShardUse, ShardsUse, Waiter};
 use futures_core::Stream;
 
+use crate::registers::Registers;
 use crate::wake::{TaskWakeUp, poll, wait};
 
 /// An open shard set, returned by [`Bruit::shards`](crate::Bruit::shards).

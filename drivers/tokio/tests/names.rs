@@ -15,6 +15,7 @@ macro_rules! assert_root_exports {
                 Repair, Roster, RosterChange, RosterVersion, Rounds, Rule, Seat, Slot, Snapshot, Source, Standing,
                 StartError, Stats, Status, StoreConfig, StoreUpdate, Tags, Time, Traced, Trouble, Value,
                 ValueError, Version, Placement, Shard, ShardChange, ShardSet, Shards, ShardsState,
+                Fence, Recovery, Register, RegisterError, RegisterErrorKind, RegisterState, Registers,
                 View, Views, Write, bruit_core::limits, core::wire,
             };
         }

@@ -7,12 +7,15 @@ use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use bruit_core::{Command, NodeId, Rejected};
-use bruit_driver::udp::{GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, Shared, Topic};
+use bruit_driver::udp::{
+    GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, RegisterClient, Shared, Topic,
+};
 use bruit_driver::{AcquireError, Driver, Messages, Notices, Responses};
 
 use crate::follow::Follow;
 use crate::kv::Kv;
 use crate::lock::Lock;
+use crate::registers::Registers;
 use crate::shards::Shards;
 use crate::views::{LiveViews, Views};
 use crate::wake::{ThreadWakeUp, wait};
@@ -30,7 +33,7 @@ use crate::wake::{ThreadWakeUp, wait};
 /// The methods are grouped by topic: [creating a node](#creating-a-node), [joining and
 /// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
 /// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
-/// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards),
+/// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards), [registers](#registers),
 /// [encryption](#encryption), and [monitoring](#monitoring).
 #[derive(Clone)]
 pub struct Bruit {
@@ -334,6 +337,26 @@ impl Bruit {
 /// ```
 impl Bruit {
     bruit_driver::shard_methods!(@open);
+}
+
+/// # Registers
+///
+/// ```no_run
+/// # use bruit_udp::{Bruit, Expect};
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let registers = bruit.registers();
+/// let version = registers.put("schema", "6")?;
+/// registers.put_if("schema", "7", Expect::Version(version))?; // compare-and-set
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    /// Returns a handle to the registers: linearizable, durable keys that any member can read and write.
+    #[doc(alias("cas", "linearizable", "checkpoint"))]
+    #[must_use]
+    pub fn registers(&self) -> Registers {
+        Registers::new(RegisterClient::new(&self.shared))
+    }
 }
 
 /// # Encryption

@@ -3,7 +3,7 @@
 //! It runs a member on a background thread and needs no async runtime.
 //!
 //! The [`Bruit`] handle provides SWIM membership with Lifeguard, reliable broadcast, queries, a replicated
-//! key-value store, leader election and distributed locks.
+//! key-value store, leader election, distributed locks and linearizable registers.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -57,6 +57,7 @@ mod follow;
 mod handle;
 mod kv;
 mod lock;
+mod registers;
 mod shards;
 mod views;
 mod wake;
@@ -68,5 +69,6 @@ pub use follow::{Follow, KvWatch};
 pub use handle::Bruit;
 pub use kv::Kv;
 pub use lock::Lock;
+pub use registers::Registers;
 pub use shards::{Shard, Shards};
 pub use views::{LiveViews, Views};

@@ -8,6 +8,7 @@ use bruit_core::shards::ShardsState;
 use bruit_driver::Driver;
 use bruit_driver::udp::{ShardUse, ShardsUse};
 
+use crate::registers::Registers;
 use crate::wake::{ThreadWakeUp, wait};
 
 /// An open shard set, returned by [`Bruit::shards`](crate::Bruit::shards).

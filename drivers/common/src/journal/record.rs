@@ -129,6 +129,7 @@ fn scopes(command: &Command) -> Vec<u32> {
             | Command::Kv(_)
             | Command::WriteIfChanged(_)
             | Command::KvIfChanged(_)
+            | Command::Register(_)
             | Command::Respond { .. }
     ) {
         // Avoid the clone: these commands can be large, and contain no address.

@@ -5,6 +5,7 @@
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::quorum::{QuorumState, Reason};
+use bruit_core::registers::RegisterState;
 use bruit_core::shards::{ShardChange, ShardsState};
 use bruit_core::{MemberChange, Notice, broadcast::Reached};
 use tracing::Level;
@@ -18,7 +19,7 @@ pub enum Area {
     Membership,
     /// Broadcasts and queries.
     Broadcast,
-    /// The member maps and the KV store.
+    /// The member maps, the KV store and the registers.
     Store,
     /// The roster and the quorum state.
     Quorum,
@@ -98,6 +99,10 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::KvReturned { .. } => ("kv-returned", Store, WARN),
         Notice::KvNotHandedOver { .. } => ("kv-left", Store, WARN),
         Notice::KvForgetful { .. } => ("kv-forgetful", Store, WARN),
+        Notice::Register { .. } => ("register", Store, DEBUG),
+        Notice::RegisterState(RegisterState::Serving) => ("registers", Store, INFO),
+        Notice::RegisterState(_) => ("registers", Store, WARN),
+        Notice::RegistersReplaced { .. } => ("registers-replaced", Store, WARN),
         Notice::Standing { standing: QuorumState::Up | QuorumState::Down, .. } => ("standing", Quorum, INFO),
         Notice::Standing { reason: Reason::NotRunning, .. } => ("standing", Quorum, DEBUG),
         Notice::Standing { .. } => ("standing", Quorum, WARN),

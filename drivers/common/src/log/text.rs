@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
+use bruit_core::registers::RegisterState;
 use bruit_core::shards::{ShardChange, ShardsState};
 use bruit_core::text::quoted;
 use bruit_core::{Member, MessageId, Node, NodeId, Notice, broadcast::Reached};
@@ -187,6 +188,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         other => quorum_text(other, label)
             .or_else(|| data_text(other, label))
             .or_else(|| shard_text(other, label))
+            .or_else(|| register_text(other, label))
             .unwrap_or_else(|| format!("{other:?}")),
     }
 }
@@ -265,6 +267,36 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
             tally.up,
             tally.voters,
             tally.needed()
+        ),
+        _ => return None,
+    })
+}
+
+/// Formats the notices about registers. The text contains no values, because they may be secret.
+fn register_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<String> {
+    let names = |ids: &[NodeId]| ids.iter().map(|id| label(*id)).collect::<Vec<_>>().join(", ");
+
+    Some(match notice {
+        Notice::Register { id, result: Ok(_) } => format!("request {} succeeded", id.0),
+        Notice::Register { id, result: Err(error) } => format!("request {} failed: {error}", id.0),
+        Notice::RegisterState(RegisterState::Serving) => "this member serves the registers".to_owned(),
+        Notice::RegisterState(RegisterState::WaitingFor(ids)) => {
+            format!(
+                "registers unavailable: waiting for {}; check the process, its network and its disk",
+                names(ids)
+            )
+        }
+        Notice::RegisterState(RegisterState::OldRelease(ids)) => {
+            format!("registers unavailable: a release without registers runs on {}; upgrade it", names(ids))
+        }
+        Notice::RegisterState(RegisterState::NeedsRecovery(ids)) => format!(
+            "registers unavailable: recovery needed: the data is missing on {}, so writes may be lost",
+            names(ids)
+        ),
+        Notice::RegisterState(state) => format!("registers unavailable: {state}"),
+        Notice::RegistersReplaced { keys } => format!(
+            "replacing this member's copy of the registers ({keys} keys), which predates a recovery or belongs \
+             to another generation; a state directory keeps it as registers*.replaced-N.slot"
         ),
         _ => return None,
     })

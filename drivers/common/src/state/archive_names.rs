@@ -8,8 +8,11 @@ use bruit_core::{Lives, NodeId, Slot, wire::cluster_tag};
 use super::{StateError, io_error};
 
 /// The slots (state files) whose content is valid only in the cluster in which it was written.
-pub(super) const CLUSTER_SLOTS: [Slot; 5] =
-    [Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest];
+pub(super) const CLUSTER_SLOTS: [Slot; 7] =
+    [Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest, Slot::Registers, Slot::RegistersLog];
+
+/// The slots of the registers. They survive a change of the generation, because they may be the only copy.
+pub(crate) const REGISTER_SLOTS: [Slot; 2] = [Slot::Registers, Slot::RegistersLog];
 
 /// Returns the tag that identifies a cluster in the names of archived files.
 pub(super) fn cluster_archive_tag(cluster: &str) -> String {

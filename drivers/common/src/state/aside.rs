@@ -80,7 +80,7 @@ impl Aside {
             if keys.table.is_some_and(|table| changes.belong_to(table)) {
                 keys.add(changes.entries);
             }
-        } else {
+        } else if slot == Slot::Map {
             let parts = Segment::read(content).ok()?.parts();
             // Skip the values with a TTL, because they do not outlive the process that wrote them (rule D5).
             let permanent = parts.filter(|part| part.life.is_none());

@@ -8,6 +8,7 @@ use bruit_core::Slot;
 use bruit_core::state_file::Damage;
 
 use super::archive_names::read_generations;
+use super::register_wal::{self, LogFreshness};
 use super::{StateDir, StateError};
 use crate::trouble::Trouble;
 
@@ -15,8 +16,11 @@ impl StateDir {
     /// Renames the damaged files, and returns a report for each. A file that cannot be renamed is ignored.
     ///
     /// # Errors
-    /// The directory belongs to another member, or a later version wrote a file. No file is changed.
+    /// The directory belongs to another member, or a later version wrote a file. No file is renamed.
     pub(super) fn move_damaged(&mut self) -> Result<Vec<Trouble>, StateError> {
+        // A write that a crash has interrupted is not damage.
+        let register_log = register_wal::replay(&self.path)?;
+
         let mut damaged = Vec::new();
         let recorded = read_generations(&self.path.join(Slot::Life.file_name())).ok().flatten();
         let owns_directory = recorded.is_some_and(|(owner, _)| owner == self.owner);
@@ -31,6 +35,9 @@ impl StateDir {
                 }
                 Err(StateError::ForeignOwner { path, .. }) if owns_directory => {
                     damaged.push((slot, path, "written by another member"));
+                }
+                Ok(_) if slot == Slot::RegistersLog && register_log == LogFreshness::MayBeStale => {
+                    damaged.push((slot, path, "its write-ahead log is unreadable"));
                 }
                 decoded => drop(decoded?),
             }

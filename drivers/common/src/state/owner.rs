@@ -1,8 +1,8 @@
 //! Tracks which member and cluster a state directory belongs to.
 //!
-//! `life.slot` records both. The roster, the member map and the KV store belong to one cluster. If the member
-//! starts in a different cluster, they are archived under their cluster's tag, and restored when it starts in
-//! that cluster again. All other slots are valid in any cluster.
+//! `life.slot` records both. The roster, the member map, the KV store and the registers belong to one
+//! cluster. If the member starts in a different cluster, they are archived under their cluster's tag, and
+//! restored when it starts in that cluster again. All other slots are valid in any cluster.
 //!
 //! ```text
 //! roster.slot ─► roster.of-TAG.slot      life.slot names      roster.of-TAG2.slot ─► roster.slot
@@ -18,7 +18,9 @@ use std::path::{Path, PathBuf};
 
 use bruit_core::{Life, Lives, Slot};
 
-use super::archive_names::{CLUSTER_SLOTS, archive_path, cluster_archive_tag, read_generations};
+use super::archive_names::{
+    CLUSTER_SLOTS, REGISTER_SLOTS, archive_path, cluster_archive_tag, read_generations,
+};
 use super::aside::Aside;
 use super::{StateDir, StateError, file, io_error};
 use crate::trouble::Trouble;
@@ -122,7 +124,7 @@ impl StateDir {
 
     /// Archives a copy of the roster, the member map and the KV store under the tag of their generation.
     pub(crate) fn archive_generation(&self, generation: Life) -> Result<(), StateError> {
-        for slot in CLUSTER_SLOTS {
+        for slot in CLUSTER_SLOTS.into_iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
             let from = self.file(slot);
             let to = archive_path(&self.path, slot, &format!("life-{:016x}", generation.0));
             if to.exists() {

@@ -4,6 +4,7 @@ mod broadcast;
 mod kv;
 mod leader;
 mod readers;
+mod registers;
 mod shards;
 mod store;
 

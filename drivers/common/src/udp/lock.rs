@@ -7,6 +7,7 @@ use bruit_core::Rejected;
 
 use crate::driver::Driver;
 use crate::error::AcquireError;
+use crate::udp::registers::RegisterClient;
 use crate::udp::shared::{Shared, WakeUp};
 use crate::waiters::Topic;
 
@@ -79,6 +80,12 @@ impl<W: WakeUp> LockUse<W> {
     #[must_use]
     pub fn token(&self) -> Option<u64> {
         self.token_in(&self.shared.lock())
+    }
+
+    /// Returns a client of the registers that is fenced with the current token.
+    #[must_use]
+    pub fn registers(&self) -> RegisterClient<W> {
+        RegisterClient::for_lock(&self.shared, &self.name, self.token())
     }
 
     /// Like [`token`](Self::token), for a caller that has already locked the driver.

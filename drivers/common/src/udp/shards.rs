@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bruit_core::registers::Fence;
 use bruit_core::shards::{ShardSet, ShardsState, View};
 use bruit_core::{Command, Member, Rejected};
 
 use crate::driver::Driver;
+use crate::udp::registers::RegisterClient;
 use crate::udp::shared::{Shared, WakeUp};
 use crate::waiters::Topic;
 
@@ -144,6 +146,12 @@ impl<W: WakeUp> ShardUse<W> {
     #[must_use]
     pub fn check_interval(&self) -> Duration {
         self.ttl / 12
+    }
+
+    /// Returns a client of the registers that is fenced with the token of this ownership.
+    #[must_use]
+    pub fn registers(&self) -> RegisterClient<W> {
+        RegisterClient::new(&self.shared).fenced(Fence::shard(&self.set, self.number, self.token))
     }
 
     /// Returns the token if the application should work on the shard now.

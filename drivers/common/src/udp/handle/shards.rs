@@ -80,6 +80,16 @@ macro_rules! shard_methods {
             self.inner.token(&self.inner.shared().lock())
         }
 
+        /// Returns a handle to the registers that is fenced with this shard's token.
+        ///
+        /// Read the shard's checkpoint through it first: from then on, earlier owners cannot write. The handle
+        /// keeps working while the shard must move, until the next owner has used the registers.
+        #[doc(alias = "checkpoint")]
+        #[must_use]
+        pub fn registers(&self) -> Registers {
+            Registers::new(self.inner.registers())
+        }
+
         /// Returns the fencing token like [`token`](Self::token), but also while the shard must move. Use it
         /// for the last writes before you drop the shard. Returns `None` if the shard is lost.
         #[must_use]

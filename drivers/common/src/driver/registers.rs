@@ -1,0 +1,207 @@
+//! Routes the result of each register request to its caller, and queues the requests that exceed the node's
+//! limit. Results bypass the notice queues, which can drop notices.
+
+#![cfg_attr(not(feature = "udp"), allow(dead_code, reason = "only the UDP drivers start requests"))]
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bruit_core::limits::REGISTER_REQUESTS_MAX;
+use bruit_core::registers::{
+    Recovery, RegisterError as ErrorKind, RegisterOp, RegisterRequest, RegisterResponse, RegisterState,
+    RequestId,
+};
+use bruit_core::{Command, Event, Field, Notice, Outbox, Rejected, Time};
+
+use super::Driver;
+use crate::notices::DriverNotice;
+use crate::register_call::{RegisterCall, RegisterError, ResultSender};
+
+/// What a request may change, which decides how its failure is handled.
+#[derive(Debug)]
+enum CallKind {
+    Read,
+    Write,
+    /// The request is kept, because it is repeated once if its outcome is unknown.
+    FencedRead(RegisterRequest),
+    RepeatedFencedRead,
+}
+
+#[derive(Debug)]
+struct Caller {
+    kind: CallKind,
+    sender: ResultSender,
+}
+
+impl Caller {
+    fn fail(self, error: RegisterError) {
+        // These errors promise that the request had no effect, but the first attempt may have recorded its token.
+        let is_uncertain = matches!(self.kind, CallKind::RepeatedFencedRead)
+            && matches!(error.kind(), ErrorKind::Unavailable(_) | ErrorKind::Rejected(_));
+        if is_uncertain {
+            let message = format!("outcome unknown: the read may have recorded its fencing token; {error}");
+            self.sender.send(Err(RegisterError::new(ErrorKind::Unknown, message)));
+        } else {
+            self.sender.send(Err(error));
+        }
+    }
+}
+
+#[derive(Debug)]
+struct QueuedRequest {
+    request: RegisterRequest,
+    caller: Caller,
+    /// When the request fails unless the node has accepted it.
+    deadline: Time,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RegisterCallers {
+    /// The requests that the node has no capacity for, oldest first.
+    queue: VecDeque<QueuedRequest>,
+    /// The caller of the command that the node is handling. The id and the result can arrive in that same step.
+    awaiting_id: Option<Caller>,
+    in_flight: BTreeMap<RequestId, Caller>,
+    /// Whether a request is being submitted. The steps that this takes must not submit further requests.
+    is_submitting: bool,
+}
+
+impl RegisterCallers {
+    pub(super) fn on_accepted(&mut self, id: RequestId) {
+        if let Some(caller) = self.awaiting_id.take() {
+            self.in_flight.insert(id, caller);
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.queue.front().map(|oldest| oldest.deadline)
+    }
+
+    /// Fails all requests, because the node handles no further events.
+    pub(super) fn on_stopped(&mut self) {
+        let stopped = || ErrorKind::Rejected(Rejected::Stopped);
+
+        for caller in std::mem::take(&mut self.in_flight).into_values().chain(self.awaiting_id.take()) {
+            let kind = if matches!(caller.kind, CallKind::Read) { stopped() } else { ErrorKind::Unknown };
+            caller.fail(kind.into());
+        }
+        for queued in self.queue.drain(..) {
+            queued.caller.fail(stopped().into());
+        }
+    }
+}
+
+impl Driver {
+    /// Submits a register request, or queues it if too many are in flight.
+    pub(crate) fn start_register_request(
+        &mut self,
+        request: RegisterRequest,
+        out: &mut Outbox,
+    ) -> RegisterCall {
+        let checked = if self.is_stopped() { Err(Rejected::Stopped) } else { request.validate() };
+        if let Err(rejected) = checked {
+            return RegisterCall::failed(ErrorKind::Rejected(rejected).into());
+        }
+
+        let kind = match (&request.op, request.fence) {
+            (RegisterOp::Get | RegisterOp::List, None) => CallKind::Read,
+            (RegisterOp::Get | RegisterOp::List, Some(_)) => CallKind::FencedRead(request.clone()),
+            _ => CallKind::Write,
+        };
+        let (sender, call) = RegisterCall::channel();
+        self.queue_register_request(request, Caller { kind, sender });
+        self.submit_queued_register_requests(out);
+        call
+    }
+
+    /// Starts a recovery. It bypasses the queue, whose requests may be waiting for this recovery.
+    pub(crate) fn start_register_recovery(&mut self, source: Recovery, out: &mut Outbox) -> RegisterCall {
+        let (sender, call) = RegisterCall::channel();
+        let caller = Caller { kind: CallKind::Write, sender };
+        self.submit_register_command(Command::RecoverRegisters(source), caller, out);
+        self.submit_queued_register_requests(out);
+        call
+    }
+
+    /// Returns a random duration of at most `max`. It is reproducible in a simulation.
+    pub(crate) fn random_delay(&self, max: Duration) -> Duration {
+        self.environment.seed().map_or(max, |[byte, ..]| max * u32::from(byte) / u32::from(u8::MAX))
+    }
+
+    fn queue_register_request(&mut self, request: RegisterRequest, caller: Caller) {
+        let timeout = self.node.extended_config().registers.effective_timeout(self.node.config());
+        let deadline = self.clock.now() + timeout;
+        self.register_callers.queue.push_back(QueuedRequest { request, caller, deadline });
+    }
+
+    /// Fails the queued requests that have timed out, and submits those that the node has capacity for.
+    pub(super) fn submit_queued_register_requests(&mut self, out: &mut Outbox) {
+        if self.register_callers.is_submitting {
+            return;
+        }
+
+        while let Some(queued) = self.register_callers.queue.pop_front() {
+            if queued.deadline <= self.clock.now() {
+                queued.caller.fail(self.queue_timeout_error());
+            } else if self.node.registers().pending() < REGISTER_REQUESTS_MAX {
+                self.submit_register_command(Command::Register(queued.request), queued.caller, out);
+            } else {
+                return self.register_callers.queue.push_front(queued);
+            }
+        }
+    }
+
+    fn queue_timeout_error(&self) -> RegisterError {
+        let state = self.stalled_register_state();
+        if self.node.registers().state() != Some(RegisterState::Serving) {
+            return RegisterError::with_member_names(ErrorKind::Unavailable(state), &self.node);
+        }
+
+        let len = self.node.registers().pending() + self.register_callers.queue.len() + 1;
+        let overload = Rejected::TooMany { what: Field::RegisterRequests, len, max: REGISTER_REQUESTS_MAX };
+        ErrorKind::Rejected(overload).into()
+    }
+
+    /// Returns the most likely reason why a register request has no result yet.
+    pub(crate) fn stalled_register_state(&self) -> RegisterState {
+        use bruit_core::election::Leadership::{Following, Leading};
+
+        let reported = self.node.registers().state();
+        let obstacle =
+            reported.filter(|state| !matches!(state, RegisterState::Serving | RegisterState::Unused));
+        match (obstacle, self.node.election().leadership()) {
+            (Some(state), _) => state,
+            (None, Following { leader, .. }) => RegisterState::WaitingFor(vec![leader]),
+            (None, Leading { .. }) => RegisterState::WaitingFor(vec![self.node.id()]),
+            (None, _) => RegisterState::NoLeader,
+        }
+    }
+
+    fn submit_register_command(&mut self, command: Command, caller: Caller, out: &mut Outbox) {
+        self.register_callers.awaiting_id = Some(caller);
+        self.register_callers.is_submitting = true;
+        let answer = self.step(Event::Command(command), out);
+        self.register_callers.is_submitting = false;
+
+        if let Some(Err(rejected)) = answer
+            && let Some(caller) = self.register_callers.awaiting_id.take()
+        {
+            caller.fail(RegisterError::with_member_names(rejected.into(), &self.node));
+        }
+    }
+
+    pub(super) fn on_register_result(&mut self, id: RequestId, result: Result<RegisterResponse, ErrorKind>) {
+        let Some(caller) = self.register_callers.in_flight.remove(&id) else {
+            // The application has submitted the command itself, and expects the notice.
+            return self.push(DriverNotice::Node(Notice::Register { id, result }));
+        };
+
+        match (result, caller) {
+            (Ok(response), caller) => caller.sender.send(Ok(response)),
+            (Err(ErrorKind::Unknown), Caller { kind: CallKind::FencedRead(request), sender }) => {
+                self.queue_register_request(request, Caller { kind: CallKind::RepeatedFencedRead, sender });
+            }
+            (Err(kind), caller) => caller.fail(RegisterError::with_member_names(kind, &self.node)),
+        }
+    }
+}

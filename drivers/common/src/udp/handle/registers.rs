@@ -1,0 +1,189 @@
+//! The methods of the handle to the registers.
+
+/// Defines the methods that the blocking and the async `Registers` share. The async driver passes `async await`.
+///
+/// The type must have a field `client: Arc<RegisterClient<_>>`. The functions `wait`, `wait_timeout` and `sleep`
+/// must be in scope, and so must the types in the signatures.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! register_methods {
+    ($($async:tt $await:tt)?) => {
+        /// Returns a handle whose requests fail once the registers have recorded a higher token of the same
+        /// lock. Each request records its token, so even a read stops all earlier holders from writing.
+        ///
+        /// [`Lock::registers`](crate::Lock::registers) and [`Shard::registers`](crate::Shard::registers) choose
+        /// the fence for you. Requests without a fence are never checked.
+        #[must_use]
+        pub fn fenced(&self, fence: Fence) -> Self {
+            Self::new(self.client.fenced(fence))
+        }
+
+        /// Reads a register. The result reflects every write that has succeeded before this call, on any member.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn get(&self, key: impl Into<String>) -> Result<Option<Register>, RegisterError> {
+            let RegisterResponse::Value(register) = self.request(RegisterRequest::get(key))$(.$await)?? else {
+                return Err(RegisterErrorKind::Unknown.into());
+            };
+            Ok(register)
+        }
+
+        /// Reads all registers that start with `prefix`, as one atomic snapshot.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn list(
+            &self,
+            prefix: impl Into<String>,
+        ) -> Result<std::collections::BTreeMap<String, Register>, RegisterError> {
+            let RegisterResponse::List(rows) = self.request(RegisterRequest::list(prefix))$(.$await)?? else {
+                return Err(RegisterErrorKind::Unknown.into());
+            };
+            Ok(rows.into_iter().collect())
+        }
+
+        /// Writes a register, and returns its new version once a majority of the voters has stored it.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn put(
+            &self,
+            key: impl Into<String>,
+            value: impl Into<Vec<u8>>,
+        ) -> Result<Version, RegisterError> {
+            self.write(RegisterRequest::put(key, value))$(.$await)?
+        }
+
+        /// Writes a register only if it has the expected version, or no value (compare-and-set).
+        ///
+        /// # Errors
+        ///
+        /// Fails with [`Conflict`](RegisterErrorKind::Conflict) if the condition does not hold, and for the same
+        /// reasons as [`request`](Self::request).
+        #[doc(alias("cas", "compare-and-set", "compare-and-swap"))]
+        pub $($async)? fn put_if(
+            &self,
+            key: impl Into<String>,
+            value: impl Into<Vec<u8>>,
+            expect: Expect,
+        ) -> Result<Version, RegisterError> {
+            self.write(RegisterRequest::put(key, value).expect(expect))$(.$await)?
+        }
+
+        /// Deletes a register. Deleting a missing register succeeds.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn delete(&self, key: impl Into<String>) -> Result<(), RegisterError> {
+            self.delete_if(key, Expect::Anything)$(.$await)?
+        }
+
+        /// Deletes a register only if it has the expected version.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`put_if`](Self::put_if).
+        pub $($async)? fn delete_if(&self, key: impl Into<String>, expect: Expect) -> Result<(), RegisterError> {
+            self.write(RegisterRequest::delete(key).expect(expect))$(.$await)?.map(drop)
+        }
+
+        /// Atomically replaces the value of a register with `change(current)`, and returns the new value.
+        ///
+        /// If another write intervenes, the update starts again after a random delay, until it succeeds.
+        /// `change` can therefore run several times, and should have no side effects.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request). A write with an
+        /// [unknown outcome](RegisterErrorKind::Unknown) is not retried, because it could take effect twice.
+        pub $($async)? fn update<V: AsRef<[u8]>>(
+            &self,
+            key: impl Into<String>,
+            mut change: impl FnMut(Option<&[u8]>) -> V,
+        ) -> Result<V, RegisterError> {
+            self.try_update(key, |current| Ok(change(current)))$(.$await)?
+        }
+
+        /// Like [`update`](Self::update), for a function that can fail, such as one that parses the value.
+        ///
+        /// # Errors
+        ///
+        /// Returns the error of `change` without writing, or fails like [`update`](Self::update).
+        pub $($async)? fn try_update<V: AsRef<[u8]>, E: From<RegisterError>>(
+            &self,
+            key: impl Into<String>,
+            mut change: impl FnMut(Option<&[u8]>) -> Result<V, E>,
+        ) -> Result<V, E> {
+            let key: String = key.into();
+            let mut conflicts = 0;
+
+            loop {
+                let current = self.get(key.clone())$(.$await)??;
+                let value = change(current.as_ref().map(|register| register.value.as_slice()))?;
+                let expect = current.map_or(Expect::Nothing, |register| Expect::Version(register.version));
+
+                let request = RegisterRequest::put(key.clone(), value.as_ref()).expect(expect);
+                match self.write(request)$(.$await)? {
+                    Ok(_) => return Ok(value),
+                    Err(error) if matches!(error.kind(), RegisterErrorKind::Conflict { .. }) => {}
+                    Err(error) => return Err(error.into()),
+                }
+
+                sleep(self.client.conflict_delay(conflicts))$(.$await)?;
+                conflicts = conflicts.saturating_add(1);
+            }
+        }
+
+        /// Runs any request. If this handle has a fence, that fence replaces the request's.
+        ///
+        /// A request waits for at most `registers.timeout`. If 64 requests are in flight, it first waits up to
+        /// that long in a queue. A fenced read with an unknown outcome is repeated once.
+        ///
+        /// # Errors
+        ///
+        /// | [Kind](RegisterError::kind) | Cause |
+        /// |---|---|
+        /// | [`Conflict`](RegisterErrorKind::Conflict) | The condition of a write does not hold. |
+        /// | [`Fenced`](RegisterErrorKind::Fenced) | A later holder of the lock has used the registers. |
+        /// | [`Rejected`](RegisterErrorKind::Rejected) | A limit, a cluster without voters, or a stopped node. |
+        /// | [`Unavailable`](RegisterErrorKind::Unavailable) | The request has timed out without any effect. |
+        /// | [`Unknown`](RegisterErrorKind::Unknown) | **The request may have taken effect.** Read the key. |
+        pub $($async)? fn request(&self, request: RegisterRequest) -> Result<RegisterResponse, RegisterError> {
+            wait(self.client.start(request))$(.$await)?
+        }
+
+        /// Returns whether the registers serve this member, and if not, why.
+        ///
+        /// If they are in use, this method tests them with a read, for at most a second. It never creates them.
+        #[must_use]
+        pub $($async)? fn state(&self) -> RegisterState {
+            let Some(probe) = self.client.start_probe() else { return self.client.state_after_probe(None) };
+            let result = wait_timeout(probe, $crate::udp::REGISTER_PROBE_TIMEOUT)$(.$await)?;
+            self.client.state_after_probe(result.as_ref())
+        }
+
+        /// Makes the registers serve again after a majority of their replicas is permanently lost.
+        /// **Acknowledged writes may be lost.** Make sure first that the lost replicas never run again.
+        ///
+        /// # Errors
+        ///
+        /// Fails if this member is not the leader, a voter does not respond, `source` has no copy, or the
+        /// registers work without a recovery.
+        pub $($async)? fn recover(&self, source: Recovery) -> Result<(), RegisterError> {
+            wait(self.client.start_recovery(source))$(.$await)?.map(drop)
+        }
+
+        $($async)? fn write(&self, request: RegisterRequest) -> Result<Version, RegisterError> {
+            // The kind of response comes from the leader, so a mismatch must not cause a panic.
+            let RegisterResponse::Written(version) = self.request(request)$(.$await)?? else {
+                return Err(RegisterErrorKind::Unknown.into());
+            };
+            Ok(version)
+        }
+    };
+}
