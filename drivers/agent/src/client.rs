@@ -1,11 +1,13 @@
 //! Client commands, which send requests to a running agent.
 
+mod backup;
 pub(crate) mod connection;
 pub(crate) mod follow;
 pub(crate) mod join;
 pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod query;
+pub(crate) mod registers;
 pub(crate) mod run;
 pub(crate) mod text;
 pub(crate) mod writes;

@@ -22,6 +22,7 @@ mod metrics;
 pub(crate) mod plan;
 pub(crate) mod queries;
 pub(crate) mod recent;
+mod registers;
 pub(crate) mod rotation;
 pub(crate) mod service;
 pub(crate) mod signals;

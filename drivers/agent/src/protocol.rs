@@ -19,6 +19,7 @@ pub(crate) mod prometheus;
 pub(crate) mod queries;
 pub(crate) mod quorum;
 pub(crate) mod refusal;
+pub(crate) mod registers;
 pub(crate) mod reload;
 pub(crate) mod rotation;
 pub(crate) mod shards;
@@ -51,6 +52,7 @@ use crate::protocol::probation::MemberEntryView;
 use crate::protocol::queries::{IncomingQueryView, QuerySummaryView, QueryView, ReplyView, ResponseView};
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::refusal::{Refusal, RefusalFormat};
+use crate::protocol::registers::{FenceView, RecoverySource, RegisterStatusView, RegisterView};
 use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
 use crate::protocol::shards::{ShardOwnerView, ShardSetView};
@@ -197,6 +199,36 @@ pub(crate) enum Request {
         /// Whether the agent sends `Initial` and the current values after `Listening`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         initial: bool,
+    },
+    RegisterGet {
+        key: String,
+        fence: Option<FenceView>,
+    },
+    RegisterPut {
+        key: String,
+        value: Bytes,
+        expect: Option<String>,
+        fence: Option<FenceView>,
+    },
+    RegisterDelete {
+        key: String,
+        expect: Option<String>,
+        fence: Option<FenceView>,
+    },
+    RegisterList {
+        prefix: String,
+        fence: Option<FenceView>,
+    },
+    /// Imports a batch of a backup. The keys must be distinct.
+    RegisterImport {
+        entries: Vec<(String, Bytes)>,
+        if_absent: bool,
+    },
+    RegisterStatus {},
+    /// Returns the agent's `registers.timeout`, which a client's own timeout must exceed.
+    RegisterTimeout {},
+    RegisterRecover {
+        source: RecoverySource,
     },
     Status {},
     Health {},
@@ -382,6 +414,22 @@ pub(crate) enum Reply {
     /// values, from which the client rebuilds its state.
     MissedChanges {
         values: usize,
+    },
+    Register(RegisterView),
+    Registers(Vec<RegisterView>),
+    RegisterWritten {
+        version: String,
+    },
+    /// A batch was imported. `kept` counts the registers that were skipped because they already had a value.
+    RegistersImported {
+        kept: usize,
+    },
+    RegistersRecovered {
+        keys: usize,
+    },
+    RegisterStatus(RegisterStatusView),
+    RegisterTimeout {
+        timeout_ms: u64,
     },
     Status(StatusView),
     Health(HealthView),

@@ -9,7 +9,7 @@ use bruit_udp::core::{MemberState, Version};
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::values::{addr, count, priority, tag, tag_filter, version};
-use super::{AnswerArgs, KvCommand, LockArgs, PutArgs, QueryArgs};
+use super::{AnswerArgs, KvCommand, LockArgs, PutArgs, QueryArgs, RegisterCommand};
 
 /// The commands that send a request to a running agent.
 #[derive(Debug, Subcommand)]
@@ -266,6 +266,18 @@ pub(crate) enum ClientCommand {
     Kv {
         #[command(subcommand)]
         subcommand: KvCommand,
+    },
+    /// Read and write keys with compare-and-set and fencing.
+    ///
+    /// Registers are linearizable: a write succeeds once a majority of the voters has stored it, and every later
+    /// read returns it. Use them for checkpoints, counters and pointers. They hold 4 MiB, and need --voters.
+    ///
+    /// Exit codes: 0 success, 1 rejected (such as not found, conflict or fenced), 2 no agent reachable, 3 usage
+    /// error, 4 unavailable, 5 outcome unknown. A failed put or delete can have taken effect only after 5.
+    #[command(alias = "registers")]
+    Register {
+        #[command(subcommand)]
+        subcommand: RegisterCommand,
     },
     /// Write a key to this member's map and print its new version.
     ///

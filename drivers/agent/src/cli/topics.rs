@@ -8,12 +8,13 @@ use clap::{Command, Subcommand};
 use super::CliCommand;
 
 /// Each heading with its commands, in display order.
-const TOPICS: [(&str, &[&str]); 9] = [
+const TOPICS: [(&str, &[&str]); 10] = [
     ("Agent", &["agent", "config", "reload", "leave"]),
     ("Membership", &["members", "join", "peers", "tags", "ping", "why", "force-leave"]),
     ("Monitoring", &["info", "health", "top", "monitor", "stats"]),
     ("Broadcasts and queries", &["broadcast", "listen", "messages", "pending", "query", "answer"]),
     ("KV store (shared by the cluster)", &["kv"]),
+    ("Registers (linearizable and durable)", &["register"]),
     ("Member maps (one per member)", &["put", "get", "delete", "keys", "watch", "snapshot"]),
     (
         "Locks, shards, leader election and quorum",

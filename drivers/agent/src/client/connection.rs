@@ -87,8 +87,8 @@ impl<'a> Agent<'a> {
         Ok(Self { stream, reader: BufReader::new(stream) })
     }
 
-    /// Waits for the next reply for at most `within`, or without limit.
-    pub(crate) fn reply(&mut self, within: Option<Duration>) -> Result<Reply, Failure> {
+    /// Waits for the next response for at most `within`, or without limit.
+    pub(crate) fn response_line(&mut self, within: Option<Duration>) -> Result<String, Failure> {
         ignore_disconnect(self.stream.set_read_timeout(within))
             .map_err(|error| connection_failure(&error, within))?;
         let mut line = String::new();
@@ -97,8 +97,12 @@ impl<'a> Agent<'a> {
             let text = "the agent closed the connection without a response; it may have stopped";
             return Err(Failure::NoAgent(text.to_owned()));
         }
+        Ok(line)
+    }
 
-        match serde_json::from_str(&line) {
+    /// Waits like [`Self::response_line`], and turns a refusal into a failure.
+    pub(crate) fn reply(&mut self, within: Option<Duration>) -> Result<Reply, Failure> {
+        match serde_json::from_str(&self.response_line(within)?) {
             Ok(Response::Ok(reply)) => Ok(reply),
             Ok(Response::Refused(refusal)) => Err(Failure::Refused(refusal.text)),
             Err(error) => Err(Failure::Refused(format!("cannot read the agent's response ({error})"))),

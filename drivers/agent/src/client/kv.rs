@@ -1,7 +1,5 @@
 //! The `bruit kv` commands.
 
-mod backup;
-
 use std::fmt::Write as _;
 use std::io::{IsTerminal, stdout};
 use std::os::unix::net::UnixStream;
@@ -9,18 +7,18 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
+use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
-use crate::base::input;
-use crate::base::label::quoted;
+use crate::base::label::{escaped_lines, quoted};
 use crate::base::output::{print, print_bytes, print_raw};
 use crate::cli::KvCommand;
+use crate::client::backup::{Backup, batches};
 use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::client::follow;
 use crate::client::text::text;
 use crate::client::writes::{delete_write, put_write};
 use crate::protocol::maps::KvView;
 use crate::protocol::{INITIAL_SYNC_TIMEOUT, Reply, Request};
-use backup::{Backup, batches};
 
 /// Sends a KV store request to the agent.
 pub(crate) fn run(subcommand: &KvCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
@@ -61,18 +59,25 @@ pub(crate) fn run(subcommand: &KvCommand, control: Option<PathBuf>, json: bool) 
         print_deleted(key, *replaced);
     } else if let (Reply::KvEntry(KvView { value: Some(value), .. }), KvCommand::Get { raw, .. }) =
         (&reply, subcommand)
-        && (*raw || !stdout().is_terminal())
     {
-        // Control characters need escaping only on a terminal.
-        let value = value.to_vec().unwrap_or_default();
-        print_bytes(&value);
-        if !raw && !value.ends_with(b"\n") {
-            print_bytes(b"\n");
-        }
+        print_value(value, *raw);
     } else {
         print_raw(&text(&reply));
     }
     Ok(())
+}
+
+/// Prints a value. Control characters need escaping only on a terminal.
+pub(super) fn print_value(value: &Bytes, raw: bool) {
+    if !raw && stdout().is_terminal() {
+        return print(escaped_lines(&value.escaped()));
+    }
+
+    let value = value.to_vec().unwrap_or_default();
+    print_bytes(&value);
+    if !raw && !value.ends_with(b"\n") {
+        print_bytes(b"\n");
+    }
 }
 
 /// Waits for the reply, and explains the refusal of an older agent that has no KV store.
@@ -136,14 +141,8 @@ fn delete_prefix(prefix: &str, control: Option<PathBuf>, json: bool) -> Result<(
 
 /// Restores a backup in the format of `bruit kv export`.
 fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let name = input::name(file);
-    let opened = input::open(file).map_err(|error| Failure::Usage(format!("cannot read {name}: {error}")))?;
-
     // The whole input is parsed first, so that an invalid line causes no partial import.
-    let mut backup = Backup::read(opened).map_err(|error| Failure::Usage(format!("{name}, {error}")))?;
-    for warning in backup.warnings() {
-        eprintln!("bruit: {warning}");
-    }
+    let mut backup = Backup::load(file)?;
     for write in &mut backup.writes {
         write.expect = if_absent.then(String::new);
     }
@@ -159,6 +158,11 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
         kept += skipped;
     }
 
+    print_imported(written, kept, json);
+    Ok(())
+}
+
+pub(super) fn print_imported(written: usize, kept: usize, json: bool) {
     if json {
         print(json!({ "imported": { "written": written, "kept": kept } }));
     } else {
@@ -169,7 +173,6 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
         }
         print(text);
     }
-    Ok(())
 }
 
 /// Sends one batch of writes. `done` is the number of keys in earlier batches. Those batches stay in effect
@@ -183,6 +186,6 @@ fn send_batch(stream: &UnixStream, request: &Request, done: usize, verb: &str) -
     }
 }
 
-fn unexpected_reply() -> Failure {
+pub(super) fn unexpected_reply() -> Failure {
     Failure::Refused("unexpected response from the agent".to_owned())
 }

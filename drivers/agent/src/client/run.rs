@@ -19,7 +19,7 @@ use crate::cli::{ClientCommand, Domains, Format, Keys, KvCommand, MembersArgs, P
 use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::client::text::{long_members_text, text};
 use crate::client::writes::{delete_write, payload, put_write};
-use crate::client::{follow, join, kv, lock, query};
+use crate::client::{follow, join, kv, lock, query, registers};
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
 use crate::protocol::prometheus::{self, Labels};
@@ -35,6 +35,8 @@ pub(crate) fn run(command: &ClientCommand, control: Option<PathBuf>, json: bool)
         && put.if_changed
     {
         "--if-changed"
+    } else if let ClientCommand::Register { .. } = command {
+        "registers"
     } else {
         "this command"
     };
@@ -44,6 +46,9 @@ pub(crate) fn run(command: &ClientCommand, control: Option<PathBuf>, json: bool)
 fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     if let ClientCommand::Kv { subcommand } = command {
         return kv::run(subcommand, control, json);
+    }
+    if let ClientCommand::Register { subcommand } = command {
+        return registers::run(subcommand, control, json);
     }
     if let ClientCommand::Join { seeds, wait } = command {
         return join::join(seeds, *wait, control, json);
@@ -208,6 +213,7 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
         ClientCommand::Shards { name, key } => Request::Shards { name: name.clone(), key: key.clone() },
         ClientCommand::Join { .. }
         | ClientCommand::Kv { .. }
+        | ClientCommand::Register { .. }
         | ClientCommand::Query(_)
         | ClientCommand::Answer(_)
         | ClientCommand::Lock(_)

@@ -16,6 +16,7 @@ use crate::protocol::member::{MemberView, RouteView};
 use crate::protocol::messages::{MessageView, QueueUsageView, shortened};
 use crate::protocol::probation::MemberEntryView;
 use crate::protocol::quorum::DomainView;
+use crate::protocol::registers::RegisterView;
 use crate::protocol::shards::{owner_text, shards_text};
 use crate::protocol::tags::tags_text;
 use crate::protocol::unknown_senders::unknown_senders_text;
@@ -124,8 +125,16 @@ fn unescaped_text(reply: &Reply) -> String {
             format!("adopted    {roster}{absent}{replication}\n")
         }
         Reply::Changed(value) => format!("changed    {}\n", value.line()),
-        Reply::KvWritten { version, .. } => format!("written    {version}\n"),
-        Reply::KvImported { .. } => String::new(),
+        Reply::KvWritten { version, .. } | Reply::RegisterWritten { version } => {
+            format!("written    {version}\n")
+        }
+        Reply::Register(register) => register.value.escaped() + "\n",
+        Reply::Registers(registers) => RegisterView::table(registers),
+        Reply::RegisterStatus(status) => status.text(),
+        Reply::RegistersRecovered { keys } => format!("recovered  {keys} keys\n"),
+        Reply::KvImported { .. } | Reply::RegistersImported { .. } | Reply::RegisterTimeout { .. } => {
+            String::new()
+        }
         Reply::KvEntry(entry) => {
             entry.value.as_ref().map_or_else(String::new, |value| value.escaped() + "\n")
         }

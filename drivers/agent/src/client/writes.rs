@@ -21,10 +21,15 @@ pub(crate) fn payload(description: &str, arg: &OsStr) -> Result<Vec<u8>, Failure
     Ok(payload)
 }
 
+/// Converts `--if-version` and `--if-absent` to the field `expect` of a request.
+pub(crate) fn expected_version(if_version: Option<Version>, if_absent: bool) -> Option<String> {
+    if if_absent { Some(String::new()) } else { if_version.map(|version| version.to_string()) }
+}
+
 /// The write for a key and its new value.
 pub(crate) fn put_write(put: &PutArgs) -> Result<WriteView, Failure> {
     let PutArgs { key, value, ttl, if_version, if_absent, if_changed } = put;
-    let expect = if *if_absent { Some(String::new()) } else { if_version.map(|version| version.to_string()) };
+    let expect = expected_version(*if_version, *if_absent);
     let value = Some(Bytes::of(&payload("value", value)?));
     Ok(WriteView { key: key.clone(), value, ttl_ms: ttl.map(millis), expect, if_changed: *if_changed })
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bruit_udp::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
 use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, Seat};
 use bruit_udp::core::{Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
-use bruit_udp::{Bruit, ElectionMode, Leadership, Retire};
+use bruit_udp::{Bruit, ElectionMode, Leadership, RegisterRequest, Retire};
 
 use crate::base::failure::error_chain;
 use crate::base::format::state_name;
@@ -24,6 +24,7 @@ use crate::member::live_config::LiveConfig;
 use crate::member::locks::Locks;
 use crate::member::metrics::{self, EventCounters};
 use crate::member::recent::RecentActivity;
+use crate::member::registers::put_request;
 use crate::member::unknown_senders::UnknownSenders;
 use crate::member::{errors, rotation, vote};
 use crate::protocol::election::LeaderView;
@@ -40,7 +41,7 @@ use crate::protocol::top::TopView;
 use crate::protocol::warnings::WarningView;
 use crate::protocol::{
     DownReasonView, MetricView, PeerView, REVISION, ROSTER_COMMIT_TIMEOUT, Reply, Request, Response,
-    StatsView, probation, warnings,
+    StatsView, probation, registers, warnings,
 };
 
 /// How long the agent waits for a roster change to reach all members before it responds to the client.
@@ -203,6 +204,18 @@ impl RequestHandler {
             }
             Request::KvList { prefix } => self.kv_list(&prefix),
             Request::KvWatch { prefix, initial } => self.kv_watch(&prefix, initial.into(), caller),
+            Request::RegisterGet { key, fence } => self.register_get(key, fence),
+            Request::RegisterPut { key, value, expect, fence } => {
+                self.register_write(put_request(key, &value)?, expect.as_deref(), fence)
+            }
+            Request::RegisterDelete { key, expect, fence } => {
+                self.register_write(RegisterRequest::delete(key), expect.as_deref(), fence)
+            }
+            Request::RegisterList { prefix, fence } => self.register_list(prefix, fence),
+            Request::RegisterImport { entries, if_absent } => self.register_import(entries, if_absent),
+            Request::RegisterStatus {} => Ok(self.register_status()),
+            Request::RegisterTimeout {} => Ok(self.register_timeout()),
+            Request::RegisterRecover { source } => self.register_recover(source),
             Request::Pending {} => Ok(Reply::Pending(bruit.read(queue_usage))),
         }
     }
@@ -325,6 +338,7 @@ impl RequestHandler {
         health_warnings.extend(self.bruit.read(|node| warnings::replication(node, now)));
         health_warnings.extend(self.bruit.read(|node| warnings::congestion(node, now)));
         health_warnings.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
+        health_warnings.extend(self.bruit.read(registers::warnings));
 
         health_warnings.extend(self.recent.warnings());
         if let Readiness::Unstored(slot) = self.bruit.read(|node| node.readiness(now)) {

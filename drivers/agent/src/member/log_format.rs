@@ -9,6 +9,7 @@ use bruit_driver::log::{self, Kind, Words};
 use bruit_udp::core::broadcast::Reached;
 use bruit_udp::core::election::Leadership;
 use bruit_udp::core::locks::LockState;
+use bruit_udp::core::registers::RegisterState;
 use bruit_udp::core::{Config, NodeId, Notice};
 use bruit_udp::{DriverNotice, Trouble};
 use clap::ValueEnum;
@@ -23,6 +24,7 @@ use crate::member::identity::Identity;
 use crate::member::log_line::Line;
 use crate::protocol::member::MemberView;
 use crate::protocol::messages::{LostView, MessageView, shortened};
+use crate::protocol::registers;
 use crate::protocol::reload::ReloadView;
 use crate::protocol::tags::tags_text;
 
@@ -158,6 +160,9 @@ fn advice(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDet
             "; if the missing voters are permanently lost, run `bruit roster set FILE --force`".to_owned()
         }
         Notice::LeftAside { .. } => "; `bruit archived --state DIR` lists the archived state".to_owned(),
+        Notice::RegisterState(RegisterState::NeedsRecovery(_)) => {
+            "; run `bruit register recover` on this member".to_owned()
+        }
         Notice::Elsewhere { .. } => "; check --advertise".to_owned(),
         _ => String::new(),
     }
@@ -303,7 +308,7 @@ fn quorum_fields(
     })
 }
 
-/// Returns the JSON fields for notices about broadcasts, queries and the KV store.
+/// Returns the JSON fields for notices about broadcasts, queries, the KV store and registers.
 fn data_fields(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDetails>) -> Option<Value> {
     Some(match notice {
         Notice::Delivered { id, topic, payload, .. } => {
@@ -312,6 +317,11 @@ fn data_fields(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> Memb
         Notice::Lost { origin, epoch, first, last } => {
             json!({ "lost": LostView::of(*origin, context.name(*origin), *epoch, *first, *last) })
         }
+        Notice::RegisterState(state) => {
+            let text = context.driver_message(&DriverNotice::Node(Notice::RegisterState(state.clone())));
+            json!({ "state": registers::state_name(state), "text": text })
+        }
+        Notice::RegistersReplaced { keys } => json!({ "keys": keys }),
         Notice::Unstored { slot, messages } => json!({ "messages": messages, "file": slot.file_name() }),
         Notice::Pushed { id, acked, contacted } => {
             json!({ "id": id.to_string(), "acked": acked, "contacted": contacted })

@@ -75,7 +75,20 @@ pub(crate) fn gauges(node: &Node, now: Time, warnings: &[WarningView]) -> Vec<Me
     gauges
         .extend(queue_usage(node).iter().map(|level| MetricView::new(&level.name, level.value, &level.help)));
     gauges.extend(coordination_gauges(node, now, warnings));
+    gauges.extend(register_gauges(node));
     gauges
+}
+
+fn register_gauges(node: &Node) -> [MetricView; 4] {
+    let registers = node.registers();
+    let quota = node.extended_config().registers.quota_bytes as usize;
+    [
+        ("register_keys", registers.keys(), "Registers in this member's copy."),
+        ("register_bytes", registers.bytes(), "Size of this member's copy of the registers."),
+        ("register_quota_bytes", quota, "Maximum size of the registers while this member is the leader."),
+        ("register_requests_pending", registers.pending(), "Register requests of this member in flight."),
+    ]
+    .map(|(name, value, help)| MetricView::new(name, value as u64, help))
 }
 
 fn coordination_gauges(node: &Node, now: Time, warnings: &[WarningView]) -> [MetricView; 7] {

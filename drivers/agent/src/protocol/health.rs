@@ -6,6 +6,7 @@
 //! - It receives traffic from another member, unless all other known members have left.
 //! - It is in the quorum, if there is a roster.
 //! - It has completed the initial KV sync.
+//! - It counts towards the majority of the registers, if they are in use and it is a voter.
 //!
 //! [`Node::readiness`] makes the decision. This module only provides the messages.
 
@@ -48,6 +49,11 @@ impl HealthView {
             }
             Readiness::LacksKeys => "initial KV sync in progress".to_owned(),
             Readiness::Abstaining => "this voter abstains for one lease period after its start".to_owned(),
+            Readiness::NotAdmitted => {
+                "this voter does not count towards the registers' majority yet: do not stop another voter, and \
+                 see `bruit register status`"
+                    .to_owned()
+            }
             Readiness::Unstored(slot) => {
                 format!("{} cannot be written to the state directory: see the agent's log", slot.file_name())
             }

@@ -101,11 +101,7 @@ impl WriteView {
         }
 
         let value = self.value.map(|value| value.to_vec().ok_or("the value is not hexadecimal"));
-        let expect = match self.expect.as_deref() {
-            None => Expect::Anything,
-            Some("") => Expect::Nothing,
-            Some(text) => Expect::Version(version(text).map_err(Refusal::invalid)?),
-        };
+        let expect = parse_expect(self.expect.as_deref())?;
         Ok(Write {
             key: self.key,
             value: value.transpose().map_err(Refusal::invalid)?,
@@ -113,6 +109,15 @@ impl WriteView {
             expect,
         })
     }
+}
+
+/// Parses the condition of a write: a version, or an empty string if the key must have no value.
+pub(crate) fn parse_expect(expect: Option<&str>) -> Result<Expect, Refusal> {
+    Ok(match expect {
+        None => Expect::Anything,
+        Some("") => Expect::Nothing,
+        Some(text) => Expect::Version(version(text).map_err(Refusal::invalid)?),
+    })
 }
 
 /// Member maps, keyed by the owner's name.

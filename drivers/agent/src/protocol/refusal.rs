@@ -6,13 +6,16 @@ use bruit_udp::core::Rejected;
 use serde::{Deserialize, Serialize};
 
 /// The class of a refusal. The names are stable, and `docs/control-protocol.md` defines them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Code {
     InvalidRequest,
     TooLarge,
     NotFound,
     Conflict,
+    Fenced,
+    Unavailable,
+    OutcomeUnknown,
     OverQuota,
     NotReady,
     NoVoters,
@@ -20,6 +23,7 @@ pub(crate) enum Code {
     ConnectionBusy,
     Stopping,
     #[default]
+    #[serde(other)]
     Failed,
 }
 
@@ -30,6 +34,7 @@ impl Code {
         match rejected {
             Rejected::InvalidTag { .. }
             | Rejected::ReservedTopic
+            | Rejected::UnissuedToken(_)
             | Rejected::ReservedName(_)
             | Rejected::LockTtl { .. } => Self::InvalidRequest,
             Rejected::Oversized { .. } => Self::TooLarge,

@@ -1,7 +1,8 @@
-//! Parses the input of `bruit kv import`: one JSON object per line.
+//! Parses the input of `bruit kv import` and `bruit register import`: one JSON object per line.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Cursor, Read};
+use std::path::Path;
 
 use bruit_driver::text::decode;
 use bruit_udp::core::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
@@ -10,6 +11,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::base::bytes::Bytes;
+use crate::base::failure::Failure;
 use crate::base::input;
 use crate::base::label::{abridged, quoted};
 use crate::protocol::maps::WriteView;
@@ -47,8 +49,21 @@ pub(super) struct Backup {
 }
 
 impl Backup {
+    /// Reads a file or standard input, and prints the warnings.
+    pub(super) fn load(file: &Path) -> Result<Self, Failure> {
+        let name = input::name(file);
+        let opened =
+            input::open(file).map_err(|error| Failure::Usage(format!("cannot read {name}: {error}")))?;
+
+        let backup = Self::read(opened).map_err(|error| Failure::Usage(format!("{name}, {error}")))?;
+        for warning in backup.warnings() {
+            eprintln!("bruit: {warning}");
+        }
+        Ok(backup)
+    }
+
     /// Reads a whole backup. Stops at the first invalid line.
-    pub(super) fn read(mut input: impl BufRead) -> Result<Self, String> {
+    fn read(mut input: impl BufRead) -> Result<Self, String> {
         let start = input.fill_buf().map_err(|error| error.to_string())?;
         // These bytes never occur in UTF-8, so they indicate a UTF-16 byte-order mark.
         if let [0xfe | 0xff, ..] = start {
@@ -120,7 +135,7 @@ impl Backup {
     }
 
     /// Returns a warning for each unknown field.
-    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+    fn warnings(&self) -> impl Iterator<Item = String> {
         self.unknown.iter().map(|(field, line)| {
             format!(
                 "unknown field {} is ignored (first in line {line}); the fields are key, value and life_ms, \

@@ -1,0 +1,111 @@
+//! The commands for registers.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use bruit_udp::core::Version;
+use clap::{Args, Subcommand};
+
+use super::values::{key, version};
+
+/// Whether a request carries a fencing token.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct FenceArgs {
+    /// Fail if a later holder of the lock has used the registers, and stop earlier holders from using them.
+    /// The command must run under `bruit lock`, which sets `BRUIT_LOCK` and `BRUIT_TOKEN`.
+    #[arg(long)]
+    pub(crate) fenced: bool,
+}
+
+/// The commands for registers.
+#[derive(Debug, Subcommand)]
+pub(crate) enum RegisterCommand {
+    /// Print the latest value of a register.
+    ///
+    /// The exit code is 1 if the register has no value. --json adds the version.
+    Get {
+        /// The key.
+        key: String,
+        /// Print the raw bytes without a trailing newline. Control characters are not escaped, even on a
+        /// terminal.
+        #[arg(long)]
+        raw: bool,
+        #[command(flatten)]
+        fence: FenceArgs,
+    },
+    /// Write a register and print its new version.
+    ///
+    /// The command succeeds once a majority of the voters has stored the value.
+    Put {
+        /// The key, at most 255 bytes.
+        #[arg(value_parser = key)]
+        key: String,
+        /// The value, or - to read raw bytes from standard input. At most 960 bytes together with the key.
+        #[arg(allow_negative_numbers = true)]
+        value: OsString,
+        /// Write only if the register currently has this version (compare-and-set).
+        #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with = "if_absent")]
+        if_version: Option<Version>,
+        /// Write only if the register has no value.
+        #[arg(long)]
+        if_absent: bool,
+        #[command(flatten)]
+        fence: FenceArgs,
+    },
+    /// Delete a register, if it exists.
+    Delete {
+        /// The key.
+        #[arg(value_parser = key)]
+        key: String,
+        /// Delete only if the register has this version.
+        #[arg(long, value_name = "VERSION", value_parser = version)]
+        if_version: Option<Version>,
+        #[command(flatten)]
+        fence: FenceArgs,
+    },
+    /// List registers with their values and versions.
+    List {
+        /// Only keys with this prefix.
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+        #[command(flatten)]
+        fence: FenceArgs,
+    },
+    /// Show whether the registers serve requests, and if not, why.
+    ///
+    /// On the leader, the command also lists each voter's copy. It never creates the registers.
+    Status,
+    /// Print an atomic backup of the registers as JSON lines.
+    Export {
+        /// Only keys with this prefix.
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+    },
+    /// Restore a backup made by `export`. Other registers are kept.
+    ///
+    /// Each line is a JSON object such as {"key":"schema","value":"7"}. The import is not atomic, and assigns
+    /// new versions.
+    Import {
+        /// The file, or - for standard input.
+        file: PathBuf,
+        /// Skip registers that already have a value.
+        #[arg(long)]
+        if_absent: bool,
+    },
+    /// Resume after a majority of the copies is permanently lost.
+    ///
+    /// Acknowledged writes may be lost. Make sure that the lost voters never run with their old disks again,
+    /// start all current voters, and run this command on the leader. By default, it continues from the latest
+    /// copy. Without --yes, it only prints each voter's copy.
+    Recover {
+        /// Continue from this member's copy, even if it belongs to another generation of the cluster.
+        #[arg(long, value_name = "MEMBER", conflicts_with = "empty")]
+        from: Option<String>,
+        /// Continue without any data.
+        #[arg(long)]
+        empty: bool,
+        /// Confirm the recovery.
+        #[arg(long)]
+        yes: bool,
+    },
+}

@@ -1,0 +1,88 @@
+//! A connection for register requests. Its exit codes tell a script whether a failed write may have happened.
+
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use crate::base::failure::Failure;
+use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
+use crate::client::kv::unexpected_reply;
+use crate::protocol::refusal::Code;
+use crate::protocol::{Reply, Request};
+
+/// The exit code of a request that has timed out, and never takes effect.
+const EXIT_UNAVAILABLE: u8 = 4;
+/// The exit code of a request that may have taken effect.
+const EXIT_OUTCOME_UNKNOWN: u8 = 5;
+
+/// The additional time for a request that transfers the whole table. 4 MiB take this long at 56 kbit/s.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// A response on a connection that has sent `hello`.
+#[derive(Deserialize)]
+struct CodedResponse {
+    ok: Option<Reply>,
+    #[serde(default)]
+    refused: String,
+    #[serde(default)]
+    code: Code,
+}
+
+#[derive(Debug)]
+pub(super) struct Session {
+    stream: UnixStream,
+    /// The agent's `registers.timeout`.
+    request_timeout: Duration,
+}
+
+impl Session {
+    /// Connects to the agent. An agent that is too old or unresponsive fails here, before any write is sent.
+    pub(super) fn open(control: Option<PathBuf>) -> Result<Self, Failure> {
+        let stream = connect(control)?;
+        let exchange = |request| Agent::send(&stream, &request)?.reply(Some(RESPONSE_TIMEOUT));
+
+        let Reply::RegisterTimeout { timeout_ms } = exchange(Request::RegisterTimeout {})? else {
+            return Err(unexpected_reply());
+        };
+        exchange(Request::Hello {})?;
+        Ok(Self { stream, request_timeout: Duration::from_millis(timeout_ms) })
+    }
+
+    pub(super) fn request(&self, request: &Request) -> Result<Reply, Failure> {
+        let line = Agent::send(&self.stream, request)?.response_line(Some(self.response_timeout(request)));
+        let response = line.and_then(|line| {
+            let unreadable = |error| Failure::NoAgent(format!("cannot read the agent's response ({error})"));
+            serde_json::from_str(&line).map_err(unreadable)
+        });
+
+        match response {
+            Ok(CodedResponse { ok: Some(reply), .. }) => Ok(reply),
+            Ok(CodedResponse { code: Code::Unavailable, refused, .. }) => {
+                Err(Failure::Exit(EXIT_UNAVAILABLE, refused))
+            }
+            Ok(CodedResponse { code: Code::OutcomeUnknown, refused, .. }) => {
+                Err(Failure::Exit(EXIT_OUTCOME_UNKNOWN, refused))
+            }
+            Ok(CodedResponse { refused, .. }) => Err(Failure::Refused(refused)),
+            Err(failure) if is_read(request) => Err(failure),
+            Err(failure) => Err(Failure::Exit(
+                EXIT_OUTCOME_UNKNOWN,
+                format!("outcome unknown: {failure}. Read the register to see whether the write took effect"),
+            )),
+        }
+    }
+
+    /// Returns a time that exceeds the agent's own timeouts, so that the user learns the actual outcome.
+    fn response_timeout(&self, request: &Request) -> Duration {
+        // A request can wait for one timeout in the queue and for one in flight. A fenced read can do so twice.
+        let timeouts = if is_read(request) { 4 } else { 2 };
+        let has_transfer = matches!(request, Request::RegisterList { .. } | Request::RegisterRecover { .. });
+        self.request_timeout * timeouts + if has_transfer { TRANSFER_TIMEOUT } else { RESPONSE_TIMEOUT }
+    }
+}
+
+const fn is_read(request: &Request) -> bool {
+    matches!(request, Request::RegisterGet { .. } | Request::RegisterList { .. } | Request::RegisterStatus {})
+}

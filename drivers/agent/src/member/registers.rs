@@ -1,0 +1,124 @@
+//! Handles the requests for registers. The thread of the connection waits for the result.
+
+use bruit_udp::{
+    Expect, Recovery, RegisterError, RegisterErrorKind, RegisterRequest, RegisterResponse, Registers,
+    Rejected,
+};
+
+use crate::base::bytes::Bytes;
+use crate::base::duration::millis;
+use crate::base::label::quoted;
+use crate::member::handler::RequestHandler;
+use crate::protocol::Reply;
+use crate::protocol::maps::parse_expect;
+use crate::protocol::refusal::{Code, Refusal};
+use crate::protocol::registers::{FenceView, RecoverySource, RegisterStatusView, RegisterView, remedy};
+
+impl RequestHandler {
+    pub(super) fn register_get(&self, key: String, fence: Option<FenceView>) -> Result<Reply, Refusal> {
+        match self.registers(fence)?.get(&key).map_err(|error| self.register_refusal(&error))? {
+            Some(register) => Ok(Reply::Register(RegisterView::new(key, &register))),
+            None => Err(Refusal::new(Code::NotFound, format!("register {} not found", quoted(&key)))),
+        }
+    }
+
+    pub(super) fn register_list(&self, prefix: String, fence: Option<FenceView>) -> Result<Reply, Refusal> {
+        let rows = self.registers(fence)?.list(prefix).map_err(|error| self.register_refusal(&error))?;
+        Ok(Reply::Registers(
+            rows.into_iter().map(|(key, register)| RegisterView::new(key, &register)).collect(),
+        ))
+    }
+
+    /// Runs a put or a delete.
+    pub(super) fn register_write(
+        &self,
+        request: RegisterRequest,
+        expect: Option<&str>,
+        fence: Option<FenceView>,
+    ) -> Result<Reply, Refusal> {
+        match self.registers(fence)?.request(request.expect(parse_expect(expect)?)) {
+            Ok(RegisterResponse::Written(version)) => {
+                Ok(Reply::RegisterWritten { version: version.to_string() })
+            }
+            Ok(_) => Err(self.register_refusal(&RegisterErrorKind::Unknown.into())),
+            Err(error) => Err(self.register_refusal(&error)),
+        }
+    }
+
+    /// Writes a batch of a backup. The writes run concurrently, so that they share commits.
+    pub(super) fn register_import(
+        &self,
+        entries: Vec<(String, Bytes)>,
+        if_absent: bool,
+    ) -> Result<Reply, Refusal> {
+        let expect = if if_absent { Expect::Nothing } else { Expect::Anything };
+        let requests = entries.into_iter().map(|(key, value)| put_request(key, &value));
+        let requests = requests.collect::<Result<Vec<_>, _>>()?;
+
+        let registers = self.bruit.registers();
+        let calls: Vec<_> =
+            requests.into_iter().map(|request| registers.start(request.expect(expect))).collect();
+        let errors = calls.into_iter().filter_map(|call| call.wait().err());
+        let (conflicts, failures): (Vec<_>, Vec<_>) =
+            errors.partition(|error| matches!(error.kind(), RegisterErrorKind::Conflict { .. }));
+
+        match failures.iter().max_by_key(|error| *error.kind() == RegisterErrorKind::Unknown) {
+            Some(error) => Err(self.register_refusal(error)),
+            None => Ok(Reply::RegistersImported { kept: conflicts.len() }),
+        }
+    }
+
+    pub(super) fn register_status(&self) -> Reply {
+        let state = self.bruit.registers().state();
+        Reply::RegisterStatus(self.bruit.read(|node| RegisterStatusView::new(node, &state)))
+    }
+
+    pub(super) fn register_timeout(&self) -> Reply {
+        let timeout =
+            self.bruit.read(|node| node.extended_config().registers.effective_timeout(node.config()));
+        Reply::RegisterTimeout { timeout_ms: millis(timeout) }
+    }
+
+    pub(super) fn register_recover(&self, source: RecoverySource) -> Result<Reply, Refusal> {
+        let source = match source {
+            RecoverySource::Latest => Recovery::Latest,
+            RecoverySource::Member(member) => Recovery::From(self.find(&member)?),
+            RecoverySource::Empty => Recovery::Empty,
+        };
+
+        self.bruit.registers().recover(source).map_err(|error| self.register_refusal(&error))?;
+        Ok(Reply::RegistersRecovered { keys: self.bruit.read(|node| node.registers().keys()) })
+    }
+
+    fn registers(&self, fence: Option<FenceView>) -> Result<Registers, Refusal> {
+        let registers = self.bruit.registers();
+        Ok(if let Some(fence) = fence { registers.fenced(fence.parse()?) } else { registers })
+    }
+
+    fn register_refusal(&self, error: &RegisterError) -> Refusal {
+        match error.kind() {
+            RegisterErrorKind::Conflict { .. } => Refusal::new(Code::Conflict, error.to_string()),
+            RegisterErrorKind::Fenced { .. } => Refusal::new(Code::Fenced, error.to_string()),
+            RegisterErrorKind::Rejected(Rejected::NothingToRecover) => {
+                format!("{error} (--from MEMBER, or --empty)").into()
+            }
+            RegisterErrorKind::Rejected(Rejected::NoRoster | Rejected::NoLeases | Rejected::NoElection) => {
+                Refusal::new(
+                    Code::NoVoters,
+                    "registers need voters: start the agents with --voters, or try --dev",
+                )
+            }
+            RegisterErrorKind::Rejected(rejected) => self.refusal_for(rejected),
+            RegisterErrorKind::Unavailable(state) => {
+                let remedy = self.bruit.read(|node| remedy(node, state));
+                Refusal::new(Code::Unavailable, format!("{error}{remedy}"))
+            }
+            RegisterErrorKind::Unknown | _ => Refusal::new(Code::OutcomeUnknown, error.to_string()),
+        }
+    }
+}
+
+pub(super) fn put_request(key: String, value: &Bytes) -> Result<RegisterRequest, Refusal> {
+    let value = value.to_vec().ok_or_else(|| Refusal::invalid("the value is not hexadecimal"))?;
+    Ok(RegisterRequest::put(key, value))
+}

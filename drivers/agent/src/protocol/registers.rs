@@ -1,0 +1,247 @@
+//! Registers, fences and the state of the replicas, for display and for the control socket.
+
+use bruit_udp::core::registers::ReplicaStatus;
+use bruit_udp::{Fence, Leadership, Node, NodeId, Register, RegisterState};
+use serde::{Deserialize, Serialize};
+
+use crate::base::bytes::Bytes;
+use crate::base::label::{harmless, node_label, quoted};
+use crate::base::table::table;
+use crate::base::voters::{is_live, is_voter, roster_node_label};
+use crate::protocol::messages::shortened;
+use crate::protocol::refusal::Refusal;
+use crate::protocol::warnings::WarningView;
+
+/// A register, for display and for backups.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RegisterView {
+    pub(crate) key: String,
+    pub(crate) value: Bytes,
+    pub(crate) version: String,
+}
+
+impl RegisterView {
+    pub(crate) fn new(key: String, register: &Register) -> Self {
+        Self { key, value: Bytes::of(&register.value), version: register.version.to_string() }
+    }
+
+    pub(crate) fn table(registers: &[Self]) -> String {
+        let row =
+            |register: &Self| [harmless(&register.key), shortened(&register.value), register.version.clone()];
+        table(["KEY", "VALUE", "VERSION"], &registers.iter().map(row).collect::<Vec<_>>())
+    }
+}
+
+/// The name of a lock, and the fencing token with which the client holds it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FenceView {
+    pub(crate) lock: String,
+    pub(crate) token: String,
+}
+
+impl FenceView {
+    pub(crate) fn parse(&self) -> Result<Fence, Refusal> {
+        if self.lock.is_empty() {
+            return Err(Refusal::invalid("invalid fence: the name of the lock is empty"));
+        }
+
+        let invalid =
+            |_| Refusal::invalid(format!("invalid fencing token {}: expected a number", quoted(&self.token)));
+        Ok(Fence::lock(&self.lock, self.token.parse().map_err(invalid)?))
+    }
+}
+
+/// The data from which a recovery continues.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RecoverySource {
+    Latest,
+    Member(String),
+    Empty,
+}
+
+/// The result of `bruit register status`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RegisterStatusView {
+    /// The name of the state, such as `serving`.
+    state: String,
+    /// The description of the state, with its remedy.
+    text: String,
+    leader: Option<String>,
+    is_leader: bool,
+    /// The size of this member's copy.
+    keys: usize,
+    bytes: usize,
+    quota_bytes: u32,
+    /// The copies that this member knows. Only the leader knows those of other members.
+    replicas: Vec<ReplicaView>,
+    warning: Option<String>,
+}
+
+/// One member's copy of the registers.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct ReplicaView {
+    member: String,
+    /// The version of the latest change, or `None` if the member has reported no copy.
+    version: Option<String>,
+    state: String,
+    /// `None` if the member has not responded.
+    has_disk: Option<bool>,
+}
+
+impl ReplicaView {
+    fn new(node: &Node, id: NodeId, status: Option<&ReplicaStatus>) -> Self {
+        let state = match status {
+            None => "no response",
+            Some(_) if !is_live(node, id) => "not running",
+            Some(status) if status.version.is_none() => "no copy",
+            Some(status) if status.is_foreign => "other generation",
+            Some(status) if status.is_admitted => "admitted",
+            Some(_) => "not admitted",
+        };
+        let roster = node.quorum().roster();
+
+        Self {
+            member: roster.map_or_else(|| node_label(node, id), |roster| roster_node_label(node, roster, id)),
+            version: status.and_then(|status| status.version).map(|version| version.to_string()),
+            state: state.to_owned(),
+            has_disk: status.map(|status| status.has_disk),
+        }
+    }
+
+    fn all(node: &Node) -> Vec<Self> {
+        let reports = node.registers().replicas();
+        let mut replicas: Vec<_> =
+            reports.iter().map(|status| Self::new(node, status.id, Some(status))).collect();
+
+        if leader(node) == Some(node.id()) && !reports.is_empty() {
+            let voters = node.quorum().nodes().filter(|listed| listed.seat.voter);
+            let silent = voters.filter(|voter| reports.iter().all(|status| status.id != voter.id));
+            replicas.extend(silent.map(|voter| Self::new(node, voter.id, None)));
+        }
+
+        replicas.sort_by(|a, b| a.member.cmp(&b.member));
+        replicas
+    }
+}
+
+impl RegisterStatusView {
+    pub(crate) fn new(node: &Node, state: &RegisterState) -> Self {
+        Self {
+            state: state_name(state).to_owned(),
+            text: describe(node, state),
+            leader: leader(node).map(|id| node_label(node, id)),
+            is_leader: leader(node) == Some(node.id()),
+            keys: node.registers().keys(),
+            bytes: node.registers().bytes(),
+            quota_bytes: node.extended_config().registers.quota_bytes,
+            replicas: ReplicaView::all(node),
+            warning: diskless_warning(node),
+        }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        let Self { keys, bytes, quota_bytes, .. } = self;
+        let mut text = format!("state      {}\n", self.text);
+        if let Some(leader) = &self.leader {
+            let hint = if self.is_leader { "" } else { "; run this command there to see each voter's copy" };
+            text += &format!("leader     {leader}{hint}\n");
+        }
+        if let Some(warning) = &self.warning {
+            text += &format!("warning    {warning}\n");
+        }
+        if self.replicas.is_empty() {
+            return text;
+        }
+
+        let row = |replica: &ReplicaView| {
+            let storage = replica.has_disk.map_or("", |has_disk| if has_disk { "disk" } else { "memory" });
+            let version = replica.version.clone().unwrap_or_default();
+            [replica.member.clone(), replica.state.clone(), storage.to_owned(), version]
+        };
+        text += &format!("local copy {keys} keys, {bytes} of {quota_bytes} bytes\n\n");
+        text + &table(
+            ["MEMBER", "STATE", "STORAGE", "VERSION"],
+            &self.replicas.iter().map(row).collect::<Vec<_>>(),
+        )
+    }
+}
+
+/// Returns the name of a state in JSON output.
+pub(crate) const fn state_name(state: &RegisterState) -> &'static str {
+    match state {
+        RegisterState::Unused => "unused",
+        RegisterState::Serving => "serving",
+        RegisterState::NoLeader => "no_leader",
+        RegisterState::OldRelease(_) => "old_release",
+        RegisterState::WaitingFor(_) => "waiting",
+        RegisterState::NeedsRecovery(_) => "needs_recovery",
+        RegisterState::TooManyVoters => "too_many_voters",
+        _ => "unavailable",
+    }
+}
+
+fn leader(node: &Node) -> Option<NodeId> {
+    let leadership = node.election().leadership();
+    if let Leadership::Following { leader, .. } = leadership {
+        return Some(leader);
+    }
+    matches!(leadership, Leadership::Leading { .. }).then(|| node.id())
+}
+
+fn describe(node: &Node, state: &RegisterState) -> String {
+    harmless(&node.explain_register_state(state)) + &remedy(node, state)
+}
+
+/// Returns the command that helps in this state, as a suffix for the node's description of the state.
+pub(crate) fn remedy(node: &Node, state: &RegisterState) -> String {
+    match (state, leader(node)) {
+        (RegisterState::OldRelease(ids), Some(leader)) if ids.contains(&leader) => {
+            format!(", or run `bruit resign` on {}", node_label(node, leader))
+        }
+        (RegisterState::NeedsRecovery(_), Some(leader)) => {
+            format!(": run `bruit register recover` on {}", node_label(node, leader))
+        }
+        (RegisterState::WaitingFor(_), Some(_)) if !node.registers().is_in_use() => {
+            "; the first request creates the registers, and needs all voters".to_owned()
+        }
+        (RegisterState::WaitingFor(ids), Some(leader)) if ids.iter().any(|id| !is_voter(node, *id)) => {
+            format!(
+                "; if the former voters are permanently lost, run `bruit register recover` on {}",
+                node_label(node, leader)
+            )
+        }
+        _ => String::new(),
+    }
+}
+
+/// Returns the health warnings about registers that are in use. A missing leader is reported elsewhere.
+pub(crate) fn warnings(node: &Node) -> Vec<WarningView> {
+    let needs_attention = |state: &RegisterState| {
+        !matches!(state, RegisterState::Unused | RegisterState::Serving | RegisterState::NoLeader)
+    };
+    let state =
+        node.registers().state().filter(|state| needs_attention(state) && node.registers().is_in_use());
+    let unavailable = state.map(|state| format!("registers unavailable: {}", describe(node, &state)));
+
+    unavailable
+        .into_iter()
+        .chain(diskless_warning(node))
+        .map(|text| WarningView::new("registers", text))
+        .collect()
+}
+
+fn diskless_warning(node: &Node) -> Option<String> {
+    let replicas = node.registers().replicas();
+    let diskless = replicas.iter().filter(|replica| !replica.has_disk && is_voter(node, replica.id));
+    let mut names: Vec<_> = diskless.map(|replica| node_label(node, replica.id)).collect();
+    names.sort();
+
+    (!names.is_empty()).then(|| {
+        format!(
+            "registers not durable: a restart erases the copy on {}; start each voter with --state",
+            names.join(", ")
+        )
+    })
+}
