@@ -90,7 +90,7 @@ const COVERAGE: &[(&str, Coverage)] = &[
     ("KV store", Test("full_table_accepts_deletes")),
     ("KV store", Sweep("limit_quota")),
     ("KV store", Sweep("limit_quota_after_merge")),
-    ("KV_REMEMBERED_MAX", Test("tombstone_of_a_delete_is_not_evicted_by_expired_values")),
+    ("KV_REMEMBERED_MAX", Test("expiry_tombstones_do_not_evict_delete_tombstones")),
     ("KV_REMEMBERED_MAX", Test("shortened_tombstone_retention_is_reported")),
     ("KV_RETURNS_TOLD_MAX", Test("resurrection_notices_are_rate_limited")),
     ("store.kv_grace", Test("deleted_key_can_reappear_only_after_the_tombstone_grace_period")),

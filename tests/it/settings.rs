@@ -25,8 +25,10 @@ const CONFIG_SECTIONS: [(&str, &str, &str); 6] = [
 ];
 /// The sections of [`ExtendedConfig`]. If [`Config`] has a section of the same name, the two share one table
 /// on the settings page.
-const EXTENDED_SECTIONS: [(&str, &str, &str); 2] =
-    [("election", "ExtendedElectionConfig", "config/extended.rs"), ("registers", "RegistersConfig", "config/extended.rs")];
+const EXTENDED_SECTIONS: [(&str, &str, &str); 2] = [
+    ("election", "ExtendedElectionConfig", "config/extended.rs"),
+    ("registers", "RegistersConfig", "config/extended.rs"),
+];
 
 /// The settings of a preset, with the defaults of [`ExtendedConfig`] in the same sections.
 fn all_settings(preset: &Config) -> Value {

@@ -40,7 +40,9 @@ fn votes() -> Test<Voter> {
 #[test]
 #[ignore = "deep"]
 fn failing_run_is_shrunk_to_the_fault_that_caused_it() {
-    let failure = votes().try_run().expect_err("a voter that crashes forgets the votes");
+    // The default time limit would make the result depend on the load of the machine.
+    let run = || votes().shrink_for(Duration::from_secs(3_600)).try_run();
+    let failure = run().expect_err("a voter that crashes forgets the votes");
     let text = failure.to_string();
     assert_eq!(failure.violation.check, "all votes are counted");
 
@@ -61,7 +63,7 @@ fn failing_run_is_shrunk_to_the_fault_that_caused_it() {
     let story = explain::print(&failure.story);
     assert!(story.lines().all(|line| line.chars().count() <= 80), "{story}");
 
-    let again = votes().try_run().expect_err("the failure is reproducible");
+    let again = run().expect_err("the failure is reproducible");
     assert_eq!(again.seed, failure.seed);
     assert_eq!(again.shrunk.smallest, failure.shrunk.smallest);
 }

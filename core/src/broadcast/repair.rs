@@ -466,8 +466,8 @@ impl Repairs {
         let mark = bcx.log.fingerprint(origin);
         let has_gaps = bcx.log.learn(MessageId { origin, epoch, seq: top }, idle, bcx.cx);
 
-        // `before` marks the messages that predate this node's join. Ignore it if the request was delayed for
-        // long, because the responder then assumed too late a join.
+        // `before` marks the messages that predate this node's join. Ignore it if the request was delayed,
+        // because the delay makes the join look more recent to the responder than it was.
         let in_time = |age: u32| Duration::from_millis(age.into()) >= bcx.log.time_since_join(bcx.cx.now);
         if before > 0 && matches!(purpose, Purpose::Answer(age) if in_time(age)) {
             bcx.log.mark_before_join(origin, epoch, before, bcx.cx);
@@ -700,7 +700,7 @@ fn request(to: NodeId, runs: &[Run], bcx: &mut BroadcastCtx<'_, '_>) {
     }
 }
 
-/// Sends digest entries to a member in as many datagrams as needed. Sends a message even if there are none.
+/// Sends states to a member in as many datagrams as needed. Sends a message even if there are none.
 fn send_states(to: NodeId, purpose: Purpose, states: &[State], bcx: &mut BroadcastCtx<'_, '_>) {
     let room = bcx.cx.config.payload_max() - 8;
     let mut bytes = Vec::new();

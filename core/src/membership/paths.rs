@@ -106,7 +106,7 @@ impl ObservedAddr {
 
 impl Members {
     /// Returns whether the sender is a live member whose source address should be validated as its path (its
-    /// alternative address). A different process of that member must publish its record first.
+    /// alternative address). Returns false for a restarted member until its new record arrives.
     pub(super) fn needs_path_validation(&self, source: &Source) -> bool {
         self.table.get(source.sender).is_some_and(|entry| entry.boot() == Some(source.boot))
             && self.accepts_path_from(source)

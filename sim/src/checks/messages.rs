@@ -225,7 +225,7 @@ impl Messages {
         }
     }
 
-    /// Records the effects of a trace event that must be visible before the checks run.
+    /// Updates the state that the checks read when they handle this event.
     pub(crate) fn before(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
         match *event {
             Happening::Started { node } => self.begin(node, at),

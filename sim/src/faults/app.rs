@@ -13,7 +13,7 @@ use crate::network::NetworkConfig;
 use crate::process::Epochs;
 
 /// The kinds of fault that need a third process.
-const THREE_NODE_KINDS: [Kind; 6] =
+const FAULTS_NEEDING_THREE_NODES: [Kind; 6] =
     [Kind::Split, Kind::Isolation, Kind::OneWay, Kind::Bridge, Kind::Flapping, Kind::Gray];
 
 /// The probability of each kind of fault, in parts per million.
@@ -35,7 +35,7 @@ pub(crate) fn generate(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], 
         kinds.retain(|kind| *kind != Kind::Loss);
     }
     if nodes < 3 {
-        kinds.retain(|kind| !THREE_NODE_KINDS.contains(kind));
+        kinds.retain(|kind| !FAULTS_NEEDING_THREE_NODES.contains(kind));
     }
 
     let stay_down = Vec::new();

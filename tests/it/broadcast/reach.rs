@@ -39,7 +39,7 @@ fn broadcast_and_evict(group: &mut BroadcastCluster) -> Result<MessageId, Violat
 
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
-fn loss_is_reported_despite_broken_link() -> Checked {
+fn missed_broadcast_is_reported_lost_even_if_one_link_is_broken() -> Checked {
     for order in [Order::Arrival, Order::Origin] {
         let mut group = group(21, 6, &config_with(with_small_caches(order)))?;
         let id = broadcast_and_evict(&mut group)?;

@@ -241,7 +241,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "who-never-answers-is-waited-for-for-ever",
         checks: &["CB3"],
         patches: &[(REPAIR, "(!is_exhausted || ", "(true || !is_exhausted || ")],
-        by: By::Scenario("broadcast::reach::loss_is_reported_despite_broken_link"),
+        by: By::Scenario("broadcast::reach::missed_broadcast_is_reported_lost_even_if_one_link_is_broken"),
     },
     Mutant {
         name: "nobody-is-asked-to-pass-a-message-on",

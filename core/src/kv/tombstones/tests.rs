@@ -38,7 +38,7 @@ fn retained_after(writes: &[(u64, bool)]) -> Vec<Key> {
 }
 
 #[test]
-fn tombstone_of_a_delete_is_not_evicted_by_expired_values() {
+fn expiry_tombstones_do_not_evict_delete_tombstones() {
     let writes: Vec<_> = (1..=20).map(|number| (number * 2, number <= MAX as u64)).collect();
     let expected = ["40", "38", "36", "34", "8", "6", "4", "2"].map(Key::from);
     assert_eq!(retained_after(&writes), expected);

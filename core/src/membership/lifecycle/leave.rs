@@ -75,7 +75,7 @@ impl Members {
         self.table.iter().filter(has_left).map(|entry| entry.id()).collect()
     }
 
-    /// Sends this node's leave to concurrently leaving members, which may be waiting for its ack.
+    /// Tells other leaving members that this node is leaving too, so that they stop waiting for it.
     fn send_leave_to_leavers(&self, cx: &mut Ctx<'_>) {
         if self.phase != Phase::Leaving {
             return;

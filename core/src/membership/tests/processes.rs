@@ -115,7 +115,7 @@ fn leaving_cancels_a_pending_id_challenge() {
 
 // `Node::handle_into` must tolerate any clock value, even one after which no timer can be scheduled.
 #[test]
-fn tick_at_maximum_time_terminates() {
+fn tick_does_not_hang_at_the_largest_clock_value() {
     let mut lan = Lan::new(2);
     lan.run(3_000);
     let mut node = lan.nodes.remove(&1).expect("the node exists");
@@ -400,7 +400,7 @@ fn member_with_dead_seed_learns_its_address_from_joiner() {
 
 // No clock value may cause a panic or an endless loop.
 #[test]
-fn commands_at_maximum_time_terminate() {
+fn commands_do_not_hang_at_the_largest_clock_value() {
     let (done, ended) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         for phase in 0..3 {

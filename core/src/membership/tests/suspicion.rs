@@ -527,7 +527,7 @@ fn flapping_member_is_shown_as_down_until_stable() {
     }
     assert_eq!(lan.changes(1, 3).iter().filter(|change| **change == MemberChange::Up).count(), 3);
 
-    // The third return within the half-life is not reported.
+    // Flap damping hides the member's third recovery in quick succession.
     lan.notices.clear();
     flap(&mut lan, 5_000);
     let node = &lan.nodes[&1];

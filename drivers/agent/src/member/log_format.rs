@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn key_file_is_named_when_encryption_keys_do_not_match() {
+    fn log_mentions_the_key_file_when_encryption_keys_do_not_match() {
         let message = |notice| text(&["--keyring", "/etc/bruit/keyring"], notice);
         let sender = NodeId(7);
         let key = KeyId(0x81aa_03ff);

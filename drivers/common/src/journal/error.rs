@@ -84,7 +84,7 @@ pub enum JournalError {
 }
 
 impl JournalError {
-    /// Returns whether this is an I/O error, so that a retry may succeed.
+    /// Returns whether this is an I/O error, in which case a retry may succeed.
     pub(crate) const fn is_transient(&self) -> bool {
         matches!(self, Self::Io { .. })
     }

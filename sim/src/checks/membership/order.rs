@@ -93,8 +93,8 @@ impl Check<CheckContext<'_>> for Order {
         }
         match *event {
             Happening::Saved { node } => self.save(node, cx),
-            // A duplicate process that starts as a member has resumed from a snapshot. Any other duplicate is
-            // a new process.
+            // A duplicate process that has already joined was resumed from a snapshot. Any other duplicate
+            // is a new process.
             Happening::Cloned { node, .. } if cx.nodes.has_begun(node) => {
                 self.resume(node, cx);
             }
