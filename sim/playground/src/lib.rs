@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use lzma_rust2::{LzmaOptions, LzmaWriter};
 
 /// The maximum size of the page in bytes.
-pub const PAGE_MAX: usize = 500_000;
+pub const PAGE_MAX: usize = 600_000;
 
 /// The ASCII characters that are not digits, in ascending order. HTML parsers replace NUL, tools convert line
 /// endings, and `<` could end the element that holds the text.
