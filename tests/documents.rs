@@ -19,6 +19,7 @@ documents! {
     PageFuzzing: "../docs/fuzzing.md",
     PageBroadcast: "../docs/broadcast.md",
     PageStore: "../docs/store.md",
+    PageRegisters: "../docs/registers.md",
     PageLeaderAndLocks: "../docs/leader-and-locks.md",
     PageShards: "../docs/shards.md",
     PageAgent: "../docs/agent.md",

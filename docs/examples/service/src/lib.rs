@@ -1,4 +1,4 @@
-//! Sends the orders 1, 2, 3 and so on, each at least once.
+//! Sends orders from one member at a time, and never uses an order number twice.
 
 use std::{error::Error, time::Duration};
 
@@ -24,7 +24,7 @@ pub async fn run(
 /// Waits for the lock, and sends orders while this member holds it.
 async fn work(bruit: &Bruit, send: impl AsyncFn(u64, u64)) -> Result<(), Box<dyn Error>> {
     let kv = bruit.kv();
-    kv.complete(60 * SECOND).await; // wait for the initial sync, which includes the last order
+    kv.complete(60 * SECOND).await; // wait for the initial sync, which includes the flag
     loop {
         let lock = bruit.acquire("orders", Duration::MAX).await?;
         while let Some(token) = lock.token() {
@@ -33,23 +33,34 @@ async fn work(bruit: &Bruit, send: impl AsyncFn(u64, u64)) -> Result<(), Box<dyn
                 continue;
             }
 
-            let sent = kv.get("orders/sent").and_then(|text| str::from_utf8(&text).ok()?.parse().ok());
-            let order = sent.unwrap_or(0) + 1;
-            send(order, token).await;
-            kv.put("orders/sent", order.to_string())?;
+            let next = lock.registers().update("last", increment).await;
+            match next {
+                Ok(order) => send(order.parse()?, token).await,
+                Err(error) => {
+                    eprintln!("no order number: {error}");
+                    sleep(SECOND).await;
+                }
+            }
         }
     }
 }
 
+/// Adds one to a decimal counter, which starts at zero.
+fn increment(counter: Option<&[u8]>) -> String {
+    let text = String::from_utf8_lossy(counter.unwrap_or(b"0"));
+    let count: u64 = text.parse().expect("only this service writes the counter");
+    (count + 1).to_string()
+}
+
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::collections::BTreeMap;
     use std::sync::{Arc, Mutex};
 
     use super::*;
 
-    /// The orders that have arrived at the warehouse.
-    type Received = Arc<Mutex<BTreeSet<u64>>>;
+    /// How often each order number has arrived at the warehouse.
+    type Received = Arc<Mutex<BTreeMap<u64, u32>>>;
 
     async fn member(host: bruit_sim::tokio::Host, received: Received) -> Result<(), Box<dyn Error>> {
         let builder = Bruit::builder(host.name(), bruit::Config::local("orders")).state_dir("state");
@@ -58,18 +69,15 @@ mod tests {
 
         let send = async |order, _token| {
             sleep(SECOND).await;
-            received.lock().unwrap().insert(order);
+            *received.lock().unwrap().entry(order).or_default() += 1;
         };
         run(&bruit, send, host.shutdown()).await
     }
 
     #[test]
-    fn no_order_is_skipped() {
+    fn order_numbers_are_unique() {
         bruit_sim::tokio::check(Received::default, member)
-            .always("no order is skipped", |run| {
-                let orders = run.state().lock().unwrap();
-                orders.last().is_none_or(|last| *last == orders.len() as u64)
-            })
+            .always("no number is used twice", |run| run.state().lock().unwrap().values().all(|n| *n == 1))
             .progress("orders are sent", |run| run.state().lock().unwrap().len() as u64)
             .run();
     }

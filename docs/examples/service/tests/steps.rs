@@ -126,9 +126,9 @@ fn another_member_goes_on_with_the_orders() {
     assert_eq!(first, 1);
     members[worker].says("order 2, token ");
     drop(members.remove(worker));
-    // Orders whose record had not replicated are sent again.
+    // The killed member may have taken further numbers, but no number is used again.
     let (_, next) = next_order(&members);
-    assert!((2..=4).contains(&next), "order {next}");
+    assert!((3..=4).contains(&next), "order {next}");
 }
 
 #[test]
