@@ -167,6 +167,10 @@ impl Sample {
                 }
             }
         }
+        // The script elects no leader, so it writes no registers. The target `registers` covers their content.
+        for slot in [Slot::Registers, Slot::RegistersLog] {
+            state.write(slot, &[7; 100]).expect("it is writable");
+        }
         let read = |slot: &Slot| Some((*slot, fs::read(state_dir.join(slot.file_name())).ok()?));
         let state_files: BTreeMap<_, _> = Slot::ALL.iter().filter_map(read).collect();
         for slot in [Slot::Epoch, Slot::Roster, Slot::Life, Slot::Map, Slot::Kv] {

@@ -15,6 +15,7 @@ mod locks;
 mod node;
 mod peer;
 mod quorum;
+mod registers;
 mod slots;
 mod store;
 mod voters;
@@ -29,6 +30,7 @@ pub use locks::locks;
 pub use node::node;
 pub use peer::peer;
 pub use quorum::quorum;
+pub use registers::registers;
 pub use slots::slots;
 pub use store::store;
 pub use wire::wire;
@@ -137,6 +139,14 @@ mod tests {
     fn random_inputs_do_not_crash_the_commands_fuzz_target() {
         for bytes in inputs(300, 400) {
             commands(&bytes);
+        }
+    }
+
+    #[test]
+    #[ignore = "long"]
+    fn random_inputs_do_not_crash_the_registers_fuzz_target() {
+        for bytes in inputs(300, 400) {
+            registers(&bytes);
         }
     }
 

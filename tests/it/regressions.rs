@@ -99,6 +99,11 @@ fn stored_fuzz_inputs_for_commands_cause_no_panic() {
 }
 
 #[test]
+fn stored_fuzz_inputs_for_registers_cause_no_panic() {
+    replay("registers", bytes::registers);
+}
+
+#[test]
 fn stored_fuzz_inputs_for_restored_slots_cause_no_panic() {
     replay("slots", bytes::slots);
 }
@@ -134,6 +139,7 @@ fn every_fuzz_target_has_a_replay_test() {
             "node",
             "peer",
             "quorum",
+            "registers",
             "slots",
             "store",
             "wire"

@@ -3,7 +3,8 @@
 use core::time::Duration;
 
 use bruit_core::quorum::{self, NodeStatus};
-use bruit_core::{Admission, Command, MessageId, Node};
+use bruit_core::registers::{Fence, Recovery, RegisterRequest};
+use bruit_core::{Admission, Command, Expect, MessageId, Node, Version};
 
 use super::arguments::Arguments;
 use super::choices::Choices;
@@ -86,6 +87,11 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         36 => Command::SetWallClock { nanos: arguments.number(u64::MAX) },
         37 => Command::LeavePermanently { within: arguments.duration() },
         38 => Command::CancelQuery(query_id(arguments, node)),
+        39 => Command::Register(register_request(arguments)),
+        40 => {
+            let member = Recovery::From(arguments.id());
+            Command::RecoverRegisters(arguments.one_of(&[Recovery::Latest, member, Recovery::Empty]))
+        }
         _ => return None,
     })
 }
@@ -95,6 +101,26 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
 fn query_id(arguments: &mut Arguments<'_>, node: &Node) -> MessageId {
     let seq = if arguments.flag() { u64::MAX } else { u64::from(arguments.0.byte() % 16) };
     MessageId { origin: arguments.id(), epoch: node.incarnation().epoch, seq }
+}
+
+fn register_request(arguments: &mut Arguments<'_>) -> RegisterRequest {
+    let key = arguments.text();
+    let request = match arguments.0.byte() % 4 {
+        0 => RegisterRequest::get(key),
+        // A value of 705 bytes just fits with the longest key.
+        1 => RegisterRequest::put(key, vec![7; arguments.one_of(&[0, 1, 705, 960, 961])]),
+        2 => RegisterRequest::delete(key),
+        _ => RegisterRequest::list(key),
+    };
+
+    let version = Version { epoch: arguments.number(u64::MAX), number: arguments.number(u64::MAX) };
+    let request =
+        request.expect(arguments.one_of(&[Expect::Anything, Expect::Nothing, Expect::Version(version)]));
+    if arguments.flag() {
+        request.fenced(Fence::lock(&arguments.text(), arguments.number(u64::MAX)))
+    } else {
+        request
+    }
 }
 
 fn name_voters(arguments: &mut Arguments<'_>) -> Command {

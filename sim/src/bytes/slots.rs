@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use bruit_core::quorum::RosterChange;
+use bruit_core::registers::RegisterRequest;
 use bruit_core::{Broadcast, Command, ConfigError, Slot, Write};
 
 use super::choices::Choices;
@@ -19,7 +20,11 @@ const RUN_TIME: Duration = Duration::from_millis(1_500);
 pub fn slots(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
     let first = choices.byte();
-    let mut voters = if first & 1 == 0 { Voters::small() } else { Voters::large() };
+    let mut voters = match first {
+        0xc0.. => Voters::with_registers(),
+        _ if first & 1 == 0 => Voters::small(),
+        _ => Voters::large(),
+    };
 
     for _ in 0..PATCHES_MAX {
         if choices.is_empty() {
@@ -48,5 +53,6 @@ pub fn slots(bytes: &[u8]) {
     voters.command(0, Command::Write(vec![Write::put("m", "w")]));
     voters.command(0, Command::Broadcast(Broadcast::new("t", b"w")));
     voters.command(0, Command::Lock(CONTENDED_LOCK.into()));
+    voters.command(0, Command::Register(RegisterRequest::put("r0", "w")));
     voters.run(RUN_TIME);
 }

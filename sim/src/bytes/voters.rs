@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 
 use bruit_core::broadcast::PersistSeen;
 use bruit_core::quorum::{Roster, RosterChange, Seat};
-use bruit_core::wire::{self, Header, Kind, cluster_tag};
+use bruit_core::registers::RegisterRequest;
+use bruit_core::wire::{self, Header, Kind, Message, cluster_tag};
 use bruit_core::{
     Action, Boot, Broadcast, Command, Config, ConfigError, ElectionMode, Event, Node, NodeId, Slot, Time,
     Write, virtual_addr,
@@ -22,6 +23,8 @@ pub(super) const CONTENDED_LOCK: &str = "x";
 const LATENCY: Duration = Duration::from_millis(2);
 /// The length of a message's tag and length fields.
 const MESSAGE_HEADER_BYTES: usize = 3;
+/// More datagrams in transit than any input can justify. A message loop that amplifies reaches this number.
+const IN_TRANSIT_MAX: usize = 10_000;
 
 /// The latest content of each storage slot (a named piece of durable state).
 pub(super) type Disk = BTreeMap<Slot, Vec<u8>>;
@@ -40,6 +43,8 @@ pub(super) struct Voters {
     pub(super) disks: Vec<Disk>,
     /// The body of the latest message of each kind on each route.
     pub(super) samples: BTreeMap<(Kind, Route), Vec<u8>>,
+    /// The latest register message of each type and subtype on each route.
+    pub(super) register_samples: BTreeMap<((u8, u8), Route), Vec<u8>>,
     /// The header of the latest datagram on each route.
     headers: BTreeMap<Route, Header>,
     /// The datagrams in transit, each with its sender's index and its destination.
@@ -69,6 +74,37 @@ impl Voters {
         LARGE.clone()
     }
 
+    /// Returns a cluster whose registers have filled both of their slots, served lists, and repaired a voter.
+    pub(super) fn with_registers() -> Self {
+        static WITH_REGISTERS: LazyLock<Voters> = LazyLock::new(|| {
+            let mut voters = Voters::small();
+            for number in 0..30 {
+                voters.register(number % 3, RegisterRequest::put(format!("r{}", number % 4), vec![7; 900]));
+            }
+
+            voters.disks[1].retain(|slot, _| !matches!(slot, Slot::Registers | Slot::RegistersLog));
+            voters.restart(1).expect("the disk is valid");
+            voters.run(Duration::from_secs(10));
+            for index in indices() {
+                voters.register(index, RegisterRequest::list(""));
+                voters.register(index, RegisterRequest::put("small", "v"));
+            }
+
+            assert!(
+                voters.nodes.iter().all(|node| node.registers().keys() == 5),
+                "all voters have the table"
+            );
+            assert!(voters.disks[0].contains_key(&Slot::Registers), "a long log is replaced by a snapshot");
+            voters
+        });
+        WITH_REGISTERS.clone()
+    }
+
+    fn register(&mut self, index: usize, request: RegisterRequest) {
+        self.command(index, Command::Register(request));
+        self.run(Duration::from_millis(50));
+    }
+
     /// Forms the cluster and waits for a leader.
     fn elected() -> Self {
         let start = |index| {
@@ -79,6 +115,7 @@ impl Voters {
             nodes: indices().map(start).collect(),
             disks: vec![Disk::new(); VOTERS.into()],
             samples: BTreeMap::new(),
+            register_samples: BTreeMap::new(),
             headers: BTreeMap::new(),
             in_transit: Vec::new(),
             now: Time::ZERO,
@@ -185,6 +222,12 @@ impl Voters {
             let mut encoded = Vec::new();
             message.encode(&mut encoded);
             self.samples.insert((message.kind(), route), encoded.split_off(MESSAGE_HEADER_BYTES));
+
+            if let Message::Registers(wire::Registers::RegisterBatch(batch)) = message {
+                for body in batch.messages() {
+                    self.register_samples.insert((register_message_type(body), route), body.to_vec());
+                }
+            }
         }
     }
 
@@ -202,6 +245,7 @@ impl Voters {
                         "a datagram fits the mtu"
                     );
                     self.in_transit.push((index, to, bytes.into_owned()));
+                    assert!(self.in_transit.len() <= IN_TRANSIT_MAX, "the traffic is bounded");
                 }
                 Action::Store { slot, serial, bytes } => {
                     self.disks[index].insert(slot, bytes.into_owned());
@@ -213,6 +257,18 @@ impl Voters {
                 Action::Answer(_) | Action::Notify(_) | Action::WakeAt(_) => {}
             }
         }
+    }
+}
+
+/// Returns the tag of a register message, and the inner tag of a reply or a transfer.
+const fn register_message_type(body: &[u8]) -> (u8, u8) {
+    const REPLY: u8 = 2;
+    const TRANSFER: u8 = 6;
+
+    match body[0] {
+        REPLY => (REPLY, body[9]),
+        TRANSFER => (TRANSFER, body[1]),
+        tag => (tag, 0),
     }
 }
 
