@@ -1,8 +1,8 @@
 //! The built-in invariant checks, which `bruit::guides::checks` lists.
 //!
 //! The prefix of a check's id names its area: the simulator itself (CS), membership (CM), broadcast (CB),
-//! member maps and the KV store (CK), quorum (CQ), leader election and locks (CE), shards (CH), and
-//! encryption (CF).
+//! member maps and the KV store (CK), quorum (CQ), leader election and locks (CE), shards (CH),
+//! registers (CR), and encryption (CF).
 //!
 //! [`Checks`] runs all checks or a selection. Each check implements [`Check`] for a `CheckContext`, which
 //! combines the current nodes with the ground truth collected from trace events. [`costs`] and [`timeline`]
@@ -27,6 +27,7 @@ mod membership;
 mod messages;
 mod nodes;
 mod quorum;
+mod registers;
 mod seal;
 mod shards;
 mod simulator;
@@ -56,6 +57,7 @@ use membership::{
 };
 use messages::Messages;
 use quorum::{Lives, MajorityOnly, RosterNotices, Votes};
+use registers::{Linearizable, OneResult, RegisterProgress, RegisterSilence};
 use seal::{KeyMismatch, KeyringConvergence, ReplaySafety, Sealed, Secret};
 use shards::{Balance, FewMoves, OneOwner, ShardTokens, TimeToFinish};
 use simulator::{Bookkeeping, Causality, Codec, Conservation, SendRate, Silence};
@@ -68,6 +70,7 @@ pub(crate) use nodes::is_quiescent;
 pub use nodes::{Nodes, Traffic};
 
 pub(crate) use context::CheckContext;
+pub(crate) use registers::{DataLoss, Exemption, is_committed};
 
 /// A check's id, short description and constructor.
 type Row = (&'static str, &'static str, fn() -> BoxedCheck);
@@ -75,7 +78,7 @@ type BoxedCheck = Box<dyn for<'a> Check<CheckContext<'a>>>;
 
 /// All checks in execution order. The simulator's own checks come first, because a bug in the simulator can
 /// cause any other violation.
-const TABLE: [Row; 67] = [
+const TABLE: [Row; 71] = [
     ("CS2", "every datagram is accounted for", new::<Conservation>),
     ("CS3", "no datagram arrives too early", new::<Causality>),
     ("CS5", "a stopped process does nothing", new::<Silence>),
@@ -138,6 +141,10 @@ const TABLE: [Row; 67] = [
     ("CH3", "a shard's owner has time to stop", new::<TimeToFinish>),
     ("CH4", "shards end up owned and balanced", new::<Balance>),
     ("CH5", "no more shards move than must", new::<FewMoves>),
+    ("CR1", "registers are linearizable", new::<Linearizable>),
+    ("CR2", "a register request gets one result", new::<OneResult>),
+    ("CR3", "registers serve without faults", new::<RegisterProgress>),
+    ("CR4", "idle registers are silent", new::<RegisterSilence>),
     ("CF1", "encrypted members send no plaintext", new::<Sealed>),
     ("CF2", "encryption keys never leak", new::<Secret>),
     ("CF3", "a new key reaches all members", new::<KeyringConvergence>),

@@ -22,6 +22,7 @@ mod mixed;
 pub(crate) mod overrides;
 mod preset;
 mod queries;
+mod register_probe;
 mod replacement;
 mod rosters;
 mod settings;

@@ -19,6 +19,7 @@ mod operator;
 pub(crate) mod payload;
 pub(crate) mod queries;
 mod recorder;
+mod registers;
 mod resources;
 mod shards;
 mod shared_state;
@@ -38,7 +39,9 @@ pub use happening::{Happening, Memory};
 pub(crate) use keys::unix_secs;
 pub(crate) use load::lock_command;
 pub use op::{LeaderFault, Op, Release};
+pub use registers::RegisterAction;
 pub(crate) use shared_state::SharedState;
 pub use sim::Sim;
 
 pub use crate::process::Answers;
+pub use crate::process::register_clients::FenceSource;

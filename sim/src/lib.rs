@@ -90,7 +90,8 @@ pub use checks::{Bounds, BroadcastBounds};
 pub use faults::{BroadcastPreset, Preset};
 pub use kernel::payload::payload;
 pub use kernel::{
-    Answers, Applied, Assertion, Check, Cluster, Happening, LeaderFault, Memory, Op, Release, Sim, Violation,
+    Answers, Applied, Assertion, Check, Cluster, FenceSource, Happening, LeaderFault, Memory, Op,
+    RegisterAction, Release, Sim, Violation,
 };
 #[doc(hidden)]
 pub use network::Partition as Cut;

@@ -11,6 +11,7 @@ pub(crate) mod foreign;
 pub(crate) mod host;
 mod io;
 pub(crate) mod queue;
+pub(crate) mod register_clients;
 pub(crate) mod resources;
 mod spawn;
 mod transmit;

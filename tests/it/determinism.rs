@@ -228,6 +228,7 @@ fn fault_plan_traces_match_their_golden_hashes() {
         ("CE4", "locks"),
         ("CE8", "load"),
         ("CH1", "shards"),
+        ("CR1", "registers"),
     ] {
         assert!(exercised.contains(check), "no pinned plan exercises {feature} ({check}); pin more seeds");
     }

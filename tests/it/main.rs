@@ -26,6 +26,7 @@ mod own_app;
 mod partitions;
 mod progress;
 mod quorum;
+mod registers;
 mod regressions;
 mod released;
 mod rotation;

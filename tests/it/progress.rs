@@ -55,6 +55,11 @@ fn invalid_settings_and_loads_are_rejected() {
             r#"at = "1s", op = "every", period = "1s", until = "2s", do = [{ op = "crash", node = "n9" }]"#,
             "n9",
         ),
+        (r#"at = "1s", op = "register", node = "n1", action = "put", key = "k", bytes = 960"#, "959"),
+        (
+            r#"at = "1s", op = "register", node = "n1", action = "get", key = "k", if_unchanged = true"#,
+            "only to",
+        ),
         (r#"at = "9s", op = "expect", within = "2s", that = { leaders = 1 }"#, "at + within"),
     ] {
         let text = format!("name = 'x'\nabout = 'y'\nnodes = 3\nfor = '10s'\nstep = [{{ {step} }}]");

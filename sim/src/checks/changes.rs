@@ -2,8 +2,10 @@
 //! or keys.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bruit_core::election::Leadership;
+use bruit_core::limits::LOCK_TOKENS;
 use bruit_core::{Command, MemberChange, Notice, Time};
 
 use super::nodes::Nodes;
@@ -19,6 +21,11 @@ const LATENESS_MAX: Duration = Duration::from_millis(50);
 pub(super) struct Changes {
     pub(super) latest: Time,
     pub(super) failing_disks: BTreeSet<Index>,
+    /// When a leader last lost a lease whose tokens were all below a fence. Such a leader steps down on purpose,
+    /// to get higher tokens (rule I9).
+    pub(super) outdated_lease_ended: Option<Time>,
+    lease_tokens: BTreeMap<Index, u64>,
+    highest_fence: u64,
 }
 
 impl Changes {
@@ -26,6 +33,20 @@ impl Changes {
         match *event {
             Happening::DiskChanged { node, fails: true } => _ = self.failing_disks.insert(node),
             Happening::DiskChanged { node, fails: false } => _ = self.failing_disks.remove(&node),
+            Happening::Command { command: Command::Register(request), .. } => {
+                self.highest_fence = self.highest_fence.max(request.fence.map_or(0, |fence| fence.token));
+                return;
+            }
+            Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
+                let ended = match leadership {
+                    Leadership::Leading { token } => self.lease_tokens.insert(node, *token),
+                    _ => self.lease_tokens.remove(&node),
+                };
+                if ended.is_none_or(|token| self.highest_fence < token.saturating_add(LOCK_TOKENS)) {
+                    return;
+                }
+                self.outdated_lease_ended = Some(at);
+            }
             Happening::Ticked { node } if is_late(node, nodes) => {}
             Happening::Notice { notice: Notice::Member { change, .. }, .. }
                 if *change != MemberChange::Updated => {}

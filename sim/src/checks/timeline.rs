@@ -4,8 +4,9 @@ use core::fmt;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
+use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse};
 use bruit_core::shards::ShardChange;
-use bruit_core::{Command, Member, MemberChange, Notice, Time, Write, wire};
+use bruit_core::{Command, Expect, Member, MemberChange, Notice, Time, Write, wire};
 
 use crate::base::Index;
 use crate::kernel::{Check, Cluster, Happening, Violation};
@@ -230,6 +231,10 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
             (detail >= Detail::Notices).then(|| format!("counts roster member {id} as {status}"))
         }
         Notice::Roster { version, overruled: false } => Some(format!("adopts the roster {version}")),
+        Notice::Register { id, result } => (detail >= Detail::Notices)
+            .then(|| format!("completes register request {}: {}", id.0, describe_register_result(result))),
+        Notice::RegisterState(state) => Some(format!("registers: {state}")),
+        Notice::RegistersReplaced { keys } => Some(format!("replaces its copy of {keys} registers")),
         other => Some(format!("reports {other:?}")),
     }
 }
@@ -243,7 +248,41 @@ pub(crate) fn describe_payload(topic: &str, payload: &[u8]) -> String {
     }
 }
 
+pub(super) fn describe_register_request(request: &RegisterRequest) -> String {
+    let key = &request.key;
+    let action = match &request.op {
+        RegisterOp::Put(value) => format!("put {key:?}{}", describe_payload("", value)),
+        RegisterOp::Delete => format!("delete {key:?}"),
+        RegisterOp::List => format!("list {key:?}"),
+        _ => format!("get {key:?}"),
+    };
+    let condition = match request.expect {
+        Expect::Anything => String::new(),
+        Expect::Nothing => " if absent".to_owned(),
+        Expect::Version(version) => format!(" if at {version}"),
+    };
+
+    let fence = request.fence.map(|fence| format!(" with token {}", fence.token)).unwrap_or_default();
+    format!("register {action}{condition}{fence}")
+}
+
+fn describe_register_result(result: &Result<RegisterResponse, RegisterError>) -> String {
+    match result {
+        Ok(RegisterResponse::Value(Some(register))) => {
+            format!("value{} at {}", describe_payload("", &register.value), register.version)
+        }
+        Ok(RegisterResponse::Value(None)) => "no value".to_owned(),
+        Ok(RegisterResponse::Written(version)) => format!("written at {version}"),
+        Ok(RegisterResponse::List(rows)) => format!("{} registers", rows.len()),
+        Ok(_) => "recovered".to_owned(),
+        Err(error) => error.to_string(),
+    }
+}
+
 fn describe_command(command: &Command) -> String {
+    if let Command::Register(request) = command {
+        return describe_register_request(request);
+    }
     if let Command::Broadcast(broadcast) = command {
         return format!("broadcast{}", describe_payload(&broadcast.topic, &broadcast.payload));
     }

@@ -7,6 +7,7 @@
 mod delays;
 mod failovers;
 mod overload;
+mod registers;
 mod restarts;
 
 use core::time::Duration;
@@ -63,6 +64,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     if has_faults {
         builder.overload();
     }
+    builder.registers();
 
     builder.plan.acts.sort_by_key(|act| act.at);
     builder.plan

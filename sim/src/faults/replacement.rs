@@ -59,14 +59,35 @@ fn members(cluster: &Cluster<Node>) -> impl Iterator<Item = (Index, &Node)> {
     cluster.nodes().filter(|(_, node)| !matches!(node.phase(), Phase::Left | Phase::Ended))
 }
 
+/// Returns whether the registers can admit a wiped voter. That may take all voters, and takes a leader.
+fn can_admit_replicas(node: &Node, cluster: &Cluster<Node>) -> bool {
+    let voters = || members(cluster).filter(|(_, other)| node.quorum().votes(other.id()));
+    let mut listed = node.quorum().roster().into_iter().flat_map(|roster| roster.nodes.keys());
+
+    listed.all(|id| !node.quorum().votes(*id) || voters().any(|(_, voter)| voter.id() == *id))
+        && voters().any(|(_, voter)| voter.election().stands())
+}
+
 fn wait_until_ready(sim: &mut Sim<Node>) -> Result<(), Violation> {
     let is_ready = |cluster: &Cluster<Node>, (index, node): (Index, &Node)| {
-        node.readiness(cluster.local_now(index)) == Readiness::Ready
+        let readiness = node.readiness(cluster.local_now(index));
+        readiness == Readiness::Ready
+            || readiness == Readiness::NotAdmitted && !can_admit_replicas(node, cluster)
     };
-    let took =
-        sim.run_until(READY_TIMEOUT, |cluster| members(cluster).all(|member| is_ready(cluster, member)))?;
-    if took.is_some() {
+    let are_all_ready = |cluster: &Cluster<Node>| members(cluster).all(|member| is_ready(cluster, member));
+    if sim.run_until(READY_TIMEOUT, are_all_ready)?.is_some() {
         return Ok(());
+    }
+
+    // Readiness does not protect the registers while a voter runs an older release, so they may need a recovery.
+    let cluster = sim.cluster();
+    if members(cluster)
+        .any(|(index, node)| node.readiness(cluster.local_now(index)) == Readiness::NotAdmitted)
+    {
+        sim.apply(Op::RecoverRegisters { force: true })?;
+        if sim.run_until(READY_TIMEOUT, are_all_ready)?.is_some() {
+            return Ok(());
+        }
     }
 
     let cluster = sim.cluster();

@@ -11,6 +11,7 @@ use crate::base::{Index, TraceHash, panics};
 use crate::checks::{Bounds, Checks, is_quiescent};
 use crate::faults::limits::LimitProbe;
 use crate::faults::overrides::ExtendedConfigs;
+use crate::faults::register_probe::RegisterProbe;
 use crate::faults::{Kind, Plan, replacement};
 use crate::kernel::{Applied, Check, Cluster, Op, Sim, Violation, alive_count};
 use crate::network::{Counters, Lost};
@@ -139,7 +140,7 @@ pub(crate) fn nodes_for<'a>(
         let node = Node::new_extended(boot, config.clone(), extended, Time::ZERO)
             .expect("the configuration was validated");
 
-        let node = if is_downgraded { node.without_lock_summaries() } else { node };
+        let node = if is_downgraded { node.without_lock_summaries().without_registers() } else { node };
         let node = if is_tiny { node.with_tiny_limits() } else { node };
         if is_former { node.without_lives().without_kv() } else { node }
     })
@@ -195,13 +196,16 @@ fn run_in(sim: &mut Sim<Node>, plan: &Plan, extra_checks: Vec<Box<dyn Check<Clus
     sim.check(checks);
     let limits = LimitProbe::default();
     sim.check(limits.clone());
+    let registers = RegisterProbe::default();
+    sim.check(registers.clone());
     sim.check_purity(499);
 
     // A panic fails only this plan, and must not abort the rest of a sweep.
     let result = panics::catch(|| run_phases(sim, plan, &config));
     let result = result.unwrap_or_else(|text| Err(Violation::new("panic", sim.now(), text)));
 
-    let applied = limits.add_to(sim.applied());
+    let mut applied = registers.add_to(limits.add_to(sim.applied()));
+    applied.register_results_unchecked = applied.register_results.saturating_sub(audit.of("CR1"));
     let (healed_in, verdict) = match result {
         Err(violation) => (None, Verdict::Violated(violation)),
         Ok(healed_in) => match plan.idle_kinds(&applied) {

@@ -89,6 +89,16 @@ counters! {
     round_trip_rises
     queue_drops
     delayed_reads
+    register_results
+    register_writes
+    register_conflicts
+    register_fenced
+    register_unknown
+    register_unavailable
+    register_recoveries
+    register_history_restarts
+    register_results_unchecked
+    limit_register_quota
 }
 
 impl Applied {

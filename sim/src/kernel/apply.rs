@@ -153,6 +153,11 @@ impl<P: Process> Sim<P> {
                 self.partition_for(cut, (Time::ZERO + until).since(self.cluster.now))
             }
             Op::Expect { that, within } => self.expect(that, within),
+            Op::Register { node, action, key, bytes, if_unchanged, fence } => {
+                let request = self.register_request(node, action, key, bytes);
+                self.submit_register_request(node, request, if_unchanged, fence)
+            }
+            Op::RecoverRegisters { force } => self.recover_registers(force),
         }
     }
 
@@ -324,7 +329,7 @@ impl<P: Process> Sim<P> {
     }
 
     /// Generates a payload that is unique in this run.
-    fn generate_payload(&mut self, node: Index, bytes: usize) -> Vec<u8> {
+    pub(super) fn generate_payload(&mut self, node: Index, bytes: usize) -> Vec<u8> {
         self.serial += 1;
         payload(self.cluster.id(node), self.serial, bytes)
     }

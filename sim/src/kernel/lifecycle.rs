@@ -269,7 +269,11 @@ impl<P: Process> Sim<P> {
 
         match memory {
             Memory::Disk => self.applied.restarts_with_disk += 1,
-            Memory::StaleDisk => self.applied.restarts_with_stale_disk += 1,
+            Memory::StaleDisk => {
+                // The node continues the log of the restored snapshot, so the newer snapshot must not return.
+                host.disk.roll_back(&[Slot::Registers, Slot::RegistersLog]);
+                self.applied.restarts_with_stale_disk += 1;
+            }
             Memory::Amnesia | Memory::AmnesiaClockBack => {
                 host.disk.wipe();
                 self.applied.restarts_without_memory += 1;

@@ -13,8 +13,10 @@ use serde_json::Value;
 
 use super::assertion::Assertion;
 use super::happening::Memory;
+use super::registers::RegisterAction;
 use crate::base::Index;
 use crate::network::{CutId, Family, Flap, Gray, InFlight, Lost, NetworkConfig, Partition, Translation};
+use crate::process::register_clients::FenceSource;
 use crate::process::{Answers, WallClock};
 
 /// One operation on a cluster.
@@ -512,8 +514,9 @@ pub enum Op {
         /// The value. A duration is a string such as `2s`.
         value: Value,
     },
-    /// Gives all members tiny limits, so that a short run reaches them. The limits apply to locks, queries
-    /// and the smallest KV slot (a unit of KV data on disk). The operation must be scheduled at time zero.
+    /// Gives all members tiny limits, so that a short run reaches them. The limits apply to locks, queries,
+    /// registers and the smallest KV slot (a unit of KV data on disk). The operation must be scheduled at time
+    /// zero.
     TinyLimits,
     /// Fails the run unless an assertion becomes true in time.
     Expect {
@@ -557,7 +560,7 @@ pub enum Op {
     },
     /// Simulates a mixed-version cluster for the whole run. In about half of all boots, the process votes and
     /// leads like version 0.1.1, which ignores lock TTLs and does not exchange summaries of the granted
-    /// locks.
+    /// locks. It has no registers either.
     Downgrades,
     /// Makes every process open a shard set, now and at each later start. The simulator acts as the
     /// application. It releases a shard within 100 ms when the node asks for it, or within the grace period
@@ -641,6 +644,32 @@ pub enum Op {
         /// The time that each input takes; at most 1 s. Zero lifts the limit.
         #[serde(with = "crate::base::span")]
         cost: Duration,
+    },
+    /// Makes a member submit a request to the registers.
+    Register {
+        /// The member.
+        node: Index,
+        /// What the request does.
+        action: RegisterAction,
+        /// The key, or the prefix of a list.
+        key: String,
+        /// The length of the generated value of a put; at least 24 bytes, the size of its header.
+        #[serde(default)]
+        bytes: u32,
+        /// Whether a put or a delete is a compare-and-set. It expects the version that the member's latest
+        /// `get` or conflict has returned for the key, or else no value.
+        #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+        if_unchanged: bool,
+        /// The fencing token to use. A member that has never had such a token sends an unfenced request.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        fence: Option<FenceSource>,
+    },
+    /// Makes the leader recover the registers from their latest copy, if it reports that they need a recovery.
+    RecoverRegisters {
+        /// Whether to also give up unavailable replicas that are no longer voters, and to fall back to the copy
+        /// of another generation or to no data. It applies only while all running members know each other.
+        #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+        force: bool,
     },
 }
 

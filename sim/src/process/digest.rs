@@ -1,5 +1,6 @@
 //! The digests of notices and commands: each enters the trace hash as one 64-bit word.
 
+use bruit_core::registers::RegisterResponse;
 use bruit_core::{Command, MemberChange, MemberState, Notice, Reply};
 
 use crate::base::{hash_bytes, mix};
@@ -38,6 +39,12 @@ pub(crate) fn notice(notice: &Notice<'_>) -> u64 {
                 Reply::Nothing => mix(id_hash, 0),
                 Reply::Failed(reason) => mix(id_hash, !hash_bytes(reason.as_bytes())),
             }
+        }
+        Notice::Register { id, result: Ok(RegisterResponse::List(rows)) } => {
+            rows.iter().fold(mix(52, id.0), |hash, (key, register)| {
+                let version = mix(register.version.epoch, register.version.number);
+                mix(mix(hash, version), mix(hash_bytes(key.as_bytes()), hash_bytes(&register.value)))
+            })
         }
         other => hash_bytes(format!("{other:?}").as_bytes()),
     }

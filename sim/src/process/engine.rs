@@ -10,6 +10,7 @@ use bruit_core::{Answer, MessageId, NodeId, Notice, Outbox, Rejected, Slot, Time
 use super::files::FileWrite;
 use super::host::Host;
 use super::queue::{Due, Queue};
+use super::register_clients::RegisterClients;
 use super::resources::Resources;
 use crate::base::{Index, TraceHash, mix};
 use crate::network::{Fate, Filter, Port};
@@ -45,6 +46,7 @@ pub(crate) struct Engine {
     pub(crate) shard_changes: Vec<(String, u16, bruit_core::shards::ShardChange)>,
     /// The queries that the node delivered during the current input.
     pub(crate) delivered_queries: Vec<MessageId>,
+    pub(crate) register_clients: RegisterClients,
     /// The datagrams that were sent to spoofers during the current input.
     pub(crate) intercepted: Vec<InterceptedDatagram>,
     /// The outbox that all nodes share, or `None` while it is in use.
@@ -161,6 +163,7 @@ impl Engine {
             admission_requests: Vec::new(),
             shard_changes: Vec::new(),
             delivered_queries: Vec::new(),
+            register_clients: RegisterClients::default(),
             intercepted: Vec::new(),
             outbox: None,
         }

@@ -184,6 +184,14 @@ impl Disk {
         self.slots.iter().map(|content| (content.slot, content.latest.clone())).collect()
     }
 
+    /// Undoes the latest write of these slots.
+    pub(crate) fn roll_back(&mut self, slots: &[Slot]) {
+        self.slots.retain(|content| content.previous.is_some() || !slots.contains(&content.slot));
+        for content in self.slots.iter_mut().filter(|content| slots.contains(&content.slot)) {
+            content.latest = content.previous.clone().unwrap_or_default();
+        }
+    }
+
     /// The content of each slot before its latest write. Slots that were written only once are missing.
     pub(crate) fn stale(&self) -> Vec<(Slot, Vec<u8>)> {
         self.slots.iter().filter_map(|content| Some((content.slot, content.previous.clone()?))).collect()

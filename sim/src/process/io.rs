@@ -229,6 +229,9 @@ impl Io<'_> {
     fn on_answer(&mut self, answer: &Result<Answer, Rejected>) {
         *self.changes += 1;
         self.engine.accepted = answer.is_ok();
+        if let Ok(Answer::Requested(id)) = answer {
+            self.engine.register_clients.on_accepted(self.me, *id);
+        }
         self.engine.hash.add(2 + u64::from(answer.is_ok()));
         self.engine.outputs.record(|| Output::Answered(answer.clone()));
     }
@@ -246,6 +249,7 @@ impl Io<'_> {
         if let Notice::Query { id, .. } = notice {
             self.engine.delivered_queries.push(*id);
         }
+        self.engine.register_clients.on_notice(self.me, notice);
 
         if self.engine.outputs.has_routine_events()
             || !matches!(notice, Notice::Member { change: MemberChange::Up, .. })

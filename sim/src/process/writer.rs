@@ -9,6 +9,9 @@ use bruit_core::Slot;
 /// slot comes first.
 const URGENT_SLOTS: [Slot; 4] = [Slot::Ballot, Slot::Life, Slot::Roster, Slot::Epoch];
 
+/// The slots that register commits wait for. They follow the urgent slots, and precede all others.
+const REGISTER_SLOTS: [Slot; 2] = [Slot::Registers, Slot::RegistersLog];
+
 /// The maximum number of urgent writes that may overtake a waiting non-urgent write.
 const OVERTAKES_MAX: u64 = 8;
 
@@ -20,6 +23,7 @@ pub(crate) struct Writer {
     running: Option<u32>,
     waiting: Vec<QueuedWrite>,
     started: u64,
+    last_started: Option<Slot>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +48,8 @@ impl Writer {
             return Some(core::mem::replace(&mut older.number, number));
         }
 
-        let overtakes = if URGENT_SLOTS.contains(&slot) { 0 } else { OVERTAKES_MAX };
+        let is_awaited = URGENT_SLOTS.contains(&slot) || REGISTER_SLOTS.contains(&slot);
+        let overtakes = if is_awaited { 0 } else { OVERTAKES_MAX };
         self.waiting.push(QueuedWrite { slot, number, position: self.started + overtakes });
         None
     }
@@ -57,12 +62,27 @@ impl Writer {
 
         let urgency =
             |slot| URGENT_SLOTS.iter().position(|urgent| *urgent == slot).unwrap_or(URGENT_SLOTS.len());
-        let waiting = self.waiting.iter().enumerate();
-        let (next, _) = waiting.min_by_key(|(_, write)| (write.position, urgency(write.slot), write.slot))?;
+        self.waiting.sort_by_key(|write| (write.position, urgency(write.slot), write.slot));
+        let next = self.choose();
+        self.last_started = Some(self.waiting.get(next)?.slot);
 
         self.started += 1;
         self.running = Some(self.waiting.remove(next).number);
         self.running
+    }
+
+    /// Returns the index of the next write in the sorted queue. While a register commit waits, other data gets a
+    /// turn only directly after the previous commit.
+    fn choose(&self) -> usize {
+        let first_of = |slots: &[Slot]| self.waiting.iter().position(|write| slots.contains(&write.slot));
+        let Some(commit) = first_of(&REGISTER_SLOTS) else { return 0 };
+        let urgent = first_of(&URGENT_SLOTS).unwrap_or(commit);
+
+        match self.last_started {
+            Some(Slot::RegistersLog) => 0,
+            Some(last) if URGENT_SLOTS.contains(&last) => urgent.min(commit),
+            Some(_) | None => urgent,
+        }
     }
 
     /// Marks the disk idle and returns true if write `number` is in progress. Otherwise returns false.
@@ -80,6 +100,19 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn register_write_follows_promises_and_precedes_kv_writes() {
+        let mut writer = Writer::default();
+        for (slot, number) in [(Slot::Kv, 3), (Slot::RegistersLog, 2), (Slot::Ballot, 1)] {
+            writer.add(slot, number);
+        }
+
+        for number in 1..=3 {
+            assert_eq!(writer.start_next(), Some(number));
+            assert!(writer.finish(number));
+        }
+    }
 
     #[test]
     fn urgent_disk_write_overtakes_other_queued_writes() {

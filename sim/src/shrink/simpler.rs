@@ -154,6 +154,20 @@ pub(super) fn op(op: &Op) -> Vec<Op> {
             candidates.push(make(*count, *bytes, None, *if_absent));
             candidates.push(make(*count, *bytes, *ttl, false));
         }
+        Op::Register { node, action, key, bytes, if_unchanged, fence } => {
+            let make = |bytes, if_unchanged, fence| Op::Register {
+                node: *node,
+                action: *action,
+                key: key.clone(),
+                bytes,
+                if_unchanged,
+                fence,
+            };
+            candidates.push(make((*bytes).min(PAYLOAD_BYTES_MIN), *if_unchanged, fence.clone()));
+            candidates.push(make(*bytes, false, fence.clone()));
+            candidates.push(make(*bytes, *if_unchanged, None));
+        }
+        Op::RecoverRegisters { force: true } => candidates.push(Op::RecoverRegisters { force: false }),
         _ => {}
     }
 

@@ -4,6 +4,7 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use bruit_core::registers::{RegisterRequest, RequestId};
 use bruit_core::shards::ShardSet;
 use bruit_core::{
     Answer, Broadcast, Command, Event, MessageId, Node, NodeId, Notice, Rejected, Time, Version, Write,
@@ -140,6 +141,17 @@ impl Context<'_> {
         let answer = self.command(Command::Kv(writes.into_iter().collect()))?;
         let Answer::Kv { version, .. } = answer else { unreachable!("a KV write returns its version") };
         Ok(version)
+    }
+
+    /// Submits a request to the [registers](bruit_core::registers). Exactly one [`Notice::Register`] with the
+    /// returned id follows, unless the process crashes. The test needs [`voters`](crate::testing::Test::voters).
+    ///
+    /// # Errors
+    /// Fails if the request is too large, if too many requests are in flight, or if the cluster has no leases.
+    pub fn register(&mut self, request: RegisterRequest) -> Result<RequestId, Rejected> {
+        let answer = self.command(Command::Register(request))?;
+        let Answer::Requested(id) = answer else { unreachable!("a register request returns its id") };
+        Ok(id)
     }
 
     /// Requests the lock with this name. The member waits in the queue of the lock. [`Notice::Lock`] reports

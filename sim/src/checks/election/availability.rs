@@ -119,6 +119,7 @@ impl Availability {
         let term = cx.node(node).and_then(|node| node.extended_config().election.lease_term);
         let fits_term = |delays: Delays| term.is_none_or(|term| delays.exchange() < term / 2);
         if has_tiny_limits(node, cx)
+            || cx.world.changes.outdated_lease_ended == Some(cx.at)
             || !tolerable_delays(since, cx).is_some_and(fits_term)
             || self.health.majority_around(node, since, cx).is_none()
         {

@@ -1,6 +1,6 @@
 //! CM9: no datagram exceeds the MTU, and no node gossips an update more than λ · ⌈log₁₀(n + 1)⌉ times. In the
 //! steady state, each node stays within the byte rate that the configuration implies. That rate excludes lock
-//! traffic, and two datagrams per healing round to silent addresses.
+//! and register traffic, and two datagrams per healing round to silent addresses.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, HashMap};
@@ -245,11 +245,12 @@ fn lease_bytes_per_second(voters: u64, cx: &CheckContext<'_>) -> u64 {
 
 /// Returns whether a datagram asks for a message to be forwarded. Direct queries do not count: they have no
 /// acknowledgement, so they are retried on all routes until the application responds (rule C15).
+/// Neither do register messages, whose responses wait for a quorum.
 fn requests_forwarding(bytes: &[u8], cluster: &str) -> bool {
     let Ok(datagram) = open(bytes, cluster_tag(cluster)) else { return false };
     datagram.messages.flatten().any(|message| {
         let Message::Forwarding(Forwarding::Forward(envelope)) = message else { return false };
-        envelope.message.first().copied() != Kind::DirectQuery.tag()
+        ![Kind::DirectQuery.tag(), Kind::RegisterBatch.tag()].contains(&envelope.message.first().copied())
     })
 }
 
@@ -341,11 +342,12 @@ impl Check<CheckContext<'_>> for Budget {
         cx.count_evaluation();
         self.check_gossip(from, bytes, cx)?;
 
-        // The estimate excludes lock traffic, which depends on the application, and the periodic digests of
-        // pull repair.
+        // The estimate excludes lock and register traffic, which depends on the application, and the periodic
+        // digests of pull repair.
         let pulls = matches!(cx.config.broadcast.repair, Repair::Ask(_));
         let is_extra = |kind| {
-            matches!(kind, Kind::Lock | Kind::Forward | Kind::Forwarded) || pulls && kind == Kind::States
+            matches!(kind, Kind::Lock | Kind::RegisterBatch | Kind::Forward | Kind::Forwarded)
+                || pulls && kind == Kind::States
         };
         let is_counted = !describe(bytes).is_ok_and(|datagram| datagram.kinds().any(is_extra));
         if !is_counted && requests_forwarding(bytes, &cx.config.cluster) {

@@ -44,6 +44,8 @@ struct IncreaseBudget {
     /// Whether the node had withdrawn its candidacy for lack of a quorum. The candidacy is part of its
     /// record.
     lacks_quorum: bool,
+    /// Whether the node has had a copy of the registers. Its record advertises the first copy.
+    has_register_table: bool,
     allowed_increases: u64,
     increases: u64,
 }
@@ -83,6 +85,10 @@ impl Incarnations {
         }
 
         let budget = self.budgets.entry(index).or_default();
+        if !budget.has_register_table && !node.registers().replica_set().is_empty() {
+            budget.has_register_table = true;
+            budget.allowed_increases += 1;
+        }
         budget.increases += increases(before, now);
         let allowed_increases = budget.allowed_increases + budget.accusations.len() as u64;
         // Skip a node that resumed from a snapshot. Such a node raises its incarnation when it learns that

@@ -93,8 +93,10 @@ impl Check<CheckContext<'_>> for Recovery {
             return Ok(());
         }
 
-        // The traffic budget excludes lock messages and periodic broadcast digests.
-        let is_extra = |kind| matches!(kind, Kind::Lock | Kind::Forward | Kind::Forwarded | Kind::States);
+        // The traffic budget excludes lock and register messages, and periodic broadcast digests.
+        let is_extra = |kind| {
+            matches!(kind, Kind::Lock | Kind::RegisterBatch | Kind::Forward | Kind::Forwarded | Kind::States)
+        };
         if describe(bytes).is_ok_and(|datagram| datagram.kinds().any(is_extra)) {
             return Ok(());
         }

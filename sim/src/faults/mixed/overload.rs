@@ -10,8 +10,8 @@ impl Builder {
     /// Limits the CPU or bandwidth of one member in about a fifth of the plans. The length of the run is
     /// unchanged.
     ///
-    /// This step must come last. It switches to a separate random stream, to keep the rest of the plan
-    /// unchanged.
+    /// This step must follow all steps that use the main random stream. It switches to a separate stream, to
+    /// keep the rest of the plan unchanged.
     pub(super) fn overload(&mut self) {
         self.random = Random::of(self.plan.seed, Purpose::Mixed, 2);
         if !self.random.chance(200_000) {

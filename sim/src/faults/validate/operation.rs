@@ -7,12 +7,13 @@ use core::time::Duration;
 use bruit_core::Config;
 use bruit_core::limits::{
     FRAGMENT_BYTES, FRAGMENTS_MAX, KEY_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, QUERY_BYTES_MAX,
-    QUERY_MEMBERS_MAX, QUERY_TIME_MAX, ROSTER_BYTES_MAX, SHARDS_MAX, TOPIC_BYTES_MAX, WRITE_BYTES_MAX,
+    QUERY_MEMBERS_MAX, QUERY_TIME_MAX, REGISTER_BYTES_MAX, ROSTER_BYTES_MAX, SHARDS_MAX, TOPIC_BYTES_MAX,
+    WRITE_BYTES_MAX,
 };
 
 use super::network;
 use super::range::{NODES_MAX, at_most, duration_at_most, duration_in, length_in, out_of_range};
-use crate::kernel::Op;
+use crate::kernel::{Op, RegisterAction};
 use crate::network::{CutId, NETWORKS_MAX};
 
 /// The maximum count and total size of the messages that one operation generates at once.
@@ -118,6 +119,13 @@ fn validate_command(op: &Op) -> Result<(), String> {
         }
         Op::Voters { voters, .. } => at_most("voters", *voters, NODES_MAX as usize),
         Op::NameVoters { voters } => at_most("voters", *voters, NAMED_VOTERS_MAX),
+        Op::Register { action: RegisterAction::Get | RegisterAction::List, if_unchanged: true, .. } => {
+            Err("`if_unchanged` applies only to `put` and `delete`".into())
+        }
+        Op::Register { key, bytes, .. } => {
+            length_in("key", key, 0..=KEY_BYTES_MAX)?;
+            at_most("bytes", *bytes, REGISTER_BYTES_MAX - key.len())
+        }
         Op::ToggleLock { name, .. } => length_in("name", name, 1..=KEY_BYTES_MAX),
         Op::OpenShards { count, .. } if !(1..=SHARDS_MAX).contains(&usize::from(*count)) => {
             out_of_range("count", count, format_args!("1 to {SHARDS_MAX}"))

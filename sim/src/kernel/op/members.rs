@@ -56,6 +56,7 @@ impl Op {
             | Self::Request { node, .. }
             | Self::Thief { node, .. }
             | Self::ToggleLock { node, .. }
+            | Self::Register { node, .. }
             | Self::ShardWeight { node, .. }
             | Self::Expect { that: Assertion::Holds { node, .. } | Assertion::Leads(node), .. }
             | Self::Replace { former: node }
@@ -97,6 +98,7 @@ impl Op {
             | Self::Heal { .. }
             | Self::CrashLoop { node: None, .. }
             | Self::Downgrades
+            | Self::RecoverRegisters { .. }
             | Self::OpenShards { .. }
             | Self::NameVoters { .. }
             | Self::Expect { .. }

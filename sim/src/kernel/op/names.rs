@@ -95,4 +95,6 @@ names! {
     Lose => "lose",
     ToggleLock => "toggle-lock",
     Expect => "expect",
+    Register => "register",
+    RecoverRegisters => "recover-registers",
 }

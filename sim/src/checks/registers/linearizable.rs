@@ -1,0 +1,326 @@
+//! CR1: the registers are linearizable, fences exclude earlier holders, and a later result settles an unknown
+//! outcome (rules I5 and I8 to I10). This module records the requests, and divides them into histories.
+
+use std::collections::BTreeMap;
+
+use bruit_core::limits::FENCES_MAX;
+use bruit_core::registers::{RegisterError, RegisterRequest, RequestId};
+use bruit_core::{Answer, Command, Node, Notice};
+
+use super::data_loss::{DataLoss, Exemption};
+use super::history::{Anomaly, History};
+use super::operation::{Completion, EventNumber, Operation, RegisterResult, is_committed};
+use crate::base::Index;
+use crate::checks::context::CheckContext;
+use crate::checks::election::{generation_of, has_tiny_limits};
+use crate::checks::timeline::describe_register_request;
+use crate::kernel::{Check, Happening, Violation};
+
+/// The number of fences in a table with [`Op::TinyLimits`](crate::Op::TinyLimits).
+const TINY_FENCES: usize = 4;
+
+/// Checks that the registers are linearizable (CR1). The check runs at the end.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Linearizable {
+    event: EventNumber,
+    /// The register command whose answer comes next.
+    submitted: Option<Command>,
+    operations: Vec<Operation>,
+    pending: BTreeMap<(Index, RequestId), usize>,
+    /// For each process and boot, the requests with an unknown outcome that no later result has settled.
+    unsettled: BTreeMap<(Index, u64), Vec<usize>>,
+    data_loss: DataLoss,
+    /// The events at which a new history starts.
+    history_starts: Vec<EventNumber>,
+    has_stopped_recording: bool,
+    has_tiny_limits: bool,
+}
+
+impl Linearizable {
+    fn on_accepted(&mut self, node: Index, id: RequestId, request: RegisterRequest, cx: &CheckContext<'_>) {
+        self.has_tiny_limits |= has_tiny_limits(node, cx);
+        self.pending.insert((node, id), self.operations.len());
+
+        let boot = cx.node(node).map_or(0, Node::boot);
+        self.operations.push(Operation {
+            node,
+            boot,
+            request,
+            invoked: self.event,
+            completion: None,
+            settled: EventNumber::MAX,
+            follows_unknown: self.unsettled.get(&(node, boot)).cloned().unwrap_or_default(),
+        });
+    }
+
+    fn on_result(&mut self, node: Index, id: RequestId, result: &RegisterResult, cx: &CheckContext<'_>) {
+        let Some(index) = self.pending.remove(&(node, id)) else { return };
+        let operation = &mut self.operations[index];
+        let origin = generation_of(node, cx).origin();
+        operation.completion =
+            Some(Completion { event: self.event, at: cx.at, origin, result: result.clone() });
+
+        let unsettled = self.unsettled.entry((node, operation.boot)).or_default();
+        if *result == Err(RegisterError::Unknown) {
+            unsettled.push(index);
+        } else {
+            operation.settled = self.event;
+        }
+
+        // After a rejoin, the member is a new process with a new session (rule I1).
+        if !is_committed(result) || cx.node(node).map(Node::boot) != Some(operation.boot) {
+            operation.follows_unknown.clear();
+        }
+        let follows = operation.follows_unknown.clone();
+        for unknown in unsettled.extract_if(.., |unknown| follows.contains(unknown)) {
+            self.operations[unknown].settled = self.event;
+        }
+    }
+
+    /// Returns the start of the history that contains an event.
+    fn history_start(&self, event: EventNumber) -> EventNumber {
+        self.history_starts.iter().copied().rfind(|start| *start < event).unwrap_or(0)
+    }
+
+    fn violation(&self, (index, reason): Anomaly, cx: &CheckContext<'_>) -> Violation {
+        let Operation { node, request, completion, .. } = &self.operations[index];
+        let ended =
+            completion.as_ref().map_or_else(String::new, |done| format!(", completed at {},", done.at));
+        cx.violation(
+            *node,
+            format!("{}{ended} is not linearizable: {reason}", describe_register_request(request)),
+        )
+    }
+}
+
+impl Check<CheckContext<'_>> for Linearizable {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if self.has_stopped_recording {
+            return Ok(());
+        }
+
+        self.event += 1;
+        match self.data_loss.observe(event, cx.nodes) {
+            Some(Exemption::NewHistory) => self.history_starts.push(self.event),
+            Some(Exemption::RestOfRun) => self.has_stopped_recording = true,
+            None => {}
+        }
+
+        match *event {
+            Happening::Command {
+                command: command @ (Command::Register(_) | Command::RecoverRegisters(_)),
+                ..
+            } => {
+                self.submitted = Some(command.clone());
+            }
+            Happening::Answered { node, answer } => match (self.submitted.take(), answer) {
+                (Some(Command::Register(request)), Ok(Answer::Requested(id))) => {
+                    self.on_accepted(node, *id, request, cx);
+                }
+                // The trace does not contain the requests that an application submits itself.
+                (None, Ok(Answer::Requested(_))) => self.has_stopped_recording = true,
+                _ => {}
+            },
+            // Two processes of one voter can attend two different quorums.
+            Happening::Notice { notice: Notice::Register { .. }, .. } if cx.world.has_duplicate_voter() => {
+                self.has_stopped_recording = true;
+            }
+            Happening::Notice { node, notice: Notice::Register { id, result } } => {
+                self.on_result(node, *id, result, cx);
+            }
+            Happening::Crashed { node } => self.pending.retain(|(requester, _), _| *requester != node),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let mut histories: BTreeMap<(EventNumber, u64), BTreeMap<usize, &Completion>> = BTreeMap::new();
+        for (index, operation) in self.operations.iter().enumerate() {
+            let start = self.history_start(operation.invoked);
+            if let Some(completion) = &operation.completion
+                && is_committed(&completion.result)
+                && self.history_start(completion.event) == start
+            {
+                cx.count_evaluation();
+                histories.entry((start, completion.origin)).or_default().insert(index, completion);
+            }
+        }
+
+        let fences_max = if self.has_tiny_limits { TINY_FENCES } else { FENCES_MAX };
+        for ((start, _), results) in histories {
+            History::check(&self.operations, results, start, fences_max)
+                .map_err(|anomaly| self.violation(anomaly, cx))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bruit_core::Expect;
+    use bruit_core::registers::{Fence, Recovery, RegisterResponse, RegisterState};
+
+    use super::super::test_histories::{ABSENT, UNKNOWN, get, listed, put, value, version, written};
+    use super::*;
+    use crate::checks::fixture::{Fixture, config, node};
+
+    /// Returns a history in which the key has the value `a` at version 1.
+    fn history() -> Fixture {
+        let mut history = Fixture::new(2, "CR1");
+        history.calls(0, put("a"), written(1));
+        history
+    }
+
+    #[test]
+    fn stale_read_is_detected() {
+        history()
+            .calls(0, put("b"), written(2))
+            .calls(1, get(), value("a", 1))
+            .ends()
+            .assert_violation("misses");
+        history().calls(1, get(), ABSENT).ends().assert_violation("misses the write");
+    }
+
+    #[test]
+    fn concurrent_write_may_appear_but_not_disappear() {
+        let reads = |first, second| {
+            let mut history = history();
+            history.submits(0, put("b")).calls(1, get(), first).calls(1, get(), second).ends();
+            history
+        };
+        reads(value("a", 1), value("b", 2)).assert_passes();
+        reads(value("b", 2), value("a", 1)).assert_violation("misses the write");
+        reads(value("b", 2), value("b", 3)).assert_violation("ran twice");
+    }
+
+    #[test]
+    fn versions_that_do_not_increase_are_detected() {
+        history().calls(1, put("b"), written(1)).ends().assert_violation("another write");
+        history()
+            .calls(0, put("b"), written(3))
+            .calls(1, put("c"), written(2))
+            .ends()
+            .assert_violation("must follow");
+    }
+
+    #[test]
+    fn effect_of_a_failed_write_is_detected() {
+        let failed = Err(RegisterError::Unavailable(RegisterState::NoLeader));
+        history().calls(0, put("b"), failed).calls(1, get(), value("b", 2)).ends().assert_violation("no put");
+    }
+
+    #[test]
+    fn wrong_outcome_of_a_compare_and_set_is_detected() {
+        let swap = |text| put(text).expect(Expect::Version(version(1)));
+        let conflict = |number| Err(RegisterError::Conflict { version: Some(version(number)) });
+
+        history().calls(0, swap("b"), written(2)).calls(1, swap("c"), conflict(2)).ends().assert_passes();
+        history()
+            .calls(0, swap("b"), written(2))
+            .calls(1, swap("c"), written(3))
+            .ends()
+            .assert_violation("did not hold");
+        history()
+            .calls(0, put("b").expect(Expect::Nothing), written(2))
+            .ends()
+            .assert_violation("did not hold");
+        history().calls(0, swap("b"), conflict(1)).ends().assert_violation("its condition holds");
+    }
+
+    #[test]
+    fn unknown_write_that_lands_after_a_later_result_of_its_process_is_detected() {
+        let first_reader = |reader| {
+            let mut history = history();
+            history.calls(0, put("b"), UNKNOWN).calls(reader, get(), value("a", 1));
+            history.calls(1, get(), value("b", 2)).ends();
+            history
+        };
+        first_reader(1).assert_passes();
+        first_reader(0).assert_violation("misses the write");
+    }
+
+    #[test]
+    fn unknown_delete_explains_an_absent_key_until_it_is_settled() {
+        let mut history = history();
+        history
+            .calls(0, RegisterRequest::delete("k"), UNKNOWN)
+            .calls(0, get(), ABSENT)
+            .ends()
+            .assert_passes();
+        history
+            .calls(1, put("b"), written(3))
+            .calls(1, get(), ABSENT)
+            .ends()
+            .assert_violation("misses the write");
+    }
+
+    #[test]
+    fn list_that_is_not_a_snapshot_is_detected() {
+        let lists = |rows| {
+            let mut history = history();
+            history.submits(1, RegisterRequest::list("k")).calls(0, put("b"), written(2));
+            history.calls(0, RegisterRequest::put("k2", "c"), written(3)).completes(1, rows).ends();
+            history
+        };
+        lists(listed(&[("k", "b", 2)])).assert_passes();
+        lists(listed(&[("k", "a", 1), ("k2", "c", 3)])).assert_violation("misses the write of k at");
+        lists(listed(&[("k2", "c", 3)])).assert_violation("misses the write of k at");
+    }
+
+    #[test]
+    fn write_of_an_earlier_holder_after_a_fenced_read_is_detected() {
+        let write = || put("b").fenced(Fence::lock("x", 1));
+        let read = || get().fenced(Fence::lock("x", 2));
+
+        history()
+            .calls(1, read(), value("a", 1))
+            .calls(0, write(), Err(RegisterError::Fenced { by: 2 }))
+            .ends()
+            .assert_passes();
+        history()
+            .submits(0, write())
+            .calls(1, read(), value("a", 1))
+            .completes(0, written(2))
+            .ends()
+            .assert_violation("misses");
+
+        let stale_read = get().fenced(Fence::lock("x", 1));
+        history()
+            .calls(1, read(), value("a", 1))
+            .calls(0, stale_read, value("a", 1))
+            .ends()
+            .assert_violation("accepted after");
+    }
+
+    #[test]
+    fn token_of_another_lock_refuses_a_request_only_after_an_eviction() {
+        let after_locks = |count: usize| {
+            let mut history = history();
+            history.sets_node(1, node(2, 1, config()).with_tiny_limits());
+            for lock in 0..count {
+                history.calls(1, get().fenced(Fence::lock(&lock.to_string(), 9)), value("a", 1));
+            }
+            history.calls(0, get().fenced(Fence::lock("x", 1)), Err(RegisterError::Fenced { by: 9 })).ends();
+            history
+        };
+        after_locks(TINY_FENCES).assert_violation("no later holder");
+        after_locks(TINY_FENCES + 1).assert_passes();
+    }
+
+    #[test]
+    fn recovery_may_lose_only_earlier_writes() {
+        let mut history = history();
+        history.calls(0, put("b"), written(2)).accepts(0, &Command::RecoverRegisters(Recovery::Latest));
+        history
+            .completes(0, Ok(RegisterResponse::Recovered))
+            .calls(1, get(), value("a", 1))
+            .ends()
+            .assert_passes();
+        history
+            .calls(0, put("c"), written(2))
+            .calls(1, get(), value("a", 1))
+            .ends()
+            .assert_violation("misses");
+    }
+}

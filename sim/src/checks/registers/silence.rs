@@ -1,0 +1,115 @@
+//! CR4: the registers send and store nothing before their first use, or while they are idle (rule I11).
+
+use bruit_core::{Answer, ElectionMode, Notice, Slot, Time};
+
+use super::progress::steady_for_registers;
+use super::results::request_timeout;
+use super::traffic::has_register_messages;
+use crate::base::Index;
+use crate::checks::context::CheckContext;
+use crate::kernel::{Check, Happening, Violation};
+use crate::network::BRUIT_PORT;
+
+/// The number of request timeouts in which all replicas must catch up, on a network without loss.
+const SETTLE_TIMEOUTS: u32 = 3;
+
+/// Checks that unused and idle registers are silent (CR4). The check runs at each datagram and disk write.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RegisterSilence {
+    /// The latest request, result or change of the leader. `None` until the first request.
+    last_work: Option<Time>,
+}
+
+impl RegisterSilence {
+    /// Checks one output of a process. `is_for_registers` is evaluated only if the registers may be idle.
+    fn check(
+        &self,
+        node: Index,
+        is_for_registers: impl Fn() -> bool,
+        cx: &CheckContext<'_>,
+    ) -> Result<(), Violation> {
+        let settle_time = request_timeout(node, cx).max(cx.config.election.lease) * SETTLE_TIMEOUTS;
+        if self.last_work.is_some_and(|at| cx.at < at + settle_time) {
+            return Ok(());
+        }
+
+        cx.count_evaluation();
+        if !is_for_registers() {
+            return Ok(());
+        }
+        let Some(last_work) = self.last_work else {
+            return Err(cx.violation(node, "register message or write before the first request"));
+        };
+
+        let is_steady = cx.nodes.loss_ppm() == 0 && steady_for_registers(cx.at - settle_time, cx).is_some();
+        if !is_steady {
+            return Ok(());
+        }
+        Err(cx.violation(
+            node,
+            format!("register message or write after {:.1?} without work", cx.at.since(last_work)),
+        ))
+    }
+}
+
+impl Check<CheckContext<'_>> for RegisterSilence {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
+            Happening::Answered { answer: Ok(Answer::Requested(_)), .. } => self.last_work = Some(cx.at),
+            Happening::Notice { notice: Notice::Register { .. } | Notice::Leadership(_), .. } => {
+                self.last_work = self.last_work.and(Some(cx.at));
+            }
+            Happening::Storing { node, slot: Slot::Registers | Slot::RegistersLog, .. } => {
+                return self.check(node, || true, cx);
+            }
+            Happening::Sent { from, bytes, port: BRUIT_PORT, .. }
+                if cx.config.election.mode == ElectionMode::Lease =>
+            {
+                return self.check(from, || has_register_messages(bytes, &cx.config.cluster), cx);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use bruit_core::NodeId;
+    use bruit_core::wire::RegisterBatch;
+
+    use super::super::test_histories::{ABSENT, get};
+    use super::*;
+    use crate::checks::election::fixture::{leader, lease_config};
+    use crate::checks::fixture::Fixture;
+    use crate::network::forge;
+
+    fn datagram() -> Vec<u8> {
+        let header = forge::header(&lease_config().cluster, NodeId(1), NodeId(2));
+        forge::datagram(&header, &[RegisterBatch::new(1, &[]).into()])
+    }
+
+    #[test]
+    fn activity_of_unused_registers_is_detected() {
+        let history = || Fixture::configured(2, "CR4", lease_config());
+        let write = Happening::Storing { node: Index(0), slot: Slot::RegistersLog, serial: 1 };
+
+        history().sends(0, &datagram()).assert_violation("before the first request");
+        history().observes(&write).assert_violation("before the first request");
+        history().submits(0, get()).sends(0, &datagram()).observes(&write).assert_passes();
+    }
+
+    #[test]
+    fn message_of_idle_registers_is_detected() {
+        let sends_after = |seconds| {
+            let (node, at) = leader(1, Duration::from_secs(seconds));
+            let mut history = Fixture::configured(1, "CR4", lease_config());
+            history.calls(0, get(), ABSENT).after(at).sets_node(0, node).sends(0, &datagram());
+            history
+        };
+        sends_after(20).assert_passes();
+        sends_after(60).assert_violation("without work");
+    }
+}

@@ -1,0 +1,98 @@
+//! Simulates the applications that use registers, and the operator who recovers them.
+
+use bruit_core::registers::{Recovery, RegisterRequest, RegisterState};
+use bruit_core::{Command, Node};
+use serde::{Deserialize, Serialize};
+
+use super::check::Violation;
+use super::sim::Sim;
+use crate::base::Index;
+use crate::process::Process;
+use crate::process::register_clients::FenceSource;
+
+/// What [`Op::Register`](crate::Op::Register) does with its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum RegisterAction {
+    /// Reads the key.
+    Get,
+    /// Writes a generated value that is unique in the run.
+    Put,
+    /// Deletes the key.
+    Delete,
+    /// Reads all registers that start with the key.
+    List,
+}
+
+impl<P: Process> Sim<P> {
+    pub(super) fn register_request(
+        &mut self,
+        node: Index,
+        action: RegisterAction,
+        key: String,
+        bytes: u32,
+    ) -> RegisterRequest {
+        match action {
+            RegisterAction::Get => RegisterRequest::get(key),
+            RegisterAction::Put => RegisterRequest::put(key, self.generate_payload(node, bytes as usize)),
+            RegisterAction::Delete => RegisterRequest::delete(key),
+            RegisterAction::List => RegisterRequest::list(key),
+        }
+    }
+
+    pub(super) fn submit_register_request(
+        &mut self,
+        node: Index,
+        mut request: RegisterRequest,
+        if_unchanged: bool,
+        fence: Option<FenceSource>,
+    ) -> Result<(), Violation> {
+        let clients = &mut self.engine.register_clients;
+        request.fence = fence.and_then(|source| clients.latest_fence(node, source));
+        if if_unchanged {
+            request.expect = clients.last_seen(node, &request.key);
+        }
+
+        clients.submitted_key = Some(request.key.clone());
+        let result = self.command(node, Command::Register(request));
+        self.engine.register_clients.submitted_key = None;
+        result
+    }
+
+    pub(super) fn recover_registers(&mut self, force: bool) -> Result<(), Violation> {
+        let Some((index, leader)) = self.cluster.nodes().find(|(index, _)| self.cluster.leads(*index)) else {
+            return Ok(());
+        };
+
+        // A replica that is only unreachable may still serve elsewhere, so the operator must not give it up.
+        let may_force = force && self.cluster.all_know_all();
+        let is_gone = |id| leader.live_members().all(|member| member.id != id);
+        let is_needed = match leader.registers().state() {
+            Some(RegisterState::NeedsRecovery(_)) => true,
+            Some(RegisterState::WaitingFor(ids)) => {
+                may_force && ids.iter().all(|id| is_gone(*id) && !leader.quorum().votes(*id))
+            }
+            Some(RegisterState::OldRelease(ids)) => {
+                may_force && ids.iter().all(|id| !leader.quorum().votes(*id))
+            }
+            _ => false,
+        };
+
+        let source = best_source(leader);
+        if is_needed && (may_force || source == Recovery::Latest) {
+            self.command(index, Command::RecoverRegisters(source))?;
+        }
+        Ok(())
+    }
+}
+
+/// Prefers a copy of the leader's generation, then a copy of another generation, and then no data.
+fn best_source(leader: &Node) -> Recovery {
+    let copies = leader.registers().replicas().into_iter().filter(|replica| replica.version.is_some());
+    match copies.max_by_key(|replica| (!replica.is_foreign, replica.version)) {
+        Some(replica) if replica.is_foreign => Recovery::From(replica.id),
+        Some(_) => Recovery::Latest,
+        None => Recovery::Empty,
+    }
+}

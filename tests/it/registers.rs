@@ -1,0 +1,147 @@
+//! Registers with a full table, on slow networks and on slow disks (rules I4, I5 and I10).
+
+mod counter;
+
+use core::time::Duration;
+
+use bruit_core::election::Leadership;
+use bruit_core::limits::REGISTERS_QUOTA_MAX;
+use bruit_core::registers::{RegisterRequest, RegisterResponse};
+use bruit_core::{Command, ElectionMode, Notice, Time};
+use bruit_sim::{Delay, Index, Link, Loss, Memory, NetworkConfig, Op, RegisterAction, Violation};
+
+use crate::support::{Checked, Lan, lan, link, millis, secs};
+
+/// The first three members are voters, and the third leads.
+const FOLLOWER: Index = Index(1);
+const LEADER: Index = Index(2);
+const CLIENT: Index = Index(3);
+
+/// The number of registers of 984 bytes, including their overhead, that leave room for just one more.
+const FULL_ROWS: usize = REGISTERS_QUOTA_MAX as usize / 984 - 1;
+
+fn serving_cluster() -> Result<Lan, Violation> {
+    let mut config = lan();
+    config.election.mode = ElectionMode::Lease;
+    let mut lan = Lan::configured(1, 4, &config)?;
+    lan.sim.apply(Op::Roster { node: Index(0), voters: 3, others: 1, domains: 0 })?;
+    lan.until(secs(30), |cluster| cluster.leads(LEADER))?;
+
+    lan.sim.command(CLIENT, Command::Register(RegisterRequest::get("w")))?;
+    await_results(&mut lan, CLIENT)?;
+    lan.notices.clear();
+    Ok(lan)
+}
+
+fn await_results(lan: &mut Lan, node: Index) -> Result<Duration, Violation> {
+    lan.until(secs(120), |cluster| cluster.node(node).is_some_and(|node| node.registers().pending() == 0))
+}
+
+/// Makes the client overwrite one key with 900 bytes in each period.
+fn start_writes(lan: &mut Lan, period: Duration, lasts: Duration) -> Checked {
+    let action = RegisterAction::Put;
+    let put =
+        Op::Register { node: CLIENT, action, key: "w".into(), bytes: 900, if_unchanged: false, fence: None };
+    let until = lan.sim.now().since(Time::ZERO) + lasts;
+    lan.sim.apply(Op::Every { period, until, ops: vec![put] })
+}
+
+/// Returns the number of the client's results. Panics if a request has failed or the leader has changed.
+fn successful_writes(lan: &Lan) -> u64 {
+    let mut writes = 0;
+    for (at, node, notice) in lan.notices.all() {
+        assert!(
+            !matches!(notice, Notice::Leadership(Leadership::Leading { .. })),
+            "{node} is elected at {at}"
+        );
+        if let Notice::Register { result, .. } = notice {
+            assert!(result.is_ok(), "{node} at {at}: {result:?}");
+            writes += u64::from(node == CLIENT);
+        }
+    }
+    writes
+}
+
+#[test]
+#[ignore = "long"]
+fn full_table_is_listed_and_copied_under_writes_and_packet_loss() -> Checked {
+    let mut lan = serving_cluster()?;
+    for row in 0..FULL_ROWS {
+        lan.sim
+            .command(LEADER, Command::Register(RegisterRequest::put(format!("r{row:04}"), vec![7; 955])))?;
+        if row % 64 == 63 {
+            await_results(&mut lan, LEADER)?;
+        }
+    }
+    await_results(&mut lan, LEADER)?;
+
+    lan.sim
+        .set_network(NetworkConfig::uniform(Link { loss: Loss::Independent { ppm: 100_000 }, ..link() }))?;
+    start_writes(&mut lan, millis(100), secs(240))?;
+
+    lan.sim.command(Index(0), Command::Register(RegisterRequest::list("r")))?;
+    let listed_in = await_results(&mut lan, Index(0))?;
+    assert!(lan.notices.has(0, |notice| {
+        matches!(notice, Notice::Register { result: Ok(RegisterResponse::List(rows)), .. } if rows.len() == FULL_ROWS)
+    }));
+
+    lan.sim.crash(FOLLOWER)?;
+    lan.sim.restart(FOLLOWER, Memory::Amnesia)?;
+    let admitted_in = lan.until(secs(120), |cluster| {
+        cluster
+            .node(FOLLOWER)
+            .is_some_and(|node| node.registers().replicas().iter().any(|own| own.is_admitted))
+    })?;
+    assert_eq!(lan.node(FOLLOWER.0).registers().keys(), FULL_ROWS + 1);
+
+    println!("listed in {listed_in:?}, admitted in {admitted_in:?}");
+    assert!(
+        successful_writes(&lan) >= (listed_in + admitted_in).as_secs() * 5,
+        "the transfers hold up the writes"
+    );
+    lan.sim.conclude()
+}
+
+/// Writes for 30 s after `slow_down`, and returns the bytes that the whole cluster has sent meanwhile.
+fn traffic_of_writes(per_second: u32, slow_down: &[Op]) -> Result<u64, Violation> {
+    let mut lan = serving_cluster()?;
+    for op in slow_down {
+        lan.sim.apply(op.clone())?;
+    }
+
+    let before = lan.sim.cluster().counters().sent_bytes;
+    start_writes(&mut lan, secs(1) / per_second, secs(30))?;
+    lan.sim.run_for(secs(40))?;
+
+    assert_eq!(successful_writes(&lan), u64::from(per_second) * 30);
+    lan.sim.conclude()?;
+    Ok(lan.sim.cluster().counters().sent_bytes - before)
+}
+
+/// Asserts that all writes succeed under one leader, with at most 1.5 times the traffic of a fast cluster.
+fn assert_tolerated(writes_per_second: u32, slow_down: &[Op]) -> Checked {
+    let usual = traffic_of_writes(writes_per_second, &[])?;
+    let slow = traffic_of_writes(writes_per_second, slow_down)?;
+    println!("{slow} bytes instead of {usual}");
+    assert!(slow <= usual * 3 / 2);
+    Ok(())
+}
+
+#[test]
+#[ignore = "long"]
+fn registers_tolerate_a_round_trip_of_400_ms() -> Checked {
+    let link = Link::with_delay(Delay::Uniform { min: millis(195), max: millis(205) });
+    assert_tolerated(5, &[Op::Network { network: NetworkConfig::uniform(link) }])
+}
+
+#[test]
+#[ignore = "long"]
+fn registers_tolerate_disk_writes_of_one_second() -> Checked {
+    assert_tolerated(5, &[0, 1, 2].map(|voter| Op::DiskDelay { node: Index(voter), delay: secs(1) }))
+}
+
+#[test]
+#[ignore = "long"]
+fn registers_tolerate_a_voter_whose_link_is_slower_than_the_writes() -> Checked {
+    assert_tolerated(20, &[Op::LinkRate { node: FOLLOWER, kbit: 100, queue_bytes: 65_536 }])
+}
