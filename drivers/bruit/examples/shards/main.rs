@@ -1,4 +1,4 @@
-//! Twelve shards on up to three processes. Run each of these commands in its own terminal:
+//! Twelve shards on three processes. Run each of these commands in its own terminal:
 //!
 //! ```sh
 //! cargo run -p bruit --example shards -- a
@@ -6,14 +6,15 @@
 //! cargo run -p bruit --example shards -- c
 //! ```
 //!
-//! Ctrl-C or Ctrl-D drains a process. `kill -9` shows a failover. Two of the three must keep running.
+//! Ctrl-C or Ctrl-D drains a process. `kill -9` shows a failover. The first start needs all three
+//! processes, which create the registers together. After that, two of them must keep running.
 
 mod service;
 
 use core::error::Error;
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
-use std::{env, fs, io, process, thread};
+use std::{env, io, process, thread};
 
 use bruit::{Bruit, Config, Notice, ShardChange, ShardSet};
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -24,19 +25,20 @@ const ADDRS: [&str; 3] = ["127.0.0.1:7011", "127.0.0.1:7012", "127.0.0.1:7013"];
 fn main() -> Result<(), Box<dyn Error>> {
     let name = env::args().nth(1).unwrap_or_default();
     let index = NAMES.iter().position(|known| *known == name).ok_or("usage: shards a|b|c")?;
-    let storage = env::temp_dir().join("bruit-shards-example");
-    fs::create_dir_all(&storage)?;
+    let state_dir = env::temp_dir().join("bruit-shards-example").join(&name);
     let stop = stop_on_signal_or_end_of_input()?;
 
-    // On several hosts, also set `election.durable` and a state directory, so that tokens do not depend on
-    // clocks.
-    let (bruit, notices) = Bruit::builder(name, Config::local("shards")).voters(NAMES).start(ADDRS[index])?;
+    // On several hosts, also set `election.durable`, so that tokens do not depend on clocks.
+    let (bruit, notices) = Bruit::builder(name, Config::local("shards"))
+        .voters(NAMES)
+        .state_dir(state_dir)
+        .start(ADDRS[index])?;
     print_changes(&bruit);
     let shards = bruit.shards(ShardSet::new("jobs", 12))?;
     bruit.join(ADDRS)?;
 
-    println!("process {}; the first shards are assigned 10 s after two members have started", process::id());
-    service::run((bruit, notices), &shards, &storage, &stop, |shard, token, count| {
+    println!("process {}; the work begins about 10 s after all three members have started", process::id());
+    service::run((bruit, notices), &shards, &stop, |shard, token, count| {
         println!("+ shard {shard:2} continues at count {count}, with token {token}");
     })
 }

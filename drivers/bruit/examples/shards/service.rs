@@ -1,13 +1,10 @@
-//! A sharded service. Each shard runs a job once a second, and counts the runs in a file that all members
-//! share. The next owner of a shard continues from that count.
+//! A sharded service. Each shard runs a job once a second, and counts the runs in a register. The next
+//! owner of a shard continues from that count.
 
 use core::error::Error;
 use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
-use std::path::Path;
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 
 use bruit::{Bruit, Notice, Notices, Shard, Shards};
 
@@ -18,7 +15,6 @@ use bruit::{Bruit, Notice, Notices, Shard, Shards};
 pub(crate) fn run<T>(
     (bruit, notices): (Bruit, Notices),
     shards: &Shards,
-    storage: &Path,
     stop: &AtomicBool,
     on_start: impl Fn(u16, u64, u64) -> T + Sync,
 ) -> Result<(), Box<dyn Error>> {
@@ -28,7 +24,7 @@ pub(crate) fn run<T>(
         while !stop.load(Ordering::Relaxed) && !bruit.is_stopped() {
             let Some(shard) = shards.next_within(Duration::from_millis(200)) else { continue };
             scope.spawn(move || {
-                if let Err(error) = work(&shard, storage, on_start) {
+                if let Err(error) = work(&shard, on_start) {
                     eprintln!("shard {} failed, and will be retried: {error}", shard.number());
                 }
             }); // dropping `shard` hands it over
@@ -39,34 +35,37 @@ pub(crate) fn run<T>(
     })
 }
 
-fn work<T>(shard: &Shard, storage: &Path, on_start: impl Fn(u16, u64, u64) -> T) -> io::Result<()> {
-    let Some(token) = shard.token() else { return Ok(()) };
-    let path = storage.join(format!("shard-{}.log", shard.number()));
-    let mut log = File::options().read(true).append(true).create(true).open(path)?;
-    let mut count = load(&log)?;
-    let _working = on_start(shard.number(), token, count);
-    save(&mut log, token, count)?; // fences off the previous owner
-    while !shard.ended_within(Duration::from_secs(1)) {
-        count += 1; // the job
-        if count % 10 == 0 {
-            save(&mut log, token, count)?;
-        }
-    }
-    shard.final_token().map_or(Ok(()), |token| save(&mut log, token, count))
-}
+fn work<T>(shard: &Shard, on_start: impl Fn(u16, u64, u64) -> T) -> Result<(), Box<dyn Error>> {
+    let registers = shard.registers();
+    let key = format!("jobs/{}", shard.number());
 
-fn save(log: &mut File, token: u64, count: u64) -> io::Result<()> {
-    log.write_all(format!("{token} {count}\n").as_bytes())
-}
-
-/// Returns the last count with the highest token, so the late write of a former owner has no effect.
-fn load(log: &File) -> io::Result<u64> {
-    let parse = |line: &String| -> Option<(u64, u64)> {
-        let (token, count) = line.split_once(' ')?;
-        Some((token.parse().ok()?, count.parse().ok()?))
+    // This read also fences off the previous owner, whose late writes now fail.
+    let mut count: u64 = match registers.get(&key)? {
+        Some(checkpoint) => str::from_utf8(&checkpoint.value)?.parse()?,
+        None => 0,
     };
-    let lines: Vec<String> = BufReader::new(log).lines().collect::<io::Result<_>>()?;
-    Ok(lines.iter().filter_map(parse).max().map_or(0, |(_, count)| count))
+
+    let Some(token) = shard.token() else { return Ok(()) };
+    let working = on_start(shard.number(), token, count);
+    thread::scope(|scope| {
+        let mut saving = None;
+        while !shard.ended_within(Duration::from_secs(1)) {
+            count += 1; // the job
+
+            // A write waits while there is no leader, and the job must still stop in time. If a checkpoint
+            // fails, the next one makes up for it.
+            if count.is_multiple_of(10) && saving.as_ref().is_none_or(ScopedJoinHandle::is_finished) {
+                let checkpoint = count.to_string();
+                saving = Some(scope.spawn(|| registers.put(&key, checkpoint)));
+            }
+        }
+        drop(working);
+    });
+
+    if shard.final_token().is_some() {
+        registers.put(&key, count.to_string())?;
+    }
+    Ok(())
 }
 
 /// Keeps the senders of queries from waiting for this member.
