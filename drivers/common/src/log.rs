@@ -89,7 +89,12 @@ impl LogEvent {
     fn of(notice: &DriverNotice, kind: Kind, node: &Node) -> Self {
         let name_of =
             |id| node.member(id).map(|member| member.name.into_owned()).filter(|name| !name.is_empty());
-        let label = |id| name_of(id).map_or_else(|| format!("{id}"), |name| harmless(&name));
+        // A voter that has never joined has a name only in the roster.
+        let roster_name =
+            |id| Some(node.quorum().roster()?.nodes.get(&id)?.name.clone()).filter(|name| !name.is_empty());
+        let label = |id| {
+            name_of(id).or_else(|| roster_name(id)).map_or_else(|| format!("{id}"), |name| harmless(&name))
+        };
         let Words { text, id, addr } = Words::of(notice, &Known::from_node(node, label));
         let local_name = name_of(node.id()).unwrap_or_else(|| node.id().to_string());
 

@@ -6,8 +6,9 @@
 //! its owner and a checksum. A damaged file is never overwritten. [`StateDir::restore`] returns an error for
 //! it, and a member that finds it at startup renames it.
 //!
-//! A running member writes `registers-log.slot` through a write-ahead log instead, which needs only one fsync.
-//! After a crash, that file can be stale without `registers-log.wal`, until the member has started again.
+//! A running member writes `registers-log.slot` through a write-ahead log instead, which needs only one
+//! fsync. After a crash, that file can be stale without `registers-log.wal`, until the member has started
+//! again.
 
 use std::fmt;
 use std::fs;

@@ -2,8 +2,8 @@
 //! pending write, which a newer write replaces.
 //!
 //! The slots that other members wait for have priority: a voter cannot vote until its ballot is on disk.
-//! The registers come next, so a commit waits for at most one write of other data. Every other slot is delayed
-//! by a bounded number of writes.
+//! The registers come next, so a commit waits for at most one write of other data. Every other slot is
+//! delayed by a bounded number of writes.
 //!
 //! A failed write is retried, because the node requests it only once and may be waiting for it. Other slots
 //! are written in the meantime.

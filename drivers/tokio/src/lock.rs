@@ -58,7 +58,8 @@ impl Lock {
     /// request, earlier holders of the lock cannot write.
     ///
     /// The handle keeps that token, so get a new handle when you acquire the lock again. If the lock is not
-    /// held now, all requests fail as [`Fenced`](crate::RegisterErrorKind::Fenced), with `by` set to `u64::MAX`.
+    /// held now, all requests fail as [`Fenced`](crate::RegisterErrorKind::Fenced), with `by` set to
+    /// `u64::MAX`.
     #[must_use]
     pub fn registers(&self) -> Registers {
         Registers::new(self.inner.registers())

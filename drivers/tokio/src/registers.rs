@@ -33,7 +33,7 @@ use crate::wake::TaskWakeUp;
 /// let checkpoint = registers.get("report/page").await?; // earlier holders can no longer write
 /// match registers.put("report/page", "8").await {
 ///     Ok(version) => println!("stored as {version}"),
-///     Err(error) if matches!(error.kind(), RegisterErrorKind::Fenced { .. }) => println!("the lock is lost"),
+///     Err(error) if matches!(error.kind(), RegisterErrorKind::Fenced { .. }) => println!("lock lost"),
 ///     Err(error) => return Err(error.into()),
 /// }
 /// # Ok(())

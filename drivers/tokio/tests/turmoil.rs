@@ -233,3 +233,43 @@ fn lock_of_crashed_host_is_released_only_by_expiry() -> turmoil::Result {
     assert!(failover > Config::local("simulated").election.lease, "{failover:?}");
     Ok(())
 }
+
+/// Lets three hosts contend for one register. Returns when each update has succeeded, with its new value.
+fn run_contended_updates() -> Vec<(Time, &'static str, String)> {
+    let _runtime = use_runtime(Arc::new(TurmoilRuntime { seed: AtomicU64::new(1) }));
+    let log = Log::default();
+    let mut sim = turmoil::Builder::new()
+        .rng_seed(1)
+        .epoch(UNIX_EPOCH + Duration::from_secs(1_800_000_000))
+        .max_message_latency(Duration::from_millis(5))
+        .build();
+
+    for name in HOSTS.into_iter().take(3) {
+        let log = Rc::clone(&log);
+        sim.client(name, async move {
+            let builder = Bruit::builder(name, Config::local("simulated")).voters(HOSTS.into_iter().take(3));
+            let (bruit, _) = builder.new_cluster().start_on_port(PORT).await?;
+            bruit.join([format!("{}:{PORT}", HOSTS[0])])?;
+
+            for _ in 0..5 {
+                let value =
+                    bruit.registers().update("k", |old| "x".repeat(old.map_or(0, <[u8]>::len) + 1)).await?;
+                log.borrow_mut().push((bruit.clock().now(), name, value));
+            }
+            while log.borrow().len() < 15 {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            Ok(())
+        });
+    }
+
+    sim.run().expect("no host fails");
+    log.take()
+}
+
+#[test]
+fn contended_register_updates_run_deterministically() {
+    let log = run_contended_updates();
+    assert_eq!(log.iter().map(|(.., value)| value.len()).max(), Some(15));
+    assert_eq!(log, run_contended_updates());
+}

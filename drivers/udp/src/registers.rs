@@ -32,7 +32,7 @@ use crate::wake::ThreadWakeUp;
 /// let checkpoint = registers.get("report/page")?; // earlier holders can no longer write
 /// match registers.put("report/page", "8") {
 ///     Ok(version) => println!("stored as {version}"),
-///     Err(error) if matches!(error.kind(), RegisterErrorKind::Fenced { .. }) => println!("the lock is lost"),
+///     Err(error) if matches!(error.kind(), RegisterErrorKind::Fenced { .. }) => println!("lock lost"),
 ///     Err(error) => return Err(error.into()),
 /// }
 /// # Ok(())

@@ -269,11 +269,13 @@ pub(crate) enum ClientCommand {
     },
     /// Read and write keys with compare-and-set and fencing.
     ///
-    /// Registers are linearizable: a write succeeds once a majority of the voters has stored it, and every later
-    /// read returns it. Use them for checkpoints, counters and pointers. They hold 4 MiB, and need --voters.
+    /// Registers are linearizable: a write succeeds once a majority of the voters has stored it, and every
+    /// later read returns it. Use them for checkpoints, counters and pointers. They hold 4 MiB, and need
+    /// --voters.
     ///
-    /// Exit codes: 0 success, 1 rejected (such as not found, conflict or fenced), 2 no agent reachable, 3 usage
-    /// error, 4 unavailable, 5 outcome unknown. A failed put or delete can have taken effect only after 5.
+    /// Exit codes: 0 success, 1 rejected (such as not found, conflict or fenced), 2 no agent reachable, 3
+    /// usage error, 4 unavailable, 5 outcome unknown. A failed put or delete can have taken effect only after
+    /// 5.
     #[command(alias = "registers")]
     Register {
         #[command(subcommand)]

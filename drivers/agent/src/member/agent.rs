@@ -436,7 +436,10 @@ fn log_notices(
 fn member_details(node: &Node, id: NodeId) -> MemberDetails {
     let member = node.member(id);
     let addr = member.as_ref().map(|member| member.addr);
-    let name = member.map(|member| member.name.into_owned()).unwrap_or_default();
+
+    // A voter that has never joined has a name only in the roster.
+    let roster_name = || Some(node.quorum().roster()?.nodes.get(&id)?.name.clone());
+    let name = member.map(|member| member.name.into_owned()).or_else(roster_name).unwrap_or_default();
     MemberDetails { name, addr, has_left: has_left(node, id), votes: is_voter(node, id) }
 }
 

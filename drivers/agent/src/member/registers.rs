@@ -9,10 +9,10 @@ use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::label::quoted;
 use crate::member::handler::RequestHandler;
-use crate::protocol::Reply;
 use crate::protocol::maps::parse_expect;
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::registers::{FenceView, RecoverySource, RegisterStatusView, RegisterView, remedy};
+use crate::protocol::{Reply, warnings};
 
 impl RequestHandler {
     pub(super) fn register_get(&self, key: String, fence: Option<FenceView>) -> Result<Reply, Refusal> {
@@ -110,6 +110,17 @@ impl RequestHandler {
             }
             RegisterErrorKind::Rejected(rejected) => self.refusal_for(rejected),
             RegisterErrorKind::Unavailable(state) => {
+                // Without a roster, the node's message cannot name the missing voters.
+                let has_roster = self.bruit.read(|node| node.quorum().roster().is_some());
+                if !has_roster
+                    && let Some(warning) = self.bruit.read(|node| warnings::voters(node, &self.voters))
+                {
+                    return Refusal::new(
+                        Code::Unavailable,
+                        format!("registers unavailable: {}", warning.text),
+                    );
+                }
+
                 let remedy = self.bruit.read(|node| remedy(node, state));
                 Refusal::new(Code::Unavailable, format!("{error}{remedy}"))
             }

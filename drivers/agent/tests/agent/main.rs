@@ -20,6 +20,7 @@ mod multicast;
 mod protocol;
 mod queries;
 mod quorum;
+mod registers;
 mod rotation;
 mod service;
 mod shards;

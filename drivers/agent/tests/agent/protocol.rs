@@ -57,7 +57,7 @@ impl Client {
     }
 }
 
-fn dev_agent() -> (TempDir, Agent) {
+pub(crate) fn dev_agent() -> (TempDir, Agent) {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
     (dir, agent)

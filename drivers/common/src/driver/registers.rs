@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use bruit_core::election::Leadership::{Following, Leading};
 use bruit_core::limits::REGISTER_REQUESTS_MAX;
 use bruit_core::registers::{
     Recovery, RegisterError as ErrorKind, RegisterOp, RegisterRequest, RegisterResponse, RegisterState,
@@ -35,7 +36,8 @@ struct Caller {
 
 impl Caller {
     fn fail(self, error: RegisterError) {
-        // These errors promise that the request had no effect, but the first attempt may have recorded its token.
+        // These errors promise that the request had no effect, but the first attempt may have recorded its
+        // token.
         let is_uncertain = matches!(self.kind, CallKind::RepeatedFencedRead)
             && matches!(error.kind(), ErrorKind::Unavailable(_) | ErrorKind::Rejected(_));
         if is_uncertain {
@@ -59,7 +61,8 @@ struct QueuedRequest {
 pub(super) struct RegisterCallers {
     /// The requests that the node has no capacity for, oldest first.
     queue: VecDeque<QueuedRequest>,
-    /// The caller of the command that the node is handling. The id and the result can arrive in that same step.
+    /// The caller of the command that the node is handling. The id and the result can arrive in that same
+    /// step.
     awaiting_id: Option<Caller>,
     in_flight: BTreeMap<RequestId, Caller>,
     /// Whether a request is being submitted. The steps that this takes must not submit further requests.
@@ -152,8 +155,8 @@ impl Driver {
     }
 
     fn queue_timeout_error(&self) -> RegisterError {
-        let state = self.stalled_register_state();
         if self.node.registers().state() != Some(RegisterState::Serving) {
+            let state = self.stalled_register_state();
             return RegisterError::with_member_names(ErrorKind::Unavailable(state), &self.node);
         }
 
@@ -164,8 +167,6 @@ impl Driver {
 
     /// Returns the most likely reason why a register request has no result yet.
     pub(crate) fn stalled_register_state(&self) -> RegisterState {
-        use bruit_core::election::Leadership::{Following, Leading};
-
         let reported = self.node.registers().state();
         let obstacle =
             reported.filter(|state| !matches!(state, RegisterState::Serving | RegisterState::Unused));

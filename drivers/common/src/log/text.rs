@@ -274,7 +274,11 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
 
 /// Formats the notices about registers. The text contains no values, because they may be secret.
 fn register_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<String> {
-    let names = |ids: &[NodeId]| ids.iter().map(|id| label(*id)).collect::<Vec<_>>().join(", ");
+    let names = |ids: &[NodeId]| {
+        let mut names: Vec<_> = ids.iter().map(|id| label(*id)).collect();
+        names.sort();
+        names.join(", ")
+    };
 
     Some(match notice {
         Notice::Register { id, result: Ok(_) } => format!("request {} succeeded", id.0),

@@ -1,8 +1,8 @@
 //! Writes the registers' log slot with one flush, because every commit waits for that write.
 //!
-//! Replacing a file atomically takes two flushes and a rename. Instead, each version of `registers-log.slot` is
-//! appended to a write-ahead log (WAL), which is flushed. The slot's file is then overwritten in place, without a
-//! flush. A crash can leave that file torn or stale, so the next start repairs it from the WAL.
+//! Replacing a file atomically takes two flushes and a rename. Instead, each version of `registers-log.slot`
+//! is appended to a write-ahead log (WAL), which is flushed. The slot's file is then overwritten in place,
+//! without a flush. A crash can leave that file torn or stale, so the next start repairs it from the WAL.
 //!
 //! ```text
 //! registers-log.wal:  length u32, state file;  length u32, state file;  …      (little-endian)
@@ -23,7 +23,8 @@ use crate::lock::private_file;
 
 const SLOT: Slot = Slot::RegistersLog;
 const WAL_FILE: &str = "registers-log.wal";
-/// The size at which a new WAL is started. That takes five flushes, and a full table needs about 35 kB per commit.
+/// The size at which a new WAL is started. That takes five flushes, and a full table needs about 35 kB per
+/// commit.
 const WAL_BYTES_MAX: usize = 4 << 20;
 /// The size of the magic number, the format and the slot number, with which each state file starts.
 const SIGNATURE_BYTES: usize = 12;
@@ -36,7 +37,8 @@ pub(crate) struct RegisterWal {
 }
 
 impl RegisterWal {
-    /// Writes the slot durably through the WAL. Returns `false` if the caller must [`restart`](Self::restart).
+    /// Writes the slot durably through the WAL. Returns `false` if the caller must
+    /// [`restart`](Self::restart).
     pub(crate) fn try_append(&mut self, dir: &StateDir, content: &[u8]) -> bool {
         let path = dir.path.join(WAL_FILE);
         let bytes = state_file::encode(dir.owner, SLOT, content);
@@ -176,7 +178,8 @@ mod tests {
 
     const OWNER: NodeId = NodeId(1);
 
-    /// Confirms three writes, applies `crash` to the slot's file and the WAL, and returns the restored content.
+    /// Confirms three writes, applies `crash` to the slot's file and the WAL, and returns the restored
+    /// content.
     fn restored_after(crash: impl Fn(&mut Option<Vec<u8>>, &mut Vec<u8>)) -> Option<String> {
         let temp = tempfile::tempdir().expect("a directory");
         let mut dir = StateDir::open(temp.path(), OWNER).expect("opens");

@@ -74,8 +74,8 @@ impl<W: WakeUp> RegisterClient<W> {
         self.shared.change(|driver, out| driver.start_register_recovery(source, out))
     }
 
-    /// Starts a read that tests whether the registers serve. Returns `None` if they are not in use, because the
-    /// read would create them.
+    /// Starts a read that tests whether the registers serve. Returns `None` if they are not in use, because
+    /// the read would create them.
     #[must_use]
     pub fn start_probe(&self) -> Option<RegisterCall> {
         self.shared.change(|driver, out| {

@@ -61,8 +61,9 @@ macro_rules! gso_method {
 #[macro_export]
 macro_rules! extended_config_method {
     () => {
-        /// Sets the settings that are not part of [`Config`](crate::Config), such as `election.lease_term` and
-        /// those of the [registers](crate::RegistersConfig). The node fails to start if one is out of range.
+        /// Sets the settings that are not part of [`Config`](crate::Config), such as `election.lease_term`
+        /// and those of the [registers](crate::RegistersConfig). The node fails to start if one is out of
+        /// range.
         #[doc(alias = "lease_term", alias = "trust_disk")]
         pub fn extended_config(mut self, extended: $crate::core::ExtendedConfig) -> Self {
             self.setup.extended = extended;

@@ -10,6 +10,7 @@ mod multicast;
 mod network;
 mod panics;
 mod readers;
+mod registers;
 mod restart;
 mod shards;
 mod stopping;
@@ -81,6 +82,11 @@ conformance! {
     shards::a_shard_set_stays_open_until_its_last_handle_is_dropped,
     shards::the_handle_of_a_shard_lost_in_a_partition_stays_invalid,
     shards::all_views_choose_the_same_owners,
+    registers::concurrent_register_updates_lose_no_increment,
+    registers::abandoned_register_writes_beyond_the_limit_take_effect,
+    registers::a_queued_register_request_times_out_without_a_leader,
+    registers::stopping_fails_the_waiting_register_requests,
+    registers::registers_are_restored_from_the_state_directory_and_the_journal,
     network::a_ping_measures_the_round_trip_time,
     network::key_from_file_and_key_from_memory_interoperate,
     network::datagram_flood_does_not_starve_timers_or_commands,

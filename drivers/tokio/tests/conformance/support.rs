@@ -46,6 +46,7 @@ pub(crate) struct Options {
     /// The names of the voters, and the length of their lease.
     pub(crate) voters: Option<(Vec<&'static str>, Duration)>,
     pub(crate) new_cluster: bool,
+    pub(crate) register_timeout: Option<Duration>,
 }
 
 pub(crate) fn config() -> Config {
@@ -70,7 +71,10 @@ macro_rules! builder {
             config.election.patience = *lease / 8;
         }
 
-        let mut builder = $driver::Builder::new($name, config);
+        let mut extended = $driver::ExtendedConfig::default();
+        extended.registers.timeout = $options.register_timeout;
+
+        let mut builder = $driver::Builder::new($name, config).extended_config(extended);
         if let Some((names, _)) = $options.voters {
             builder = builder.voters(names);
         }

@@ -76,7 +76,8 @@ impl Session {
 
     /// Returns a time that exceeds the agent's own timeouts, so that the user learns the actual outcome.
     fn response_timeout(&self, request: &Request) -> Duration {
-        // A request can wait for one timeout in the queue and for one in flight. A fenced read can do so twice.
+        // A request can wait for one timeout in the queue and for one in flight. A fenced read can do so
+        // twice.
         let timeouts = if is_read(request) { 4 } else { 2 };
         let has_transfer = matches!(request, Request::RegisterList { .. } | Request::RegisterRecover { .. });
         self.request_timeout * timeouts + if has_transfer { TRANSFER_TIMEOUT } else { RESPONSE_TIMEOUT }

@@ -1,9 +1,10 @@
 //! The methods of the handle to the registers.
 
-/// Defines the methods that the blocking and the async `Registers` share. The async driver passes `async await`.
+/// Defines the methods that the blocking and the async `Registers` share. The async driver passes `async
+/// await`.
 ///
-/// The type must have a field `client: Arc<RegisterClient<_>>`. The functions `wait`, `wait_timeout` and `sleep`
-/// must be in scope, and so must the types in the signatures.
+/// The type must have a field `client: Arc<RegisterClient<_>>`. The functions `wait`, `wait_timeout` and
+/// `sleep` must be in scope, and so must the types in the signatures.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! register_methods {
@@ -11,14 +12,15 @@ macro_rules! register_methods {
         /// Returns a handle whose requests fail once the registers have recorded a higher token of the same
         /// lock. Each request records its token, so even a read stops all earlier holders from writing.
         ///
-        /// [`Lock::registers`](crate::Lock::registers) and [`Shard::registers`](crate::Shard::registers) choose
-        /// the fence for you. Requests without a fence are never checked.
+        /// [`Lock::registers`](crate::Lock::registers) and [`Shard::registers`](crate::Shard::registers)
+        /// choose the fence for you. Requests without a fence are never checked.
         #[must_use]
         pub fn fenced(&self, fence: Fence) -> Self {
             Self::new(self.client.fenced(fence))
         }
 
-        /// Reads a register. The result reflects every write that has succeeded before this call, on any member.
+        /// Reads a register. The result reflects every write that has succeeded before this call, on any
+        /// member.
         ///
         /// # Errors
         ///
@@ -62,8 +64,8 @@ macro_rules! register_methods {
         ///
         /// # Errors
         ///
-        /// Fails with [`Conflict`](RegisterErrorKind::Conflict) if the condition does not hold, and for the same
-        /// reasons as [`request`](Self::request).
+        /// Fails with [`Conflict`](RegisterErrorKind::Conflict) if the condition does not hold, and for the
+        /// same reasons as [`request`](Self::request).
         #[doc(alias("cas", "compare-and-set", "compare-and-swap"))]
         pub $($async)? fn put_if(
             &self,
@@ -141,8 +143,8 @@ macro_rules! register_methods {
 
         /// Runs any request. If this handle has a fence, that fence replaces the request's.
         ///
-        /// A request waits for at most `registers.timeout`. If 64 requests are in flight, it first waits up to
-        /// that long in a queue. A fenced read with an unknown outcome is repeated once.
+        /// A request waits for at most `registers.timeout`. If 64 requests are in flight, it first waits up
+        /// to that long in a queue. A fenced read with an unknown outcome is repeated once.
         ///
         /// # Errors
         ///
@@ -150,8 +152,8 @@ macro_rules! register_methods {
         /// |---|---|
         /// | [`Conflict`](RegisterErrorKind::Conflict) | The condition of a write does not hold. |
         /// | [`Fenced`](RegisterErrorKind::Fenced) | A later holder of the lock has used the registers. |
-        /// | [`Rejected`](RegisterErrorKind::Rejected) | A limit, a cluster without voters, or a stopped node. |
-        /// | [`Unavailable`](RegisterErrorKind::Unavailable) | The request has timed out without any effect. |
+        /// | [`Rejected`](RegisterErrorKind::Rejected) | A limit, no voters, or a stopped node. |
+        /// | [`Unavailable`](RegisterErrorKind::Unavailable) | A timeout without any effect. |
         /// | [`Unknown`](RegisterErrorKind::Unknown) | **The request may have taken effect.** Read the key. |
         pub $($async)? fn request(&self, request: RegisterRequest) -> Result<RegisterResponse, RegisterError> {
             wait(self.client.start(request))$(.$await)?
@@ -159,7 +161,8 @@ macro_rules! register_methods {
 
         /// Returns whether the registers serve this member, and if not, why.
         ///
-        /// If they are in use, this method tests them with a read, for at most a second. It never creates them.
+        /// If they are in use, this method tests them with a read, for at most a second. It never creates
+        /// them.
         #[must_use]
         pub $($async)? fn state(&self) -> RegisterState {
             let Some(probe) = self.client.start_probe() else { return self.client.state_after_probe(None) };

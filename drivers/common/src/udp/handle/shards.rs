@@ -82,8 +82,8 @@ macro_rules! shard_methods {
 
         /// Returns a handle to the registers that is fenced with this shard's token.
         ///
-        /// Read the shard's checkpoint through it first: from then on, earlier owners cannot write. The handle
-        /// keeps working while the shard must move, until the next owner has used the registers.
+        /// Read the shard's checkpoint through it first: from then on, earlier owners cannot write. The
+        /// handle keeps working while the shard must move, until the next owner has used the registers.
         #[doc(alias = "checkpoint")]
         #[must_use]
         pub fn registers(&self) -> Registers {

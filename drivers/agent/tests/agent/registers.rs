@@ -1,0 +1,189 @@
+//! `bruit register` through the real binary.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixListener;
+use std::path::Path;
+use std::process::Output;
+use std::thread;
+
+use serde_json::{Value, json};
+
+use crate::locks::lock;
+use crate::protocol::dev_agent;
+use crate::support::{Agent, bruit, wait_until};
+
+fn register(agent: &Agent, args: &str) -> Output {
+    agent.cli(&["register"].into_iter().chain(args.split(' ')).collect::<Vec<_>>())
+}
+
+/// Checks the exit code, and that the command has printed `text`.
+#[track_caller]
+fn assert_outcome(output: &Output, code: i32, text: &str) {
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(code) && printed.contains(text), "{}: {printed}", output.status);
+}
+
+fn import(agent: &Agent, dir: &Path, backup: &str, options: &[&str]) -> Output {
+    let file = dir.join("backup.jsonl");
+    fs::write(&file, backup).expect("written");
+    agent.cli(&[&["register", "import", file.to_str().expect("a UTF-8 path")], options].concat())
+}
+
+/// Runs a command against a fake agent that sends these responses, and disconnects at the next request.
+fn against_fake_agent(args: &[&str], responses: &[Value]) -> Output {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("fake.sock");
+    let listener = UnixListener::bind(&path).expect("bound");
+
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let (stream, _) = listener.accept().expect("a client");
+            for (_, response) in BufReader::new(&stream).lines().zip(responses) {
+                writeln!(&stream, "{response}").expect("sent");
+            }
+        });
+        bruit().arg("register").args(args).arg("--control").arg(&path).output().expect("the process runs")
+    })
+}
+
+#[test]
+fn a_conditional_write_succeeds_only_at_the_expected_version() {
+    let (_dir, agent) = dev_agent();
+    let written: Value =
+        serde_json::from_slice(&register(&agent, "put k one --if-absent --json").stdout).expect("JSON");
+    let version = written["register_written"]["version"].as_str().expect("a version");
+
+    assert_outcome(&register(&agent, "put k two --if-absent"), 1, "conflict");
+    assert_outcome(&register(&agent, &format!("put k two --if-version {version}")), 0, "written");
+    assert_outcome(&register(&agent, &format!("delete k --if-version {version}")), 1, "conflict");
+    assert_eq!(register(&agent, "get k").stdout, b"two\n");
+
+    assert_outcome(&register(&agent, "delete k"), 0, "deleted");
+    assert_outcome(&register(&agent, "get k"), 1, "not found");
+}
+
+#[test]
+fn a_fenced_read_stops_the_previous_lock_holder_from_writing() {
+    let (_dir, agent) = dev_agent();
+    let control = agent.control.to_str().expect("a UTF-8 path");
+    let token =
+        String::from_utf8(lock(&agent, &["job", "--", "printenv", "BRUIT_TOKEN"]).stdout).expect("UTF-8");
+    let late_write = || {
+        let mut command = bruit();
+        command.args(["register", "put", "k", "late", "--fenced", "--control", control]);
+        command.env("BRUIT_LOCK", "job").env("BRUIT_TOKEN", token.trim()).output().expect("the process runs")
+    };
+    assert_outcome(&late_write(), 0, "written");
+
+    let read =
+        ["job", "--", env!("CARGO_BIN_EXE_bruit"), "register", "get", "k", "--fenced", "--control", control];
+    assert_outcome(&lock(&agent, &read), 0, "late");
+    assert_outcome(&late_write(), 1, "fenced");
+    assert_outcome(&register(&agent, "put k v --fenced"), 3, "BRUIT_LOCK");
+}
+
+#[test]
+fn status_does_not_create_the_registers() {
+    let (_dir, agent) = dev_agent();
+    for command in ["status", "recover", "status"] {
+        assert_outcome(&register(&agent, command), 0, "not in use");
+    }
+}
+
+#[test]
+fn a_diskless_voter_causes_a_warning_once_registers_are_in_use() {
+    let (_dir, agent) = dev_agent();
+    assert!(!agent.cli_ok(&["health"]).contains("registers"));
+
+    assert_outcome(&register(&agent, "put k v"), 0, "written");
+    for command in [&["health"][..], &["status"], &["register", "status"]] {
+        assert_outcome(&agent.cli(command), 0, "a restart erases the copy on a");
+    }
+}
+
+#[test]
+fn an_export_restores_all_registers_in_another_cluster() {
+    let (dir, source) = dev_agent();
+    let line =
+        |key| format!("{}\n", json!({ "key": format!("k{key}"), "value": { "hex": "ff".repeat(900) } }));
+    assert_outcome(&import(&source, dir.path(), &(0..100).map(line).collect::<String>(), &[]), 0, "100 keys");
+
+    let (_dir, target) = dev_agent();
+    assert_outcome(&register(&target, "put k7 kept"), 0, "written");
+    let backup = source.cli_ok(&["register", "export"]);
+    assert_outcome(&import(&target, dir.path(), &backup, &["--if-absent"]), 0, "99 keys; skipped 1");
+    assert_eq!(register(&target, "get k99 --raw").stdout, [0xff; 900]);
+}
+
+#[test]
+fn a_backup_with_an_oversized_entry_imports_nothing() {
+    let (dir, agent) = dev_agent();
+    let backup = format!(
+        "{}\n{}",
+        json!({ "key": "a", "value": "" }),
+        json!({ "key": "b", "value": "x".repeat(960) })
+    );
+    assert_outcome(&import(&agent, dir.path(), &backup, &[]), 3, "key \"b\"");
+    assert_outcome(&register(&agent, "list"), 0, "none");
+}
+
+#[test]
+fn losing_the_agent_is_an_unknown_outcome_only_after_a_write_was_sent() {
+    let handshake = [
+        json!({ "ok": { "register_timeout": { "timeout_ms": 1 } } }),
+        json!({ "ok": { "hello": { "protocol": 1, "version": "" } } }),
+    ];
+    assert_outcome(&against_fake_agent(&["put", "k", "v"], &handshake), 5, "outcome unknown");
+    assert_outcome(&against_fake_agent(&["put", "k", "v"], &[]), 2, "closed the connection");
+    assert_outcome(&against_fake_agent(&["get", "k"], &handshake), 2, "closed the connection");
+}
+
+#[test]
+fn an_agent_without_registers_is_reported_as_too_old() {
+    let refusal = json!({ "refused": "cannot read the request: unknown variant `register_timeout`" });
+    assert_outcome(
+        &against_fake_agent(&["get", "k"], &[refusal]),
+        1,
+        "does not support registers; upgrade it",
+    );
+}
+
+#[test]
+fn a_request_before_the_first_roster_names_the_missing_voter() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent =
+        Agent::start_with(dir.path(), "a", &[], &["--voters", "a,b"], "[registers]\ntimeout = '50ms'\n");
+    assert_outcome(&register(&agent, "put k v"), 4, "missing: b");
+}
+
+#[test]
+fn a_sole_voter_with_a_damaged_log_serves_only_after_a_confirmed_recovery() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let settings = "[election]\nlease = '600ms'\npatience = '75ms'\n[registers]\ntimeout = '1s'\n";
+    let start = || Agent::start_with(dir.path(), "a", &[], &["--voters", "a"], settings);
+
+    // The writes are large enough to cause a snapshot, which survives the damage.
+    let mut agent = start();
+    let put = format!("put k {}", "v".repeat(900));
+    wait_until("a snapshot is written", || {
+        (register(&agent, &put).status.success() && dir.path().join("a/registers.slot").exists())
+            .then_some(())
+    });
+    agent.signal("TERM");
+    agent.wait_exit();
+    fs::write(dir.path().join("a/registers-log.slot"), "damaged").expect("written");
+
+    let agent = start();
+    agent.wait("the warning", |line| line["event"] == "registers" && line["state"] == "needs_recovery");
+    assert!(dir.path().join("a/registers-log.damaged.slot").exists());
+    assert_outcome(&register(&agent, "recover"), 0, "not admitted");
+    assert_outcome(&register(&agent, "put k new"), 4, "run `bruit register recover` on a");
+    assert_outcome(&agent.cli(&["health"]), 1, "recovery needed: the data is missing on a");
+    wait_until("the missing admission is the reason for the failed health check", || {
+        agent.cli(&["health"]).stdout.starts_with(b"not healthy: this voter does not count").then_some(())
+    });
+
+    assert_outcome(&register(&agent, "recover --yes"), 0, "recovered  1 keys");
+    assert_outcome(&register(&agent, "get k"), 0, "vvv");
+}
