@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::locks::lock;
 use crate::support::{Agent, wait_until};
 
 fn fixture(release: &str) -> PathBuf {
@@ -55,7 +56,8 @@ fn sole_voter_of_an_earlier_release_continues_its_lock_tokens() {
     let dir = copy_state("44b95e9", "state-sole", "s");
     let voter = Agent::start_with(dir.path(), "s", &[], &["--cluster", "sole", "--voters", "s"], "");
 
-    let token = voter.cli_ok(&["lock", "job", "--", "sh", "-c", "echo $BRUIT_TOKEN"]);
+    let output = lock(&voter, &["job", "--", "sh", "-c", "echo $BRUIT_TOKEN"]);
+    let token = String::from_utf8_lossy(&output.stdout);
     assert!(token.trim().parse::<u64>().expect("a token") > 1_798_404_643_731_013_633);
     assert_eq!(voter.cli_ok(&["kv", "get", "only"]).trim(), "here");
 }
