@@ -2,6 +2,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::mem::discriminant;
 use core::task::Poll;
 
 use serde::{Deserialize, Serialize};
@@ -283,8 +284,9 @@ impl Leader {
         let term = self.term.as_ref().filter(|term| !term.is_ending);
         let state = term.map(|term| term.stall_reason(env).unwrap_or(usual));
 
+        // The members that a stalled term waits for change with each retry, which is not worth a notice.
         if let Some(new) = &state
-            && state != self.state
+            && self.state.as_ref().map(discriminant) != Some(discriminant(new))
             && *new != RegisterState::NoLeader
         {
             env.out.notices.push(Notice::RegisterState(new.clone()));
