@@ -167,7 +167,8 @@ impl Sample {
                 }
             }
         }
-        // The script elects no leader, so it writes no registers. The target `registers` covers their content.
+        // The script elects no leader, so it writes no registers. The target `registers` covers their
+        // content.
         for slot in [Slot::Registers, Slot::RegistersLog] {
             state.write(slot, &[7; 100]).expect("it is writable");
         }

@@ -38,8 +38,7 @@ pub(crate) use cluster::{alive_count, have_equal_kv};
 pub use happening::{Happening, Memory};
 pub(crate) use keys::unix_secs;
 pub(crate) use load::lock_command;
-pub use op::{LeaderFault, Op, Release};
-pub use registers::RegisterAction;
+pub use op::{LeaderFault, Op, RegisterAction, Release};
 pub(crate) use shared_state::SharedState;
 pub use sim::Sim;
 

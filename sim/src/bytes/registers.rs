@@ -129,7 +129,7 @@ mod tests {
         let sample = sample.expect("a term starts with a Prepare").to_le_bytes()[0];
 
         // These choices raise the ballot round, so that the receiver stores a new promise.
-        forge(&mut voters, &mut Choices::new(&[sample, 1, 1, 0, 0, 2]));
+        forge(&mut voters, &mut Choices::new(&[sample, 1, 2, 0, 0, 0]));
         assert!(voters.disks != before);
     }
 }

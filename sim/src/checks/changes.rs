@@ -21,8 +21,8 @@ const LATENESS_MAX: Duration = Duration::from_millis(50);
 pub(super) struct Changes {
     pub(super) latest: Time,
     pub(super) failing_disks: BTreeSet<Index>,
-    /// When a leader last lost a lease whose tokens were all below a fence. Such a leader steps down on purpose,
-    /// to get higher tokens (rule I9).
+    /// When a leader last lost a lease whose tokens were all below a fence. Such a leader steps down on
+    /// purpose, to get higher tokens (rule I9).
     pub(super) outdated_lease_ended: Option<Time>,
     lease_tokens: BTreeMap<Index, u64>,
     highest_fence: u64,

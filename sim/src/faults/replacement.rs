@@ -79,7 +79,8 @@ fn wait_until_ready(sim: &mut Sim<Node>) -> Result<(), Violation> {
         return Ok(());
     }
 
-    // Readiness does not protect the registers while a voter runs an older release, so they may need a recovery.
+    // Readiness does not protect the registers while a voter runs an older release, so they may need a
+    // recovery.
     let cluster = sim.cluster();
     if members(cluster)
         .any(|(index, node)| node.readiness(cluster.local_now(index)) == Readiness::NotAdmitted)

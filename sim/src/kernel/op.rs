@@ -13,7 +13,6 @@ use serde_json::Value;
 
 use super::assertion::Assertion;
 use super::happening::Memory;
-use super::registers::RegisterAction;
 use crate::base::Index;
 use crate::network::{CutId, Family, Flap, Gray, InFlight, Lost, NetworkConfig, Partition, Translation};
 use crate::process::register_clients::FenceSource;
@@ -515,8 +514,8 @@ pub enum Op {
         value: Value,
     },
     /// Gives all members tiny limits, so that a short run reaches them. The limits apply to locks, queries,
-    /// registers and the smallest KV slot (a unit of KV data on disk). The operation must be scheduled at time
-    /// zero.
+    /// registers and the smallest KV slot (a unit of KV data on disk). The operation must be scheduled at
+    /// time zero.
     TinyLimits,
     /// Fails the run unless an assertion becomes true in time.
     Expect {
@@ -664,10 +663,12 @@ pub enum Op {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         fence: Option<FenceSource>,
     },
-    /// Makes the leader recover the registers from their latest copy, if it reports that they need a recovery.
+    /// Makes the leader recover the registers from their latest copy, if it reports that they need a
+    /// recovery.
     RecoverRegisters {
-        /// Whether to also give up unavailable replicas that are no longer voters, and to fall back to the copy
-        /// of another generation or to no data. It applies only while all running members know each other.
+        /// Whether to also give up unavailable replicas that are no longer voters, and to fall back to the
+        /// copy of another generation or to no data. It applies only while all running members know each
+        /// other.
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         force: bool,
     },
@@ -691,6 +692,21 @@ const fn queue_bytes() -> u32 {
 
 const fn inbox_bytes() -> u32 {
     crate::process::host::INBOX_BYTES
+}
+
+/// What [`Op::Register`] does with its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum RegisterAction {
+    /// Reads the key.
+    Get,
+    /// Writes a generated value that is unique in the run.
+    Put,
+    /// Deletes the key.
+    Delete,
+    /// Reads all registers that start with the key.
+    List,
 }
 
 /// A fault that targets the leader.

@@ -2,28 +2,13 @@
 
 use bruit_core::registers::{Recovery, RegisterRequest, RegisterState};
 use bruit_core::{Command, Node};
-use serde::{Deserialize, Serialize};
 
 use super::check::Violation;
+use super::op::RegisterAction;
 use super::sim::Sim;
 use crate::base::Index;
 use crate::process::Process;
 use crate::process::register_clients::FenceSource;
-
-/// What [`Op::Register`](crate::Op::Register) does with its key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum RegisterAction {
-    /// Reads the key.
-    Get,
-    /// Writes a generated value that is unique in the run.
-    Put,
-    /// Deletes the key.
-    Delete,
-    /// Reads all registers that start with the key.
-    List,
-}
 
 impl<P: Process> Sim<P> {
     pub(super) fn register_request(

@@ -71,8 +71,8 @@ impl Writer {
         self.running
     }
 
-    /// Returns the index of the next write in the sorted queue. While a register commit waits, other data gets a
-    /// turn only directly after the previous commit.
+    /// Returns the index of the next write in the sorted queue. While a register commit waits, other data
+    /// gets a turn only directly after the previous commit.
     fn choose(&self) -> usize {
         let first_of = |slots: &[Slot]| self.waiting.iter().position(|write| slots.contains(&write.slot));
         let Some(commit) = first_of(&REGISTER_SLOTS) else { return 0 };

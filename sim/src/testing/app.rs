@@ -144,10 +144,12 @@ impl Context<'_> {
     }
 
     /// Submits a request to the [registers](bruit_core::registers). Exactly one [`Notice::Register`] with the
-    /// returned id follows, unless the process crashes. The test needs [`voters`](crate::testing::Test::voters).
+    /// returned id follows, unless the process crashes. The test needs
+    /// [`voters`](crate::testing::Test::voters).
     ///
     /// # Errors
-    /// Fails if the request is too large, if too many requests are in flight, or if the cluster has no leases.
+    /// Fails if the request is too large, if too many requests are in flight, or if the cluster has no
+    /// leases.
     pub fn register(&mut self, request: RegisterRequest) -> Result<RequestId, Rejected> {
         let answer = self.command(Command::Register(request))?;
         let Answer::Requested(id) = answer else { unreachable!("a register request returns its id") };

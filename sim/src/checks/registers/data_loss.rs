@@ -45,7 +45,8 @@ pub(crate) struct DataLoss {
 impl DataLoss {
     pub(crate) fn observe(&mut self, event: &Happening<'_>, nodes: &dyn Nodes) -> Option<Exemption> {
         match *event {
-            // A process that resumes from a snapshot reuses its request numbers, and has forgotten its promises.
+            // A process that resumes from a snapshot reuses its request numbers, and has forgotten its
+            // promises.
             Happening::Restarted { memory: Memory::Snapshot, .. } => return Some(Exemption::RestOfRun),
             Happening::Cloned { node, .. } if nodes.has_begun(node) => return Some(Exemption::RestOfRun),
             Happening::Restarted { node, memory } => return self.on_restart(nodes.node(node)?, memory),

@@ -4,8 +4,8 @@
 //! latest write in a state. Each request takes the earliest position that explains its result and is not
 //! before the position of any request that had completed when it began.
 //!
-//! A put without a result gets its version from a read that returns its value. A delete without a result never
-//! reveals its version, so it explains the absence of any value that it may have followed.
+//! A put without a result gets its version from a read that returns its value. A delete without a result
+//! never reveals its version, so it explains the absence of any value that it may have followed.
 
 use core::ops::Bound::{Excluded, Unbounded};
 use std::collections::{BTreeMap, BTreeSet};
@@ -219,7 +219,8 @@ impl<'a> History<'a> {
         let settled = operation.follows_unknown.iter().filter_map(|unknown| self.versions.get(unknown));
         let mut earliest = settled.copied().fold(bound.position, Version::max);
 
-        // A fenced request follows every write of the lock's earlier holders, even a concurrent one (rule I9).
+        // A fenced request follows every write of the lock's earlier holders, even a concurrent one (rule
+        // I9).
         if let Some(Fence { lock, token, .. }) = fence {
             if token < bound.token {
                 return Err(format!("token {token} was accepted after token {}", bound.token));
@@ -337,7 +338,8 @@ impl<'a> History<'a> {
         !write.is_put || key.uncertain.iter().any(|index| may_have_deleted(&self.operations[*index]))
     }
 
-    /// Returns whether the token `by` may refuse a fence. An evicted fence also refuses other locks (rule I9).
+    /// Returns whether the token `by` may refuse a fence. An evicted fence also refuses other locks (rule
+    /// I9).
     fn may_refuse(&self, fence: Option<Fence>, by: u64, before: EventNumber) -> bool {
         let Some(fence) = fence.filter(|fence| fence.token < by) else { return false };
         let mut uses = self.submitted_fences.range((by, 0)..=(by, u64::MAX));

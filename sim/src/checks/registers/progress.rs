@@ -47,8 +47,8 @@ pub(super) fn steady_for_registers(before: Time, cx: &CheckContext<'_>) -> Optio
 }
 
 impl RegisterProgress {
-    /// Returns whether a request that ends now had to succeed. The cluster gets one timeout to catch up before
-    /// the request's own timeout begins.
+    /// Returns whether a request that ends now had to succeed. The cluster gets one timeout to catch up
+    /// before the request's own timeout begins.
     fn must_succeed(&self, node: Index, cx: &CheckContext<'_>) -> bool {
         let timeout = request_timeout(node, cx);
         let before = cx.at - timeout * 2;

@@ -18,7 +18,8 @@ const BURSTS: u32 = 8;
 const REQUESTS_PER_BURST: u32 = 12;
 
 impl Builder {
-    /// Adds register requests to most plans with leases. The other plans show that unused registers are silent.
+    /// Adds register requests to most plans with leases. The other plans show that unused registers are
+    /// silent.
     ///
     /// This step switches to a separate random stream, to keep the rest of the plan unchanged.
     pub(super) fn registers(&mut self) {
