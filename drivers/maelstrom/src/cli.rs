@@ -1,26 +1,32 @@
 //! The command line and the exit codes. The doc comments are the help texts.
 
+use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bruit_driver::clock::calendar_nanos;
-use bruit_maelstrom::bench::{Availability, LatencyDist, Nemesis, Options, Table, Topology, Verdict, run};
+use bruit_maelstrom::bench::{
+    self, Availability, LatencyDist, Nemesis, Options, Table, Topology, Verdict, run,
+};
+use bruit_maelstrom::lin_kv::{self, Backend};
 use bruit_maelstrom::overrides::{self, Override};
 use bruit_maelstrom::{Host, Preset, Settings, Workload, stdio};
-use clap::{Args, Parser, Subcommand};
+use clap::builder::PossibleValue;
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use indicatif::{ProgressBar, ProgressStyle};
+use serde::Serialize;
 
 const EXIT_USAGE: u8 = 3;
 
 /// Runs bruit as a Maelstrom node, or in a Maelstrom-compatible test bench that uses virtual time.
 ///
 /// Without a command, runs a node: `maelstrom test -w broadcast --bin bruit-maelstrom`. The node serves the
-/// echo, unique-ids and broadcast workloads. For g-set, g-counter or pn-counter, append `-- --workload NAME`
-/// to the Maelstrom command.
+/// echo, unique-ids and broadcast workloads. For g-set, g-counter, pn-counter or lin-kv, append
+/// `-- --workload NAME` to the Maelstrom command.
 ///
-/// Exit codes of the bench: 0 valid, 1 invalid, 2 unknown (no read happened late enough to decide the
-/// result), 3 usage error.
+/// Exit codes of the bench: 0 valid, 1 invalid, 2 unknown (the run proves too little), 3 usage error.
 #[derive(Debug, Parser)]
 #[command(name = "bruit-maelstrom", version, args_conflicts_with_subcommands = true)]
 #[command(disable_help_subcommand = true, max_term_width = 100)]
@@ -43,15 +49,44 @@ enum Mode {
     Bench(BenchArgs),
 }
 
+/// The value of `--workload`. `lin-kv` is separate, because it has its own settings, clients and checker.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum WorkloadArg {
+    Basic(Workload),
+    LinKv,
+}
+
+impl ValueEnum for WorkloadArg {
+    fn value_variants<'a>() -> &'a [Self] {
+        static ALL: LazyLock<Vec<WorkloadArg>> = LazyLock::new(|| {
+            let basic = Workload::value_variants().iter().copied().map(WorkloadArg::Basic);
+            basic.chain([WorkloadArg::LinKv]).collect()
+        });
+        &ALL
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        match self {
+            Self::Basic(workload) => workload.to_possible_value(),
+            Self::LinKv => {
+                Some(PossibleValue::new("lin-kv").help("Linearizable reads, writes and compare-and-set"))
+            }
+        }
+    }
+}
+
 #[derive(Debug, Args)]
 struct NodeArgs {
-    /// The Maelstrom workload. Required for sets and counters, because the node cannot infer the workload
-    /// from a read request.
-    #[arg(short, long, value_enum, default_value_t = Workload::Broadcast)]
-    workload: Workload,
-    /// The settings preset. All nodes of a test need the same preset.
-    #[arg(long, value_enum, default_value_t = Preset::Latency)]
-    preset: Preset,
+    /// The Maelstrom workload. Required for sets, counters and lin-kv, because the node cannot infer the
+    /// workload from a read request.
+    #[arg(short, long, value_enum, default_value = "broadcast")]
+    workload: WorkloadArg,
+    /// Where lin-kv stores its keys [default: registers].
+    #[arg(long, value_enum)]
+    backend: Option<Backend>,
+    /// The settings preset. All nodes of a test need the same preset [default: latency].
+    #[arg(long, value_enum)]
+    preset: Option<Preset>,
     /// Override a setting of the preset, such as broadcast.batch=120ms; may be repeated.
     #[arg(long, value_name = "PATH=VALUE")]
     set: Vec<Override>,
@@ -62,11 +97,15 @@ struct NodeArgs {
 struct BenchArgs {
     /// The requests that clients send [default: broadcast].
     #[arg(short, long, value_enum)]
-    workload: Option<Workload>,
-    /// The number of nodes, and of clients [default: 25].
+    workload: Option<WorkloadArg>,
+    /// Where lin-kv stores its keys [default: registers].
+    #[arg(long, value_enum)]
+    backend: Option<Backend>,
+    /// The number of nodes, and of clients [default: 25; for lin-kv 5, with four clients each].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=500))]
     node_count: Option<u16>,
-    /// The mean latency between two nodes in milliseconds. Clients have no latency [default: 100].
+    /// The mean latency between two nodes in milliseconds. Clients have no latency [default: 100; for lin-kv
+    /// 10].
     #[arg(long, value_name = "MILLIS", value_parser = clap::value_parser!(u32).range(..=60_000))]
     latency: Option<u32>,
     /// The latency distribution [default: constant]. With any other distribution, the nodes also join at
@@ -76,7 +115,7 @@ struct BenchArgs {
     /// The total number of client operations per second [default: 100].
     #[arg(long, value_name = "HZ", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// How long clients send operations, in seconds [default: 20].
+    /// How long clients send operations, in seconds [default: 20; for lin-kv 60].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     time_limit: Option<u32>,
     /// Ignored, because bruit chooses its own peers; accepted for compatibility [default: grid].
@@ -144,10 +183,15 @@ impl From<String> for Failure {
 
 impl BenchArgs {
     fn options(&self) -> Options {
-        let default = Options::default();
+        let default = match self.workload {
+            Some(WorkloadArg::Basic(workload)) => Options { workload, ..Options::default() },
+            Some(WorkloadArg::LinKv) => bench::lin_kv::default_options(),
+            None => Options::default(),
+        };
+
         let seconds = |given: Option<u32>, default| given.map_or(default, |s| Duration::from_secs(s.into()));
         Options {
-            workload: self.workload.unwrap_or(default.workload),
+            workload: default.workload,
             node_count: self.node_count.map_or(default.node_count, usize::from),
             latency: self.latency.map_or(default.latency, |ms| Duration::from_millis(ms.into())),
             latency_dist: self.latency_dist.unwrap_or(default.latency_dist),
@@ -196,17 +240,60 @@ pub(crate) fn main() -> ExitCode {
     code
 }
 
+/// Rejects options that would have no effect on the workload.
+fn check_options(
+    workload: Option<WorkloadArg>,
+    backend: Option<Backend>,
+    preset: Option<Preset>,
+) -> Result<(), String> {
+    let is_lin_kv = workload == Some(WorkloadArg::LinKv);
+    if is_lin_kv && preset.is_some() {
+        return Err("lin-kv has no presets; change its settings with --set".to_owned());
+    }
+    if !is_lin_kv && backend.is_some() {
+        return Err("--backend applies only to lin-kv; add --workload lin-kv".to_owned());
+    }
+    Ok(())
+}
+
 fn node(args: &NodeArgs) -> Result<ExitCode, Failure> {
+    check_options(Some(args.workload), args.backend, args.preset)?;
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(io::Error::other)?;
-    let config = overrides::apply(&args.preset.config_for(args.workload), &args.set)?;
-    let settings = Settings { config, workload: args.workload, epoch: calendar_nanos(), seed };
-    stdio::run(Host::new(settings).map_err(io::Error::other)?)?;
+    let settings = |config, workload| {
+        overrides::apply(&config, &args.set).map(|config| Settings {
+            config,
+            workload,
+            epoch: calendar_nanos(),
+            seed,
+        })
+    };
+
+    let host = match args.workload {
+        WorkloadArg::Basic(workload) => {
+            Host::new(settings(args.preset.unwrap_or(Preset::Latency).config_for(workload), workload)?)
+        }
+        WorkloadArg::LinKv => {
+            Host::lin_kv(settings(lin_kv::config(), Workload::default())?, args.backend.unwrap_or_default())
+        }
+    };
+    stdio::run(host.map_err(io::Error::other)?)?;
     Ok(ExitCode::SUCCESS)
 }
 
 fn bench(args: &BenchArgs, out: &mut impl Write) -> Result<ExitCode, Failure> {
+    check_options(args.workload, args.backend, args.preset)?;
     let options = args.options();
+
+    if args.workload == Some(WorkloadArg::LinKv) {
+        if args.table {
+            return Err(Failure::Usage("lin-kv has no presets to compare; remove --table".to_owned()));
+        }
+        let report = bench::lin_kv::run(&options, args.backend.unwrap_or_default())?;
+        print_report(args, &report, &report.log, out)?;
+        return Ok(exit_code(report.verdict));
+    }
+
     if args.table || args.has_default_options() {
         let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get);
         let seeds = args.seeds.unwrap_or(1);
@@ -225,15 +312,22 @@ fn bench(args: &BenchArgs, out: &mut impl Write) -> Result<ExitCode, Failure> {
     }
 
     let report = run(&options)?;
-    for line in &report.log {
+    print_report(args, &report, &report.log, out)?;
+    Ok(exit_code(report.verdict))
+}
+
+fn print_report(
+    args: &BenchArgs,
+    report: &(impl Display + Serialize),
+    log: &[String],
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    for line in log {
         eprintln!("{line}");
     }
-    if args.json {
-        writeln!(out, "{}", serde_json::to_string(&report)?)?;
-    } else {
-        writeln!(out, "{report}")?;
-    }
-    Ok(exit_code(report.verdict))
+
+    let text = if args.json { serde_json::to_string(report)? } else { report.to_string() };
+    Ok(writeln!(out, "{text}")?)
 }
 
 fn exit_code(verdict: Verdict) -> ExitCode {
@@ -283,7 +377,7 @@ mod tests {
     #[test]
     fn default_subcommand_is_node() {
         let cli = Cli::try_parse_from(["x", "--preset", "relay"]).expect("the arguments are valid");
-        assert!(cli.mode.is_none() && cli.node.preset == Preset::Relay);
+        assert!(cli.mode.is_none() && cli.node.preset == Some(Preset::Relay));
         assert!(Cli::try_parse_from(["x", "--preset", "relay", "bench"]).is_err());
         assert!(Cli::try_parse_from(["x", "bench", "--table", "--preset", "relay"]).is_err());
     }

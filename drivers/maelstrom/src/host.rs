@@ -1,12 +1,14 @@
 //! Maelstrom's protocol as a sans-IO state machine: each call takes a line and a time, and returns lines. The
 //! binary and the bench therefore run identical nodes.
 //!
-//! The call that handles a request also produces its response. Other messages get no response.
+//! The call that handles a request also produces its response, unless the request needs the registers. Other
+//! messages get no response.
 
-use bruit_core::{ConfigError, Node, Time};
+use bruit_core::{ConfigError, ElectionMode, Node, Time};
 
+use crate::lin_kv::{Backend, Server};
 use crate::member::Member;
-use crate::message::{self, Code, DATAGRAM, Message, RequestError};
+use crate::message::{self, Code, DATAGRAM, Message, RequestError, Response};
 use crate::output::Output;
 use crate::settings::Settings;
 use crate::workload::Workload;
@@ -32,10 +34,9 @@ pub struct Host {
     settings: Settings,
     /// The member that this host runs, or `None` until `init` is received.
     member: Option<Box<Member>>,
+    /// The server of all client requests, if the workload is `lin-kv`.
+    lin_kv: Option<Server>,
 }
-
-/// The type of a response, and an optional extra field whose value is JSON text.
-type Response = (&'static str, Option<(&'static str, String)>);
 
 impl Host {
     /// Creates a node that waits for `init`.
@@ -45,7 +46,18 @@ impl Host {
     /// Fails if the settings are contradictory or out of range.
     pub fn new(settings: Settings) -> Result<Self, ConfigError> {
         settings.config.validate()?;
-        Ok(Self { settings, member: None })
+        Ok(Self { settings, member: None, lin_kv: None })
+    }
+
+    /// Creates a node that serves the [`lin-kv`](crate::lin_kv) workload instead of `settings.workload`. All
+    /// nodes are voters that grant leases. They have no disks, so they must not restart.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the settings are contradictory or out of range.
+    pub fn lin_kv(mut settings: Settings, backend: Backend) -> Result<Self, ConfigError> {
+        settings.config.election.mode = ElectionMode::Lease;
+        Ok(Self { lin_kv: Some(Server::new(backend)), ..Self::new(settings)? })
     }
 
     /// Handles one input line, with or without its line terminator.
@@ -60,9 +72,7 @@ impl Host {
             Ok(message) => self.on_message(&message, now, out),
             Err(reason) => out.log.push(format!("a line is not a message: {reason}")),
         }
-        if let Some(member) = &mut self.member {
-            member.submit_waiting(now, out);
-        }
+        self.resume_requests(now, out);
     }
 
     /// Runs the timers that are due. Call it at [`next_wake`](Self::next_wake). Late and extra calls are
@@ -70,8 +80,8 @@ impl Host {
     pub fn on_tick(&mut self, now: Time, out: &mut Output) {
         if let Some(member) = &mut self.member {
             member.on_tick(now, out);
-            member.submit_waiting(now, out);
         }
+        self.resume_requests(now, out);
     }
 
     /// Returns the time of the next tick, or `None` if none is scheduled.
@@ -86,6 +96,15 @@ impl Host {
         self.member.as_ref().map(|member| member.node())
     }
 
+    /// Continues the client requests that were waiting for the node.
+    fn resume_requests(&mut self, now: Time, out: &mut Output) {
+        let Some(member) = &mut self.member else { return };
+        match &mut self.lin_kv {
+            Some(server) => server.poll(member, now, out),
+            None => member.submit_waiting(now, out),
+        }
+    }
+
     fn on_message(&mut self, message: &Message<'_>, now: Time, out: &mut Output) {
         let kind: Option<String> = message.field("type");
         if message.is_reply(kind.as_deref()) {
@@ -93,11 +112,14 @@ impl Host {
         }
 
         let response = match (kind.as_deref(), &mut self.member) {
-            (Some("init"), _) => self.on_init(message, now),
+            (Some("init"), _) => self.on_init(message, now, out),
             (Some(kind), Some(member)) => {
                 member.start(now, out);
                 if member.is_node(&message.src) {
                     return Self::on_peer(member, kind, message, now, out);
+                }
+                if let Some(server) = &mut self.lin_kv {
+                    return server.on_request(member, kind, message, now, out);
                 }
                 Self::on_request(member, self.settings.workload, kind, message, now, out)
             }
@@ -109,7 +131,12 @@ impl Host {
         self.reply(message, response, out);
     }
 
-    fn on_init(&mut self, message: &Message<'_>, now: Time) -> Result<Response, RequestError> {
+    fn on_init(
+        &mut self,
+        message: &Message<'_>,
+        now: Time,
+        out: &mut Output,
+    ) -> Result<Response, RequestError> {
         let name: Option<String> = message.field("node_id");
         let name = name.ok_or_else(|| RequestError::malformed("init needs node_id, a string"))?;
         let nodes: Option<Vec<String>> = message.field("node_ids");
@@ -118,7 +145,10 @@ impl Host {
         match &self.member {
             None => {
                 let member = Member::new(&self.settings, name, &nodes, now);
-                let member = member.map_err(|error| RequestError::malformed(error.to_string()))?;
+                let mut member = member.map_err(|error| RequestError::malformed(error.to_string()))?;
+                if self.lin_kv.is_some() {
+                    member.name_voters(&nodes, now, out)?;
+                }
                 self.member = Some(Box::new(member));
                 Ok(("init_ok", None))
             }
@@ -173,6 +203,9 @@ impl Host {
                 Code::NotSupported,
                 "start the node with --workload g-set, g-counter or pn-counter",
             )),
+            "write" | "cas" => {
+                Err(RequestError::new(Code::NotSupported, "start the node with --workload lin-kv"))
+            }
             "read" => Ok(("read_ok", Some(read(member, workload)))),
             other => Err(RequestError::new(
                 Code::NotSupported,
@@ -190,20 +223,7 @@ impl Host {
             ));
         };
 
-        let mut fields = Vec::with_capacity(3);
-        fields.extend(message.msg_id().map(|id| ("in_reply_to", id)));
-        match &response {
-            Ok((kind, field)) => {
-                fields.extend(field.iter().map(|(key, value)| (*key, value.as_str())));
-                out.lines.push(message::line(local_name, &message.src, kind, &fields));
-            }
-            Err(RequestError { code, text }) => {
-                let code = (*code as u8).to_string();
-                let text = message::quote(text);
-                fields.extend([("code", code.as_str()), ("text", text.as_str())]);
-                out.lines.push(message::line(local_name, &message.src, "error", &fields));
-            }
-        }
+        out.lines.push(message.caller().reply(local_name, &response));
     }
 }
 

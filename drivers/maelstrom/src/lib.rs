@@ -10,6 +10,7 @@
 //! directory.rs            mapping between node names and addresses
 //! host.rs member.rs       Maelstrom's protocol; the node that `init` creates
 //! shared.rs               sets and counters on the key-value store
+//! lin_kv.rs lin_kv/       linearizable keys on the registers
 //! settings.rs workload.rs output.rs   the host's input and output
 //! stdio.rs                the loop on stdin and stdout
 //! preset.rs overrides.rs  presets for slow links and few messages; overrides of individual settings
@@ -21,6 +22,7 @@
 pub mod bench;
 mod directory;
 mod host;
+pub mod lin_kv;
 mod member;
 mod message;
 mod output;

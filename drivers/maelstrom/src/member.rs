@@ -5,9 +5,11 @@ use std::mem;
 use std::time::Duration;
 
 use bruit_core::limits::{NAME_BYTES_MAX, SEEDS_MAX};
+use bruit_core::quorum::Voters;
+use bruit_core::registers::{RegisterError, RegisterResponse, RequestId};
 use bruit_core::{
-    Action, Answer, Boot, Broadcast, Command, ConfigError, Event, Node, NodeId, Notice, Outbox, Rejected,
-    Time,
+    Action, Answer, Boot, Broadcast, Command, ConfigError, Event, ExtendedConfig, Node, NodeId, Notice,
+    Outbox, Rejected, Time,
 };
 
 use crate::directory::{self, Directory};
@@ -56,6 +58,8 @@ enum Discovery {
     Done,
 }
 
+type RegisterResult = Result<RegisterResponse, RegisterError>;
+
 /// The state of a node after `init`.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
@@ -71,6 +75,7 @@ pub(crate) struct Member {
     waiting: VecDeque<String>,
     waiting_bytes: usize,
     generated_ids: u64,
+    register_results: VecDeque<(RequestId, RegisterResult)>,
 }
 
 impl Member {
@@ -86,9 +91,15 @@ impl Member {
         let display_name = if name.len() > NAME_BYTES_MAX { String::new() } else { name.clone() };
         let boot = Boot::new(id, display_name, addr, settings.epoch, settings.seed);
 
+        // Time out early, so that a client gets a definite error before it gives up on the request.
+        let mut extended = ExtendedConfig::default();
+        extended.registers.timeout = Some(
+            (settings.config.election.lease * 2 / 5).clamp(Duration::from_millis(1), Duration::from_secs(60)),
+        );
+
         Ok(Self {
             directory: Directory::new(&name, nodes),
-            node: Node::new(boot, settings.config.clone(), now)?,
+            node: Node::new_extended(boot, settings.config.clone(), extended, now)?,
             name,
             actions: Outbox::new(),
             discovery: Discovery::NotStarted,
@@ -96,6 +107,7 @@ impl Member {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             generated_ids: 0,
+            register_results: VecDeque::new(),
         })
     }
 
@@ -109,6 +121,23 @@ impl Member {
 
     pub(crate) fn is_node(&self, name: &str) -> bool {
         self.directory.has(name)
+    }
+
+    /// Makes `nodes` the voters of a new cluster.
+    pub(crate) fn name_voters(
+        &mut self,
+        nodes: &[String],
+        now: Time,
+        out: &mut Output,
+    ) -> Result<(), RequestError> {
+        for command in [Command::NewCluster, Command::NameVoters(Voters::new(nodes))] {
+            self.command(command, now, out).map_err(|error| RequestError::malformed(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn next_register_result(&mut self) -> Option<(RequestId, RegisterResult)> {
+        self.register_results.pop_front()
     }
 
     /// Joins the cluster, unless the join has already started.
@@ -162,9 +191,7 @@ impl Member {
     }
 
     fn submit(&mut self, value: &str, now: Time, out: &mut Output) -> Result<(), Rejected> {
-        let command = Command::Broadcast(Broadcast::new(TOPIC, value));
-        let answer = self.step(Event::Command(command), now, out);
-        answer.expect("every command returns its result in the same call").map(|_| ())
+        self.command(Command::Broadcast(Broadcast::new(TOPIC, value)), now, out).map(drop)
     }
 
     /// Submits queued values until the core rejects one.
@@ -215,12 +242,17 @@ impl Member {
         format!("{}-{:x}-{}", self.name, self.node.boot(), self.generated_ids)
     }
 
-    pub(crate) fn step(
+    pub(crate) fn command(
         &mut self,
-        event: Event<'_>,
+        command: Command,
         now: Time,
         out: &mut Output,
-    ) -> Option<Result<Answer, Rejected>> {
+    ) -> Result<Answer, Rejected> {
+        let answer = self.step(Event::Command(command), now, out);
+        answer.expect("every command returns its result in the same call")
+    }
+
+    fn step(&mut self, event: Event<'_>, now: Time, out: &mut Output) -> Option<Result<Answer, Rejected>> {
         let mut actions = mem::take(&mut self.actions);
         self.node.handle_into(event, now, &mut actions);
 
@@ -252,6 +284,7 @@ impl Member {
                 Some(value) if topic == TOPIC => self.delivered.push(value),
                 _ => out.log.push(format!("{id} is not a value: {} bytes of topic {topic:?}", payload.len())),
             },
+            Notice::Register { id, result } => self.register_results.push_back((*id, result.clone())),
             Notice::Member { change, member } => {
                 out.log.push(format!("member {}: {change:?} at {}", member.name, member.incarnation));
             }

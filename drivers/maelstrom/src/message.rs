@@ -7,13 +7,16 @@ use bruit_core::wire;
 use data_encoding::BASE64;
 use serde_json::value::RawValue;
 
-/// The Maelstrom error codes that this node uses. All are definite: the operation has not taken effect and
-/// never will.
+/// The Maelstrom error codes that this node uses. All except `Timeout` are definite: the operation has not
+/// taken effect and never will.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Code {
+    Timeout = 0,
     NotSupported = 10,
     TemporarilyUnavailable = 11,
     MalformedRequest = 12,
+    KeyDoesNotExist = 20,
+    PreconditionFailed = 22,
 }
 
 /// The reason why a request is not served.
@@ -30,6 +33,37 @@ impl RequestError {
 
     pub(crate) fn malformed(text: impl Into<String>) -> Self {
         Self::new(Code::MalformedRequest, text)
+    }
+}
+
+/// The type of a response, and an optional extra field whose value is JSON text.
+pub(crate) type Response = (&'static str, Option<(&'static str, String)>);
+
+/// The sender of a request, and the id that the response must repeat.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    name: String,
+    msg_id: Option<String>,
+}
+
+impl Caller {
+    /// Serialises the response of the node `src`.
+    pub(crate) fn reply(&self, src: &str, response: &Result<Response, RequestError>) -> String {
+        let mut fields = Vec::with_capacity(3);
+        fields.extend(self.msg_id.as_deref().map(|id| ("in_reply_to", id)));
+
+        match response {
+            Ok((kind, field)) => {
+                fields.extend(field.iter().map(|(key, value)| (*key, value.as_str())));
+                line(src, &self.name, kind, &fields)
+            }
+            Err(RequestError { code, text }) => {
+                let code = (*code as u8).to_string();
+                let text = quote(text);
+                fields.extend([("code", code.as_str()), ("text", text.as_str())]);
+                line(src, &self.name, "error", &fields)
+            }
+        }
     }
 }
 
@@ -71,6 +105,10 @@ impl<'a> Message<'a> {
     /// nodes.
     pub(crate) fn is_reply(&self, kind: Option<&str>) -> bool {
         self.raw("in_reply_to").is_some_and(|text| text != "null") || kind == Some("error")
+    }
+
+    pub(crate) fn caller(&self) -> Caller {
+        Caller { name: self.src.clone(), msg_id: self.msg_id().map(str::to_owned) }
     }
 
     /// Returns the message id, which the response repeats in `in_reply_to`.

@@ -1,7 +1,7 @@
 //! Sets and counters on member maps. Each node writes only its own map, and a read merges all maps, so no
 //! coordination is needed.
 
-use bruit_core::{Command, Event, Time, Write, limits::KEY_BYTES_MAX};
+use bruit_core::{Command, Time, Write, limits::KEY_BYTES_MAX};
 
 use crate::member::Member;
 use crate::message::{Code, RequestError};
@@ -14,9 +14,7 @@ const TOTAL_KEY: &str = "total";
 
 impl Member {
     fn write(&mut self, key: String, value: String, now: Time, out: &mut Output) -> Result<(), RequestError> {
-        let command = Command::Write(vec![Write::put(key, value)]);
-        let answer = self.step(Event::Command(command), now, out);
-        let answer = answer.expect("every command returns its result in the same call");
+        let answer = self.command(Command::Write(vec![Write::put(key, value)]), now, out);
         answer.map(drop).map_err(|error| RequestError::new(Code::TemporarilyUnavailable, error.to_string()))
     }
 

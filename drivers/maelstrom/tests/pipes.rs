@@ -21,9 +21,9 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn start(count: usize, preset: &str) -> Self {
+    fn start(count: usize, args: &[&str]) -> Self {
         let (sender, output) = mpsc::channel();
-        let nodes = (0..count).map(|_| spawn(preset, sender.clone())).collect();
+        let nodes = (0..count).map(|_| spawn(args, sender.clone())).collect();
         let mut cluster = Self { nodes, output, msg_id: 0 };
 
         let names: Vec<String> = (0..count).map(|node| format!("n{node}")).collect();
@@ -86,9 +86,9 @@ impl Drop for Cluster {
     }
 }
 
-fn spawn(preset: &str, output: Sender<Value>) -> (Child, Option<ChildStdin>) {
+fn spawn(args: &[&str], output: Sender<Value>) -> (Child, Option<ChildStdin>) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_bruit-maelstrom"))
-        .args(["--preset", preset])
+        .args(args)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -114,7 +114,7 @@ fn spawn(preset: &str, output: Sender<Value>) -> (Child, Option<ChildStdin>) {
 #[test]
 #[ignore = "long"]
 fn three_processes_replicate_values_over_pipes() {
-    let mut cluster = Cluster::start(3, "latency");
+    let mut cluster = Cluster::start(3, &["--preset", "latency"]);
     for node in 0..3 {
         let response = cluster.request(node, json!({"type": "topology", "topology": {}}));
         assert_eq!(response["type"], "topology_ok");
@@ -144,8 +144,35 @@ fn three_processes_replicate_values_over_pipes() {
 }
 
 #[test]
+fn three_processes_serve_lin_kv_over_pipes() {
+    // The long lease keeps requests from timing out on a busy host.
+    let mut cluster = Cluster::start(3, &["--workload", "lin-kv", "--set", "election.lease=60s"]);
+    let error = |code: u8| json!({"type": "error", "code": code});
+    let exchanges = [
+        (json!({"type": "read", "key": 0}), error(20)),
+        (json!({"type": "cas", "key": 0, "from": 1, "to": 2}), error(20)),
+        (json!({"type": "write", "key": 0, "value": 1}), json!({"type": "write_ok"})),
+        (json!({"type": "cas", "key": 0, "from": 3, "to": 4}), error(22)),
+        (json!({"type": "cas", "key": 0, "from": 1, "to": [2]}), json!({"type": "cas_ok"})),
+        (json!({"type": "read", "key": 0}), json!({"type": "read_ok", "value": [2]})),
+        (json!({"type": "read", "key": "0"}), error(20)),
+        (json!({"type": "write", "key": 0}), error(12)),
+        (json!({"type": "write", "key": 0, "value": "x".repeat(960)}), error(12)),
+        (json!({"type": "txn"}), error(10)),
+    ];
+
+    for (index, (request, expected)) in exchanges.into_iter().enumerate() {
+        let response = cluster.request(index % 3, request.clone());
+        for field in ["type", "code", "value"] {
+            assert_eq!(response[field], expected[field], "{request} returned {response}");
+        }
+    }
+    assert!(cluster.shut_down().iter().all(ExitStatus::success));
+}
+
+#[test]
 fn malformed_lines_do_not_affect_later_requests() {
-    let mut cluster = Cluster::start(1, "bandwidth");
+    let mut cluster = Cluster::start(1, &["--preset", "bandwidth"]);
     for line in ["", "x", "{}", "[[[[", r#"{"src":"c1"}"#] {
         if line.contains("src") {
             cluster.msg_id += 1;

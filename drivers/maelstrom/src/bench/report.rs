@@ -14,7 +14,7 @@ use super::world::{NetStats, Router};
 use crate::workload::Workload;
 
 /// The maximum number of violations and errors that a report lists. Additional violations are only counted.
-const LISTED_PROBLEMS_MAX: usize = 10;
+pub(super) const LISTED_PROBLEMS_MAX: usize = 10;
 
 /// The verdict on a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -22,7 +22,7 @@ const LISTED_PROBLEMS_MAX: usize = 10;
 pub enum Verdict {
     /// Every rule held.
     Valid,
-    /// No rule was violated, but no element was read late enough to decide.
+    /// No rule was violated, but the run proves too little. For example, no element was read late enough.
     Unknown,
     /// A rule was violated, an element was lost, or a node wrote a line that Maelstrom would reject.
     Invalid,
@@ -50,6 +50,13 @@ pub struct Cut {
     /// When the partition healed.
     #[serde(serialize_with = "optional_millis")]
     pub healed: Option<Time>,
+}
+
+impl Cut {
+    pub(super) fn describe(&self) -> String {
+        let healed = self.healed.map_or_else(|| "never".to_owned(), |time| time.to_string());
+        format!("{} at {}, healed at {healed}", self.target, self.made)
+    }
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -198,8 +205,7 @@ impl fmt::Display for Report {
         }
 
         for cut in &self.cuts {
-            let healed = cut.healed.map_or_else(|| "never".to_owned(), |time| time.to_string());
-            writeln!(f, "partition   {} at {}, healed at {healed}", cut.target, cut.made)?;
+            writeln!(f, "partition   {}", cut.describe())?;
         }
         for error in &self.errors {
             writeln!(f, "error       {error}")?;

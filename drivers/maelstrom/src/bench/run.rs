@@ -8,27 +8,16 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::history::{Add, Delta, History, Moment, Read, Total};
-use super::nemesis::{DropMatrix, PartitionShape};
-use super::options::{LatencyDist, Nemesis, Options};
-use super::report::{Cut, Report};
+use super::options::{LatencyDist, Options};
+use super::report::Report;
+use super::schedule::{Partitioner, RandomStream, client_pause, random};
 use super::world::World;
+use crate::host::Host;
+use crate::overrides;
 use crate::workload::Workload;
 
 /// The time between healing the last partition and the final reads.
 const RECOVERY_PERIOD: Duration = Duration::from_secs(10);
-
-/// The random streams that a run uses in addition to the simulator's. Changing a discriminant changes the run
-/// of every seed.
-#[derive(Clone, Copy, Debug)]
-enum RandomStream {
-    Clients = 104,
-    Nemesis = 105,
-    Start = 106,
-}
-
-fn random(seed: u64, stream: RandomStream) -> Random {
-    Random::new(seed, stream as u64, 0)
-}
 
 /// A client request.
 #[derive(Clone, Copy, Debug)]
@@ -69,12 +58,11 @@ struct Run<'a> {
     world: World,
     history: History,
     client_random: Random,
-    nemesis: Random,
+    partitioner: Partitioner<'a>,
     /// The client that sends the next request.
     next_client: usize,
     next_element: u64,
     msg_id: u64,
-    cuts: Vec<Cut>,
 }
 
 /// Runs the test in virtual time.
@@ -88,24 +76,24 @@ struct Run<'a> {
 /// Panics on a bug in this library: a node requests two ticks at the same instant, or the core returns no
 /// result for a command.
 pub fn run(options: &Options) -> Result<Report, String> {
+    let config = overrides::apply(&options.preset.config_for(options.workload), &options.overrides)?;
     let mut run = Run {
         options,
-        world: World::new(options)?,
+        world: World::new(options, config, Host::new)?,
         history: History::default(),
         client_random: random(options.seed, RandomStream::Clients),
-        nemesis: random(options.seed, RandomStream::Nemesis),
+        partitioner: Partitioner::new(options),
         next_client: 0,
         next_element: 0,
         msg_id: 0,
-        cuts: Vec::new(),
     };
 
     run.set_up();
     run.run_clients();
     run.finish();
 
-    let Run { world, history, cuts, .. } = run;
-    Ok(Report::new(options, &history, &world.router(), cuts))
+    let Run { world, history, partitioner, .. } = run;
+    Ok(Report::new(options, &history, &world.router(), partitioner.cuts))
 }
 
 impl Run<'_> {
@@ -155,16 +143,12 @@ impl Run<'_> {
     /// Runs the clients and the nemesis until the time limit.
     fn run_clients(&mut self) {
         let end = Time::ZERO + self.options.time_limit;
-        let mut client_at = self.world.now() + self.client_pause();
-        let mut nemesis_at = match self.options.nemesis {
-            Some(Nemesis::Partition) => self.world.now() + self.first_partition_delay(),
-            None => Time::MAX,
-        };
+        let mut client_at = self.world.now() + client_pause(self.options, &mut self.client_random);
         let mut starts = self.staggered_starts();
 
         loop {
             let start_at = starts.last().map_or(Time::MAX, |(time, _)| *time);
-            let next = client_at.min(nemesis_at).min(start_at);
+            let next = client_at.min(self.partitioner.due).min(start_at);
             if next >= end {
                 return self.world.run_until(end);
             }
@@ -173,60 +157,23 @@ impl Run<'_> {
             if next == start_at {
                 let (_, node) = starts.pop().expect("a start is due");
                 self.send_topology(node);
-            } else if next == nemesis_at {
-                self.toggle_partition();
-                nemesis_at = nemesis_at + self.nemesis_pause();
+            } else if next == self.partitioner.due {
+                self.partitioner.toggle(&self.world);
             } else {
                 self.run_next_operation();
-                client_at = client_at + self.client_pause();
+                client_at = client_at + client_pause(self.options, &mut self.client_random);
             }
         }
     }
 
     /// Heals the network, waits, and reads at every node if the workload has reads.
     fn finish(&mut self) {
-        self.heal();
+        self.partitioner.heal(&self.world);
         if self.options.workload.is_set() || self.options.workload.is_counter() {
             self.world.run_until(self.world.now() + RECOVERY_PERIOD);
             for node in 0..self.options.node_count {
                 self.call(node, Call::Read { is_final: true });
             }
-        }
-    }
-
-    /// Samples the delay before the next operation. As in Jepsen, it is uniform between zero and twice the
-    /// mean.
-    fn client_pause(&mut self) -> Duration {
-        let mean = 1_000_000_000 / u64::from(self.options.rate);
-        Duration::from_nanos(self.client_random.below(2 * mean))
-    }
-
-    /// Samples the delay before the first partition. It is short, because Jepsen starts its nemesis with the
-    /// clients.
-    fn first_partition_delay(&mut self) -> Duration {
-        Duration::from_millis(self.nemesis.between(100, 600))
-    }
-
-    fn nemesis_pause(&mut self) -> Duration {
-        let mean = u64::try_from(self.options.nemesis_interval.as_nanos()).unwrap_or(u64::MAX / 2);
-        Duration::from_nanos(self.nemesis.below(mean.saturating_mul(2)))
-    }
-
-    /// Heals the current partition, or starts a partition if there is none.
-    fn toggle_partition(&mut self) {
-        if self.cuts.last().is_some_and(|cut| cut.healed.is_none()) {
-            return self.heal();
-        }
-
-        let target = PartitionShape::random(&mut self.nemesis);
-        self.world.set_partition(target.partition(self.options.node_count, &mut self.nemesis));
-        self.cuts.push(Cut { target: target.name(), made: self.world.now(), healed: None });
-    }
-
-    fn heal(&mut self) {
-        self.world.set_partition(DropMatrix::none(self.options.node_count));
-        if let Some(cut) = self.cuts.last_mut() {
-            cut.healed.get_or_insert(self.world.now());
         }
     }
 

@@ -7,16 +7,16 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bruit_core::{Time, wire};
+use bruit_core::{Config, ConfigError, Time, wire};
 use bruit_sim::{Delay, Index, Input, Io, Join, Link, NetworkConfig, Port, Process, Sim, Spawn};
 use serde::{Deserialize, Serialize};
 
 use super::nemesis::DropMatrix;
 use super::options::{LatencyDist, Options};
 use crate::host::Host;
+use crate::message;
 use crate::output::Output;
 use crate::settings::Settings;
-use crate::{message, overrides};
 
 /// The message counts of one category.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -99,7 +99,7 @@ pub(super) struct Router {
     addresses: Vec<SocketAddr>,
     drop_matrix: DropMatrix,
     out: Output,
-    /// The responses to clients that `request` has not returned yet.
+    /// The responses to clients that the bench has not taken yet.
     replies: Vec<String>,
     pub(super) stats: NetStats,
     /// The lines that Maelstrom would reject: invalid JSON, or a wrong sender or receiver.
@@ -184,8 +184,14 @@ pub(super) struct World {
 const TICK_PANIC_MESSAGE: &str = "a node never requests two ticks at the same instant";
 
 impl World {
-    pub(super) fn new(options: &Options) -> Result<Self, String> {
-        let config = overrides::apply(&options.preset.config_for(options.workload), &options.overrides)?;
+    pub(super) fn new(
+        options: &Options,
+        config: Config,
+        new_host: impl Fn(Settings) -> Result<Host, ConfigError> + Send + Sync + 'static,
+    ) -> Result<Self, String> {
+        let settings = Settings { config, workload: options.workload, epoch: 1, seed: [0; 32] };
+        new_host(settings.clone()).map_err(|error| error.to_string())?;
+
         let router = Arc::new(Mutex::new(Router {
             drop_matrix: DropMatrix::none(options.node_count),
             log: options.log.then(Vec::new),
@@ -193,12 +199,11 @@ impl World {
             ..Router::default()
         }));
 
-        let workload = options.workload;
         let shared = Arc::clone(&router);
         let mut sim = Sim::new(options.seed, move |boot| {
-            let settings = Settings { config: config.clone(), workload, epoch: 1, seed: boot.seed };
+            let settings = Settings { seed: boot.seed, ..settings.clone() };
             HostProcess {
-                host: Host::new(settings).expect("the config is valid"),
+                host: new_host(settings).expect("the config is valid"),
                 router: Arc::clone(&shared),
             }
         });
@@ -237,8 +242,12 @@ impl World {
         self.sim.run_for(until.since(self.now())).expect(TICK_PANIC_MESSAGE);
     }
 
-    /// Delivers a client request and returns the responses, which are immediate because clients have no
-    /// latency.
+    /// Returns the responses that the nodes have sent to clients since the last call or request.
+    pub(super) fn take_replies(&self) -> Vec<String> {
+        mem::take(&mut self.router().replies)
+    }
+
+    /// Delivers a client request, and returns the immediate responses. Clients have no latency.
     pub(super) fn request(&mut self, client: usize, node: usize, body: &str) -> Vec<String> {
         let handled = self.sim.at(Index::new(node), |process, now, io| {
             let mut router = lock(&process.router);
