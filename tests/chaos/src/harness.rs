@@ -3,6 +3,7 @@
 mod agent;
 mod context;
 mod control;
+mod counter;
 mod disks;
 mod job;
 mod load;

@@ -10,12 +10,13 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 /// Run bruit agents under load and a seeded schedule of faults.
 ///
 /// The load is broadcasts, queries, KV writes and contended locks, some with
-/// short TTLs. A worker beside each agent serves its share of 256 shards.
+/// short TTLs. Clients increment a register under a lock, except with --other.
+/// A worker beside each agent serves its share of 256 shards.
 /// The faults are kills, graceful and rolling restarts, pauses, roster changes,
-/// and slow or wiped disks. Slow disks need a C compiler, cc.
+/// and slow, full or wiped disks. Disk faults need a C compiler, cc.
 /// As root, each agent runs in its own network namespace, which adds
-/// partitions, bridges, broken links and packet loss. That needs ip, nft,
-/// nsenter and unshare.
+/// partitions, bridges, broken links, rate limits and packet loss. That needs
+/// ip, nft, tc, nsenter and unshare.
 ///
 /// Exit codes: 0 nothing was found; 1 something was found; 2 the test could
 /// not run; 130 it was interrupted before it found anything.

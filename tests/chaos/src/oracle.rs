@@ -1,6 +1,7 @@
 //! Checks a history of events against bruit's documented guarantees. It does no I/O and reads no clock.
 
 mod broadcasts;
+mod counter;
 mod event;
 mod ledger;
 mod locks;
@@ -14,7 +15,10 @@ mod world;
 use std::time::Duration;
 
 use self::broadcasts::Broadcasts;
-pub(crate) use self::event::{AgentId, Change, Event, Job, Launch, Links, Scope, Table, Time, WriteKind};
+use self::counter::Counter;
+pub(crate) use self::event::{
+    AgentId, Change, CounterValue, Event, Job, Launch, Links, Outcome, Scope, Table, Time, WriteKind,
+};
 use self::ledger::Ledger;
 use self::locks::Locks;
 use self::progress::{Progress, Task};
@@ -78,6 +82,7 @@ pub(crate) struct Oracle {
     locks: Locks,
     shards: Shards,
     broadcasts: Broadcasts,
+    counter: Counter,
     progress: Progress,
     pub(crate) ledger: Ledger,
     pub(crate) report: Report,
@@ -90,6 +95,7 @@ impl Oracle {
             locks: Locks::default(),
             shards: Shards::default(),
             broadcasts: Broadcasts::default(),
+            counter: Counter::default(),
             progress: Progress::default(),
             ledger: Ledger::default(),
             report: Report::default(),
@@ -101,6 +107,10 @@ impl Oracle {
     pub(crate) fn check_only_exclusion(&mut self, without_jobs: &[AgentId]) {
         self.report.only = Some(Check::OverlappingJobs);
         self.progress.without_jobs = without_jobs.to_vec();
+    }
+
+    pub(crate) fn expect_no_increments(&mut self) {
+        self.progress.without_increments = true;
     }
 
     /// Checks one event. Job events may be recorded late, but all other events must be recorded as they
@@ -137,6 +147,16 @@ impl Oracle {
             Event::Listed { agent, table, started } => {
                 self.progress.succeeded(at, Task::Read(agent));
                 self.ledger.on_list(world, report, agent, table, started..at);
+            }
+            Event::IncrementStarted(value) => self.counter.on_write_start(value),
+            Event::IncrementEnded { agent, value, outcome } => {
+                if outcome == Outcome::Acknowledged {
+                    self.progress.succeeded(at, Task::Increment(agent));
+                }
+                self.counter.on_write_end(report, at, value, outcome);
+            }
+            Event::CounterRead { agent, value, started } => {
+                self.counter.on_read(report, agent, value, started..at)
             }
             Event::WritesEnded => self.progress.end_writes(),
             Event::Healthy(agent) => self.progress.succeeded(at, Task::Health(agent)),
@@ -205,6 +225,11 @@ impl Oracle {
     pub(crate) fn finish_shards(&mut self, now: Time) -> Vec<usize> {
         self.shards.finish(&self.world, &mut self.report, now);
         self.shards.shares(&self.world)
+    }
+
+    /// Checks the counter's final value, which is `None` if it could not be read. Returns a summary.
+    pub(crate) fn finish_counter(&mut self, now: Time, number: Option<u64>) -> String {
+        self.counter.finish(&mut self.report, now, number)
     }
 
     /// Runs the final checks. All faults and writes must have ended, and the agents must have had time to

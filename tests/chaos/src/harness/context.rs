@@ -37,6 +37,23 @@ pub(super) struct Clients {
     pub(super) pids: Vec<u32>,
 }
 
+/// Lets the main thread suspend the writes to the counter, and wait for those in flight.
+#[derive(Debug, Default)]
+pub(super) struct Increments {
+    pub(super) is_suspended: bool,
+    pub(super) in_flight: usize,
+}
+
+impl Increments {
+    pub(super) fn begin(&mut self) -> io::Result<()> {
+        if self.is_suspended {
+            return Err(io::Error::other("increments are suspended"));
+        }
+        self.in_flight += 1;
+        Ok(())
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) seed: u64,
@@ -56,6 +73,7 @@ pub(super) struct Context {
     pub(super) children: Children,
     pub(super) clients: Vec<Mutex<Clients>>,
     pub(super) writes_enabled: AtomicBool,
+    pub(super) increments: Mutex<Increments>,
     /// The number of bytes of bulk broadcasts that the load generator has yet to send.
     pub(super) flood_bytes: Mutex<usize>,
     interrupted: Arc<AtomicBool>,
@@ -80,6 +98,9 @@ impl Context {
         let limits = Limits::new(options.preset.lease());
         let other_voters: &[AgentId] = if options.other_voters { &[AgentId(1), AgentId(3)] } else { &[] };
         let mut oracle = Oracle::new(agents, limits);
+        if other.is_some() {
+            oracle.expect_no_increments();
+        }
         if options.other_voters {
             oracle.check_only_exclusion(other_voters);
         }
@@ -99,6 +120,7 @@ impl Context {
             children: Children::default(),
             clients: (0..agents).map(|_| Mutex::default()).collect(),
             writes_enabled: AtomicBool::new(true),
+            increments: Mutex::default(),
             flood_bytes: Mutex::default(),
             interrupted,
             oracle: Mutex::new(oracle),
@@ -108,6 +130,11 @@ impl Context {
 
     pub(super) fn now(&self) -> Time {
         monotonic() - self.origin
+    }
+
+    /// Returns whether the load includes the counter. The `--other` binary may not support registers.
+    pub(super) fn uses_registers(&self) -> bool {
+        self.other.is_none()
     }
 
     pub(super) fn agent_ids(&self) -> impl Iterator<Item = AgentId> + use<> {

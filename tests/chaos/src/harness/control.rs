@@ -10,7 +10,7 @@ use super::context::Context;
 use crate::oracle::AgentId;
 
 #[derive(Debug)]
-pub(super) struct Responses(BufReader<UnixStream>);
+pub(super) struct Connection(BufReader<UnixStream>);
 
 /// Sends a request on a new connection. `timeout` limits the wait for each response.
 pub(super) fn send(
@@ -18,12 +18,14 @@ pub(super) fn send(
     agent: AgentId,
     request: &Value,
     timeout: Option<Duration>,
-) -> io::Result<Responses> {
-    let mut stream = UnixStream::connect(context.path(agent, "sock"))?;
+) -> io::Result<Connection> {
+    let stream = UnixStream::connect(context.path(agent, "sock"))?;
     stream.set_read_timeout(timeout)?;
     stream.set_write_timeout(timeout)?;
-    stream.write_all(format!("{request}\n").as_bytes())?;
-    Ok(Responses(BufReader::new(stream)))
+
+    let mut connection = Connection(BufReader::new(stream));
+    connection.send(request)?;
+    Ok(connection)
 }
 
 /// Sends a request and returns the first response.
@@ -36,12 +38,21 @@ pub(super) fn call(
     send(context, agent, request, Some(timeout))?.read()
 }
 
-impl Responses {
+impl Connection {
+    pub(super) fn send(&mut self, request: &Value) -> io::Result<()> {
+        self.0.get_mut().write_all(format!("{request}\n").as_bytes())
+    }
+
     /// Returns the content of the next response. A refusal and a closed connection are errors.
     pub(super) fn read(&mut self) -> io::Result<Value> {
+        let mut response = self.read_any()?;
+        response.get_mut("ok").map(Value::take).ok_or_else(|| io::Error::other(response.to_string()))
+    }
+
+    /// Returns the whole next response, even if it is a refusal.
+    pub(super) fn read_any(&mut self) -> io::Result<Value> {
         let mut line = String::new();
         self.0.read_line(&mut line)?;
-        let mut response: Value = serde_json::from_str(&line)?;
-        response.get_mut("ok").map(Value::take).ok_or_else(|| io::Error::other(line))
+        Ok(serde_json::from_str(&line)?)
     }
 }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::context::{Context, lock, open_log};
 use super::random::Random;
-use super::{control, payload};
+use super::{control, counter, payload};
 use crate::oracle::{AgentId, Check, Event, SHARED_LOCKS, Table, Time, WriteKind};
 
 const TIMEOUT: Duration = Duration::from_secs(25);
@@ -38,7 +38,7 @@ struct Worker {
 type Operation = fn(&mut Worker) -> io::Result<()>;
 
 /// The operations of the load generator, each with the mean pause between its runs in milliseconds.
-const OPERATIONS: [(Operation, u64); 9] = [
+const OPERATIONS: [(Operation, u64); 11] = [
     (Worker::write, 2000),
     (Worker::list, 3000),
     (Worker::check_health, 3000),
@@ -48,6 +48,8 @@ const OPERATIONS: [(Operation, u64); 9] = [
     (|worker| worker.contend(SHARED_LOCKS[0]), 300),
     (|worker| worker.contend(SHARED_LOCKS[1]), 300),
     (Worker::hold_private_lock, 500),
+    (|worker| counter::increment_under_lock(&worker.context, worker.agent, &mut worker.random), 300),
+    (Worker::read_counter, 1000),
 ];
 
 /// Starts the threads. They run until the process exits.
@@ -136,6 +138,13 @@ impl Worker {
         match entries.iter().map(|entry| decode(entry).ok_or(entry)).collect::<Result<Table, _>>() {
             Ok(table) => self.context.record(Event::Listed { agent: self.agent, table, started }),
             Err(entry) => self.report_corruption("KV entry", entry),
+        }
+        Ok(())
+    }
+
+    fn read_counter(&mut self) -> io::Result<()> {
+        if self.context.uses_registers() {
+            counter::read_unfenced(&self.context, self.agent)?;
         }
         Ok(())
     }

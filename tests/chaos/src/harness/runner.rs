@@ -1,5 +1,7 @@
 //! The main thread of a run: it executes the schedule and polls the oracle.
 
+mod registers;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -106,7 +108,11 @@ impl Runner {
         for step in steps {
             self.execute(step)?;
         }
-        self.wait_for_recovery()
+        self.wait_for_recovery()?;
+
+        // The next phase requires progress with any three voters, so the registers must admit all five first.
+        self.wait_until_healthy()?;
+        self.wait_for_replicas().map(drop)
     }
 
     fn final_check(&mut self, limit: Duration) -> io::Result<()> {
@@ -120,6 +126,8 @@ impl Runner {
         self.context.record(Event::WritesEnded);
         self.wait_until(limit, |runner| runner.context.oracle().has_converged(since))?;
 
+        self.check_final_counter()?;
+
         // Allow extra time for the shards to balance. A worker that was killed repeatedly backs off for up to
         // 64 lease durations after its locks have expired.
         let backoff = self.context.limits.lease * (4 + 64);
@@ -129,7 +137,7 @@ impl Runner {
 
         let shares = self.context.oracle().finish_shards(self.context.now());
         self.context.log(&format!("shards per worker: {shares:?}"));
-        self.context.log(&format!("delayed fsyncs: {}", disks::delayed_fsyncs(&self.context)));
+        self.context.log(&disks::summary(&self.context));
         self.context.oracle().finish(self.context.now());
         Ok(())
     }
@@ -139,13 +147,9 @@ impl Runner {
             return Ok(());
         }
 
-        if matches!(step.fault, Fault::Wipe | Fault::WipeMajority | Fault::RollingRestart) {
-            // These faults need a healthy cluster:
-            // - Wiped voters would start a new cluster generation if they reached no member with the roster.
-            // - The documented procedure for a rolling restart begins with a healthy cluster.
-            // - The guarantees do not cover a wipe during a roster change.
-            self.wait_for_recovery()?;
-            self.wait_until_healthy()?;
+        if !self.prepare(step.fault)? {
+            self.context.log(&format!("skipped {:?}, because the registers lack a replica", step.fault));
+            return Ok(());
         }
         if step.awaits_jobs {
             self.wait_for_jobs()?;
@@ -166,12 +170,31 @@ impl Runner {
         self.context
             .log(&format!("fault {fault:?} for {duration:.1?}, targets in order: {names}, leader: {leader}"));
         self.context.oracle().report.count("faults");
+        self.context.oracle().report.count(fault.activity());
 
         self.inject(fault, &order, duration)?;
         self.wait(step.gap)
     }
 
+    /// Waits until the guarantees cover a fault. Returns false if the fault must be skipped.
+    fn prepare(&mut self, fault: Fault) -> io::Result<bool> {
+        // A member that leaves with a full disk can lose KV keys.
+        let stops_with_full_disk = matches!(fault, Fault::Stop | Fault::StopAll)
+            && self.context.agent_ids().any(|agent| disks::is_full(&self.context, agent));
+
+        if fault.is_wipe() || fault == Fault::RollingRestart || stops_with_full_disk {
+            // These faults need a healthy cluster:
+            // - Wiped voters would start a new cluster generation if they reached no member with the roster.
+            // - The documented procedure for a rolling restart begins with a healthy cluster.
+            // - The guarantees do not cover a wipe during a roster change.
+            self.wait_for_recovery()?;
+            self.wait_until_healthy()?;
+        }
+        if fault.is_wipe() { self.wait_for_replicas() } else { Ok(true) }
+    }
+
     fn inject(&mut self, fault: Fault, order: &[AgentId], duration: Duration) -> io::Result<()> {
+        let voters: Vec<_> = order.iter().copied().filter(|agent| agent.0 < VOTERS).collect();
         let first = &mut self.agents[order[0].0];
         match fault {
             Fault::Kill(scope) => first.kill(scope, duration)?,
@@ -188,12 +211,8 @@ impl Runner {
                     agent.stop(duration);
                 }
             }
-            Fault::WipeMajority => {
-                for voter in order.iter().filter(|agent| agent.0 < VOTERS).take(VOTERS / 2 + 1) {
-                    self.agents[voter.0].wipe(duration)?;
-                }
-                self.wait_until_healthy()?;
-            }
+            Fault::WipeVoter => self.agents[voters[0].0].wipe(duration)?,
+            Fault::WipeMajority => self.wipe_and_recover(&voters[..=VOTERS / 2], duration)?,
             Fault::RollingRestart => {
                 for agent in order {
                     self.agents[agent.0].stop(Duration::ZERO);
@@ -203,11 +222,17 @@ impl Runner {
             }
             Fault::RosterChange => {
                 self.wait_for_roster()?;
-                let voter = *order.iter().find(|agent| agent.0 < VOTERS).expect("the order lists all agents");
-                self.roster_change = Some(roster::demote(Arc::clone(&self.context), voter, duration));
+                self.roster_change = Some(roster::demote(Arc::clone(&self.context), voters[0], duration));
             }
             Fault::SlowDisks(hosts, write_time) => {
                 disks::set(&self.context, &order[..hosts], write_time)?;
+                self.restore_disks_at = Some(self.context.now() + duration);
+            }
+            Fault::FullDisks(hosts) => {
+                // Skip agents that do not respond, because the first start after a wipe must write.
+                let mut agents = order[..hosts].to_vec();
+                agents.retain(|&agent| self.request(agent, "pending").is_some());
+                disks::fill(&self.context, &agents)?;
                 self.restore_disks_at = Some(self.context.now() + duration);
             }
             Fault::Network(fault) => {

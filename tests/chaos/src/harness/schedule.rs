@@ -65,12 +65,39 @@ pub(super) enum Fault {
     RollingRestart,
     Pause(Scope),
     Wipe,
+    WipeVoter,
+    /// Wipes three voters, and then recovers the registers.
     WipeMajority,
     /// The first voter loses its vote, and later regains it.
     RosterChange,
     /// Slow disks, given as the number of affected hosts and the duration of each write.
     SlowDisks(usize, Duration),
+    /// All writes of this many agents fail.
+    FullDisks(usize),
     Network(NetworkFault),
+}
+
+impl Fault {
+    /// Returns the line of the report that counts this kind of fault.
+    pub(super) fn activity(self) -> &'static str {
+        match self {
+            Self::Kill(_) => "faults: kill of one agent",
+            Self::KillAll => "faults: kill of all agents",
+            Self::Stop | Self::StopAll | Self::RollingRestart => "faults: graceful restart",
+            Self::Pause(_) => "faults: pause",
+            Self::Wipe => "faults: wiped disk of any agent",
+            Self::WipeVoter => "faults: wiped disk of one voter",
+            Self::WipeMajority => "faults: wiped disks of a majority",
+            Self::RosterChange => "faults: voter change",
+            Self::SlowDisks(..) => "faults: slow disks",
+            Self::FullDisks(_) => "faults: full disks",
+            Self::Network(_) => "faults: network",
+        }
+    }
+
+    pub(super) fn is_wipe(self) -> bool {
+        matches!(self, Self::Wipe | Self::WipeVoter | Self::WipeMajority)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +115,7 @@ pub(super) struct Step {
     pub(super) gap: Duration,
 }
 
-const PROCESS_FAULTS: [Fault; 17] = [
+const PROCESS_FAULTS: [Fault; 21] = [
     Fault::Kill(Scope::Agent),
     Fault::Kill(Scope::Agent),
     Fault::Kill(Scope::Host),
@@ -103,7 +130,11 @@ const PROCESS_FAULTS: [Fault; 17] = [
     Fault::Pause(Scope::Host),
     Fault::Pause(Scope::Host),
     Fault::Wipe,
+    Fault::WipeVoter,
+    Fault::WipeVoter,
     Fault::WipeMajority,
+    Fault::FullDisks(1),
+    Fault::FullDisks(4),
     Fault::RosterChange,
     Fault::RosterChange,
 ];
@@ -120,7 +151,7 @@ const NETWORK_FAULTS: [NetworkFault; 9] = [
     NetworkFault::ThinLinks(4),
 ];
 
-const STORM_STEPS: usize = 14;
+const STORM_STEPS: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Schedule {
@@ -164,8 +195,14 @@ impl Schedule {
         let fault = self.remaining_storm_faults.pop().expect("the deck has been refilled");
         // Faults that kill no process last longer, so that they often make locks expire. Expiry takes about
         // four lease durations.
-        let is_long =
-            matches!(fault, Fault::Pause(_) | Fault::Network(_) | Fault::SlowDisks(..) | Fault::RosterChange);
+        let is_long = matches!(
+            fault,
+            Fault::Pause(_)
+                | Fault::Network(_)
+                | Fault::SlowDisks(..)
+                | Fault::FullDisks(_)
+                | Fault::RosterChange
+        );
         let longest = if is_long { lease * 8 } else { lease * 3 };
 
         Step {

@@ -1,5 +1,8 @@
 // A preloaded library that delays each fsync by the number of milliseconds in the file $CHAOS_FSYNC_DELAY.
 // It appends one byte for each delay to the file $CHAOS_FSYNC_LOG.
+//
+// While the file $CHAOS_DISK_FULL exists, fsync fails with ENOSPC instead, as on a full file system with
+// delayed allocation. Each failure appends one byte to the file $CHAOS_DISK_FULL_LOG.
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -14,6 +17,13 @@ static FILE *open_named_by(const char *variable, const char *mode) {
     return path ? fopen(path, mode) : NULL;
 }
 
+static void count_in(const char *variable) {
+    FILE *log = open_named_by(variable, "ae");
+    if (!log) return;
+    fputc('.', log);
+    fclose(log);
+}
+
 static void delay(void) {
     FILE *setting = open_named_by("CHAOS_FSYNC_DELAY", "re");
     if (!setting) return;
@@ -22,22 +32,27 @@ static void delay(void) {
     fclose(setting);
     if (fields != 1 || millis <= 0) return;
 
-    FILE *log = open_named_by("CHAOS_FSYNC_LOG", "ae");
-    if (log) {
-        fputc('.', log);
-        fclose(log);
-    }
-
+    count_in("CHAOS_FSYNC_LOG");
     struct timespec left = {millis / 1000, millis % 1000 * 1000000};
     while (nanosleep(&left, &left) != 0 && errno == EINTR) {}
 }
 
-int fsync(int fd) {
+static int flush(long call, int fd) {
+    const char *marker = getenv("CHAOS_DISK_FULL");
+    if (marker && access(marker, F_OK) == 0) {
+        count_in("CHAOS_DISK_FULL_LOG");
+        errno = ENOSPC;
+        return -1;
+    }
+
     delay();
-    return syscall(SYS_fsync, fd);
+    return syscall(call, fd);
+}
+
+int fsync(int fd) {
+    return flush(SYS_fsync, fd);
 }
 
 int fdatasync(int fd) {
-    delay();
-    return syscall(SYS_fdatasync, fd);
+    return flush(SYS_fdatasync, fd);
 }

@@ -1,8 +1,6 @@
-//! Runs the service of the `shards` example as a separate member on each agent's host.
+//! Runs a sharded service as a separate member on each agent's host.
 
 mod audit;
-// This module is a symbolic link to the sharded service example. `cargo package` replaces the link with a
-// copy.
 mod service;
 
 use std::os::unix::process::ExitStatusExt;
@@ -53,9 +51,7 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
     let log_dir = dir.clone();
     thread::spawn(move || or_exit(audit::run(&audited, &log_dir, agent)));
 
-    let storage = dir.join("shards");
-    fs::create_dir_all(&storage)?;
-    service::run((bruit.clone(), notices), &shards, &storage, &stop, |shard, token, _| {
+    service::run(&bruit, notices, &shards, &stop, |shard, token| {
         // Record the time, and then check the fencing token again. The service has already checked it, but
         // the process may have been paused since.
         let launch = Launch { at: monotonic(), ttl };

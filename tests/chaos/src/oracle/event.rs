@@ -78,6 +78,31 @@ pub(crate) enum WriteKind {
     Delete,
 }
 
+/// A value of the counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct CounterValue {
+    pub(crate) number: u64,
+    /// The unique id of the write that stores this value.
+    pub(crate) write: u64,
+}
+
+impl fmt::Display for CounterValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "number {} (write {})", self.number, self.write)
+    }
+}
+
+/// The outcome of a write to the counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Acknowledged,
+    /// The write may have taken effect.
+    Unknown,
+    Fenced,
+    /// The write was refused for a reason other than its fence.
+    Refused,
+}
+
 /// The start or end of a fault.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
@@ -92,7 +117,7 @@ pub(crate) enum Change {
     Paused(AgentId, Scope),
     Resumed(AgentId),
     Network(Links),
-    /// How long one write takes on the slowest disk. Zero ends the fault.
+    /// How long one write takes on the slowest disk. `Duration::MAX` is a full disk, and zero ends the fault.
     SlowDisks(Duration),
     /// The voter that the test is temporarily making a non-voter. `None` once all agents list it as a voter
     /// again.
@@ -145,6 +170,17 @@ pub(crate) enum Event {
     Listed {
         agent: AgentId,
         table: Table,
+        started: Time,
+    },
+    IncrementStarted(CounterValue),
+    IncrementEnded {
+        agent: AgentId,
+        value: CounterValue,
+        outcome: Outcome,
+    },
+    CounterRead {
+        agent: AgentId,
+        value: Option<CounterValue>,
         started: Time,
     },
     Healthy(AgentId),

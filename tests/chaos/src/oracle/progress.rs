@@ -11,6 +11,7 @@ use super::{AgentId, Check, Report, SHARED_LOCKS, Time};
 pub(super) enum Task {
     Lock(AgentId, String),
     Write(AgentId),
+    Increment(AgentId),
     Read(AgentId),
     Health(AgentId),
     Broadcast { sender: AgentId, receiver: AgentId },
@@ -22,6 +23,9 @@ impl Task {
         match self {
             Self::Lock(agent, lock) => (Check::LockProgress, format!("{agent} was not granted {lock}")),
             Self::Write(agent) => (Check::AgentUnavailable, format!("{agent} confirmed no write")),
+            Self::Increment(agent) => {
+                (Check::RegisterProgress, format!("{agent} did not increment the counter"))
+            }
             Self::Read(agent) => (Check::AgentUnavailable, format!("{agent} did not list the KV store")),
             Self::Health(agent) => (Check::AgentUnavailable, format!("{agent} was not healthy")),
             Self::Broadcast { sender, receiver } => {
@@ -41,7 +45,7 @@ pub(super) fn required(world: &World, without_jobs: &[AgentId]) -> Vec<Task> {
         if !without_jobs.contains(&agent) {
             tasks.extend(SHARED_LOCKS.map(|lock| Task::Lock(agent, lock.to_owned())));
         }
-        tasks.extend([Task::Write(agent), Task::Read(agent), Task::Health(agent)]);
+        tasks.extend([Task::Write(agent), Task::Increment(agent), Task::Read(agent), Task::Health(agent)]);
     }
 
     for (from, to) in world.pairs().filter(|&(from, to)| from != to && world.are_connected(from, to)) {
@@ -56,6 +60,7 @@ pub(super) struct Progress {
     /// For each task, the time at which it last succeeded or was last reported as overdue.
     last: BTreeMap<Task, Time>,
     writes_ended: bool,
+    pub(super) without_increments: bool,
     /// The agents that run no jobs.
     pub(super) without_jobs: Vec<AgentId>,
 }
@@ -67,14 +72,19 @@ impl Progress {
 
     pub(super) fn end_writes(&mut self) {
         self.writes_ended = true;
+        self.without_increments = true;
+    }
+
+    /// Returns the required tasks that the load still attempts.
+    fn expected(&self, world: &World) -> Vec<Task> {
+        let mut tasks = required(world, &self.without_jobs);
+        tasks.retain(|task| !(self.writes_ended && matches!(task, Task::Write(_))));
+        tasks.retain(|task| !(self.without_increments && matches!(task, Task::Increment(_))));
+        tasks
     }
 
     pub(super) fn check(&mut self, world: &World, report: &mut Report, now: Time) {
-        for task in required(world, &self.without_jobs) {
-            if self.writes_ended && matches!(task, Task::Write(_)) {
-                continue;
-            }
-
+        for task in self.expected(world) {
             let (check, failure) = task.failure();
             let last = self.last.entry(task).or_default();
             if world.is_overdue(*last, now) {
@@ -89,9 +99,7 @@ impl Progress {
     }
 
     pub(super) fn all_succeeded_since(&self, world: &World, since: Time) -> bool {
-        required(world, &self.without_jobs)
-            .iter()
-            .all(|task| self.last.get(task).is_some_and(|&last| last > since))
+        self.expected(world).iter().all(|task| self.last.get(task).is_some_and(|&last| last > since))
     }
 
     /// Records the responses to a query. In a settled cluster, every agent must respond to every query.

@@ -27,6 +27,11 @@ pub(crate) enum Check {
     AgentUnavailable,
     AgentExit,
     RosterProgress,
+    IncrementLost,
+    NumberRepeated,
+    /// The counter contains a write that was refused or never sent.
+    CounterPhantom,
+    RegisterProgress,
 }
 
 /// A reason to tolerate a failed check. Each reason is a documented limit of bruit's guarantees.
@@ -85,8 +90,9 @@ impl Report {
     }
 
     pub(crate) fn progress_line(&self) -> String {
-        let counts = ["faults", "jobs", "shard starts", "confirmed writes", "broadcasts", "queries"]
-            .map(|activity| format!("{} {activity}", self.counted(activity)));
+        let counts =
+            ["faults", "jobs", "shard starts", "confirmed writes", "increments", "broadcasts", "queries"]
+                .map(|activity| format!("{} {activity}", self.counted(activity)));
         format!("{}, {} findings", counts.join(", "), self.total_findings())
     }
 }

@@ -1,5 +1,6 @@
 //! Bad histories that the oracle must reject, and the limits of each excuse. Times are in seconds.
 
+mod counter;
 mod exclusion;
 
 use super::report::Excuse;
