@@ -1,0 +1,163 @@
+"""Clusters of three bruit agents or three etcd members on loopback, with default settings and disks."""
+
+import base64
+import http.client
+import itertools
+import json
+import os
+import socket
+import subprocess
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Literal, TypeVar
+
+T = TypeVar("T")
+Member = int | Literal["alone"]
+
+MEMBERS = range(3)
+SETTLE = 7  # Seconds after a restart. It exceeds the lease for which a bruit voter abstains.
+TTL = 3  # Seconds, for the lock whose holder crashes.
+NAMES = (f"free-{number}" for number in itertools.count())
+ENV = {name: value for name, value in os.environ.items() if not name.startswith(("BRUIT_", "ETCD"))}
+now = time.monotonic
+
+
+def free_addrs(count: int) -> list[str]:
+    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+    addrs = [f"127.0.0.1:{it.getsockname()[1]}" for it in sockets]
+    for it in sockets:
+        it.close()
+    return addrs
+
+
+def until(what: str, check: Callable[[], T]) -> T:
+    deadline = now() + 90
+    while not (result := check()):
+        if now() > deadline:
+            raise TimeoutError(f"timed out: {what}")
+        time.sleep(0.02)
+    return result
+
+
+class Cluster(ABC):
+    def __init__(self, directory: str, attempt: float) -> None:
+        self.directory = directory
+        self.attempt = attempt  # Seconds after which a client gives up, and tries another name.
+        self.members: dict[Member, subprocess.Popen[bytes]] = {}
+        self.processes: list[subprocess.Popen[bytes]] = []
+
+    @abstractmethod
+    def member_command(self, member: Member) -> list[str]: ...
+
+    @abstractmethod
+    def lock_command(self, member: Member, name: str) -> list[str]: ...
+
+    @abstractmethod
+    def take_free_lock(self, member: Member) -> bool: ...
+
+    @abstractmethod
+    def leads(self, member: Member) -> bool: ...
+
+    def spawn(self, words: list[str], stdout: int = subprocess.DEVNULL) -> subprocess.Popen[bytes]:
+        process = subprocess.Popen(
+            words, cwd=self.directory, env=ENV, stdout=stdout, stderr=subprocess.DEVNULL
+        )
+        self.processes = [it for it in self.processes if it.poll() is None] + [process]
+        return process
+
+    def start(self, member: Member) -> None:
+        self.members[member] = self.spawn(self.member_command(member))
+
+    def stop(self, member: Member) -> None:
+        self.members[member].terminate()
+        self.members[member].wait()
+
+    def crash(self, member: Member) -> None:
+        self.members[member].kill()
+        self.members[member].wait()
+
+    def close(self) -> None:
+        for process in self.processes:
+            process.kill()
+            process.wait()
+
+
+class Bruit(Cluster):
+    def __init__(
+        self, directory: str, attempt: float, term: str | None = None, binary: str = "bruit"
+    ) -> None:
+        super().__init__(directory, attempt)
+        self.binary = binary
+        self.addrs = free_addrs(3)
+        Path(directory, "bruit.toml").write_text(f'[election]\nlease_term = "{term}"\n' if term else "")
+
+    def command(self, arguments: str) -> list[str]:
+        return [self.binary, *arguments.split()]
+
+    def member_command(self, member: Member) -> list[str]:
+        if member == "alone":
+            return self.command("agent --dev --control alone.sock")
+        return self.command(
+            f"agent --cluster c --name {member} --bind {self.addrs[member]} "
+            f"--join {','.join(self.addrs)} "
+            f"--voters 0,1,2 --config bruit.toml --state {member} --control {member}.sock"
+        )
+
+    def lock_command(self, member: Member, name: str) -> list[str]:
+        return self.command(f"lock {name} --ttl {TTL}s --control {member}.sock")
+
+    def take_free_lock(self, member: Member) -> bool:
+        words = f"lock {next(NAMES)} --wait {round(self.attempt * 1000)}ms --control {member}.sock -- true"
+        return self.spawn(self.command(words)).wait() == 0
+
+    def leads(self, member: Member) -> bool:
+        output = self.spawn(self.command(f"leader --control {member}.sock"), subprocess.PIPE).communicate()[0]
+        return output.split()[:1] == [str(member).encode()]
+
+
+class Etcd(Cluster):
+    peers = dict(zip([*MEMBERS, "alone"], free_addrs(4), strict=True))
+    clients = dict(zip([*MEMBERS, "alone"], free_addrs(4), strict=True))
+
+    def member_command(self, member: Member) -> list[str]:
+        cluster = ",".join(
+            f"n{it}=http://{self.peers[it]}" for it in ([member] if member == "alone" else MEMBERS)
+        )
+        peer, client = f"http://{self.peers[member]}", f"http://{self.clients[member]}"
+        return (
+            f"etcd --name n{member} --initial-cluster {cluster} --listen-peer-urls {peer} "
+            f"--initial-advertise-peer-urls {peer} --listen-client-urls {client} "
+            f"--advertise-client-urls {client} "
+            f"--data-dir {member}-{now() if member == 'alone' else 'data'}"
+        ).split()
+
+    def lock_command(self, member: Member, name: str) -> list[str]:
+        return f"etcdctl --endpoints {self.clients[member]} lock --ttl {TTL} {name}".split()
+
+    def call(self, member: Member, path: str, request: dict[str, object]) -> Any:
+        connection = http.client.HTTPConnection(self.clients[member], timeout=self.attempt)
+        try:
+            connection.request("POST", f"/v3/{path}", json.dumps(request))
+            return json.load(connection.getresponse())
+        except (OSError, ValueError, http.client.HTTPException):
+            return {}
+        finally:
+            connection.close()
+
+    def take_free_lock(self, member: Member) -> bool:
+        lease = self.call(member, "lease/grant", {"TTL": 15}).get("ID")
+        name = base64.b64encode(next(NAMES).encode()).decode()
+        key = lease and self.call(member, "lock/lock", {"name": name, "lease": lease}).get("key")
+        if key:
+            self.call(member, "lease/revoke", {"ID": lease})
+        return bool(key)
+
+    def leads(self, member: Member) -> bool:
+        status = self.call(member, "maintenance/status", {})
+        return "leader" in status and status["leader"] == status["header"]["member_id"]
+
+
+def leader(cluster: Cluster) -> int:
+    return until("a leader", lambda: [member for member in MEMBERS if cluster.leads(member)])[0]
