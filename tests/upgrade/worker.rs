@@ -1,5 +1,5 @@
-//! The worker of `shards.py`. It prints each shard that it gains or gives up, and leaves at the end of its
-//! input. It must compile against the latest release too.
+//! The worker of `shards.py` and `rolling.py`. It prints each shard that it gains or gives up, and leaves at
+//! the end of its input. It must compile against the latest release too.
 
 use std::error::Error;
 use std::time::Duration;
@@ -7,10 +7,12 @@ use std::{env, io, thread};
 
 use bruit_udp::{Bruit, Config, ShardSet};
 
-/// Usage: `worker voter`, which prints its address, or `worker NAME SEED COUNT...`.
+/// Usage: `worker voter`, which prints its address, or `worker NAME SEED COUNT...`. The variable `VOTERS`
+/// names other voters, separated by commas.
 fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = env::args().skip(1).collect();
-    let mut builder = Bruit::builder(&args[0], Config::local("upgrade")).voters(["voter"]);
+    let voters = env::var("VOTERS").unwrap_or_else(|_| "voter".to_owned());
+    let mut builder = Bruit::builder(&args[0], Config::local("upgrade")).voters(voters.split(','));
     if args.len() == 1 {
         builder = builder.new_cluster();
     }

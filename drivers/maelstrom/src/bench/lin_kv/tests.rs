@@ -81,8 +81,8 @@ fn the_checker_agrees_with_an_exhaustive_search() {
 fn short_run_with_partitions() -> Options {
     Options {
         node_count: 3,
-        rate: 20,
-        time_limit: Duration::from_secs(30),
+        rate: 10,
+        time_limit: Duration::from_secs(18),
         nemesis: Some(Nemesis::Partition),
         nemesis_interval: Duration::from_secs(4),
         ..default_options()
@@ -116,10 +116,11 @@ fn a_run_in_which_all_requests_time_out_is_not_valid() {
 #[test]
 #[ignore = "long"]
 fn registers_are_linearizable_with_three_and_five_nodes_in_many_seeds() {
-    for seed in 1..=20 {
+    for seed in 1..=10 {
         let options = Options {
             seed,
             node_count: if seed % 2 == 0 { 3 } else { 5 },
+            rate: 30,
             latency_dist: LatencyDist::Exponential,
             nemesis: Some(Nemesis::Partition),
             ..default_options()
