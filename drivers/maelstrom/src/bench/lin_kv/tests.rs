@@ -116,6 +116,8 @@ fn a_run_in_which_all_requests_time_out_is_not_valid() {
 #[test]
 #[ignore = "long"]
 fn registers_are_linearizable_with_three_and_five_nodes_in_many_seeds() {
+    let mut invoked = 0;
+    let mut completed = 0;
     for seed in 1..=10 {
         let options = Options {
             seed,
@@ -126,6 +128,11 @@ fn registers_are_linearizable_with_three_and_five_nodes_in_many_seeds() {
             ..default_options()
         };
         let report = run(&options, Backend::Registers).expect("valid options");
-        assert_eq!(report.verdict, Verdict::Valid, "{report}");
+        assert!(report.verdict != Verdict::Invalid && report.undecided_count == 0, "{report}");
+        invoked += report.invoke_count;
+        completed += report.completed_count;
     }
+
+    // One run can be unavailable for most of its time, because a ring of three nodes has only one-way links.
+    assert!(completed * 2 >= invoked, "{completed} of {invoked} operations completed");
 }

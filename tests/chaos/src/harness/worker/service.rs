@@ -1,7 +1,7 @@
 //! A sharded service that only holds its shards.
 //!
-//! It uses no registers, so it also runs with voters of an earlier release. Its work starts as soon as it gains
-//! a shard, so no round trip can hide an overlap with the previous owner.
+//! It uses no registers, so it also runs with voters of an earlier release. Its work starts as soon as it
+//! gains a shard, so no round trip can hide an overlap with the previous owner.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
