@@ -19,5 +19,9 @@ pub fn config() -> Config {
     let mut config = Config::lan("maelstrom");
     config.election.mode = ElectionMode::Lease;
     config.election.lease = Duration::from_secs(2);
+
+    // Reconnect soon after a partition heals, because the next one follows within seconds.
+    config.membership.heal_interval = Duration::from_secs(2);
+    config.membership.join_interval = Duration::from_secs(1);
     config
 }
