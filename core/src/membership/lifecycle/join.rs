@@ -109,6 +109,11 @@ impl Membership {
             .join_targets
             .all_with_temporary()
             .any(|join_target| join_target.addr == to && join_target.tries > TRIES_MIN);
+        if is_unanswered {
+            // Otherwise the next echo, which may carry the same cookie, would be ignored as a repetition.
+            self.join_targets.update(to, |join_target| join_target.cookie = 0);
+        }
+
         let cookie = if is_unanswered || self.join_targets.uses_new_port(to) { 0 } else { cookie };
         if is_multicast_or_broadcast(to.ip()) {
             self.send_multicast_join(to, cx)

@@ -115,6 +115,23 @@ fn a_run_in_which_all_requests_time_out_is_not_valid() {
 
 #[test]
 #[ignore = "long"]
+fn a_join_that_a_partition_interrupts_completes_soon_after_the_partition() {
+    // In this run, a node is isolated for ten seconds after it has received its seeds' cookies. The registers
+    // cannot be created until it has joined.
+    let options = Options {
+        seed: 3,
+        rate: 30,
+        time_limit: Duration::from_secs(15),
+        latency_dist: LatencyDist::Exponential,
+        nemesis: Some(Nemesis::Partition),
+        ..default_options()
+    };
+    let report = run(&options, Backend::Registers).expect("valid options");
+    assert!(report.completed_count > 0, "{report}");
+}
+
+#[test]
+#[ignore = "long"]
 fn registers_are_linearizable_with_three_and_five_nodes_in_many_seeds() {
     let mut invoked = 0;
     let mut completed = 0;
