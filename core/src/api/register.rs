@@ -190,7 +190,7 @@ pub enum RegisterError {
     /// The request was sent, but no result arrived. It may have taken effect.
     ///
     /// Read the key to find out. Once a later request of this process has succeeded, the write has either
-    /// happened or never will. It is safe to repeat a fenced read.
+    /// happened or never will. A rejoin counts as a new process. It is safe to repeat a fenced read.
     Unknown,
 }
 
