@@ -11,13 +11,14 @@ use super::codec::{Codec, codec};
 use super::env::Env;
 use super::message::{Ack, Ballot, Message, Stamp};
 use super::table::Table;
+use crate::api::boot::Boot;
 use crate::base::id::{NodeId, Slot};
 
 /// The number of leaders whose responses may wait for one write.
 const WAITING_ACKS_MAX: usize = 4;
 
 /// The start of the log slot. The entries since the snapshot follow it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LogHeader {
     pub(super) disk_id: u64,
     pub(super) may_be_rolled_back: bool,
@@ -28,6 +29,24 @@ pub(super) struct LogHeader {
 }
 
 codec!(struct LogHeader { disk_id, may_be_rolled_back, promised, origin, stamp });
+
+impl Boot {
+    /// Declares that a file of the [registers](crate::registers) was damaged, and was restored as missing.
+    /// Call this after restoring all slots.
+    ///
+    /// If no member has another copy, the registers then need a recovery, instead of starting empty.
+    pub fn mark_registers_damaged(&mut self) {
+        let has_snapshot =
+            self.restored.iter().any(|(slot, bytes)| *slot == Slot::Registers && !bytes.is_empty());
+
+        // Either remaining file shows the loss by itself. Otherwise, supply a log that lacks its entries.
+        for (slot, bytes) in &mut self.restored {
+            if *slot == Slot::RegistersLog && bytes.is_empty() && !has_snapshot {
+                *bytes = LogHeader { stamp: Stamp::LOST, ..LogHeader::default() }.encode();
+            }
+        }
+    }
+}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Disk {

@@ -35,6 +35,14 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
+    /// The stamp of the placeholder for a table that was lost. No leader uses round 0.
+    pub(super) const LOST: Self = Self { era: 0, ballot: Ballot { round: 0, boot: 0 }, index: 1 };
+
+    /// Returns whether this stamp belongs to a real table, and not to a placeholder.
+    pub(super) fn has_data(self) -> bool {
+        self.exists() && self != Self::LOST
+    }
+
     /// Returns whether this stamp belongs to a table that has been created.
     pub(super) const fn exists(self) -> bool {
         self.index > 0

@@ -62,10 +62,10 @@ impl View<'_> {
 
         let replicas = statuses.into_iter().map(|(id, status)| ReplicaStatus {
             id,
-            version: status.stamp.exists().then(|| status.stamp.version()),
+            version: status.stamp.has_data().then(|| status.stamp.version()),
             is_admitted: status.is_admitted_by(id, &table.sets),
             has_disk: status.has_disk,
-            is_foreign: status.is_foreign,
+            is_foreign: status.is_foreign && status.stamp.has_data(),
         });
         replicas.collect()
     }

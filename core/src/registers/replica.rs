@@ -82,11 +82,23 @@ impl Replica {
             let is_same_generation = !header.stamp.exists() || header.origin == replica.table.origin;
             if is_same_generation && replica.table.stamp >= header.stamp {
                 replica.process.disk = header.disk_id;
+            } else if !replica.table.exists() {
+                replica.mark_table_lost();
             }
         }
 
         replica.promised = replica.promised.max(replica.table.stamp.ballot);
         Ok(replica)
+    }
+
+    /// Installs an empty placeholder that belongs to no generation. Like any foreign table, it counts as a
+    /// wiped disk, and keeps a leader from creating the registers again (rule I7).
+    fn mark_table_lost(&mut self) {
+        self.table.origin = u64::MAX;
+        self.table.stamp = Stamp::LOST;
+        if let Some(disk) = &mut self.disk {
+            disk.require_snapshot();
+        }
     }
 
     /// Handles a reseed. The memory may come from an old snapshot, and then lacks acknowledged writes.
@@ -275,7 +287,7 @@ impl Replica {
     pub(super) fn replace_table(&mut self, table: Table, env: &mut Env<'_>) {
         let continues_history = (table.origin, table.stamp.era) == (self.table.origin, self.table.stamp.era)
             && table.stamp >= self.table.stamp;
-        if self.table.exists() && !continues_history {
+        if self.table.stamp.has_data() && !continues_history {
             env.out.notices.push(Notice::RegistersReplaced { keys: self.table.keys() });
         }
 

@@ -100,7 +100,7 @@ fn create_table(rounds: &mut Rounds, env: &Env<'_>) -> Result<Takeover, Obstacle
 
     let has_foreign_table = rounds.latest_acks().any(|(_, ack)| ack.status.stamp.exists());
     if has_foreign_table || holders.iter().any(|id| rounds.response(*id).is_none()) {
-        let has_no_table = |id: &NodeId| rounds.response(*id).is_some_and(|status| !status.stamp.exists());
+        let has_no_table = |id: &NodeId| rounds.response(*id).is_some_and(|status| !status.stamp.has_data());
         let empty: Vec<NodeId> = env.voters.iter().copied().filter(has_no_table).collect();
         let lacking = if empty.is_empty() { env.voters.to_vec() } else { empty };
         return Err(Obstacle::Blocked(RegisterState::NeedsRecovery(lacking)));
@@ -128,7 +128,7 @@ fn recover_table(
         Recovery::From(id) => id,
     };
     let stamp = rounds.response(source).ok_or(Obstacle::Waiting)?.stamp;
-    if stamp.exists() {
+    if stamp.has_data() {
         Ok(Takeover { source, stamp, era, first_set })
     } else {
         Err(Obstacle::NothingToRecover)

@@ -182,6 +182,25 @@ fn wiping_a_majority_requires_a_recovery() {
     }
 }
 
+// Rule I7.
+#[test]
+fn logs_without_their_snapshots_require_a_recovery() {
+    let mut cluster = Cluster::new();
+    for _ in 0..30 {
+        cluster.put(&"v".repeat(900));
+    }
+    cluster.lan.stored.retain(|(_, slot, ..)| *slot != Slot::Registers);
+
+    // The second start sees the files that the first one has written.
+    for _ in 0..2 {
+        cluster.restart(&[1, 2, 3]);
+        assert_eq!(cluster.get(), unavailable(NeedsRecovery(node_ids(&[1, 2, 3]))));
+    }
+    assert_eq!(cluster.recover(Recovery::From(NodeId(1))), Err(Rejected::NothingToRecover.into()));
+    assert_eq!(cluster.recover(Recovery::Empty), Ok(RegisterResponse::Recovered));
+    cluster.put("new");
+}
+
 #[test]
 fn recovery_of_working_registers_is_refused() {
     let mut cluster = Cluster::new();

@@ -49,7 +49,7 @@ pub(crate) fn version(text: &str) -> Result<Version, String> {
     let invalid = || {
         format!(
             "invalid version {text:?}: expected a value such as 1790000000000000000.7, as shown by `bruit \
-             kv get --json` and `bruit get --all`"
+             kv get --json`, `bruit register get --json` and `bruit get --all`"
         )
     };
     let (epoch, number) = text.split_once('.').ok_or_else(invalid)?;

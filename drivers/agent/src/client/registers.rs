@@ -70,7 +70,10 @@ fn print_reply(command: &RegisterCommand, reply: &Reply, json: bool) -> Result<(
     }
 
     if let RegisterCommand::Recover { yes: false, .. } = command {
-        warn("nothing was changed; a recovery can lose acknowledged writes, so add --yes to confirm it");
+        warn(
+            "nothing was changed; if the registers cannot serve, repeat this on the leader with --yes; a recovery \
+             can lose acknowledged writes",
+        );
     }
     Ok(())
 }

@@ -187,3 +187,14 @@ fn a_sole_voter_with_a_damaged_log_serves_only_after_a_confirmed_recovery() {
     assert_outcome(&register(&agent, "recover --yes"), 0, "recovered  1 keys");
     assert_outcome(&register(&agent, "get k"), 0, "vvv");
 }
+
+#[test]
+fn registers_do_not_start_empty_if_their_only_file_is_damaged() {
+    let dir = tempfile::tempdir().expect("a directory");
+    fs::create_dir(dir.path().join("a")).expect("created");
+    fs::write(dir.path().join("a/registers-log.slot"), "damaged").expect("written");
+
+    let settings = "[election]\nlease = '600ms'\npatience = '75ms'\n";
+    let agent = Agent::start_with(dir.path(), "a", &[], &["--voters", "a"], settings);
+    agent.wait("the warning", |line| line["event"] == "registers" && line["state"] == "needs_recovery");
+}

@@ -144,6 +144,9 @@ impl Settings {
                 Some(slots.swap_remove(index).1)
             });
         }
+        if state.as_ref().is_some_and(StateDir::has_damaged_registers) {
+            boot.mark_registers_damaged();
+        }
 
         let clock = environment.start_clock();
         let now = clock.now();

@@ -7,12 +7,20 @@ use std::path::{Path, PathBuf};
 use bruit_core::Slot;
 use bruit_core::state_file::Damage;
 
-use super::archive_names::read_generations;
+use super::archive_names::{REGISTER_SLOTS, read_generations};
 use super::register_wal::{self, LogFreshness};
 use super::{StateDir, StateError};
 use crate::trouble::Trouble;
 
 impl StateDir {
+    /// Returns whether this start or an earlier one has found a damaged register file.
+    pub(crate) fn has_damaged_registers(&self) -> bool {
+        REGISTER_SLOTS.iter().any(|slot| {
+            self.ignored.contains(slot)
+                || self.path.join(slot.file_name()).with_extension("damaged.slot").exists()
+        })
+    }
+
     /// Renames the damaged files, and returns a report for each. A file that cannot be renamed is ignored.
     ///
     /// # Errors
