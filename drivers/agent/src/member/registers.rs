@@ -11,7 +11,9 @@ use crate::base::label::quoted;
 use crate::member::handler::RequestHandler;
 use crate::protocol::maps::parse_expect;
 use crate::protocol::refusal::{Code, Refusal};
-use crate::protocol::registers::{FenceView, RecoverySource, RegisterStatusView, RegisterView, remedy};
+use crate::protocol::registers::{
+    FenceView, RecoverySource, RegisterStatusView, RegisterView, put_request, remedy,
+};
 use crate::protocol::{Reply, warnings};
 
 impl RequestHandler {
@@ -127,9 +129,4 @@ impl RequestHandler {
             RegisterErrorKind::Unknown | _ => Refusal::new(Code::OutcomeUnknown, error.to_string()),
         }
     }
-}
-
-pub(super) fn put_request(key: String, value: &Bytes) -> Result<RegisterRequest, Refusal> {
-    let value = value.to_vec().ok_or_else(|| Refusal::invalid("the value is not hexadecimal"))?;
-    Ok(RegisterRequest::put(key, value))
 }

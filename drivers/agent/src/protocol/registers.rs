@@ -1,7 +1,7 @@
 //! Registers, fences and the state of the replicas, for display and for the control socket.
 
 use bruit_udp::core::registers::ReplicaStatus;
-use bruit_udp::{Fence, Leadership, Node, NodeId, Register, RegisterState};
+use bruit_udp::{Fence, Leadership, Node, NodeId, Register, RegisterRequest, RegisterState};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
@@ -244,4 +244,10 @@ fn diskless_warning(node: &Node) -> Option<String> {
             names.join(", ")
         )
     })
+}
+
+/// Decodes the value of a put.
+pub(crate) fn put_request(key: String, value: &Bytes) -> Result<RegisterRequest, Refusal> {
+    let value = value.to_vec().ok_or_else(|| Refusal::invalid("the value is not hexadecimal"))?;
+    Ok(RegisterRequest::put(key, value))
 }
