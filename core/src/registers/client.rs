@@ -18,6 +18,7 @@ use crate::api::register::{RegisterError, RegisterOp, RegisterRequest, RegisterR
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::error::Rejected;
+use crate::membership::Attempt;
 
 /// The approximate size of a request without its key and value.
 const REQUEST_OVERHEAD_BYTES: usize = 96;
@@ -44,9 +45,13 @@ struct PendingRequest {
 
 impl PendingRequest {
     fn send(&mut self, leader: NodeId, term: Ballot, floor: u64, polls_before: u64, env: &mut Env<'_>) {
+        // A repeated request is also forwarded, because the direct link may work only towards this node.
+        let attempt = Attempt::retry_if(self.binding.is_some());
         self.binding = Some(Binding { leader, term, sent_at: env.now, polls_before, gives_up_at: Time::MAX });
+
         let request = self.request.clone();
-        env.send(leader, Message::Request { boot: env.boot, seq: self.seq, floor, term, request });
+        let message = Message::Request { boot: env.boot, seq: self.seq, floor, term, request };
+        env.send_attempt(leader, message, attempt);
     }
 }
 

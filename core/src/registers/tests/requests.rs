@@ -197,3 +197,14 @@ fn requests_reach_the_leader_through_another_member() {
     cluster.put("second");
     assert_eq!(cluster.value(), "second");
 }
+
+// Rule B24.
+#[test]
+fn lost_request_is_forwarded_before_probes_detect_a_one_way_link() {
+    let mut cluster = Cluster::new();
+    cluster.lan.broken = vec![(4, 3)];
+
+    cluster.submit(4, Command::Register(RegisterRequest::put("key", "second")));
+    cluster.lan.run(400);
+    assert_eq!(cluster.lan.nodes[&4].registers().pending(), 0);
+}
