@@ -41,7 +41,7 @@ impl Broadcast {
             if let Payload::Broadcast(id) = id {
                 self.log.learn(id, Duration::ZERO, cx);
             }
-            return self.on_local_message(from.id, id, task, peers, cx);
+            return self.on_local_message(from, id, task, peers, cx);
         }
 
         // Postpone the next repair request even if this message is a duplicate. Otherwise this node would
@@ -84,7 +84,7 @@ impl Broadcast {
     /// Handles a local message that a peer has sent back.
     fn on_local_message(
         &mut self,
-        from: NodeId,
+        from: Peer,
         id: Payload,
         task: ForwardTask,
         peers: Peers<'_>,
@@ -93,9 +93,13 @@ impl Broadcast {
         let (parts, bcx) = &mut self.parts(peers, cx);
         match task {
             ForwardTask::Keep { .. } => parts.collector.on_collected(id, bcx),
+            // The origin may be the sender's intermediary for members that it cannot reach (rule B17).
+            ForwardTask::Relay { .. } if bcx.log.find(id).is_some() => {
+                self.run_forward_task(from, id, task, None, peers, cx);
+            }
             ForwardTask::Relay { tag, .. } => {
                 let ack = Progress::Done(AckCount::one(bcx.queue.local_hash()));
-                bcx.queue.acknowledge(from, tag, ack, bcx.cx.now);
+                bcx.queue.acknowledge(from.id, tag, ack, bcx.cx.now);
             }
             ForwardTask::Push { .. } | ForwardTask::Collect => {}
         }

@@ -81,6 +81,25 @@ fn message_is_forwarded_around_broken_links() -> Checked {
     group.finish()
 }
 
+// Rule B17: the peer that reaches a member may be the origin of the message.
+#[test]
+#[ignore = "long"]
+fn origin_forwards_its_own_write_for_a_delegate_with_a_broken_link() -> Checked {
+    let mut group = BroadcastCluster::of(397, 20, BroadcastConfig::relay())?;
+    for other in 1..19 {
+        group.lan.sim.partition(&Partition::Pair { a: Index(19), b: Index(other) })?;
+    }
+    group.lan.sim.run_for(secs(120))?;
+
+    for round in 0..20 {
+        let key = format!("k{round}");
+        group.lan.sim.command(Index(0), bruit_core::Command::Kv(vec![bruit_core::Write::put(&key, "v")]))?;
+        group.lan.sim.run_for(millis(150))?;
+        assert!(group.lan.node(19).kv().get(&key).is_some(), "{key} is missing");
+    }
+    Ok(())
+}
+
 /// Without forwarding, the write would take seconds to arrive. KV writes have no sequence numbers, so only
 /// anti-entropy would notice that one is missing.
 // Rule B17: a node remembers which peer can reach a member that it cannot reach directly.
