@@ -344,6 +344,18 @@ impl Detector {
         }
     }
 
+    /// Forgets the intermediary if the member for which it was chosen has responded directly. If another member
+    /// responds again after failed probes, a partition may have healed, so that member is probed next.
+    fn review_intermediary(&mut self, responder: NodeId, failed_probes: u8) {
+        let Some((_, member)) = self.prober.intermediary else { return };
+
+        if member == responder {
+            self.prober.intermediary = None;
+        } else if failed_probes > 0 {
+            self.prober.probe_soon(member);
+        }
+    }
+
     /// Records the result of a probe. A target that has missed its first probe is queued for another one.
     pub(super) fn on_probe_result(
         &mut self,
@@ -363,8 +375,8 @@ impl Detector {
         }
 
         let mut after = before.after(acks);
-        if after.failed_probes == 0 && self.prober.intermediary.is_some_and(|(_, member)| member == target) {
-            self.prober.intermediary = None;
+        if after.failed_probes == 0 {
+            self.review_intermediary(target, before.failed_probes);
         }
 
         // A helper that has reached an unresponsive member becomes the preferred intermediary.
