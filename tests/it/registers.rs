@@ -7,10 +7,11 @@ use core::time::Duration;
 use bruit_core::election::Leadership;
 use bruit_core::limits::REGISTERS_QUOTA_MAX;
 use bruit_core::registers::{RegisterRequest, RegisterResponse};
+use bruit_core::wire::{Kind, describe};
 use bruit_core::{Command, ElectionMode, Notice, Time};
-use bruit_sim::{Delay, Index, Link, Loss, Memory, NetworkConfig, Op, RegisterAction, Violation};
+use bruit_sim::{Delay, Index, Link, Loss, Memory, NetworkConfig, Op, Partition, RegisterAction, Violation};
 
-use crate::support::{Checked, Lan, lan, link, millis, secs};
+use crate::support::{Capture, Checked, Lan, lan, link, millis, secs};
 
 /// The first three members are voters, and the third leads.
 const FOLLOWER: Index = Index(1);
@@ -20,13 +21,17 @@ const CLIENT: Index = Index(3);
 /// The number of registers of 984 bytes, including their overhead, that leave room for just one more.
 const FULL_ROWS: usize = REGISTERS_QUOTA_MAX as usize / 984 - 1;
 
-fn serving_cluster() -> Result<Lan, Violation> {
+fn cluster_with_leader(members: u32) -> Result<Lan, Violation> {
     let mut config = lan();
     config.election.mode = ElectionMode::Lease;
-    let mut lan = Lan::configured(1, 4, &config)?;
+    let mut lan = Lan::configured(1, members, &config)?;
     lan.sim.apply(Op::Roster { node: Index(0), voters: 3, others: 1, domains: 0 })?;
     lan.until(secs(30), |cluster| cluster.leads(LEADER))?;
+    Ok(lan)
+}
 
+fn serving_cluster() -> Result<Lan, Violation> {
+    let mut lan = cluster_with_leader(4)?;
     lan.sim.command(CLIENT, Command::Register(RegisterRequest::get("w")))?;
     await_results(&mut lan, CLIENT)?;
     lan.notices.clear();
@@ -144,4 +149,47 @@ fn registers_tolerate_disk_writes_of_one_second() -> Checked {
 #[ignore = "long"]
 fn registers_tolerate_a_voter_whose_link_is_slower_than_the_writes() -> Checked {
     assert_tolerated(20, &[Op::LinkRate { node: FOLLOWER, kbit: 100, queue_bytes: 65_536 }])
+}
+
+/// No probe has found the broken link yet, so requests for parts take the return path of forwarded responses.
+#[test]
+#[ignore = "long"]
+fn list_is_downloaded_around_a_link_that_has_just_broken() -> Checked {
+    let mut lan = cluster_with_leader(24)?;
+    for row in 0..40 {
+        lan.sim.command(LEADER, Command::Register(RegisterRequest::put(format!("r{row}"), vec![7; 900])))?;
+    }
+    await_results(&mut lan, LEADER)?;
+
+    for client in [10, 15, 20].map(Index) {
+        lan.sim.partition(&Partition::OneWay { from: vec![client], to: vec![LEADER] })?;
+        lan.sim.command(client, Command::Register(RegisterRequest::list("r")))?;
+        let took = await_results(&mut lan, client)?;
+
+        assert!(took <= secs(6), "{client} waits for {took:?}");
+        assert!(lan.notices.has(client.0, |notice| matches!(notice, Notice::Register { result: Ok(_), .. })));
+    }
+    Ok(())
+}
+
+#[test]
+fn polls_are_not_forwarded_while_the_leader_responds() -> Checked {
+    // The creation of the registers needs all voters, so the request waits.
+    let mut lan = cluster_with_leader(4)?;
+    lan.sim.crash(FOLLOWER)?;
+    lan.sim.run_for(secs(10))?;
+
+    let capture = Capture::default();
+    lan.sim.check(capture.clone());
+    lan.sim.command(CLIENT, Command::Register(RegisterRequest::get("w")))?;
+    lan.sim.run_for(secs(5))?;
+
+    let sent = |wanted| {
+        let has_kind =
+            |bytes: &[u8]| describe(bytes).is_ok_and(|sent| sent.kinds().any(|kind| kind == wanted));
+        capture.datagrams().iter().filter(|sent| sent.from == CLIENT && has_kind(&sent.bytes)).count()
+    };
+    assert!(sent(Kind::RegisterBatch) >= 3);
+    assert_eq!(sent(Kind::Forward), 0);
+    Ok(())
 }

@@ -11,7 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::context::{Ctx, ReturnPath};
 use crate::reconcile::Peer;
-use crate::wire::{Forward, Forwarded, Forwarding, Message, forwardable};
+use crate::wire::{Capability, Forward, Forwarded, Forwarding, Kind, Message, forwardable};
 
 /// The number of members whose last forwarder is remembered.
 const FORWARDERS_MAX: usize = 64;
@@ -69,9 +69,9 @@ impl Peers<'_> {
         // B27).
         let is_throttled = attempt == Attempt::Retry && cx.backoff > 1 && rng.below(cx.backoff as usize) > 0;
         let forwarders = match attempt {
-            Attempt::Retry | Attempt::Urgent if !is_throttled => self.retry_forwarders(to.id, rng),
+            Attempt::Retry | Attempt::Urgent if !is_throttled => self.retry_forwarders(to.id, message, rng),
             Attempt::First | Attempt::Retry | Attempt::Urgent => {
-                self.intermediary_for(to.id).into_iter().collect()
+                self.intermediary_for(to.id).filter(|id| self.can_forward(*id, message)).into_iter().collect()
             }
         };
 
@@ -82,10 +82,15 @@ impl Peers<'_> {
         }
     }
 
+    /// Returns false if a member's release does not know the message, and would therefore drop its envelope.
+    fn can_forward(self, id: NodeId, message: &Message<'_>) -> bool {
+        message.kind() != Kind::RegisterBatch || self.supports(id, Capability::Registers)
+    }
+
     /// Returns the members that should forward a retry: the last forwarder that worked, the failure
     /// detector's preferred intermediary, and a random member in case neither reaches the receiver.
-    fn retry_forwarders(self, to: NodeId, rng: &mut Rng) -> SmallVec<[NodeId; 3]> {
-        let is_usable = |id| id != to && self.is_responsive(id);
+    fn retry_forwarders(self, to: NodeId, message: &Message<'_>, rng: &mut Rng) -> SmallVec<[NodeId; 3]> {
+        let is_usable = |id| id != to && self.is_responsive(id) && self.can_forward(id, message);
         let intermediary = self.membership.detector.prober.intermediary.map(|(intermediary, _)| intermediary);
         let known = self.membership.forwarders.last_for(to).into_iter().chain(intermediary);
 

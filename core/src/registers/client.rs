@@ -179,6 +179,9 @@ impl Client {
                 }
             }
             Reply::State { term, state } => {
+                self.state_poll.on_delivered();
+                self.result_poll.on_delivered();
+
                 let is_from_leader = self.leader.is_some_and(|(leader, _)| leader == from);
                 let is_reordered = self.serving_term(env).is_some_and(|serving| term < serving);
                 if is_from_leader && !is_reordered {

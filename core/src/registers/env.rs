@@ -163,6 +163,8 @@ impl Env<'_> {
 pub(super) struct RetryTimer {
     sent_at: Option<Time>,
     doublings: u32,
+    /// Whether nothing shows that the latest request has arrived. Only then is the next one forwarded.
+    may_be_lost: bool,
 }
 
 impl RetryTimer {
@@ -174,7 +176,13 @@ impl RetryTimer {
     /// Restarts the timer, because a request was sent.
     pub(super) fn on_sent(&mut self, env: &mut Env<'_>) {
         self.sent_at = Some(env.now);
+        self.may_be_lost = true;
         env.wake_at(env.now + self.interval(env));
+    }
+
+    /// Records that the latest request has arrived, although its result may still be outstanding.
+    pub(super) const fn on_delivered(&mut self) {
+        self.may_be_lost = false;
     }
 
     pub(super) const fn on_response(&mut self) {
@@ -183,7 +191,7 @@ impl RetryTimer {
 
     /// Returns the attempt that is due now, if any, and restarts the timer. The first attempt is due immediately.
     pub(super) fn next_attempt(&mut self, env: &mut Env<'_>) -> Option<Attempt> {
-        let attempt = Attempt::retry_if(self.sent_at.is_some());
+        let attempt = Attempt::retry_if(self.may_be_lost);
         if let Some(sent_at) = self.sent_at {
             let interval = self.interval(env);
             if !env.is_due(sent_at + interval) {
