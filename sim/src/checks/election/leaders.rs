@@ -86,7 +86,7 @@ impl Leaders {
         if notified_token == token {
             return Ok(());
         }
-        Err(cx.violation(node, format!("the last notice was that {notified}, but its token is {token:?}")))
+        Err(cx.violation(node, format!("the last notice was \"{notified}\", but its token is {token:?}")))
     }
 
     fn check_side(side: &[Index], cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -118,7 +118,7 @@ impl Leaders {
                 if (leader, followed_token) == (id, token));
             if !follows {
                 let text =
-                    format!("this member reports that {leadership}, but {leader} leads with token {token}");
+                    format!("this member reports \"{leadership}\", but {leader} leads with token {token}");
                 return Err(cx.violation(*index, text));
             }
         }
@@ -134,11 +134,17 @@ impl Check<CheckContext<'_>> for Leaders {
 
         match *event {
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
-                if self.notified.insert(node, *leadership) == Some(*leadership) {
-                    return Err(cx.violation(node, format!("duplicate notice that {leadership}")));
+                let previous = self.notified.insert(node, *leadership);
+                if previous == Some(*leadership) {
+                    return Err(cx.violation(node, format!("duplicate notice \"{leadership}\"")));
+                }
+
+                // With tiny limits, a leader runs out of fencing tokens and resigns after 100 grants (rule E21).
+                if matches!(previous, Some(Leadership::Leading { .. })) && super::has_tiny_limits(node, cx) {
+                    self.changed_at = cx.at;
                 }
                 if self.is_stable(cx.bounds.agreement, cx) {
-                    let text = format!("notice that {leadership}, long after the last change");
+                    let text = format!("notice \"{leadership}\", long after the last change");
                     return Err(cx.violation(node, text));
                 }
             }
@@ -189,7 +195,7 @@ mod tests {
         history.after(Duration::from_secs(9)).ends().assert_violation("no leader");
 
         let mut history = Fixture::configured(2, "CE3", lease_config());
-        history.after(at).sets_node(0, node).ends().assert_violation("this member reports that");
+        history.after(at).sets_node(0, node).ends().assert_violation("this member reports");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::registers::{RegisterOp, RequestId};
-use bruit_core::{Answer, Command, Notice, Time};
+use bruit_core::{Answer, Command, Node, Notice, Time};
 
 use super::traffic::has_register_messages;
 use crate::base::Index;
@@ -35,11 +35,16 @@ pub(super) fn request_timeout(node: Index, cx: &CheckContext<'_>) -> Duration {
     node.map_or(Duration::ZERO, |node| node.extended_config().registers.effective_timeout(node.config()))
 }
 
+/// Returns a node's own time. After a restore from a snapshot, it stands still until the host's clock catches up.
+fn node_time(node: Index, cx: &CheckContext<'_>) -> Time {
+    cx.nodes.local_now(node).max(cx.node(node).map_or(Time::ZERO, Node::now))
+}
+
 impl OneResult {
     fn extend_downloads(&mut self, node: Index, has_progress: impl Fn() -> bool, cx: &CheckContext<'_>) {
         for request in self.pending.get_mut(&node).into_iter().flatten() {
             if request.may_download && has_progress() {
-                request.since = cx.nodes.local_now(node);
+                request.since = node_time(node, cx);
             }
         }
     }
@@ -51,7 +56,7 @@ impl OneResult {
         };
 
         // The node is not at fault while its tick is late.
-        let now = cx.nodes.local_now(node);
+        let now = node_time(node, cx);
         let waited = now.since(oldest.since);
         if waited <= request_timeout(node, cx) || cx.nodes.next_wake(node).is_some_and(|wake| wake <= now) {
             return Ok(());
@@ -69,7 +74,7 @@ impl Check<CheckContext<'_>> for OneResult {
             Happening::Answered { node, answer } => {
                 let may_download = !core::mem::take(&mut self.is_submitting_single_key);
                 if let Ok(Answer::Requested(id)) = *answer {
-                    let since = cx.nodes.local_now(node);
+                    let since = node_time(node, cx);
                     self.pending.entry(node).or_default().push(PendingRequest { id, since, may_download });
                 }
             }
