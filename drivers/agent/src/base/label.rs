@@ -15,6 +15,11 @@ pub(crate) fn node_label(node: &Node, id: NodeId) -> String {
     label(&name, &id.to_string())
 }
 
+/// Formats a number of keys, such as "1 key".
+pub(crate) fn key_count(keys: usize) -> String {
+    format!("{keys} {}", if keys == 1 { "key" } else { "keys" })
+}
+
 /// Redacts all encryption keys in a message. Errors quote their input, and users sometimes pass a key where a
 /// path is expected.
 pub(crate) fn redact_keys(text: &str) -> String {

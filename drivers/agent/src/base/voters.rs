@@ -4,7 +4,7 @@ use bruit_udp::Leadership;
 use bruit_udp::core::quorum::Roster;
 use bruit_udp::core::{MemberState, Node, NodeId};
 
-use crate::base::label::harmless;
+use crate::base::label::{harmless, node_label};
 
 /// Returns a hint about voters that have left gracefully but still count towards the quorum size.
 pub(crate) fn departed_voters_hint(node: &Node) -> Option<String> {
@@ -39,10 +39,10 @@ pub(crate) fn is_live(node: &Node, id: NodeId) -> bool {
     node.member(id).is_some_and(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect))
 }
 
-/// Returns a node's name from the new roster, or else from the current roster.
+/// Returns a node's name from the new roster, the current roster or the member list, in that order.
 pub(crate) fn roster_node_label(node: &Node, new: &Roster, id: NodeId) -> String {
     let seat = new.nodes.get(&id).or_else(|| node.quorum().roster()?.nodes.get(&id));
-    seat.map_or_else(|| id.to_string(), |seat| harmless(&seat.name))
+    seat.map_or_else(|| node_label(node, id), |seat| harmless(&seat.name))
 }
 
 /// Whether the roster names this node as a voter.

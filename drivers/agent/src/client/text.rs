@@ -6,7 +6,7 @@ use bruit_driver::log;
 
 use crate::base::duration::format_ms;
 use crate::base::format::versions;
-use crate::base::label::{escaped_lines, harmless, label};
+use crate::base::label::{escaped_lines, harmless, key_count, label};
 use crate::base::table::table;
 use crate::config;
 use crate::protocol::keyring::KeyView;
@@ -131,7 +131,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Register(register) => register.value.escaped() + "\n",
         Reply::Registers(registers) => RegisterView::table(registers),
         Reply::RegisterStatus(status) => status.text(),
-        Reply::RegistersRecovered { keys } => format!("recovered  {keys} keys\n"),
+        Reply::RegistersRecovered { keys } => format!("recovered  {}\n", key_count(*keys)),
         Reply::KvImported { .. } | Reply::RegistersImported { .. } | Reply::RegisterTimeout { .. } => {
             String::new()
         }

@@ -5,7 +5,7 @@ use bruit_udp::{Fence, Leadership, Node, NodeId, Register, RegisterRequest, Regi
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
-use crate::base::label::{harmless, node_label, quoted};
+use crate::base::label::{harmless, key_count, node_label, quoted};
 use crate::base::table::table;
 use crate::base::voters::{is_live, is_voter, roster_node_label};
 use crate::protocol::messages::shortened;
@@ -160,7 +160,7 @@ impl RegisterStatusView {
             let version = replica.version.clone().unwrap_or_default();
             [replica.member.clone(), replica.state.clone(), storage.to_owned(), version]
         };
-        text += &format!("local copy {keys} keys, {bytes} of {quota_bytes} bytes\n\n");
+        text += &format!("local copy {}, {bytes} of {quota_bytes} bytes\n\n", key_count(*keys));
         text + &table(
             ["MEMBER", "STATE", "STORAGE", "VERSION"],
             &self.replicas.iter().map(row).collect::<Vec<_>>(),

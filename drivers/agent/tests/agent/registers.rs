@@ -184,7 +184,7 @@ fn a_sole_voter_with_a_damaged_log_serves_only_after_a_confirmed_recovery() {
         agent.cli(&["health"]).stdout.starts_with(b"not healthy: this voter does not count").then_some(())
     });
 
-    assert_outcome(&register(&agent, "recover --yes"), 0, "recovered  1 keys");
+    assert_outcome(&register(&agent, "recover --yes"), 0, "recovered  1 key");
     assert_outcome(&register(&agent, "get k"), 0, "vvv");
 }
 
