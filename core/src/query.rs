@@ -328,7 +328,9 @@ impl Queries {
     fn send_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.incoming.retain(|incoming| incoming.deadline > cx.now);
 
-        let retry_interval = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
+        // The estimate follows the latest probes closely. Without a margin, jitter alone causes retries.
+        let retry_interval =
+            peers.timeout().map_or(cx.config.membership.probe_timeout, |timeout| timeout * 2);
         for incoming in self.incoming.iter_mut().filter(|incoming| incoming.id.origin != self.me) {
             let MessageId { origin, epoch, seq } = incoming.id;
             let attempt = Attempt::retry_if(incoming.is_sent());
