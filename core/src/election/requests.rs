@@ -130,9 +130,8 @@ impl Election {
             return self.deadlines.arm(Timer::Send, cx.now + cx.config.election.patience, cx.now);
         }
 
-        let responses = self.proposer.open.last().map(|latest| latest.granted.len() + latest.refused.len());
-        let attempt = Attempt::retry_if(responses.is_some_and(|count| count < self.electorate.voters.len()));
-        self.retries = if responses.is_some() { self.retries.saturating_add(1) } else { 0 };
+        let attempt = Attempt::retry_if(self.awaits_live_voter(peers));
+        self.retries = if self.proposer.open.is_empty() { 0 } else { self.retries.saturating_add(1) };
 
         let term = self.next_term(peers, cx);
         let Some(vote_request) = self.proposer.next_request(term, cx.config.election.lease, cx.now) else {
@@ -148,6 +147,16 @@ impl Election {
             self.transmit(&previous, attempt, peers, cx);
         }
         self.send(vote_request, attempt, peers, cx);
+    }
+
+    /// Returns whether a live voter has not responded to the latest request. Voters that are down get no
+    /// requests, so their silence does not suggest a broken link.
+    fn awaits_live_voter(&self, peers: Peers<'_>) -> bool {
+        let Some(latest) = self.proposer.open.last() else { return false };
+        let has_responded =
+            |id| latest.granted.contains(&id) || latest.refused.iter().any(|(voter, _)| *voter == id);
+
+        self.electorate.voters.iter().any(|id| !has_responded(*id) && peers.receiver(*id).is_some())
     }
 
     /// Ends the lease or the attempt, and notifies the voters if they may have granted the lease (rule E16).
@@ -229,8 +238,18 @@ impl Election {
             Step::PreVote => settings.patience * (2 + self.higher_candidates),
             Step::Prepare | Step::Propose | Step::Release => term / 16,
         };
-        let delay = (first * (1 << self.retries.min(16))).min(limit.max(first));
+        let mut delay = (first * (1 << self.retries.min(16))).min(limit.max(first));
+
+        // A minority cannot win. When a voter returns, the change of the view repeats the pre-vote.
+        if vote_request.step == Step::PreVote && !self.has_live_majority(peers) {
+            delay = delay.max(settings.lease / 2);
+        }
         delay - self.rng.jitter(delay / 4)
+    }
+
+    fn has_live_majority(&self, peers: Peers<'_>) -> bool {
+        let is_live = |id: &&NodeId| **id == self.me || peers.receiver(**id).is_some();
+        self.electorate.voters.iter().filter(is_live).count() >= self.electorate.majority
     }
 
     /// Sends a request to each voter that has not granted it yet, including this node.
