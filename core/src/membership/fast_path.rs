@@ -60,6 +60,7 @@ impl Membership {
                 trust: Trust::Validated,
                 delta: false,
                 answers_join: false,
+                is_revived: false,
             };
             self.on_ack_with_roots(&source, probe.seq, cx);
         }

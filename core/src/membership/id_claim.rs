@@ -320,6 +320,7 @@ impl Membership {
             trust: Trust::Stale,
             delta: false,
             answers_join: false,
+            is_revived: false,
         };
 
         let is_own = header.sender == self.members.local.id;

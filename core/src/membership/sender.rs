@@ -139,11 +139,14 @@ impl Membership {
             trust: Trust::Unknown,
             delta: false,
             answers_join: false,
+            is_revived: false,
         };
         let can_accuse = header.incarnation != Incarnation::NONE;
 
         let mut arrival = IncomingDatagram { source, reply: Reply::default(), len, can_accuse };
+        let live_before = self.members.table.live();
         arrival.source.trust = self.classify_sender(header, from, &mut arrival.reply, cx);
+        arrival.source.is_revived = self.members.table.live() > live_before;
         arrival
     }
 

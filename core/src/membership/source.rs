@@ -20,6 +20,8 @@ pub(super) struct Source {
     pub(super) delta: bool,
     /// Whether the datagram responds to this node's Join. Its records are then accepted at any trust level.
     pub(super) answers_join: bool,
+    /// Whether the sender counts as live only because of this datagram's header.
+    pub(super) is_revived: bool,
 }
 
 impl Source {

@@ -390,11 +390,14 @@ impl Membership {
     /// which the sender is attributed. The cookie is returned to that join target instead of the source, so
     /// that a spoofer cannot direct traffic to a victim (rule B18).
     fn target_of_join_echo(&mut self, source: &Source) -> SocketAddr {
+        // A member that was Down until this echo may have moved, so that only the join target leads to it.
+        let is_reached =
+            |entry: Entry<'_>| entry.is_live() && (!source.is_revived || entry.is_at(source.from));
         let is_expected =
             self.join_targets.all_with_temporary().any(|join_target| join_target.addr == source.from)
                 || self.join_targets.found.remaining > 0
                 || source.sender == self.members.local.id
-                || self.members.table.get(source.sender).is_some_and(Entry::is_live);
+                || self.members.table.get(source.sender).is_some_and(is_reached);
         if is_expected {
             return source.from;
         }
