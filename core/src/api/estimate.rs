@@ -38,9 +38,9 @@ pub struct Estimate {
     /// A minority of several members suspects the loss once it has detected the majority as failed. The
     /// quorum is lost `quorum.timeout` later.
     pub quorum_doubted: Duration,
-    /// The mean failover time after the leader crashes, with leases. The old lease must expire and the
-    /// failure must be detected. If the leader resigns or leaves, failover takes three round trips. With
-    /// `election.lease_term`, a crash costs about one term.
+    /// The failover time after the leader crashes, with leases: the voters wait for the old lease to expire.
+    /// If the leader resigns or leaves, failover takes three round trips. With `election.lease_term`, a crash
+    /// costs about one term.
     #[doc(alias = "failover")]
     pub leader_replaced: Duration,
     /// How many times one member sends one update.
@@ -95,7 +95,7 @@ impl Estimate {
             spread,
             known_by_all,
             quorum_doubted: interval * (u32::from(settings.isolation_periods) + 1),
-            leader_replaced: term.unwrap_or_else(|| known_by_all.max(election.grant()) + election.patience),
+            leader_replaced: term.unwrap_or_else(|| election.grant()),
             transmissions: retransmissions(config, members),
             settled_bytes_per_second: 2 * per_second(PROBE_BYTES, interval),
             lease_bytes_per_second: per_second(LEASE_ASK_BYTES, renewal_interval),

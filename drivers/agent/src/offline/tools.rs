@@ -52,7 +52,7 @@ pub(crate) fn estimate(args: &EstimateArgs, file: Option<&ConfigFile>, json: boo
         row("time for an update to reach all members", format_duration(estimate.spread)),
         row("time until all members detect a crash (average)", format_duration(estimate.known_by_all)),
         row("time for an isolated member to detect quorum loss", format_duration(estimate.quorum_doubted)),
-        row("leader failover time with leases (average)", format_duration(estimate.leader_replaced)),
+        row("leader failover time with leases", format_duration(estimate.leader_replaced)),
         row("transmissions of an update per member", format!("{} times", estimate.transmissions)),
         row("steady-state traffic per member", format!("{} B/s", estimate.settled_bytes_per_second)),
         row(
