@@ -1,8 +1,8 @@
 //! Handles the requests for registers. The thread of the connection waits for the result.
 
 use bruit_udp::{
-    Expect, Recovery, RegisterError, RegisterErrorKind, RegisterRequest, RegisterResponse, Registers,
-    Rejected,
+    Expect, Recovery, RegisterError, RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterState,
+    Registers, Rejected,
 };
 
 use crate::base::bytes::Bytes;
@@ -88,7 +88,14 @@ impl RequestHandler {
             RecoverySource::Empty => Recovery::Empty,
         };
 
-        self.bruit.registers().recover(source).map_err(|error| self.register_refusal(&error))?;
+        self.bruit.registers().recover(source).map_err(|error| {
+            if let RegisterErrorKind::Unavailable(RegisterState::WaitingFor(_)) = error.kind() {
+                let remedy =
+                    "a recovery needs every voter: replace a lost one, or remove it with `bruit roster set`";
+                return Refusal::new(Code::Unavailable, format!("{error}; {remedy}"));
+            }
+            self.register_refusal(&error)
+        })?;
         Ok(Reply::RegistersRecovered { keys: self.bruit.read(|node| node.registers().keys()) })
     }
 
