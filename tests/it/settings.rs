@@ -134,11 +134,10 @@ fn list_of_settings() -> String {
                 continue;
             }
 
-            let shared = if path == "cluster" || compared.iter().any(|name| path.ends_with(name.as_str())) {
-                " **Shared.**"
-            } else {
-                ""
-            };
+            // The digest covers only `Config`. Its `quota_bytes` is that of the store.
+            let is_compared =
+                !path.starts_with("registers.") && compared.iter().any(|name| path.ends_with(name.as_str()));
+            let shared = if path == "cluster" || is_compared { " **Shared.**" } else { "" };
 
             let mut default = if path == "cluster" { "none".to_owned() } else { format_value(lan, &path) };
             for (preset, value) in [("local", local), ("wan", wan)] {
