@@ -308,11 +308,7 @@ impl World {
             self.resumed_ids.insert(id);
         }
 
-        debug_assert_eq!(
-            self.histories.len(),
-            node.get(),
-            "processes are numbered in the order of their start"
-        );
+        assert_eq!(self.histories.len(), node.get(), "processes are numbered in the order of their start");
         self.histories.push(History {
             id,
             runs: true,

@@ -100,7 +100,7 @@ impl Queue {
     /// Adds an entry. Among entries with equal times, the smaller `tie` comes first.
     pub(crate) fn push(&mut self, time: Time, tie: u64, due: Due) {
         self.sequence += 1;
-        debug_assert!(self.sequence < 1 << SEQUENCE_BITS, "2^40 entries take months to process");
+        assert!(self.sequence < 1 << SEQUENCE_BITS, "2^40 entries take months to process");
         let order = tie >> (64 - 24) << SEQUENCE_BITS | self.sequence;
         let entry = Entry { time, order, due };
 
