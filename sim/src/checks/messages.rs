@@ -241,7 +241,10 @@ impl Messages {
                 self.pending_broadcast.remove(&node);
                 self.resume(node, nodes);
             }
-            Happening::Handled { node } => self.track_local_map(at, node, nodes),
+            // A node also writes without a command, and sends the write before its event has been handled.
+            Happening::Handled { node } | Happening::Notice { node, notice: Notice::StoreChanged } => {
+                self.track_local_map(at, node, nodes)
+            }
             Happening::Saved { node } => {
                 if let Some(node_state) = nodes.node(node) {
                     self.saved.insert(node_state.id(), self.receivers[node.get()].clone());

@@ -197,6 +197,8 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         }
         Notice::Departed { acknowledged: true, .. } => Some("has left".into()),
         Notice::Departed { .. } => Some("has left without an acknowledgement".into()),
+        Notice::Unreached { id, addr, .. } => Some(format!("cannot reach {id} at {addr}")),
+        Notice::ReachedAgain { id, addr } => Some(format!("reaches {id} at {addr} again")),
         Notice::NotReachedBy { id } => Some(format!("reports that {id} cannot reach it")),
         Notice::Query { id, name, .. } => (detail >= Detail::Notices)
             .then(|| format!("receives query {name:?} from {}, as {id}", id.origin)),

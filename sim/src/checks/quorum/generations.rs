@@ -53,8 +53,9 @@ impl Lives {
 
         if self.followed.insert(index, origin) != Some(origin) && !is_authorized {
             cx.count_evaluation();
-            if !is_recent(self.last_followed.get(&origin), cx) && !self.has_voter_majority(index, roster, cx)
-            {
+            let is_followed =
+                is_recent(self.last_followed.get(&origin), cx) || is_followed_by_old_release(roster, cx);
+            if !is_followed && !self.has_voter_majority(index, roster, cx) {
                 let text = format!(
                     "uses a roster of generation {} from a disk, but no majority of its voters is \
                      present",
@@ -106,6 +107,12 @@ impl Lives {
 fn predates_generations(node: &Node) -> bool {
     let quorum = node.quorum();
     quorum.roster().is_some() && !quorum.sleeps() && quorum.life().is_unknown()
+}
+
+/// Returns whether a member whose release predates generations follows this roster.
+fn is_followed_by_old_release(roster: &Roster, cx: &CheckContext<'_>) -> bool {
+    let mut nodes = cx.world.indices().filter_map(|index| cx.node(index));
+    nodes.any(|node| predates_generations(node) && node.quorum().roster() == Some(roster))
 }
 
 fn generation_of(index: Index, cx: &CheckContext<'_>) -> Life {
