@@ -1,6 +1,7 @@
 //! Fuzzes leader election, either with forged lease requests and votes for one voter, or with a whole
 //! cluster.
 
+use core::time::Duration;
 use std::collections::BTreeSet;
 
 use bruit_core::quorum::{Roster, RosterChange, Seat};
@@ -204,7 +205,12 @@ impl Voter {
         }
 
         if request.step == Step::Propose {
-            self.granted = Some((owner, request.round, self.now + self.node.config().election.lease));
+            // The `heir` field requests a shorter term, which must not shorten an earlier grant (rule E26).
+            let lease = self.node.config().election.lease;
+            let term =
+                if request.heir == NodeId::NOBODY { lease } else { Duration::from_nanos(request.heir.0) };
+            let earlier = self.granted.map_or(Time::ZERO, |(.., until)| until);
+            self.granted = Some((owner, request.round, earlier.max(self.now + term)));
         }
     }
 }
