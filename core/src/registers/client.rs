@@ -179,8 +179,8 @@ impl Client {
                 }
             }
             Reply::State { term, state } => {
+                // This reply does not name its poll, so a poll for results may still be lost.
                 self.state_poll.on_delivered();
-                self.result_poll.on_delivered();
 
                 let is_from_leader = self.leader.is_some_and(|(leader, _)| leader == from);
                 let is_reordered = self.serving_term(env).is_some_and(|serving| term < serving);
