@@ -46,7 +46,9 @@ impl IncomingQuery {
             return None;
         }
 
-        *next = now + retry_interval.saturating_mul(1 << (*sent).min(12));
+        // The backoff must not skip the rest of the query, in which a broken link may have recovered.
+        let longest = (self.deadline.since(now) / 2).max(retry_interval);
+        *next = now + retry_interval.saturating_mul(1 << (*sent).min(12)).min(longest);
         *earliest = now + retry_interval;
         *sent = sent.saturating_add(1);
         Some(response)
