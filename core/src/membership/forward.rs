@@ -68,11 +68,13 @@ impl Peers<'_> {
         // While acks arrive late, the response is probably late too, and more copies would delay it (rule
         // B27).
         let is_throttled = attempt == Attempt::Retry && cx.backoff > 1 && rng.below(cx.backoff as usize) > 0;
+        let only = |id: Option<NodeId>| id.filter(|id| self.can_forward(*id, message)).into_iter().collect();
         let forwarders = match attempt {
-            Attempt::Retry | Attempt::Urgent if !is_throttled => self.retry_forwarders(to.id, message, rng),
-            Attempt::First | Attempt::Retry | Attempt::Urgent => {
-                self.intermediary_for(to.id).filter(|id| self.can_forward(*id, message)).into_iter().collect()
+            Attempt::First => only(self.intermediary_for(to.id)),
+            Attempt::Retry if is_throttled => {
+                only(self.intermediary_for(to.id).or_else(|| self.last_forwarder_if_silent(to.id, cx)))
             }
+            Attempt::Retry | Attempt::Urgent => self.retry_forwarders(to.id, message, rng),
         };
 
         for id in forwarders {
@@ -80,6 +82,14 @@ impl Peers<'_> {
                 cx.send_through(addr, id, to.id, message);
             }
         }
+    }
+
+    /// Returns the last forwarder of a member from which nothing arrives directly. Such a link is broken rather
+    /// than slow, but probes that back off can take a minute to show it.
+    fn last_forwarder_if_silent(self, id: NodeId, cx: &Ctx<'_>) -> Option<NodeId> {
+        let cutoff = cx.now - cx.config.membership.probe_interval.saturating_mul(cx.backoff);
+        let forwarder = self.membership.forwarders.last_for(id)?;
+        (!self.is_heard_since(id, cutoff) && self.is_responsive(forwarder)).then_some(forwarder)
     }
 
     /// Returns false if a member's release does not know the message, and would therefore drop its envelope.
