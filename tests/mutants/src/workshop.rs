@@ -18,7 +18,7 @@ const SEEDS: Range<u64> = 0..200;
 /// A sweep runs this many seeds at a time, and stops when one of them catches the mutant.
 const SLICE: usize = 4;
 
-/// A build, a test or a slice of the sweep that takes longer than this is stopped, because the mutant hangs.
+/// A test or a slice of the sweep that takes longer than this is stopped, because the mutant hangs.
 const LIMIT: Duration = Duration::from_secs(900);
 
 /// Selects the scenarios. It names the simulator too, so that both share one build of the libraries.
@@ -171,8 +171,12 @@ impl Workshop {
     }
 }
 
+/// Runs a build. It has no time limit, because a mutant cannot make the compiler hang.
 fn build(cargo: &mut Command) -> Result<(), String> {
-    let (built, text) = output(cargo)?;
+    let output = cargo.output().map_err(|error| error.to_string())?;
+    let built = output.status.success();
+
+    let text = String::from_utf8_lossy(&output.stderr);
     let errors: Vec<&str> = text.split("\n\n").filter(|message| message.starts_with("error")).collect();
     if built { Ok(()) } else { Err(format!("the build failed:\n{}", errors.join("\n"))) }
 }
