@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
-use crate::base::label::{escaped_lines, quoted};
+use crate::base::label::{escaped_lines, key_count, quoted};
 use crate::base::output::{print, print_bytes, print_raw};
 use crate::cli::KvCommand;
 use crate::client::backup::{Backup, batches};
@@ -134,7 +134,7 @@ fn delete_prefix(prefix: &str, control: Option<PathBuf>, json: bool) -> Result<(
     if json {
         print(json!({ "kv_deleted": { "keys": deleted } }));
     } else {
-        print(format_args!("deleted    {deleted} keys"));
+        print(format_args!("deleted    {}", key_count(deleted)));
     }
     Ok(())
 }
@@ -166,7 +166,7 @@ pub(super) fn print_imported(written: usize, kept: usize, json: bool) {
     if json {
         print(json!({ "imported": { "written": written, "kept": kept } }));
     } else {
-        let mut text = format!("written    {written} keys");
+        let mut text = format!("written    {}", key_count(written));
         if kept > 0 {
             write!(text, "; skipped {kept} that already had a value")
                 .expect("printing into a string cannot fail");

@@ -69,7 +69,7 @@ fn kv_import_durably_restores_an_exported_backup() {
     let file = file.to_str().expect("valid UTF-8");
     assert_eq!(
         a.cli_ok(&["kv", "import", "--if-absent", file]),
-        "written    1 keys; skipped 2 that already had a value\n"
+        "written    1 key; skipped 2 that already had a value\n"
     );
     assert_eq!(a.cli_ok(&["kv", "get", "b"]), "new\n");
 
