@@ -224,7 +224,7 @@ fn send_for_a_second(sim: &mut Sim<Recorder>, rate: u32) {
         sim.run_for(Duration::from_secs(1) / rate).expect(NO_CHECKS);
     }
     sim.run_for(end.since(sim.now())).expect(NO_CHECKS);
-    debug_assert!(Cluster::status(sim.cluster(), Index(0)) == bruit_sim::Status::Running);
+    assert!(Cluster::status(sim.cluster(), Index(0)) == bruit_sim::Status::Running);
 }
 
 fn table(sizes: &[u32], seconds: usize, cells: &[Cell]) -> String {

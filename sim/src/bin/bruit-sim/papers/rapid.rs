@@ -214,7 +214,7 @@ fn run_once(
 
     sim.heal_all().expect(NO_CHECKS);
     let healed_in = sim.run_until(HEAL_TIMEOUT, bruit_sim::Cluster::all_know_all).expect(NO_CHECKS);
-    debug_assert!(end > Time::ZERO);
+    assert!(end > Time::ZERO);
     Outcome {
         changes,
         false_downs,
