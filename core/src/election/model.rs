@@ -67,7 +67,7 @@ enum Violation {
     Token,
     /// A voter lowered its promise, broke it before it had lapsed, or revived a released round.
     Promise,
-    /// A vote for an earlier request was counted for the current request.
+    /// A vote was counted twice, or for a later request than its own.
     Vote,
 }
 
@@ -304,16 +304,16 @@ impl World {
         let State { nodes, votes, violations, .. } = state;
         votes.retain(|(voter, node, vote)| {
             let node = &nodes[*node];
-            let is_late = vote.granted && node.request(vote.ticket).is_none();
-            if is_late {
+            let is_counted = |request: &OpenRequest| request.granted.contains(&NodeId(*voter as u64));
+            let is_obsolete = node.request(vote.ticket).is_none_or(is_counted);
+            if vote.granted && is_obsolete {
                 let mut after = node.clone();
                 after.on_vote(NodeId(*voter as u64), *vote, 2, TICK * self.lease, NOW);
                 if (after.stage, &after.open) != (node.stage, &node.open) {
                     violations.insert(Violation::Vote);
                 }
             }
-            let is_counted = |request: &OpenRequest| request.granted.contains(&NodeId(*voter as u64));
-            vote.granted && !is_late && !node.request(vote.ticket).is_some_and(is_counted)
+            vote.granted && !is_obsolete
         });
         state.renumber_tickets();
 
@@ -465,7 +465,7 @@ impl Model for World {
             Property::always("promises are kept", |_, state: &State| {
                 !state.violations.contains(&Violation::Promise)
             }),
-            Property::always("late votes do not count", |_, state: &State| {
+            Property::always("late and duplicate votes do not count", |_, state: &State| {
                 !state.violations.contains(&Violation::Vote)
             }),
             Property::sometimes("both nodes lead in turn", |_, state: &State| {
