@@ -322,6 +322,11 @@ fn message_evicted_everywhere_is_reported_lost() {
     for _ in 0..100 {
         lan.send_text(1, &"big".repeat(21_000));
         lan.run(100);
+
+        // The loss closes the congestion windows, until their queues are dropped (rule C16).
+        if lan.nodes[&1].pending().messages > 0 {
+            lan.run(3_000);
+        }
     }
 
     lan.dropped_kinds.clear();
