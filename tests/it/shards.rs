@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 use bruit_core::shards::{ShardChange, ShardsState};
 use bruit_core::{Command, ElectionMode, Node, Notice, Time};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Check, Cluster, Happening, Index, Memory, Op, Spawn, Violation};
+use bruit_sim::{Check, Cluster, Happening, Index, Memory, Op, Partition, Spawn, Violation};
 
-use crate::support::{Checked, Lan, ROUND_TRIP, lan, millis, secs};
+use crate::support::{Checked, Lan, ROUND_TRIP, indices, lan, millis, secs};
 
 const SHARD_SET_NAME: &str = "orders";
 /// The longest time for which a moving shard has no owner. A move takes four messages of at most 10 ms each:
@@ -190,6 +190,26 @@ fn shards_move_only_after_the_locks_of_their_owner_expire() -> Checked {
             assert_eq!(workers.take().gained, share);
         }
     }
+    Ok(())
+}
+
+// Rule H2. CH3 fails if a shard is gained while the application is still stopping its work.
+#[test]
+#[ignore = "long"]
+fn owner_that_reconnects_just_after_losing_its_shards_has_time_to_stop() -> Checked {
+    let mut workers = Workers::new(1, 6, &[(SHARD_SET_NAME, 64)], Some(secs(9)))?;
+    let owner = Index(5);
+    let share = workers.owned(owner);
+
+    workers.lan.sim.partition(&Partition::Split { groups: vec![indices(0..5)] })?;
+    workers.lan.until(secs(10), |cluster| {
+        let set = cluster.node(owner).and_then(|node| node.shards(SHARD_SET_NAME));
+        set.is_some_and(|set| set.owned().count() == 0)
+    })?;
+    workers.lan.sim.heal_all()?;
+
+    workers.until_balanced(secs(60))?;
+    assert!(workers.take().gained >= share);
     Ok(())
 }
 

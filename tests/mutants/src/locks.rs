@@ -80,7 +80,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             EXPIRED_LEASE,
             "if self.table.lease != 0 && Some(self.table.lease) != lease && !self.requests.values().any(|request| request.token(cx.now).is_some()) {",
         )],
-        by: By::MixedSweep,
+        by: By::Unit("locks::tests::leader_grants_no_locks_after_its_lease_expired_during_a_pause"),
     },
     Mutant {
         name: "lock-requests-postpone-renewals",
@@ -90,7 +90,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.deadlines.arm_by(Timer::Send, request.due(Urgency::Now)",
             "self.deadlines.arm(Timer::Send, request.due(Urgency::Now)",
         )],
-        by: By::MixedSweep,
+        by: By::Unit("locks::tests::frequent_requests_do_not_starve_renewal_of_held_lock"),
     },
     Mutant {
         name: "a-lock-is-granted-before-the-voters-count-it",

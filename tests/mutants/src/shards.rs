@@ -19,7 +19,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-lost-shard-has-no-time-to-stop",
         checks: &["CH3"],
         patches: &[("core/src/shards/set.rs", "stop_grace(self.longest_ttl)", "Duration::ZERO")],
-        by: By::MixedSweep,
+        by: By::Scenario("shards::owner_that_reconnects_just_after_losing_its_shards_has_time_to_stop"),
     },
     Mutant {
         name: "a-new-participant-gets-no-shards",
