@@ -23,7 +23,7 @@ const WINDOW: Duration = Duration::from_secs(20);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Budget {
     gossip_counts: HashMap<Index, HashMap<Update, u32>>,
-    accusations: Accusations,
+    claims: Claims,
     window: Option<Window>,
     /// The processes whose seeds are all silent. They keep sending join requests until a seed responds.
     joining: BTreeSet<Index>,
@@ -31,35 +31,48 @@ pub(crate) struct Budget {
     latest: HashMap<Index, (u64, u64)>,
 }
 
-/// The claims that a member is not alive, from the datagram that a node is handling. The node responds to
-/// each such accusation with a refutation, if it knows one (rule B1).
+/// The claims about members in the datagram that a node is handling. The node responds directly to an accusation
+/// that it can refute (rule B1), and to a record that a retired tombstone supersedes (rule B3).
 #[derive(Clone, Debug, Default)]
-struct Accusations {
+struct Claims {
     receiver_and_sender: Option<(Index, NodeId)>,
-    pending: Vec<(NodeId, Incarnation)>,
+    pending: Vec<(NodeId, Incarnation, MemberState)>,
 }
 
-impl Accusations {
+impl Claims {
     fn on_datagram(&mut self, node: Index, bytes: &[u8], cx: &CheckContext<'_>) {
         self.pending.clear();
         let Ok(datagram) = open(bytes, cluster_tag(&cx.config.cluster)) else { return };
         self.receiver_and_sender = Some((node, datagram.header.sender));
         self.pending.extend(datagram.messages.map_while(Result::ok).filter_map(|message| match message {
-            Message::Swim(Swim::Verdict(verdict)) if verdict.state != MemberState::Alive => {
-                Some((verdict.id, verdict.incarnation))
+            Message::Swim(Swim::Verdict(verdict)) => Some((verdict.id, verdict.incarnation, verdict.state)),
+            Message::Swim(Swim::Alive(Alive(record))) => {
+                Some((record.id(), record.incarnation(), MemberState::Alive))
             }
             _ => None,
         }));
     }
 
-    /// Returns whether a verdict from `node` refutes a pending accusation, and removes that accusation.
-    fn take_refuted(&mut self, node: Index, receiver: NodeId, verdict: &Verdict) -> bool {
+    /// Returns whether a verdict from `node` refutes a pending claim, and removes that claim.
+    fn take_refuted(
+        &mut self,
+        node: Index,
+        receiver: NodeId,
+        verdict: &Verdict,
+        cx: &CheckContext<'_>,
+    ) -> bool {
         if self.receiver_and_sender != Some((node, receiver)) {
             return false;
         }
 
-        let refutes = |(id, incarnation): &(NodeId, Incarnation)| {
-            (*id, verdict.state) == (verdict.id, MemberState::Alive) && *incarnation < verdict.incarnation
+        let is_retired = Duration::from_millis(verdict.age.into()) >= cx.config.membership.forget_after / 2;
+        let refutes = |&(id, incarnation, state): &(NodeId, Incarnation, MemberState)| {
+            id == verdict.id
+                && if state == MemberState::Alive {
+                    is_retired && incarnation <= verdict.incarnation
+                } else {
+                    verdict.state == MemberState::Alive && incarnation < verdict.incarnation
+                }
         };
         let Some(position) = self.pending.iter().position(refutes) else { return false };
         self.pending.swap_remove(position);
@@ -111,7 +124,7 @@ impl Budget {
                     (record.id(), record.incarnation(), MemberState::Alive, NodeId::NOBODY, digest(record))
                 }
                 Message::Swim(Swim::Verdict(verdict))
-                    if verdict.id != receiver && !self.accusations.take_refuted(from, receiver, &verdict) =>
+                    if verdict.id != receiver && !self.claims.take_refuted(from, receiver, &verdict, cx) =>
                 {
                     let author =
                         if verdict.state == MemberState::Suspect { verdict.author } else { NodeId::NOBODY };
@@ -319,9 +332,9 @@ impl Check<CheckContext<'_>> for Budget {
 
         match *event {
             Happening::Delivered { to, bytes, port: BRUIT_PORT, .. } => {
-                self.accusations.on_datagram(to, bytes, cx)
+                self.claims.on_datagram(to, bytes, cx)
             }
-            Happening::Handled { .. } => self.accusations.pending.clear(),
+            Happening::Handled { .. } => self.claims.pending.clear(),
             _ => {}
         }
         self.track_joins(event);
