@@ -33,8 +33,9 @@ pub(crate) struct DataLoss {
     /// Every replica set that a member has stored, and the latest of them.
     replica_sets: BTreeSet<Vec<NodeId>>,
     latest_set: Vec<NodeId>,
-    /// The origin and the first ballot round of each table that was created.
-    creations: BTreeSet<(u64, u64)>,
+    /// The origin, first ballot round and first replica set of each table that was created. The round alone is
+    /// not unique, because the voters of two forced rosters need not overlap.
+    creations: BTreeSet<(u64, u64, Vec<NodeId>)>,
     /// The processes that have completed a write of their log, and have not handled it yet.
     stored: BTreeSet<Index>,
     is_submitting_recovery: bool,
@@ -113,7 +114,8 @@ impl DataLoss {
         let version = own.version.filter(|_| !own.is_foreign)?;
         let origin = node.quorum().life().origin();
 
-        let is_new_table = version.number == 1 && !self.creations.contains(&(origin, version.epoch));
+        let creation = (origin, version.epoch, node.registers().replica_set());
+        let is_new_table = version.number == 1 && !self.creations.contains(&creation);
         let exemption = if is_new_table { self.on_creation(node, origin, version.epoch) } else { None };
 
         self.holders.insert(node.id(), origin);
@@ -127,8 +129,8 @@ impl DataLoss {
 
     /// Excuses a second table in one generation if no voter has the first, which looks like a new cluster.
     fn on_creation(&mut self, node: &Node, origin: u64, round: u64) -> Option<Exemption> {
-        let is_first = self.creations.iter().all(|(other, _)| *other != origin);
-        self.creations.insert((origin, round));
+        let is_first = self.creations.iter().all(|(other, ..)| *other != origin);
+        self.creations.insert((origin, round, node.registers().replica_set()));
 
         let mut holders = self.holders.iter().filter(|(_, other)| **other == origin).map(|(id, _)| *id);
         if is_first || holders.clone().any(|id| node.quorum().votes(id)) {
