@@ -57,7 +57,7 @@ spec:
       containers:
         - name: bruit
           # With a tag other than `latest`, Kubernetes uses a locally loaded image, as in kind and minikube.
-          image: bruit:0.1.3
+          image: bruit:0.1.4
           command: ["bruit", "agent"]
           env:
             - { name: BRUIT_CLUSTER, value: shop }
@@ -136,7 +136,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: bruit
-          image: bruit:0.1.3
+          image: bruit:0.1.4
           command: ["bruit", "agent"]
           env:
             - { name: BRUIT_CLUSTER, value: shop }
