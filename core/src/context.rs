@@ -6,6 +6,7 @@ use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::register::Fence;
 use crate::api::stats::Stats;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -122,8 +123,10 @@ pub(crate) enum Signal {
     MemberBack,
     /// This node has its first copy of the registers, which its member record must advertise.
     RegisterTableCreated,
-    /// The registers contain a fencing token above all tokens of this node's lease.
+    /// The registers contain a fencing token of another lease that reaches this node's lease.
     TokenUsed(u64),
+    /// The registers have refused a request of this node, because its token is too low.
+    Fenced(Fence),
 }
 
 /// A FIFO queue of undelivered signals. The queue is drained after each message and each timer, which bounds

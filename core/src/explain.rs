@@ -12,6 +12,7 @@ use crate::election::Leadership;
 use crate::error::Rejected;
 use crate::node::Node;
 use crate::quorum::{NodeStatus, Reason};
+use crate::registers::History;
 use crate::registers::{RegisterError, RegisterState};
 
 impl Node {
@@ -69,6 +70,9 @@ impl Node {
         {
             return format!("registers unavailable: no leader: {missing}");
         }
+        if let RegisterError::Unavailable(state) = error {
+            return format!("registers unavailable: {}", self.explain_register_state(state));
+        }
 
         error.describe(&|id| self.name_of(id))
     }
@@ -76,7 +80,36 @@ impl Node {
     /// Describes a state of the registers, with member names instead of ids.
     #[must_use]
     pub fn explain_register_state(&self, state: &RegisterState) -> String {
+        if matches!(state, RegisterState::NeedsRecovery(_)) {
+            if let Some(histories) = self.explain_register_histories() {
+                return format!("recovery needed: {histories}");
+            }
+            if !self.registers().is_in_use() {
+                return "recovery needed: no voter has a copy, but a former voter may have one; on the leader, recover \
+                        from that member (`bruit register recover --from MEMBER`), or start without data \
+                        (`bruit register recover --empty`)"
+                    .into();
+            }
+        }
         state.describe(&|id| self.name_of(id))
+    }
+
+    /// Describes the conflicting [histories](crate::registers::View::histories) of the registers, if there are any.
+    #[must_use]
+    pub fn explain_register_histories(&self) -> Option<String> {
+        let describe = |history: &History| {
+            let holders: Vec<String> = history.holders.iter().map(|id| self.name_of(*id)).collect();
+            format!("{:07x} on {} (version {})", history.id, join_names(&holders), history.version)
+        };
+        let histories: Vec<String> = self.registers().histories().iter().map(describe).collect();
+
+        (!histories.is_empty()).then(|| {
+            format!(
+                "conflicting register histories: {}; each may have acknowledged writes, so choose one on the leader \
+                 (`bruit register recover --from MEMBER`)",
+                histories.join(", ")
+            )
+        })
     }
 
     /// Explains why the registers delay a change of the voters, if they do.

@@ -19,6 +19,7 @@ mod codec;
 mod disk;
 mod env;
 mod leader;
+mod lineage;
 mod message;
 mod protocol;
 mod quorum;
@@ -27,6 +28,7 @@ mod replica;
 mod rounds;
 mod services;
 mod sessions;
+mod survey;
 mod table;
 mod takeover;
 mod term;
@@ -62,7 +64,7 @@ pub use crate::api::register::{
     Fence, Recovery, Register, RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RegisterState,
     RequestId,
 };
-pub use read::{ReplicaStatus, View};
+pub use read::{History, ReplicaStatus, View};
 pub(crate) use services::Services;
 
 /// The time that a response timeout allows for a disk flush, in addition to the round trip.
@@ -75,6 +77,7 @@ struct Inputs {
     phase: Phase,
     lease: Option<u64>,
     roster: RosterRef,
+    stored_origin: u64,
 }
 
 /// The progress of a graceful leave.
@@ -313,6 +316,14 @@ impl Registers {
         }
     }
 
+    pub(crate) fn check(&self) {
+        if let Some(active) = &self.active {
+            active.protocol.client.check();
+            active.protocol.leader.check();
+            active.protocol.replica.check();
+        }
+    }
+
     fn step(
         &mut self,
         services: Services<'_>,
@@ -324,6 +335,7 @@ impl Registers {
         let ActiveState { protocol, rng, inputs, next_wake, leave } = self.activate();
         let peers = services.peers;
 
+        let generation = services.roster.roster_ref.known_generation();
         let voters: Vec<NodeId> = services.voters().collect();
         let takes_part = peers.is_running()
             && services.origin() != 0
@@ -334,6 +346,10 @@ impl Registers {
             me: services.roster.me,
             boot: peers.boot(),
             origin: services.origin(),
+            // Only `durable` obliges a driver to confirm the writes of the roster.
+            is_origin_unstored: cx.config.election.durable && services.stored_origin != generation.origin(),
+            has_dropped_voters: generation.has_dropped_voters(),
+            view: peers.version(),
             leader: if takes_part { services.election.leader(peers, cx) } else { None },
             voters: &voters,
             is_in_use: services.has_voter_with_table(),
@@ -370,6 +386,7 @@ impl Inputs {
             phase: services.peers.phase(),
             lease: services.election.leads(cx.config, cx.now),
             roster: services.roster.roster_ref,
+            stored_origin: services.stored_origin,
         }
     }
 }

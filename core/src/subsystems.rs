@@ -689,6 +689,7 @@ impl Subsystems {
                     membership.members.publish_change(cx);
                 }
                 Signal::TokenUsed(token) => election.on_token_used(token, membership.peers(), cx),
+                Signal::Fenced(fence) => upper.locks_mut(cx).on_fenced(fence, cx),
                 Signal::Stopped => {
                     broadcast.on_stopped(membership.peers(), cx);
                     store.on_stopped(cx);

@@ -41,16 +41,21 @@ pub struct Fence {
 }
 
 impl Fence {
+    /// The `lock` of the leader's lease.
+    pub(crate) const LEADER: u64 = 0;
+    /// The `lock` of the reserved fence whose token is the id of the table (rule I12).
+    pub(crate) const TABLE_ID: u64 = u64::MAX;
+
     /// Creates the fence of a named lock that is held with `token`.
     #[must_use]
     pub fn lock(name: &str, token: u64) -> Self {
-        Self { lock: hash64(name.as_bytes()).max(1), token }
+        Self { lock: hash64(name.as_bytes()).clamp(Self::LEADER + 1, Self::TABLE_ID - 1), token }
     }
 
     /// Creates the fence of the leader whose lease has `token`.
     #[must_use]
     pub const fn leader(token: u64) -> Self {
-        Self { lock: 0, token }
+        Self { lock: Self::LEADER, token }
     }
 }
 
@@ -130,7 +135,11 @@ impl RegisterRequest {
     /// Returns whether the request can change a value or a fence, and so must run at most once.
     #[must_use]
     pub const fn has_effect(&self) -> bool {
-        self.fence.is_some() || matches!(self.op, RegisterOp::Put(_) | RegisterOp::Delete)
+        self.fence.is_some() || self.is_write()
+    }
+
+    pub(crate) const fn is_write(&self) -> bool {
+        matches!(self.op, RegisterOp::Put(_) | RegisterOp::Delete)
     }
 
     /// Returns the length of the key and the value together.
@@ -178,7 +187,8 @@ pub enum RegisterError {
         /// The key's current version, or `None` if it has no value.
         version: Option<Version>,
     },
-    /// A later holder of the lock has used the registers. Stop the work under the lock.
+    /// A later holder of the lock has used the registers. Stop the work under the lock. If this member still
+    /// holds the lock with the refused token, it loses the lock.
     Fenced {
         /// The lowest token that the registers still accept.
         by: u64,
@@ -233,7 +243,7 @@ impl From<Rejected> for RegisterError {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RegisterState {
-    /// No voter has any registers. The first request creates them.
+    /// No voter has any registers. The first write or fenced read creates them.
     #[default]
     Unused,
     /// The leader serves requests.
@@ -244,8 +254,9 @@ pub enum RegisterState {
     OldRelease(Vec<NodeId>),
     /// These members are needed, but have not responded in time.
     WaitingFor(Vec<NodeId>),
-    /// Acknowledged writes may be lost, because these replicas have lost their data, or because the only
-    /// copies belong to an earlier generation or to unreachable members. See
+    /// Acknowledged writes may be lost, because these replicas have lost their data or have
+    /// [another history](crate::registers::History), or because the only copies belong to an earlier generation,
+    /// to unreachable members, or to voters that a forced roster has dropped. See
     /// [`Command::RecoverRegisters`](crate::Command::RecoverRegisters).
     NeedsRecovery(Vec<NodeId>),
     /// The registers cannot be created, because there are more than `limits::REPLICAS_MAX` (15) voters.
@@ -261,7 +272,7 @@ impl RegisterState {
         };
 
         match self {
-            Self::Unused => "not in use; the first request creates them".into(),
+            Self::Unused => "not in use; the first write creates them".into(),
             Self::Serving => "serving".into(),
             Self::NoLeader => {
                 "no leader is serving them; check that a majority of the voters is running".into()
@@ -295,7 +306,7 @@ impl fmt::Display for RegisterState {
 pub enum Recovery {
     /// The latest copy of this generation that a running member has.
     Latest,
-    /// The copy of this member, even if it belongs to another generation.
+    /// The copy of this member, even if it belongs to another generation or [history](crate::registers::History).
     From(NodeId),
     /// No data.
     Empty,

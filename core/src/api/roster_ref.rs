@@ -145,8 +145,9 @@ impl RosterRef {
             return self.version > local.version;
         }
 
-        let key =
-            |roster: Self| (roster.known_generation().turn(), roster.version, roster.known_generation());
+        let key = |roster: Self| {
+            (roster.known_generation().precedence(), roster.version, roster.known_generation())
+        };
         let is_newer = key(self) > key(local);
         if self.has_same_origin(local) {
             is_newer

@@ -204,6 +204,16 @@ impl Locks {
         }
     }
 
+    /// Returns the highest token that this node has issued under `lease`, including the lease's own token.
+    pub(crate) const fn last_token(&self, lease: u64) -> u64 {
+        if self.table.lease == lease { self.table.token } else { lease }
+    }
+
+    /// Returns the names of the locks whose holders this leader knows.
+    pub(crate) fn granted_names(&self) -> impl Iterator<Item = &str> {
+        self.table.granted_names()
+    }
+
     /// Whether this leader has used all lock tokens of its lease, and needs a new lease (rule E21).
     pub(crate) const fn is_out_of_tokens(&self) -> bool {
         self.table.is_out_of_tokens()

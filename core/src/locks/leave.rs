@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use super::counters::Reservation;
 use super::{LockState, Locks, Timer, stop_grace};
+use crate::api::register::Fence;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::Peers;
@@ -58,9 +59,22 @@ impl Locks {
     /// a different cluster of the same name, because that cluster's lock summary omits this node's locks
     /// (rule E24).
     pub(crate) fn lose_all(&mut self, cx: &mut Ctx<'_>) {
-        for (name, request) in &mut self.requests {
+        for request in self.requests.values_mut() {
             request.released = None;
-            if let Some(LockState::Held { token }) = request.state {
+        }
+        self.lose(&|_, _| true, cx);
+    }
+
+    /// Gives up a held lock whose token the registers refuse. The next grant has a higher token (rule I9).
+    pub(crate) fn on_fenced(&mut self, fence: Fence, cx: &mut Ctx<'_>) {
+        self.lose(&|name, token| token == fence.token && Fence::lock(name, token) == fence, cx);
+    }
+
+    fn lose(&mut self, is_affected: &dyn Fn(&str, u64) -> bool, cx: &mut Ctx<'_>) {
+        for (name, request) in &mut self.requests {
+            if let Some(LockState::Held { token }) = request.state
+                && is_affected(name, token)
+            {
                 self.changes.report(name, request, LockState::Lost { token }, cx);
                 request.stop(token, cx.now + stop_grace(request.ttl));
                 self.deadlines.arm_by(Timer::Expire, request.deadline(), cx.now);

@@ -107,7 +107,7 @@ pub(super) struct LockTable {
     pub(super) lease: u64,
     pub(super) limits: Limits,
     /// The latest lock token that was issued.
-    token: u64,
+    pub(super) token: u64,
     pub(super) counters: Counters,
     /// Whether all queues must be scanned, because a holder's report of an inherited lock has made other
     /// locks grantable.
@@ -391,6 +391,11 @@ impl LockTable {
     #[cfg(test)]
     pub(super) fn reserved_until(&self, name: &str) -> Option<Time> {
         self.queues.get(name)?.entries.iter().find(|queued| queued.token != 0).map(|queued| queued.until)
+    }
+
+    pub(super) fn granted_names(&self) -> impl Iterator<Item = &str> {
+        let held = self.queues.iter().filter(|(_, queue)| queue.entries.iter().any(|entry| entry.token != 0));
+        held.map(|(name, _)| name.as_str())
     }
 
     pub(super) fn names(&self) -> Vec<String> {

@@ -16,6 +16,7 @@ use super::table::decode_list;
 use super::transfer::Download;
 use crate::api::register::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RegisterState};
 use crate::base::id::NodeId;
+use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::base::time::Time;
 use crate::error::Rejected;
 use crate::membership::Attempt;
@@ -85,6 +86,8 @@ pub(super) struct Client {
     state_poll: RetryTimer,
     result_poll: RetryTimer,
     poll_count: u64,
+    /// Whether a result has shown that the table exists. Gossip may bring that news later.
+    pub(super) has_seen_table: bool,
 }
 
 impl Client {
@@ -206,11 +209,15 @@ impl Client {
             report.received_at = env.now;
         }
 
+        self.has_seen_table |= matches!(outcome, Outcome::Written(_) | Outcome::Value(Some(_)));
         let result = match outcome {
             Outcome::Value(register) => Ok(RegisterResponse::Value(register)),
             Outcome::Written(version) => Ok(RegisterResponse::Written(version)),
             Outcome::Conflict(version) => Err(RegisterError::Conflict { version }),
-            Outcome::Fenced(by) => Err(RegisterError::Fenced { by }),
+            Outcome::Fenced(by) => {
+                env.out.refused_fences.extend(pending.request.fence);
+                Err(RegisterError::Fenced { by })
+            }
             Outcome::OverQuota { bytes, max } => Err(Rejected::OverQuota { bytes, max }.into()),
             Outcome::UnissuedToken(token) => Err(Rejected::UnissuedToken(token).into()),
             Outcome::Expired => Err(self.unavailable_error(env)),
@@ -304,20 +311,40 @@ impl Client {
     }
 
     /// Sends the oldest unbound requests that fit into the window. Lists are sent one at a time.
+    ///
+    /// So are the writes to one key. A lost write would otherwise be resent after a later one, and undo it.
     fn send_unbound(&mut self, leader: NodeId, term: Ballot, env: &mut Env<'_>) {
         let floor = self.pending.front().map_or(0, |oldest| oldest.seq);
         let mut has_list = self.list.is_some();
         let mut in_flight = 0;
 
-        for pending in &mut self.pending {
-            if pending.request.op == RegisterOp::List && core::mem::replace(&mut has_list, true) {
+        for index in 0..self.pending.len() {
+            let is_list = self.pending[index].request.op == RegisterOp::List;
+            if is_list && core::mem::replace(&mut has_list, true) || self.awaits_earlier_write(index) {
                 continue;
             }
+
+            let pending = &mut self.pending[index];
             if pending.binding.is_none() && in_flight < WINDOW_BYTES {
                 pending.send(leader, term, floor, self.poll_count, env);
             }
             in_flight += pending.request.payload_bytes() + REQUEST_OVERHEAD_BYTES;
         }
+    }
+
+    fn awaits_earlier_write(&self, index: usize) -> bool {
+        let PendingRequest { request, binding, .. } = &self.pending[index];
+        let writes_same_key =
+            |earlier: &PendingRequest| earlier.request.is_write() && earlier.request.key == request.key;
+        binding.is_none() && request.is_write() && self.pending.range(..index).any(writes_same_key)
+    }
+
+    pub(super) fn check(&self) {
+        assert!(self.len() <= REGISTER_REQUESTS_MAX, "register requests are bounded");
+        assert!(
+            self.pending.iter().is_sorted_by_key(|pending| pending.seq),
+            "the oldest request is the floor"
+        );
     }
 
     /// Asks each leader about its requests, once the oldest request is overdue.

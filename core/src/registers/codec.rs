@@ -31,15 +31,20 @@ pub(super) trait Codec: Sized {
 }
 
 /// Implements [`Codec`] from a list of fields, or from a list of tags and variants.
+///
+/// A `trailing` field is an `Option` that earlier releases omit and ignore. It must end its message.
 macro_rules! codec {
-    (struct $name:ty { $($field:tt),* $(,)? }) => {
+    (struct $name:ty { $($field:tt),* $(,)? } $(trailing $last:ident)?) => {
         impl Codec for $name {
             fn write(&self, out: &mut Vec<u8>) {
                 $(self.$field.write(out);)*
+                $(if let Some(value) = &self.$last {
+                    value.write(out);
+                })?
             }
 
             fn read(reader: &mut $crate::wire::Reader<'_>) -> Option<Self> {
-                Some(Self { $($field: Codec::read(reader)?),* })
+                Some(Self { $($field: Codec::read(reader)?,)* $($last: Codec::read(reader))? })
             }
         }
     };

@@ -2,7 +2,7 @@
 //!
 //! Safety depends on none of this knowledge, so tests can supply arbitrary leaders and stale voters.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::message::Message;
 use crate::api::action::Notice;
-use crate::api::register::{RegisterError, RegisterResponse, RequestId};
+use crate::api::register::{Fence, RegisterError, RegisterResponse, RequestId};
 use crate::base::deadlines::soonest;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::FENCES_MAX;
@@ -23,7 +23,7 @@ use crate::membership::Attempt;
 /// window. Anything larger is downloaded under congestion control.
 pub(super) const WINDOW_BYTES: usize = 16 * 1_024;
 
-/// The local view of the other members.
+/// The local view of the other members and their locks.
 pub(super) trait Directory {
     /// Returns the boot number of a live member.
     fn live_boot(&self, id: NodeId) -> Option<u64>;
@@ -33,6 +33,12 @@ pub(super) trait Directory {
 
     /// Returns the known members that advertise a table, in any state and of any generation.
     fn table_holders(&self) -> Vec<NodeId>;
+
+    /// Returns the highest fencing token that this node has issued under its lease.
+    fn last_token(&self, lease: u64) -> u64;
+
+    /// Returns the hashes of the locks that this leader knows to be held.
+    fn held_locks(&self) -> BTreeSet<u64>;
 }
 
 /// The limits that no setting controls.
@@ -63,7 +69,7 @@ impl Limits {
 
     /// Limits that a simulation reaches.
     pub(super) const TINY: Self = Self {
-        fences: 4,
+        fences: 5,
         session_entries: 16,
         queued_requests: 4,
         tail_bytes: 1_500,
@@ -84,6 +90,8 @@ pub(super) struct Output {
     pub(super) next_wake: Option<Time>,
     /// A stored fencing token that this leader's tokens do not exceed, so that it needs a new lease.
     pub(super) token_to_exceed: Option<u64>,
+    /// The fences of this node's requests that the registers have refused.
+    pub(super) refused_fences: Vec<Fence>,
 }
 
 /// The inputs and outputs of one step of the protocol.
@@ -93,6 +101,12 @@ pub(super) struct Env<'a> {
     pub(super) boot: u64,
     /// The origin of the verified roster's generation, or 0 if there is no verified roster.
     pub(super) origin: u64,
+    /// Whether the generation is not on the disk yet. After a crash, a table would count as foreign.
+    pub(super) is_origin_unstored: bool,
+    /// Whether a forced roster has dropped voters, which may have had the only copies of a table.
+    pub(super) has_dropped_voters: bool,
+    /// A number that changes whenever the members in `directory` do.
+    pub(super) view: u64,
     /// The leader and the token of its lease.
     pub(super) leader: Option<(NodeId, u64)>,
     pub(super) voters: &'a [NodeId],

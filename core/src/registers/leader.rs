@@ -8,17 +8,17 @@ use core::task::Poll;
 use serde::{Deserialize, Serialize};
 
 use super::env::{Env, RetryTimer};
-use super::message::{Ack, Ballot, ReplicaSet, Reply, Status};
-use super::replica::Replica;
+use super::message::{Ack, Ballot, ReplicaSet, Reply};
+use super::replica::{Replica, Source};
 use super::sessions::{ClientId, Sessions};
+use super::survey::SURVEY_BALLOT;
 use super::table::Table;
-use super::takeover::{Obstacle, choose_table};
+use super::takeover::{Obstacle, Stragglers, Takeover, choose_table};
 use super::term::{Stage, Term};
 use super::transfer::{Download, Uploads};
 use crate::api::action::Notice;
-use crate::api::register::{Recovery, RegisterError, RegisterResponse, RegisterState};
+use crate::api::register::{Recovery, RegisterError, RegisterRequest, RegisterResponse, RegisterState};
 use crate::base::id::NodeId;
-use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
 use crate::error::Rejected;
 
@@ -41,6 +41,8 @@ pub(super) struct Leader {
     /// The boot number of each member that waits for this leader to serve.
     waiting_clients: BTreeMap<NodeId, u64>,
     highest_round: u64,
+    /// The highest fencing token that this node's earlier terms have accepted.
+    highest_token: u64,
     /// Delays the next term after a term has failed.
     restart: RetryTimer,
     recovery: Option<PendingRecovery>,
@@ -53,12 +55,22 @@ impl Leader {
         self.term.is_some()
     }
 
-    pub(super) fn statuses(&self) -> Vec<(NodeId, Status)> {
-        self.term
-            .iter()
-            .flat_map(|term| term.rounds.latest_acks())
-            .map(|(id, ack)| (id, ack.status))
-            .collect()
+    /// Returns the latest response of each member of this term, and of the other members with another history.
+    pub(super) fn reports(&self) -> Vec<(NodeId, &Ack)> {
+        let Some(Term { rounds, survey, .. }) = &self.term else { return Vec::new() };
+        let differs =
+            |ack: &Ack| rounds.proposal().is_none_or(|proposal| !proposal.shares_history(ack.lineage()));
+
+        let mut reports: Vec<_> = rounds.latest_acks().collect();
+        for (id, ack) in survey.responses().filter(|(_, ack)| differs(ack)) {
+            reports.insert(reports.partition_point(|(other, _)| *other < id), (id, ack));
+        }
+        reports
+    }
+
+    /// Returns whether this term cannot continue because of the copy of a member.
+    pub(super) fn is_blocked_by(&self, id: NodeId) -> bool {
+        matches!(&self.state, Some(RegisterState::NeedsRecovery(ids)) if ids.contains(&id))
     }
 
     /// Returns the replica sets that this term has committed last.
@@ -113,10 +125,18 @@ impl Leader {
     }
 
     pub(super) fn on_ack(&mut self, from: NodeId, ack: Ack) {
-        let Some(term) = self.term.as_mut().filter(|term| term.rounds.ballot == ack.ballot) else { return };
+        let Some(term) = &mut self.term else { return };
+        if ack.ballot == SURVEY_BALLOT {
+            return term.survey.on_ack(from, ack);
+        }
+        if ack.ballot != term.rounds.ballot {
+            return;
+        }
         self.highest_round = self.highest_round.max(ack.status.promised.round);
 
-        let has_later_table = term.rounds.head.is_some_and(|head| ack.status.current_stamp() > head);
+        let has_later_table = term.rounds.proposal().is_some_and(|proposal| {
+            ack.status.current_stamp() > proposal.stamp && ack.lineage().supersedes(proposal)
+        });
         if ack.status.promised > ack.ballot || has_later_table {
             term.is_ending = true;
         } else {
@@ -134,15 +154,21 @@ impl Leader {
     pub(super) fn abandon_term(&mut self, env: &mut Env<'_>) {
         self.sessions.close(env);
         self.sessions.uncommitted.clear();
-        self.term = None;
+        if let Some(term) = self.term.take() {
+            self.highest_token = self.highest_token.max(term.highest_token);
+        }
         self.state = None;
     }
 
     pub(super) fn step(&mut self, replica: &mut Replica, uploads: &mut Uploads, env: &mut Env<'_>) {
         if let Some(term) = &mut self.term {
             term.is_ending |= env.lease().is_none() || replica.promised > term.rounds.ballot;
+            let is_takeover = term.committed_sets.is_empty();
             if matches!(term.stage, Stage::Committing) && term.try_commit() {
-                self.on_committed(replica, env);
+                self.on_committed(env);
+                if is_takeover {
+                    self.exceed_stored_tokens(&replica.table, env);
+                }
             }
         }
 
@@ -155,15 +181,19 @@ impl Leader {
         if let Some(term) = &mut self.term {
             if matches!(term.stage, Stage::Idle) {
                 term.serve(&mut self.sessions, replica, uploads, env);
+            } else if matches!(term.stage, Stage::Unused) && self.sessions.next_request().is_some() {
+                term.confirm_absence(&mut self.sessions, env);
             }
             term.update_followers(env);
             term.rounds.transmit(env);
+            term.survey.step(&term.rounds, env);
         }
         self.sessions.expire_queued(env);
         self.publish_state(env);
     }
 
-    fn on_committed(&mut self, replica: &Replica, env: &mut Env<'_>) {
+    /// Releases the results of a completed round. The first round of a term opens its sessions.
+    fn on_committed(&mut self, env: &mut Env<'_>) {
         let Some(term) = &mut self.term else { return };
         if self.sessions.term == term.rounds.ballot {
             // A forgotten session could repeat a write, so only a new term frees the memory (rule I8).
@@ -174,14 +204,9 @@ impl Leader {
         self.previous_sessions = core::mem::replace(&mut self.sessions, Sessions::open(term.rounds.ballot));
         self.restart = RetryTimer::default();
 
-        // Tokens can decrease if all voters lose their ballots and the clocks go back (rules E5 and I9).
-        let highest_token = replica.table.highest_token();
-        if env.lease().is_some_and(|token| highest_token >= token.saturating_add(LOCK_TOKENS)) {
-            env.out.token_to_exceed = Some(highest_token);
-        }
-
         let era = term.rounds.head.map(|head| head.era);
-        let is_recovered = self.recovery.is_some_and(|recovery| recovery.proposed_era == era);
+        let is_recovered =
+            self.recovery.is_some_and(|recovery| era.is_some() && recovery.proposed_era == era);
         let result = if is_recovered {
             Ok(RegisterResponse::Recovered)
         } else {
@@ -234,26 +259,50 @@ impl Leader {
 
     /// Chooses the table to continue, once enough members have responded to the Prepare.
     fn prepare(&mut self, replica: &mut Replica, env: &mut Env<'_>) {
-        let Some(term @ Term { stage: Stage::Preparing, is_ending: false, .. }) = &mut self.term else {
+        let Some(term @ Term { stage: Stage::Preparing | Stage::Unused, .. }) = &mut self.term else {
             return;
         };
+        if term.is_ending {
+            return self.sessions.forget_uncommitted_reads();
+        }
         term.blocked_by = None;
 
-        match choose_table(&mut term.rounds, self.recovery.map(|recovery| recovery.source), env) {
-            Ok(takeover) => {
-                if !takeover.stamp.exists() && replica.table.exists() {
-                    replica.replace_table(Table::default(), env);
-                }
-                let download = replica.start_download(takeover.source, env);
-                term.stage = Stage::Downloading(takeover, download);
+        let is_fresh = matches!(term.stage, Stage::Preparing);
+        let may_wait = is_fresh && !env.is_due(term.waiting_since + env.request_timeout / 4);
+        let stragglers = if may_wait { Stragglers::Awaited } else { Stragglers::Ignored };
+        let needs_table = is_fresh && self.sessions.next_request().is_some_and(RegisterRequest::has_effect);
+
+        match choose_table(&mut term.rounds, self.recovery.map(|recovery| recovery.source), stragglers, env) {
+            Ok(takeover) if takeover.is_creation() && !needs_table => {
+                term.stage = Stage::Unused;
+                self.on_committed(env);
             }
+            Ok(takeover) => self.adopt(takeover, replica, env),
             Err(Obstacle::Waiting) => {}
             Err(Obstacle::Blocked(state)) => term.blocked_by = Some(state),
-            Err(Obstacle::NothingToRecover) => {
-                self.finish_recovery(Err(Rejected::NothingToRecover.into()), env);
+            Err(Obstacle::Refused(reason)) => {
+                self.finish_recovery(Err(reason.into()), env);
                 self.prepare(replica, env);
             }
         }
+    }
+
+    /// Starts to download the chosen table.
+    fn adopt(&mut self, takeover: Takeover, replica: &mut Replica, env: &mut Env<'_>) {
+        let Some(term) = &mut self.term else { return };
+
+        // The waiting reads assume that no table exists.
+        if takeover.is_creation() {
+            self.sessions.release_results(env);
+        } else {
+            self.sessions.forget_uncommitted_reads();
+        }
+
+        if !takeover.stamp.exists() && replica.table.exists() {
+            replica.replace_table(Table::default(), env);
+        }
+        let download = replica.start_download(takeover.source, env);
+        term.stage = Stage::Downloading(takeover, download);
     }
 
     /// Downloads the chosen table unless this node already has it, and then proposes it.
@@ -263,19 +312,38 @@ impl Leader {
 
         if replica.table.stamp != takeover.stamp {
             let Poll::Ready(update) = download.poll(env) else { return };
-            replica.install(&update.unwrap_or_default(), &|stamp| stamp == takeover.stamp, env);
+            let source =
+                if takeover.is_recovery() { Source::Operator } else { Source::Member(takeover.source) };
+            replica.install(&update.unwrap_or_default(), source, &|stamp| stamp == takeover.stamp, env);
         }
         if replica.table.stamp != takeover.stamp {
             return self.abandon_term(env);
         }
 
         if let Some(recovery) = &mut self.recovery
-            && takeover.era == term.rounds.ballot.round
+            && takeover.is_recovery()
         {
             recovery.proposed_era = Some(takeover.era);
         }
         let takeover = takeover.clone();
         term.propose_adopted_table(takeover, replica, env);
+    }
+
+    /// Asks for a new lease if the table has a token of another lease that reaches this one. That happens after a
+    /// forced roster, or if all voters lose their ballots and the clocks go back (rules E5 and I9).
+    fn exceed_stored_tokens(&self, table: &Table, env: &mut Env<'_>) {
+        let stored = table.highest_token();
+        if stored > self.highest_token && env.lease().is_some_and(|lease| stored >= lease) {
+            env.out.token_to_exceed = Some(stored);
+        }
+    }
+
+    pub(super) fn check(&self) {
+        self.sessions.check();
+        self.previous_sessions.check();
+
+        let serves_term = self.term.as_ref().is_some_and(|term| term.rounds.ballot == self.sessions.term);
+        assert!(serves_term || !self.sessions.is_open, "only the current term executes requests");
     }
 
     /// Reports a changed state to the application, and tells waiting clients when the term serves.

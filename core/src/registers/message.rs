@@ -17,7 +17,7 @@ pub(super) const FETCH_PARTS_MAX: usize = 16;
 pub(super) const COUNTER_END: u64 = 7 << 61;
 
 /// A Paxos ballot. It identifies a *term*: the period in which one leader proposes with this ballot.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Ballot {
     pub(super) round: u64,
     /// The leader's boot number, which makes the ballot unique.
@@ -25,7 +25,7 @@ pub(super) struct Ballot {
 }
 
 /// Identifies one state of the table. The greater stamp is the later state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Stamp {
     /// The ballot round of the latest recovery, or 0. It lets a recovered table outrank all older copies.
     pub(super) era: u64,
@@ -58,7 +58,7 @@ impl Stamp {
 }
 
 /// Identifies a running replica and its disk (rule I1).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Process {
     /// A random number that changes whenever the replica loses its files.
     pub(super) disk: u64,
@@ -120,6 +120,8 @@ pub(super) struct Ack {
     pub(super) status: Status,
     /// The replica sets of the replica's table. Only the response to a `Prepare` contains them.
     pub(super) sets: Vec<ReplicaSet>,
+    /// The id of the replica's table. A replica of 0.1.3 omits it.
+    pub(super) table_id: Option<u32>,
 }
 
 /// Asks a replica to store the table up to `head`, and carries some of the entries for that.
@@ -130,6 +132,8 @@ pub(super) struct Accept {
     /// The stamp before the first entry. The entries have the next indexes, and the era and ballot of `head`.
     pub(super) previous: Stamp,
     pub(super) entries: Vec<Vec<Change>>,
+    /// The id of the leader's table. A leader of 0.1.3 omits it.
+    pub(super) table_id: Option<u32>,
 }
 
 /// A byte string that is either included, or must be downloaded from the sender.
@@ -252,8 +256,8 @@ codec!(struct Stamp { era, ballot, index });
 codec!(struct Process { disk, boot });
 codec!(struct Entry { previous, stamp, changes });
 codec!(struct Status { process, promised, stamp, trusts_disk, has_disk, is_foreign });
-codec!(struct Ack { ballot, ticket, status, sets });
-codec!(struct Accept { ticket, head, previous, entries });
+codec!(struct Ack { ballot, ticket, status, sets } trailing table_id);
+codec!(struct Accept { ticket, head, previous, entries } trailing table_id);
 codec!(enum Change { 0 Row { key, value }, 1 Fence(fence), 2 EvictFence(lock), 3 Sets(sets), 4 Origin(origin) });
 codec!(enum Blob { 0 Inline(bytes), 1 Remote { handle, len } });
 codec!(enum Outcome {

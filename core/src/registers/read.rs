@@ -1,7 +1,9 @@
 //! The read-only view of the registers' state.
 
+use alloc::vec;
 use alloc::vec::Vec;
 
+use super::lineage::Lineage;
 use super::{Registers, Services};
 use crate::api::register::RegisterState;
 use crate::base::id::{NodeId, Version};
@@ -29,6 +31,23 @@ pub struct ReplicaStatus {
     pub has_disk: bool,
     /// Whether the copy belongs to another [generation](crate::Life).
     pub is_foreign: bool,
+    /// The id of the copy's [`History`], or `None` if the member has no copy or runs 0.1.3.
+    pub history: Option<u32>,
+}
+
+/// The writes since one creation or recovery of the registers.
+///
+/// Members that do not know of each other can start two histories. bruit never merges them, and keeps both until
+/// an operator chooses one with [`Recovery::From`](super::Recovery::From).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct History {
+    /// A random number, or 0 if the history comes from 0.1.3.
+    pub id: u32,
+    /// The version of the latest known change.
+    pub version: Version,
+    /// The members that have a copy. The first one has the latest copy.
+    pub holders: Vec<NodeId>,
 }
 
 impl View<'_> {
@@ -44,8 +63,14 @@ impl View<'_> {
     /// `None` if it has not heard from the leader recently.
     #[must_use]
     pub fn state(self) -> Option<RegisterState> {
-        let known = self.registers.active.as_ref().and_then(|active| active.protocol.state.clone());
-        known.or_else(|| (!self.is_in_use()).then_some(RegisterState::Unused))
+        let protocol = self.registers.active.as_ref().map(|active| &active.protocol);
+        let exists = self.is_in_use() || protocol.is_some_and(|protocol| protocol.client.has_seen_table);
+
+        // A leader serves reads even if there is no table.
+        match protocol.and_then(|protocol| protocol.state.clone()) {
+            None | Some(RegisterState::Serving) if !exists => Some(RegisterState::Unused),
+            known => known,
+        }
     }
 
     /// Returns the copies that this member knows, ordered by id. The leader returns the latest report of
@@ -53,21 +78,42 @@ impl View<'_> {
     #[must_use]
     pub fn replicas(self) -> Vec<ReplicaStatus> {
         let Some(active) = &self.registers.active else { return Vec::new() };
-        let table = &active.protocol.replica.table;
+        let replica = &active.protocol.replica;
 
-        let mut statuses = active.protocol.leader.statuses();
-        if statuses.is_empty() && table.exists() {
-            statuses.push((self.services.roster.me, active.protocol.replica.status()));
+        let reports = active.protocol.leader.reports();
+        let mut copies: Vec<_> = reports.iter().map(|(id, ack)| (*id, ack.status, ack.lineage())).collect();
+        if copies.is_empty() && replica.table.exists() {
+            copies.push((self.services.roster.me, replica.status(), replica.lineage()));
         }
 
-        let replicas = statuses.into_iter().map(|(id, status)| ReplicaStatus {
+        let is_disputed = |copy: Lineage| replica.refused.is_some() || copy.conflicts_with(replica.lineage());
+        let replicas = copies.into_iter().map(|(id, status, copy)| ReplicaStatus {
             id,
             version: status.stamp.has_data().then(|| status.stamp.version()),
-            is_admitted: status.is_admitted_by(id, &table.sets),
+            is_admitted: status.is_admitted_by(id, &replica.table.sets) && !is_disputed(copy),
             has_disk: status.has_disk,
             is_foreign: status.is_foreign && status.stamp.has_data(),
+            history: copy.table_id.filter(|_| status.stamp.has_data()),
         });
         replicas.collect()
+    }
+
+    /// Returns the histories between which an operator must choose. The result is empty if there is no conflict.
+    ///
+    /// The leader knows the copies of all running members. Another member knows only whether its own copy
+    /// conflicts with the leader's.
+    #[must_use]
+    pub fn histories(self) -> Vec<History> {
+        let Some(active) = &self.registers.active else { return Vec::new() };
+        let replica = &active.protocol.replica;
+
+        let reports = active.protocol.leader.reports();
+        let mut copies: Vec<_> = reports.iter().map(|(id, ack)| (*id, ack.lineage())).collect();
+        if copies.is_empty() {
+            copies.push((self.services.roster.me, replica.lineage()));
+            copies.extend(replica.refused);
+        }
+        conflicting_histories(&copies)
     }
 
     /// Returns the members of the replica set, according to the local copy. During a change of the set, the
@@ -100,9 +146,40 @@ impl View<'_> {
         let me = self.services.roster.me;
         let is_admitted = self.registers.active.as_ref().is_some_and(|active| {
             let replica = &active.protocol.replica;
-            replica.status().is_admitted_by(me, &replica.table.sets)
+            let has_conflict = replica.refused.is_some() || active.protocol.leader.is_blocked_by(me);
+            !has_conflict && replica.status().is_admitted_by(me, &replica.table.sets)
         });
 
         self.registers.is_supported && !is_admitted && self.is_in_use() && self.services.can_admit(me)
     }
+}
+
+/// Groups copies by history. Copies that a recovery has ruled out are omitted.
+fn conflicting_histories(copies: &[(NodeId, Lineage)]) -> Vec<History> {
+    let is_ruled_out = |copy: Lineage| {
+        copy.is_blank()
+            || copies.iter().any(|(_, other)| other.may_replace(copy) && !other.shares_history(copy))
+    };
+
+    let mut groups: Vec<(Lineage, Vec<NodeId>)> = Vec::new();
+    for &(id, copy) in copies.iter().filter(|(_, copy)| !is_ruled_out(*copy)) {
+        let Some((latest, holders)) = groups.iter_mut().find(|(latest, _)| latest.shares_history(copy))
+        else {
+            groups.push((copy, vec![id]));
+            continue;
+        };
+        holders.insert(if copy.stamp > latest.stamp { 0 } else { holders.len() }, id);
+        latest.stamp = latest.stamp.max(copy.stamp);
+        latest.table_id = latest.table_id.or(copy.table_id);
+    }
+    if groups.len() < 2 {
+        return Vec::new();
+    }
+
+    let histories = groups.into_iter().map(|(latest, holders)| History {
+        id: latest.table_id.unwrap_or(0),
+        version: latest.stamp.version(),
+        holders,
+    });
+    histories.collect()
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::codec::{Codec, codec};
 use super::disk::{Disk, LogHeader};
 use super::env::{Env, Limits};
+use super::lineage::Lineage;
 use super::message::{Accept, Ack, Ballot, COUNTER_END, Entry, Message, Process, Stamp, Status};
 use super::table::{Table, decode_entries};
 use super::transfer::Download;
@@ -26,6 +27,15 @@ enum TableUpdate {
 }
 
 codec!(enum TableUpdate { 0 Entries(bytes), 1 Snapshot(bytes) });
+
+/// Who has selected a copy that a replica downloads.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Source {
+    /// The protocol has selected this member's copy, which must not replace another history.
+    Member(NodeId),
+    /// An operator has selected the copy for a recovery.
+    Operator,
+}
 
 /// The latest `Accept` of the promised ballot.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -54,6 +64,8 @@ pub(super) struct Replica {
     early_entries: VecDeque<Entry>,
     latest_accept: Option<LatestAccept>,
     pub(super) download: Option<Download>,
+    /// The latest copy of another history that this replica has refused to follow, and its holder (rule I12).
+    pub(super) refused: Option<(NodeId, Lineage)>,
 }
 
 impl Replica {
@@ -134,6 +146,21 @@ impl Replica {
         }
     }
 
+    pub(super) fn lineage(&self) -> Lineage {
+        self.lineage_of(&self.table)
+    }
+
+    fn lineage_of(&self, table: &Table) -> Lineage {
+        let is_foreign = table.exists() && self.origin != 0 && table.origin != self.origin;
+        Lineage { table_id: Some(table.id()), stamp: table.stamp, is_foreign }
+    }
+
+    /// Returns the id of the table that a term has proposed, if this replica has refused that table. A member of
+    /// 0.1.3 reveals the id only through a download.
+    pub(super) fn refused_id(&self, term: Ballot) -> Option<u32> {
+        self.refused.filter(|(_, copy)| copy.stamp.ballot == term)?.1.table_id
+    }
+
     /// Raises the promise to `ballot`. Returns false if the promise is already higher.
     pub(super) fn promise(&mut self, ballot: Ballot) -> bool {
         if ballot > self.promised {
@@ -176,15 +203,24 @@ impl Replica {
 
     pub(super) fn on_prepare(&mut self, from: NodeId, ballot: Ballot, ticket: u64, env: &mut Env<'_>) {
         self.promise(ballot);
-        self.respond(from, Ack { ballot, ticket, status: self.status(), sets: self.table.sets.clone() }, env);
+        self.respond(from, Ack { sets: self.table.sets.clone(), ..self.ack(ballot, ticket) }, env);
     }
 
     pub(super) fn on_accept(&mut self, from: NodeId, accept: Accept, env: &mut Env<'_>) {
-        let Accept { ticket, head, mut previous, entries } = accept;
+        let Accept { ticket, head, mut previous, entries, table_id } = accept;
         let request = LatestAccept { leader: from, ticket, head };
         if !self.promise(head.ballot) {
             return self.acknowledge(request, env);
         }
+
+        let table_id = table_id.or_else(|| self.refused_id(head.ballot));
+        let proposed = Lineage { table_id, stamp: head, is_foreign: false };
+        let is_compatible = !proposed.conflicts_with(self.lineage());
+        self.refused = (!is_compatible).then_some((from, proposed));
+        if !is_compatible {
+            return self.acknowledge(request, env);
+        }
+
         let latest = self.latest_accept.filter(|latest| latest.ticket > ticket).unwrap_or(request);
         self.latest_accept = Some(latest);
 
@@ -224,13 +260,11 @@ impl Replica {
     }
 
     fn acknowledge(&mut self, accept: LatestAccept, env: &mut Env<'_>) {
-        let ack = Ack {
-            ballot: accept.head.ballot,
-            ticket: accept.ticket,
-            status: self.status(),
-            sets: Vec::new(),
-        };
-        self.respond(accept.leader, ack, env);
+        self.respond(accept.leader, self.ack(accept.head.ballot, accept.ticket), env);
+    }
+
+    fn ack(&self, ballot: Ballot, ticket: u64) -> Ack {
+        Ack { ballot, ticket, status: self.status(), sets: Vec::new(), table_id: Some(self.table.id()) }
     }
 
     /// Sends a response. A refusal counts towards no quorum, so it does not wait for the disk.
@@ -262,8 +296,14 @@ impl Replica {
         TableUpdate::Entries(bytes).encode()
     }
 
-    /// Installs the output of [`Self::encode_update`], if the resulting stamp is acceptable.
-    pub(super) fn install(&mut self, update: &[u8], accepts: &dyn Fn(Stamp) -> bool, env: &mut Env<'_>) {
+    /// Installs the output of [`Self::encode_update`] from `source`, if the resulting stamp is acceptable.
+    pub(super) fn install(
+        &mut self,
+        update: &[u8],
+        source: Source,
+        accepts: &dyn Fn(Stamp) -> bool,
+        env: &mut Env<'_>,
+    ) {
         match TableUpdate::decode(update) {
             Some(TableUpdate::Entries(bytes)) => {
                 let entries = decode_entries(&bytes).unwrap_or_default();
@@ -277,7 +317,13 @@ impl Replica {
                 if let Some(table) =
                     Table::decode(&bytes).filter(|table| accepts(table.stamp) && table.is_valid())
                 {
-                    self.replace_table(table, env);
+                    let copy = self.lineage_of(&table);
+                    match source {
+                        Source::Member(id) if !copy.may_replace(self.lineage()) => {
+                            self.refused = Some((id, copy))
+                        }
+                        Source::Member(_) | Source::Operator => self.replace_table(table, env),
+                    }
                 }
             }
             None => {}
@@ -285,9 +331,10 @@ impl Replica {
     }
 
     pub(super) fn replace_table(&mut self, table: Table, env: &mut Env<'_>) {
-        let continues_history = (table.origin, table.stamp.era) == (self.table.origin, self.table.stamp.era)
-            && table.stamp >= self.table.stamp;
-        if self.table.stamp.has_data() && !continues_history {
+        let continues_history = table.origin == self.table.origin
+            && table.stamp >= self.table.stamp
+            && self.lineage_of(&table).shares_history(self.lineage());
+        if !self.lineage().is_blank() && (!continues_history || self.table.has_changes_beyond(&table)) {
             env.out.notices.push(Notice::RegistersReplaced { keys: self.table.keys() });
         }
 
@@ -311,7 +358,12 @@ impl Replica {
 
         let before = self.status().current_stamp();
         let promised = self.promised;
-        self.install(&update, &|stamp| stamp > before && stamp.ballot == promised, env);
+        self.install(
+            &update,
+            Source::Member(latest.leader),
+            &|stamp| stamp > before && stamp.ballot == promised,
+            env,
+        );
         self.apply_buffered(env.limits);
         self.acknowledge(latest, env);
     }
@@ -328,8 +380,21 @@ impl Replica {
             origin: self.table.origin,
             stamp: self.table.stamp,
         };
-        if let Some(disk) = &mut self.disk {
+
+        // No response may precede the generation on the disk, or a crash would make the table foreign (rule I4).
+        if let Some(disk) = &mut self.disk
+            && !env.is_origin_unstored
+        {
             disk.flush(header, &self.table, env);
         }
+    }
+
+    pub(super) fn check(&self) {
+        assert!(self.table.is_valid(), "the table's size, stamp and replica sets are consistent");
+        assert!(self.early_entries.len() <= EARLY_ENTRIES_MAX, "early entries are bounded");
+
+        let tail_bytes: usize = self.tail.iter().map(|(_, entry)| entry.len()).sum();
+        assert_eq!(tail_bytes, self.tail_bytes, "the size of the recent entries is current");
+        assert!(tail_bytes <= Limits::DEFAULT.tail_bytes, "recent entries are bounded");
     }
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::Codec as _;
 use super::env::{Env, RetryTimer, WINDOW_BYTES};
+use super::lineage::Lineage;
 use super::message::{Accept, Ack, Ballot, Entry, Message, Process, Stamp, Status};
 use crate::base::id::NodeId;
 
@@ -40,6 +41,8 @@ pub(super) struct Rounds {
     ticket: u64,
     /// The stamp that the replicas must reach, or `None` during the Prepare phase.
     pub(super) head: Option<Stamp>,
+    /// The id of the table that the term proposes.
+    pub(super) table_id: Option<u32>,
     /// The entries that have not been sent yet, each with its encoded size.
     unsent: Vec<(Entry, usize)>,
     pub(super) unsent_bytes: usize,
@@ -65,6 +68,15 @@ impl Rounds {
     /// Includes a member in all further requests.
     pub(super) fn add_follower(&mut self, id: NodeId) {
         self.followers.entry(id).or_default();
+    }
+
+    pub(super) fn has_follower(&self, id: NodeId) -> bool {
+        self.followers.contains_key(&id)
+    }
+
+    /// Returns the copy that the replicas must reach, or `None` during the Prepare phase.
+    pub(super) fn proposal(&self) -> Option<Lineage> {
+        self.head.map(|stamp| Lineage { table_id: self.table_id, stamp, is_foreign: false })
     }
 
     pub(super) fn retain_followers(&mut self, keeps: impl Fn(NodeId) -> bool) {
@@ -95,13 +107,25 @@ impl Rounds {
         self.followers.iter().filter_map(|(id, follower)| Some((*id, follower.latest_ack.as_ref()?)))
     }
 
+    pub(super) fn latest_ack(&self, id: NodeId) -> Option<&Ack> {
+        self.followers.get(&id)?.latest_ack.as_ref()
+    }
+
     pub(super) fn latest_status(&self, id: NodeId) -> Option<Status> {
-        Some(self.followers.get(&id)?.latest_ack.as_ref()?.status)
+        Some(self.latest_ack(id)?.status)
+    }
+
+    /// Returns whether a member's process has refused this term's table, because it has another history.
+    pub(super) fn has_refused(&self, id: NodeId, boot: u64) -> bool {
+        self.latest_ack(id).zip(self.proposal()).is_some_and(|(ack, proposal)| {
+            let answers_accept = ack.sets.is_empty();
+            answers_accept && ack.status.process.boot == boot && proposal.conflicts_with(ack.lineage())
+        })
     }
 
     /// Returns a replica's status if the replica has completed the current request.
     pub(super) fn response(&self, id: NodeId) -> Option<Status> {
-        let ack = self.followers.get(&id)?.latest_ack.as_ref()?;
+        let ack = self.latest_ack(id)?;
         let has_head = self.head.is_none_or(|head| ack.status.current_stamp() == head);
         (ack.ticket == self.ticket && has_head).then_some(ack.status)
     }
@@ -140,7 +164,13 @@ impl Rounds {
         let accepts = self.pack_unsent();
         let ticket = self.ticket;
         let without_entries = match self.head {
-            Some(head) => Message::Accept(Accept { ticket, head, previous: head, entries: Vec::new() }),
+            Some(head) => Message::Accept(Accept {
+                ticket,
+                head,
+                previous: head,
+                entries: Vec::new(),
+                table_id: self.table_id,
+            }),
             None => Message::Prepare { ballot: self.ballot, ticket },
         };
 
@@ -175,6 +205,7 @@ impl Rounds {
     fn awaited_processes(&self, env: &Env<'_>) -> Vec<(NodeId, u64)> {
         let live = self.followers.keys().filter_map(|id| Some((*id, env.reachable_boot(*id)?)));
         live.filter(|(id, boot)| self.response(*id).is_none_or(|status| status.process.boot != *boot))
+            .filter(|(id, boot)| !self.has_refused(*id, *boot))
             .collect()
     }
 
@@ -189,7 +220,13 @@ impl Rounds {
             match accepts.last_mut() {
                 Some(accept) if used <= ACCEPT_ENTRY_BYTES => accept.entries.push(changes),
                 Some(_) | None => {
-                    accepts.push(Accept { ticket: self.ticket, head, previous, entries: vec![changes] });
+                    accepts.push(Accept {
+                        ticket: self.ticket,
+                        head,
+                        previous,
+                        entries: vec![changes],
+                        table_id: self.table_id,
+                    });
                     used = bytes;
                 }
             }

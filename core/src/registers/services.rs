@@ -1,18 +1,21 @@
 //! The other subsystems, as the registers use them.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::codec::Codec as _;
 use super::env::{Directory, Output};
 use super::message::Message;
+use crate::api::register::Fence;
 use crate::api::roster::Roster;
 use crate::base::id::NodeId;
 use crate::base::limits::REPLICAS_MAX;
 use crate::base::rng::Rng;
 use crate::context::{Ctx, Signal};
 use crate::election::Election;
+use crate::locks::Locks;
 use crate::membership::{Attempt, Peers};
-use crate::quorum::LocalRoster;
+use crate::quorum::{LocalRoster, Quorum};
 use crate::reconcile::Peer;
 use crate::wire::{Capability, REGISTER_BATCH_BYTES, RegisterBatch};
 
@@ -21,9 +24,22 @@ pub(crate) struct Services<'a> {
     pub(crate) peers: Peers<'a>,
     pub(crate) roster: &'a LocalRoster,
     pub(crate) election: &'a Election,
+    pub(crate) locks: &'a Locks,
+    /// The origin of the generation that is on the disk.
+    pub(crate) stored_origin: u64,
 }
 
 impl<'a> Services<'a> {
+    pub(crate) const fn new(
+        peers: Peers<'a>,
+        quorum: &'a Quorum,
+        election: &'a Election,
+        locks: &'a Locks,
+    ) -> Self {
+        let stored_origin = quorum.rosters.disk.generation().origin();
+        Self { peers, roster: &quorum.rosters.local, election, locks, stored_origin }
+    }
+
     /// Returns the roster if it is verified and its voters grant leases.
     fn leased_roster(self) -> Option<&'a Roster> {
         self.roster.followed().filter(|roster| roster.leased)
@@ -66,6 +82,9 @@ impl<'a> Services<'a> {
         if let Some(token) = out.token_to_exceed {
             cx.signals.push(Signal::TokenUsed(token));
         }
+        for fence in out.refused_fences {
+            cx.signals.push(Signal::Fenced(fence));
+        }
     }
 
     /// Sends messages. Those for the same member share datagrams, and keep their order.
@@ -103,5 +122,17 @@ impl Directory for Services<'_> {
 
     fn table_holders(&self) -> Vec<NodeId> {
         self.peers.members_with(Capability::RegisterTable).collect()
+    }
+
+    fn last_token(&self, lease: u64) -> u64 {
+        self.locks.last_token(lease)
+    }
+
+    fn held_locks(&self) -> BTreeSet<u64> {
+        let mut hashes = BTreeSet::new();
+        for name in self.locks.granted_names() {
+            hashes.insert(Fence::lock(name, 0).lock);
+        }
+        hashes
     }
 }

@@ -71,6 +71,11 @@ impl Sessions {
             return;
         }
 
+        // A delayed request of an earlier process must not overwrite a write of the member's current process.
+        if env.reachable_boot(client.member) != Some(client.boot) {
+            return;
+        }
+
         self.entry_count += usize::from(!self.by_client.contains_key(&client));
         let session = self.by_client.entry(client).or_default();
         session.floor = session.floor.max(floor);
@@ -105,6 +110,10 @@ impl Sessions {
         }
     }
 
+    pub(super) fn next_request(&self) -> Option<&RegisterRequest> {
+        self.queue.front().map(|(_, (_, _, request))| request)
+    }
+
     pub(super) fn pop_request(&mut self) -> Option<(ClientId, u64, RegisterRequest)> {
         self.queue.pop_front().map(|(_, request)| request)
     }
@@ -125,6 +134,13 @@ impl Sessions {
         self.entry_count -= usize::from(removed.is_some());
     }
 
+    /// Forgets the reads that wait for the current round, so that their clients send them again.
+    pub(super) fn forget_uncommitted_reads(&mut self) {
+        for (client, seq, _) in core::mem::take(&mut self.uncommitted) {
+            self.forget_request(client, seq);
+        }
+    }
+
     /// Sends the results of the round that has just committed.
     pub(super) fn release_results(&mut self, env: &mut Env<'_>) {
         for (client, seq, outcome) in core::mem::take(&mut self.uncommitted) {
@@ -142,6 +158,12 @@ impl Sessions {
         }
 
         client.reply(Reply::Done { seq, outcome }, env);
+    }
+
+    pub(super) fn check(&self) {
+        let entries: usize = self.by_client.values().map(|session| 1 + session.results.len()).sum();
+        assert_eq!(entries, self.entry_count, "the count of sessions and results is current");
+        assert!(self.is_open || self.queue.is_empty(), "a term that has ended queues no request");
     }
 
     /// Stops executing requests, and tells the clients, so that they turn to the next term.

@@ -8,10 +8,11 @@ use core::ops::Bound;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{Codec, codec};
+use super::env::Env;
 use super::message::{Change, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
 use crate::api::expect::Expect;
 use crate::api::register::{Fence, Register};
-use crate::base::limits::{FENCES_MAX, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX};
+use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX};
 use crate::wire::Reader;
 
 /// The overhead in bytes that each register counts towards the quota.
@@ -78,8 +79,31 @@ impl Table {
         has_valid_rows && self.stamp.is_valid() && are_valid_sets(&self.sets)
     }
 
+    /// Returns the id of the table, or 0 if a leader of 0.1.3 has created the table or evicted its id.
+    pub(super) fn id(&self) -> u32 {
+        self.fences.get(&Fence::TABLE_ID).and_then(|fence| fence.token.try_into().ok()).unwrap_or(0)
+    }
+
+    /// Returns the change that gives the table a new id, unless a table of 0.1.3 has no room for it.
+    ///
+    /// The id is a fence, because 0.1.3 replicates and stores those. It is below every real token.
+    pub(super) fn draw_id(&self, env: &mut Env<'_>) -> Option<Change> {
+        let token = 1 + env.rng.next_u64() % (LOCK_TOKENS - 1);
+        let has_room = self.id() != 0 || self.fences.len() < FENCES_MAX;
+        has_room.then_some(Change::Fence(Fence { lock: Fence::TABLE_ID, token }))
+    }
+
     pub(super) fn highest_token(&self) -> u64 {
-        self.fences.values().map(|fence| fence.token).fold(self.evicted_token, u64::max)
+        self.fences.range(..Fence::TABLE_ID).map(|(_, fence)| fence.token).fold(self.evicted_token, u64::max)
+    }
+
+    /// Returns whether this copy evidently has changes that `next`, a copy with a later stamp, lacks. They are
+    /// usually uncommitted, but restored voters can also outvote acknowledged writes.
+    pub(super) fn has_changes_beyond(&self, next: &Self) -> bool {
+        let is_set_back = |(key, row): (&String, &Register)| {
+            next.rows.get(key).is_some_and(|replacement| replacement.version < row.version)
+        };
+        next.stamp.index < self.stamp.index || self.rows.iter().any(is_set_back)
     }
 
     pub(super) fn apply(&mut self, entry: Entry) {
@@ -114,22 +138,42 @@ impl Table {
     }
 
     /// Checks a fencing token, and returns the changes that record it, if it is new (rule I9).
-    pub(super) fn check_fence(&self, fence: Fence, fences_max: usize) -> Result<Vec<Change>, Outcome> {
+    pub(super) fn check_fence(
+        &self,
+        fence: Fence,
+        lease: u64,
+        env: &Env<'_>,
+    ) -> Result<Vec<Change>, Outcome> {
+        // A mistyped token that is too high would lock out the real holders.
+        let is_leader = fence.lock == Fence::LEADER;
+        let last_issued = if is_leader { lease } else { env.directory.last_token(lease) };
+        if fence.token > last_issued || fence.lock == Fence::TABLE_ID {
+            return Err(Outcome::UnissuedToken(fence.token));
+        }
+
+        // The tokens of locks exceed that of their lease, so evicting them must not fence the current leader.
         let stored = self.fences.get(&fence.lock).map(|stored| stored.token);
-        let lowest_allowed = stored.unwrap_or(self.evicted_token);
+        let lowest_unrecorded = if is_leader { self.evicted_token.min(lease) } else { self.evicted_token };
+        let lowest_allowed = stored.unwrap_or(lowest_unrecorded);
         if fence.token < lowest_allowed {
             return Err(Outcome::Fenced(lowest_allowed));
         }
 
         let mut changes = Vec::new();
-        if stored.is_none() && self.fences.len() >= fences_max {
-            let oldest = self.fences.iter().min_by_key(|(_, stored)| stored.used_at);
-            changes.extend(oldest.map(|(lock, _)| Change::EvictFence(*lock)));
+        if stored.is_none() && self.fences.len() >= env.limits.fences {
+            changes.extend(self.fence_to_evict(env).map(Change::EvictFence));
         }
         if stored != Some(fence.token) {
             changes.push(Change::Fence(fence));
         }
         Ok(changes)
+    }
+
+    /// Returns the least recently used fence of a named lock, preferably of one that nobody holds.
+    fn fence_to_evict(&self, env: &Env<'_>) -> Option<u64> {
+        let held = env.directory.held_locks();
+        let named = self.fences.range(Fence::LEADER + 1..Fence::TABLE_ID);
+        named.min_by_key(|(lock, stored)| (held.contains(lock), stored.used_at)).map(|(lock, _)| *lock)
     }
 
     /// Checks the precondition of a put or a delete, and the quota.

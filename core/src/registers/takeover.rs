@@ -1,16 +1,18 @@
-//! Decides from the responses to a Prepare which table a new leader continues (rules I3 and I7).
+//! Decides from the responses to a Prepare which table a new leader continues (rules I3, I7 and I12).
 
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
 use super::env::Env;
-use super::message::{Ack, Process, ReplicaSet, Stamp};
+use super::lineage::{Finding, Lineage, find_latest};
+use super::message::{Process, ReplicaSet, Stamp, Status};
 use super::quorum::{Quorum, count_responses};
 use super::rounds::Rounds;
 use crate::api::register::{Recovery, RegisterState};
 use crate::base::id::NodeId;
 use crate::base::limits::REPLICAS_MAX;
+use crate::error::Rejected;
 
 /// The table that a new leader continues.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -23,6 +25,23 @@ pub(super) struct Takeover {
     pub(super) first_set: Option<ReplicaSet>,
 }
 
+impl Takeover {
+    pub(super) const fn is_creation(&self) -> bool {
+        self.first_set.is_some() && self.era == 0
+    }
+
+    pub(super) const fn is_recovery(&self) -> bool {
+        self.first_set.is_some() && self.era != 0
+    }
+}
+
+/// Whether a takeover that has a quorum may still wait for further live members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stragglers {
+    Awaited,
+    Ignored,
+}
+
 /// The reason why a leader cannot take over.
 #[derive(Debug)]
 pub(super) enum Obstacle {
@@ -30,13 +49,16 @@ pub(super) enum Obstacle {
     Waiting,
     /// An operator must act.
     Blocked(RegisterState),
-    NothingToRecover,
+    /// The requested recovery is impossible.
+    Refused(Rejected),
 }
 
-/// Chooses the table. The requested recovery applies only if the registers cannot continue without it.
+/// Chooses the table. The requested recovery applies only if the registers cannot continue without it, or if
+/// it chooses between two histories.
 pub(super) fn choose_table(
     rounds: &mut Rounds,
     recovery: Option<Recovery>,
+    stragglers: Stragglers,
     env: &Env<'_>,
 ) -> Result<Takeover, Obstacle> {
     // Wait for a majority of the voters in any case. Former replicas that return after a recovery could
@@ -48,34 +70,94 @@ pub(super) fn choose_table(
         return Err(Obstacle::Waiting);
     }
 
-    let responses = rounds.latest_acks().filter(|(id, _)| rounds.response(*id).is_some());
-    let latest =
-        responses.max_by_key(|(_, ack)| ack.status.current_stamp()).map(|(id, ack)| (id, ack.clone()));
-    let latest = latest.filter(|(_, ack)| ack.status.current_stamp().exists() && !ack.sets.is_empty());
-
-    let result = match &latest {
-        Some((source, ack)) => continue_table(rounds, *source, ack, env),
-        None => create_table(rounds, env),
+    let responses =
+        rounds.latest_acks().filter(|(id, ack)| rounds.response(*id).is_some() && !ack.sets.is_empty());
+    let copies: Vec<(NodeId, Lineage)> = responses.map(|(id, ack)| (id, ack.lineage())).collect();
+    let finding = find_latest(&copies, env.voters);
+    let result = match finding {
+        Finding::NoTable => create_table(rounds, env),
+        Finding::Latest(source) | Finding::Prevailing(source) => {
+            continue_table(rounds, source, stragglers, env)
+        }
+        Finding::Undecided => {
+            let holders = copies.iter().filter(|(_, copy)| !copy.is_blank()).map(|(id, _)| *id);
+            Err(Obstacle::Blocked(RegisterState::NeedsRecovery(holders.take(REPLICAS_MAX).collect())))
+        }
     };
+
     match (result, recovery) {
-        (Err(_), Some(recovery)) => recover_table(rounds, recovery, latest.map(|(source, _)| source), env),
+        (Err(_), Some(recovery)) => recover_table(rounds, recovery, finding, env),
+        (Ok(takeover), Some(recovery @ Recovery::From(source)))
+            if chooses_history(rounds, takeover.source, source, stragglers, env)? =>
+        {
+            recover_table(rounds, recovery, finding, env)
+        }
         (result, _) => result,
     }
+}
+
+/// Returns whether a recovery from `source` decides anything, although the table of `working` could continue.
+fn chooses_history(
+    rounds: &mut Rounds,
+    working: NodeId,
+    source: NodeId,
+    stragglers: Stragglers,
+    env: &Env<'_>,
+) -> Result<bool, Obstacle> {
+    for id in env.directory.table_holders() {
+        rounds.add_follower(id);
+    }
+    if stragglers == Stragglers::Awaited && awaits_live_member(rounds, env) {
+        return Err(Obstacle::Waiting);
+    }
+
+    let working = rounds.latest_ack(working).ok_or(Obstacle::Waiting)?.lineage();
+    let mut copies =
+        rounds.latest_acks().map(|(id, ack)| (id, ack.lineage())).filter(|(_, copy)| !copy.is_blank());
+    Ok(copies.any(|(id, copy)| !working.may_replace(copy) || id == source && !working.shares_history(copy)))
+}
+
+fn awaits_live_member(rounds: &Rounds, env: &Env<'_>) -> bool {
+    rounds.missing().iter().any(|id| env.reachable_boot(*id).is_some())
 }
 
 /// Requires a quorum of the replica sets in the latest table, which may differ from the voters (rule I3).
 fn continue_table(
     rounds: &mut Rounds,
     source: NodeId,
-    latest: &Ack,
+    stragglers: Stragglers,
     env: &Env<'_>,
 ) -> Result<Takeover, Obstacle> {
+    let latest = rounds.latest_ack(source).ok_or(Obstacle::Waiting)?.clone();
     for id in latest.sets.iter().flat_map(ReplicaSet::keys) {
         rounds.add_follower(*id);
     }
 
-    match count_responses(&latest.sets, |id| rounds.response(id)) {
-        Quorum::Majority => {}
+    // A member with another history will refuse this table, so it can neither propose it nor help to commit it.
+    let conflicting = rounds.latest_acks().filter(|(_, ack)| !latest.lineage().may_replace(ack.lineage()));
+    let conflicting: Vec<NodeId> = conflicting.map(|(id, _)| id).collect();
+    let conflict = || {
+        Obstacle::Blocked(RegisterState::NeedsRecovery(
+            conflicting.iter().copied().take(REPLICAS_MAX).collect(),
+        ))
+    };
+    if conflicting.contains(&env.me) {
+        return Err(conflict());
+    }
+    let response = |id| rounds.response(id).filter(|_| !conflicting.contains(&id));
+
+    match count_responses(&latest.sets, response) {
+        Quorum::Majority => {
+            // Restarted replicas may have been restored from backups, and a slower one may have a newer backup.
+            let distrusted = |id| response(id).map(|status| Status { trusts_disk: false, ..status });
+            let relies_on_disks = count_responses(&latest.sets, distrusted) != Quorum::Majority;
+            if relies_on_disks && stragglers == Stragglers::Awaited && awaits_live_member(rounds, env) {
+                return Err(Obstacle::Waiting);
+            }
+        }
+        Quorum::NeedsAll(needed) if needed.iter().any(|id| conflicting.contains(id)) => {
+            return Err(conflict());
+        }
         Quorum::Lost(wiped) => return Err(Obstacle::Blocked(RegisterState::NeedsRecovery(wiped))),
         Quorum::NeedsAll(mut needed) => {
             // All replicas may have been restored from backups that predate a later replica set.
@@ -99,7 +181,8 @@ fn create_table(rounds: &mut Rounds, env: &Env<'_>) -> Result<Takeover, Obstacle
     let first_set = first_set(rounds, env)?;
 
     let has_foreign_table = rounds.latest_acks().any(|(_, ack)| ack.status.stamp.exists());
-    if has_foreign_table || holders.iter().any(|id| rounds.response(*id).is_none()) {
+    if has_foreign_table || env.has_dropped_voters || holders.iter().any(|id| rounds.response(*id).is_none())
+    {
         let has_no_table = |id: &NodeId| rounds.response(*id).is_some_and(|status| !status.stamp.has_data());
         let empty: Vec<NodeId> = env.voters.iter().copied().filter(has_no_table).collect();
         let lacking = if empty.is_empty() { env.voters.to_vec() } else { empty };
@@ -113,7 +196,7 @@ fn create_table(rounds: &mut Rounds, env: &Env<'_>) -> Result<Takeover, Obstacle
 fn recover_table(
     rounds: &mut Rounds,
     recovery: Recovery,
-    latest_holder: Option<NodeId>,
+    finding: Finding,
     env: &Env<'_>,
 ) -> Result<Takeover, Obstacle> {
     if let Recovery::From(id) = recovery {
@@ -124,14 +207,20 @@ fn recover_table(
 
     let source = match recovery {
         Recovery::Empty => return Ok(Takeover { source: env.me, stamp: Stamp::default(), era, first_set }),
-        Recovery::Latest => latest_holder.ok_or(Obstacle::NothingToRecover)?,
+        Recovery::Latest => match finding {
+            Finding::Latest(holder) => holder,
+            Finding::NoTable => return Err(Obstacle::Refused(Rejected::NothingToRecover)),
+            Finding::Prevailing(_) | Finding::Undecided => {
+                return Err(Obstacle::Refused(Rejected::RecoveryAmbiguous));
+            }
+        },
         Recovery::From(id) => id,
     };
     let stamp = rounds.response(source).ok_or(Obstacle::Waiting)?.stamp;
     if stamp.has_data() {
         Ok(Takeover { source, stamp, era, first_set })
     } else {
-        Err(Obstacle::NothingToRecover)
+        Err(Obstacle::Refused(Rejected::NothingToRecover))
     }
 }
 
@@ -142,9 +231,7 @@ fn first_set(rounds: &mut Rounds, env: &Env<'_>) -> Result<ReplicaSet, Obstacle>
     if env.voters.len() > REPLICAS_MAX {
         return Err(Obstacle::Blocked(RegisterState::TooManyVoters));
     }
-    if rounds.missing().iter().any(|id| env.reachable_boot(*id).is_some())
-        || !rounds.confirm_attendance(env.voters)
-    {
+    if awaits_live_member(rounds, env) || !rounds.confirm_attendance(env.voters) {
         return Err(Obstacle::Waiting);
     }
 

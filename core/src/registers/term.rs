@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! Preparing ─► Downloading ─► Committing ◄─► Idle
+//!     ▲▼
+//!   Unused
 //! ```
 
 use alloc::string::String;
@@ -11,16 +13,17 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::env::{Env, WINDOW_BYTES};
-use super::message::{Ballot, Change, Entry, Outcome, ReplicaSet, Stamp};
+use super::message::{Ballot, Blob, Change, Entry, Outcome, ReplicaSet, Stamp};
 use super::quorum::{Quorum, count_responses, next_sets};
 use super::replica::Replica;
 use super::rounds::Rounds;
 use super::sessions::Sessions;
+use super::survey::Survey;
 use super::takeover::Takeover;
 use super::transfer::{Download, Uploads};
 use crate::api::register::{RegisterOp, RegisterRequest, RegisterState};
 use crate::base::id::NodeId;
-use crate::base::limits::{LOCK_TOKENS, REPLICAS_MAX};
+use crate::base::limits::REPLICAS_MAX;
 use crate::base::time::Time;
 
 const ROUND_REQUESTS_MAX: usize = 128;
@@ -28,6 +31,8 @@ const ROUND_REQUESTS_MAX: usize = 128;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Stage {
     Preparing,
+    /// No table exists, and no request waits.
+    Unused,
     /// The leader downloads the latest table from another member.
     Downloading(Takeover, Download),
     Committing,
@@ -40,6 +45,9 @@ pub(super) struct Term {
     /// When the takeover or the current round began.
     pub(super) waiting_since: Time,
     pub(super) rounds: Rounds,
+    pub(super) survey: Survey,
+    /// The highest fencing token that this term has accepted.
+    pub(super) highest_token: u64,
     /// Whether the term may only finish its round, because the lease has ended or a later term exists.
     pub(super) is_ending: bool,
     /// The reason why the term cannot continue without an operator.
@@ -57,6 +65,8 @@ impl Term {
             stage: Stage::Preparing,
             waiting_since: now,
             rounds: Rounds::new(ballot),
+            survey: Survey::default(),
+            highest_token: 0,
             is_ending: false,
             blocked_by: None,
             sets: Vec::new(),
@@ -69,7 +79,7 @@ impl Term {
     pub(super) fn update_followers(&mut self, env: &Env<'_>) {
         let Self { rounds, sets, removed, .. } = self;
         removed.retain(|(id, stamp)| {
-            env.reachable_boot(*id).is_some()
+            env.reachable_boot(*id).is_some_and(|boot| !rounds.has_refused(*id, boot))
                 && rounds.latest_status(*id).is_none_or(|status| status.stamp < *stamp)
         });
 
@@ -83,15 +93,44 @@ impl Term {
         }
     }
 
+    /// Starts a round for the waiting requests while no table exists. Unfenced reads find nothing if that round
+    /// still finds no table, so they need not create one (rule I7).
+    pub(super) fn confirm_absence(&mut self, sessions: &mut Sessions, env: &Env<'_>) {
+        while sessions.uncommitted.len() < ROUND_REQUESTS_MAX
+            && sessions.next_request().is_some_and(|request| !request.has_effect())
+            && let Some((client, seq, request)) = sessions.pop_request()
+        {
+            let is_list = request.op == RegisterOp::List;
+            let outcome =
+                if is_list { Outcome::Listed(Blob::Inline(Vec::new())) } else { Outcome::Value(None) };
+            sessions.uncommitted.push((client, seq, outcome));
+        }
+
+        self.stage = Stage::Preparing;
+        self.waiting_since = env.now;
+        self.rounds.start_round();
+    }
+
     /// Proposes the adopted table again under this term's ballot, because it may be uncommitted (rule I3).
-    pub(super) fn propose_adopted_table(&mut self, takeover: Takeover, replica: &mut Replica, env: &Env<'_>) {
+    pub(super) fn propose_adopted_table(
+        &mut self,
+        takeover: Takeover,
+        replica: &mut Replica,
+        env: &mut Env<'_>,
+    ) {
         // After the adoption of a foreign table, the replica keeps the disk id that it has reported.
         if let Some(status) = self.rounds.latest_status(env.me) {
             replica.process = status.process;
         }
 
-        let changes = takeover.first_set.map(|set| vec![Change::Origin(env.origin), Change::Sets(vec![set])]);
-        self.append(takeover.era, changes.unwrap_or_default(), replica, env);
+        let mut changes = Vec::new();
+        if let Some(set) = takeover.first_set {
+            changes = vec![Change::Origin(env.origin), Change::Sets(vec![set])];
+            changes.extend(replica.table.draw_id(env));
+        }
+
+        self.append(takeover.era, changes, replica, env);
+        self.rounds.table_id = Some(replica.table.id());
         self.start_round(replica, env);
     }
 
@@ -181,18 +220,15 @@ impl Term {
         let RegisterRequest { key, op, expect, fence } = request;
         let table = &replica.table;
 
-        // A mistyped token that is too high would lock out all real holders of the lock (rule I9).
         let fence_check = match fence {
-            Some(fence) if fence.token >= env.lease()?.saturating_add(LOCK_TOKENS) => {
-                Err(Outcome::UnissuedToken(fence.token))
-            }
-            Some(fence) => table.check_fence(fence, env.limits.fences),
+            Some(fence) => table.check_fence(fence, env.lease()?, env),
             None => Ok(Vec::new()),
         };
         let mut changes = match fence_check {
             Ok(changes) => changes,
             Err(refusal) => return Some(refusal),
         };
+        self.highest_token = self.highest_token.max(fence.map_or(0, |fence| fence.token));
 
         let quota = env.settings.quota_bytes as usize;
         let mut write = |key: String, value: Option<Vec<u8>>| {
@@ -225,7 +261,7 @@ impl Term {
     pub(super) fn stall_reason(&self, env: &mut Env<'_>) -> Option<RegisterState> {
         let mut missing = match &self.stage {
             _ if self.blocked_by.is_some() => return self.blocked_by.clone(),
-            Stage::Idle => return None,
+            Stage::Idle | Stage::Unused => return None,
             _ if !env.is_due(self.waiting_since + env.request_timeout / 4) => return None,
             Stage::Downloading(takeover, _) => vec![takeover.source],
             Stage::Preparing | Stage::Committing => self.rounds.missing(),

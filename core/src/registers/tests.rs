@@ -1,8 +1,11 @@
 //! Tests of the registers. This file has the shared set-up for tests with whole nodes.
 
 mod failures;
+mod fences;
 mod formats;
+mod histories;
 mod history;
+mod model;
 mod random;
 mod requests;
 mod voters;
@@ -43,6 +46,10 @@ struct Cluster {
 
 impl Cluster {
     fn unused(configure: impl FnOnce(&mut Lan)) -> Self {
+        Self::with_voters(&[1, 2, 3], configure)
+    }
+
+    fn with_voters(voters: &[u64], configure: impl FnOnce(&mut Lan)) -> Self {
         let mut cluster = Self { lan: Lan::new(0) };
         configure(&mut cluster.lan);
         for id in 1..=4 {
@@ -50,9 +57,9 @@ impl Cluster {
         }
 
         cluster.lan.run(4_000);
-        cluster.lan.command(1, Command::ChangeRoster(RosterChange::Replace(roster_of(&[1, 2, 3]))));
+        cluster.lan.command(1, Command::ChangeRoster(RosterChange::Replace(roster_of(voters))));
         cluster.lan.run(8_000);
-        assert_eq!(cluster.leader(), 3);
+        assert_eq!(Some(&cluster.leader()), voters.last());
         cluster
     }
 
@@ -148,7 +155,12 @@ impl Cluster {
 
     #[track_caller]
     fn put(&mut self, value: &str) -> Version {
-        match self.request(RegisterRequest::put("key", value)) {
+        self.put_on(4, value)
+    }
+
+    #[track_caller]
+    fn put_on(&mut self, id: u64, value: &str) -> Version {
+        match self.execute(id, Command::Register(RegisterRequest::put("key", value))) {
             Ok(RegisterResponse::Written(version)) => version,
             other => panic!("{other:?}"),
         }

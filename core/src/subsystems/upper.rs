@@ -114,6 +114,7 @@ impl CachedUpperLayers {
         election.check();
         locks.check();
         self.layers.shards.check();
+        self.layers.registers.check();
 
         assert!(
             self.idle.is_none() || self.idle == self.layers.idle_summary(config),
@@ -286,8 +287,8 @@ impl UpperLayers {
         &'a mut self,
         peers: Peers<'a>,
     ) -> (&'a mut Registers, registers::Services<'a>) {
-        let Self { registers, quorum, election, .. } = self;
-        (registers, registers::Services { peers, roster: &quorum.rosters.local, election })
+        let Self { registers, quorum, election, locks, .. } = self;
+        (registers, registers::Services::new(peers, quorum, election, locks))
     }
 
     /// On the leader, passes the replica set of the registers to the roster, which may be about to change.

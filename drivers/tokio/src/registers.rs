@@ -18,7 +18,7 @@ use crate::wake::TaskWakeUp;
 ///
 /// Use registers for checkpoints, counters and pointers. They hold 4 MiB in total, and 960 bytes for each key
 /// with its value. Every request needs the leader and a majority of the [voters](crate::Builder::voters), and
-/// the first request in a cluster needs all voters. Voters should have a
+/// until the first write, each request needs all voters. Voters should have a
 /// [state directory](crate::Builder::state_dir).
 ///
 /// A request starts when its future is first polled. **Dropping the future does not cancel the request.**

@@ -58,8 +58,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["I3"],
         patches: &[(
             "core/src/registers/takeover.rs",
-            "count_responses(&latest.sets,",
-            "count_responses(&[],",
+            "match count_responses(&latest.sets,",
+            "match count_responses(&[],",
         )],
         by: RANDOM_RUNS,
     },
@@ -68,8 +68,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["I3"],
         patches: &[(
             "core/src/registers/takeover.rs",
-            "max_by_key(|(_, ack)| ack.status.current_stamp())",
-            "max_by_key(|(id, ack)| (ack.status.stamp.exists(), *id == env.me))",
+            "let finding = find_latest(&copies, env.voters);",
+            "let finding = if copies.iter().any(|(id, _)| *id == env.me) { Finding::Latest(env.me) } else { find_latest(&copies, env.voters) };",
         )],
         by: RANDOM_RUNS,
     },

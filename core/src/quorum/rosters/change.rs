@@ -1,5 +1,6 @@
 //! Validates and applies roster changes.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{RosterEvent, Rosters};
@@ -43,14 +44,10 @@ impl Rosters {
         }
 
         if self.local.roster.as_ref() != Some(&roster) {
-            let is_first = self.local.roster.is_none();
-            let generation =
-                if is_first { Life::from_random(self.rng.next_u64()) } else { self.local.generation() };
-            let raises_force_count = is_forced && !is_first;
-            let generation = if raises_force_count {
-                generation.forced().ok_or(Rejected::RosterFinal)?
-            } else {
-                generation
+            let generation = match &self.local.roster {
+                None => Life::from_random(self.rng.next_u64()),
+                Some(current) if is_forced => forced_generation(self.local.generation(), current, &roster)?,
+                Some(_) => self.local.generation(),
             };
             self.publish(roster, generation, 1 + u32::from(is_forced), cx)?;
         }
@@ -169,4 +166,14 @@ impl Rosters {
             |(id, _): &(NodeId, &Seat)| roster_of(*id).verified_version() == self.local.roster_ref.version;
         self.local.voters().filter(has_roster).count() > self.local.voters().count() / 2
     }
+}
+
+/// Returns the generation that a forced roster starts. It records whether voters were dropped, because they may
+/// have the only copies of the registers (rule I7).
+fn forced_generation(generation: Life, current: &Roster, next: &Roster) -> Result<Life, Rejected> {
+    let forced = generation.forced().ok_or(Rejected::RosterFinal)?;
+    let kept: Vec<NodeId> = next.usable_voters().collect();
+
+    let drops_voters = current.usable_voters().any(|id| kept.binary_search(&id).is_err());
+    Ok(if drops_voters { forced.with_dropped_voters() } else { forced })
 }

@@ -82,6 +82,11 @@ impl Disk {
         self.durable.0 == version
     }
 
+    /// Returns the generation that a restart would restore.
+    pub(crate) const fn generation(&self) -> Life {
+        self.durable.1
+    }
+
     /// Delays further writes until the member map write `serial` has completed.
     pub(crate) const fn await_map(&mut self, serial: u64) {
         self.awaited_map_write = Some(serial);

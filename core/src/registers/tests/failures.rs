@@ -11,11 +11,11 @@ use crate::wire::Kind;
 use crate::{Command, Node, NodeId, Notice, Readiness, Rejected, Slot};
 
 impl Cluster {
-    fn recover(&mut self, source: Recovery) -> RegisterResult {
+    pub(super) fn recover(&mut self, source: Recovery) -> RegisterResult {
         self.execute(self.leader(), Command::RecoverRegisters(source))
     }
 
-    fn has_replaced_its_table(&self, id: u64) -> bool {
+    pub(super) fn has_replaced_its_table(&self, id: u64) -> bool {
         self.lan.notices.contains(&(id, Notice::RegistersReplaced { keys: 1 }))
     }
 
@@ -151,7 +151,7 @@ fn write_needs_the_disks_of_a_majority() {
 
     cluster.lan.stalled_register_disks = vec![2, 3];
     let executed = cluster.submit(4, Command::Register(RegisterRequest::put("key", "third")));
-    let queued = cluster.request(RegisterRequest::put("key", "fourth"));
+    let queued = cluster.request(RegisterRequest::put("other key", "fourth"));
     assert_eq!(queued, unavailable(WaitingFor(node_ids(&[2, 3]))));
     assert_eq!(cluster.await_result(4, executed), Err(RegisterError::Unknown));
     assert!(cluster.lan.notices.contains(&(3, Notice::Unstored { slot: Slot::RegistersLog, messages: 0 })));

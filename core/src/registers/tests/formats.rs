@@ -25,7 +25,13 @@ const fn stamp(index: u64) -> Stamp {
 }
 
 /// Returns one message of each kind, with keys, values, blobs and replica sets of the given sizes.
-fn messages(key_len: usize, value_len: usize, blob_len: usize, replicas: usize) -> Vec<Message> {
+fn messages(
+    key_len: usize,
+    value_len: usize,
+    blob_len: usize,
+    replicas: usize,
+    table_id: Option<u32>,
+) -> Vec<Message> {
     let key = "k".repeat(key_len);
     let value = vec![b'v'; value_len];
     let blob = || Blob::Inline(vec![7; blob_len]);
@@ -34,7 +40,13 @@ fn messages(key_len: usize, value_len: usize, blob_len: usize, replicas: usize) 
     let request =
         RegisterRequest::put(&key, value.clone()).expect(Expect::Version(stamp(1).version())).fenced(fence);
     let accept = |changes| {
-        Message::Accept(Accept { ticket: 3, head: stamp(2), previous: stamp(1), entries: vec![changes] })
+        Message::Accept(Accept {
+            ticket: 3,
+            head: stamp(2),
+            previous: stamp(1),
+            entries: vec![changes],
+            table_id,
+        })
     };
     let reply = |reply| Message::Reply { boot: 1, reply };
     let status =
@@ -50,7 +62,7 @@ fn messages(key_len: usize, value_len: usize, blob_len: usize, replicas: usize) 
         Message::Prepare { ballot: BALLOT, ticket: 3 },
         accept(vec![Change::EvictFence(4), Change::Fence(fence), Change::Row { key, value: Some(value) }]),
         accept(vec![Change::Origin(6), Change::Sets(sets.clone())]),
-        Message::Ack(Ack { ballot: BALLOT, ticket: 3, status, sets }),
+        Message::Ack(Ack { ballot: BALLOT, ticket: 3, status, sets, table_id }),
         Message::Transfer(Transfer::Open { id: 1, after: Some(stamp(1)) }),
         Message::Transfer(Transfer::Opened { id: 1, blob: blob() }),
         Message::Transfer(Transfer::Opened { id: 1, blob: Blob::Remote { handle: 2, len: 3_000 } }),
@@ -85,7 +97,7 @@ fn messages_and_slots_match_their_golden_bytes() {
     let (snapshot, log) = slots();
     let mut text =
         String::from("The messages, the snapshot and the log. A dot stands for seven zero bytes.\n");
-    for bytes in messages(1, 1, 1, 1).iter().map(Message::encode).chain([snapshot, log]) {
+    for bytes in messages(1, 1, 1, 1, None).iter().map(Message::encode).chain([snapshot, log]) {
         let hex: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         text += &hex.join(" ").replace(&" 00".repeat(7), ".");
         text.push('\n');
@@ -94,10 +106,24 @@ fn messages_and_slots_match_their_golden_bytes() {
     insta::assert_snapshot!(text);
 }
 
+// Rules G5 and I12.
+#[test]
+fn table_id_only_extends_the_released_messages() {
+    for (released, current) in messages(1, 1, 1, 1, None).iter().zip(messages(1, 1, 1, 1, Some(8))) {
+        let has_id = matches!(current, Message::Accept(_) | Message::Ack(_));
+        let extension: &[u8] = if has_id { &[8, 0, 0, 0] } else { &[] };
+
+        assert_eq!(current.encode(), [&released.encode(), extension].concat());
+        assert_eq!(Message::decode(&released.encode()).as_ref(), Some(released));
+    }
+}
+
 // Rule G6.
 #[test]
 fn largest_messages_fit_into_a_forwarded_datagram() {
-    for message in messages(KEY_BYTES_MAX, REGISTER_BYTES_MAX - KEY_BYTES_MAX, FRAGMENT_BYTES, REPLICAS_MAX) {
+    for message in
+        messages(KEY_BYTES_MAX, REGISTER_BYTES_MAX - KEY_BYTES_MAX, FRAGMENT_BYTES, REPLICAS_MAX, Some(8))
+    {
         let bytes = message.encode();
         assert!(bytes.encode().len() <= REGISTER_BATCH_BYTES, "{message:?}");
         assert_eq!(Message::decode(&bytes).filter(Message::is_valid), Some(message));
@@ -138,7 +164,7 @@ fn process_that_started_during_a_round_must_respond_again() {
     rounds.add_follower(NodeId(1));
     let mut is_confirmed = |ticket, boot| {
         let status = Status { process: Process { disk: 1, boot }, ..Status::default() };
-        rounds.on_ack(NodeId(1), Ack { ballot: BALLOT, ticket, status, sets: Vec::new() });
+        rounds.on_ack(NodeId(1), Ack { ballot: BALLOT, ticket, status, sets: Vec::new(), table_id: None });
         rounds.confirm_attendance(&[NodeId(1)])
     };
 

@@ -48,6 +48,14 @@ impl Directory for ClusterView {
     fn table_holders(&self) -> Vec<NodeId> {
         Vec::new()
     }
+
+    fn last_token(&self, _: u64) -> u64 {
+        u64::MAX
+    }
+
+    fn held_locks(&self) -> BTreeSet<u64> {
+        BTreeSet::new()
+    }
 }
 
 #[derive(Default)]
@@ -96,7 +104,11 @@ impl World {
                 boots: BTreeMap::new(),
             },
             settings: RegistersConfig { trust_disk: seed.is_multiple_of(2), ..RegistersConfig::default() },
-            limits: if rng.below(2) == 0 { Limits::DEFAULT } else { Limits { fences: KEYS, ..Limits::TINY } },
+            limits: if rng.below(2) == 0 {
+                Limits::DEFAULT
+            } else {
+                Limits { fences: KEYS + 1, ..Limits::TINY }
+            },
             fault_percent: rng.below(15),
             calls: BTreeMap::new(),
             damaged: None,
@@ -156,6 +168,9 @@ impl World {
             me,
             boot: view.boots[&me],
             origin: 1,
+            is_origin_unstored: false,
+            has_dropped_voters: false,
+            view: 0,
             leader: view.leader,
             voters: &view.voters,
             is_in_use: true,
@@ -421,6 +436,8 @@ fn forged_ballot_cannot_use_up_all_rounds() {
     for round in [(7 << 61) - 1, (1 << 61) + (1 << 32)] {
         let mut world = World::new(1);
         world.heal();
+        world.submit(NodeId(0), RegisterRequest::put("key", "first"));
+        world.run(1_000);
         world.step(NodeId(1), &mut |protocol, env| {
             protocol.on_message(
                 NodeId(4),

@@ -3,15 +3,11 @@
 use core::time::Duration;
 use std::vec::Vec;
 
-use super::{Cluster, RegisterResult, config};
-use crate::limits::{LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
-use crate::registers::{Fence, RegisterError, RegisterRequest, RegisterResponse, RegisterState};
+use super::{Cluster, RegisterResult, config, node_ids, unavailable};
+use crate::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
+use crate::registers::{RegisterError, RegisterRequest, RegisterResponse, RegisterState};
 use crate::wire::Kind;
-use crate::{Command, Expect, ExtendedConfig, Field, Node, Rejected, Slot};
-
-fn fenced_put(lock: &str, token: u64) -> RegisterRequest {
-    RegisterRequest::put("key", "fenced").fenced(Fence::lock(lock, token))
-}
+use crate::{Command, Expect, ExtendedConfig, Field, Rejected, Slot};
 
 // Rule I11.
 #[test]
@@ -21,6 +17,33 @@ fn unused_registers_cause_no_messages_or_writes() {
     assert_eq!(lan.kinds.get(&Kind::RegisterBatch), None);
     assert!(!lan.stored.iter().any(|(_, slot, ..)| matches!(slot, Slot::Registers | Slot::RegistersLog)));
     assert!(lan.nodes.values().all(|node| node.registers().state() == Some(RegisterState::Unused)));
+}
+
+// Rule I7.
+#[test]
+fn unfenced_reads_create_no_table() {
+    let mut cluster = Cluster::unused(|_| {});
+    assert_eq!(cluster.get(), Ok(RegisterResponse::Value(None)));
+    assert_eq!(cluster.request(RegisterRequest::list("")), Ok(RegisterResponse::List(Vec::new())));
+    assert!(cluster.lan.nodes.values().all(|node| node.registers().state() == Some(RegisterState::Unused)));
+
+    // Each read needs fresh responses, because another leader may have created the table.
+    cluster.crash(1);
+    assert_eq!(cluster.get(), unavailable(RegisterState::WaitingFor(node_ids(&[1]))));
+}
+
+// Rule I8.
+#[test]
+fn resent_write_does_not_overwrite_a_later_write() {
+    let mut cluster = Cluster::new();
+    cluster.lan.side.insert(4, 1);
+    cluster.submit(4, Command::Register(RegisterRequest::put("key", "abandoned")));
+    cluster.lan.run(300);
+    cluster.lan.side.clear();
+
+    cluster.put("later");
+    cluster.lan.run(5_000);
+    assert_eq!(cluster.value(), "later");
 }
 
 // Rule I5.
@@ -63,62 +86,6 @@ fn large_list_is_complete_despite_packet_loss() {
     };
     let rows: Vec<_> = rows.into_iter().map(|(key, register)| (key, register.value)).collect();
     assert_eq!(rows, (10..70).map(|number| (format!("job/{number}"), vec![number; 900])).collect::<Vec<_>>());
-}
-
-// Rule I9.
-#[test]
-fn fenced_read_blocks_earlier_holders_of_the_same_lock() {
-    let mut cluster = Cluster::new();
-    assert!(cluster.request(RegisterRequest::get("absent").fenced(Fence::lock("job", 8))).is_ok());
-
-    assert_eq!(cluster.request(fenced_put("job", 7)), Err(RegisterError::Fenced { by: 8 }));
-    assert_eq!(cluster.value(), "first");
-    assert!(cluster.request(fenced_put("job", 8)).is_ok());
-    assert!(cluster.request(fenced_put("other job", 7)).is_ok());
-}
-
-// Rule I9.
-#[test]
-fn token_above_the_range_of_the_lease_is_not_recorded() {
-    let mut cluster = Cluster::new();
-    let token = cluster.lan.nodes[&3].election().token(cluster.lan.now).expect("it leads") + LOCK_TOKENS;
-
-    assert_eq!(cluster.request(fenced_put("job", token)), Err(Rejected::UnissuedToken(token).into()));
-    assert!(cluster.request(fenced_put("job", token - 1)).is_ok());
-}
-
-// Rule I9.
-#[test]
-fn stale_token_is_refused_after_its_fence_is_evicted() {
-    let mut cluster = Cluster::new();
-    cluster.restart_as(&[1, 2, 3], Node::with_tiny_limits);
-    for (lock, token) in [("busy", 1), ("idle", 20), ("c", 30), ("d", 40), ("busy", 1), ("e", 50)] {
-        assert!(cluster.request(fenced_put(lock, token)).is_ok());
-    }
-
-    for lock in ["idle", "never used"] {
-        assert_eq!(cluster.request(fenced_put(lock, 19)), Err(RegisterError::Fenced { by: 20 }));
-    }
-    assert!(cluster.request(fenced_put("busy", 1)).is_ok());
-}
-
-// Rule I9.
-#[test]
-fn new_tokens_exceed_stored_fences_after_the_clocks_go_back() {
-    let mut cluster = Cluster::unused(|lan| lan.run(1_000_000));
-    let token_of = |cluster: &Cluster| cluster.lan.nodes[&cluster.leader()].election().token(cluster.lan.now);
-    let old = token_of(&cluster).expect("it leads");
-    assert!(cluster.request(fenced_put("job", old)).is_ok());
-
-    cluster
-        .lan
-        .stored
-        .retain(|(_, slot, ..)| !matches!(slot, Slot::Epoch | Slot::SeenSet | Slot::Ballot | Slot::Map));
-    cluster.lan.in_flight.clear();
-    cluster.lan.now = crate::Time::ZERO;
-    cluster.restart(&[1, 2, 3, 4]);
-
-    assert!(token_of(&cluster) > Some(old));
 }
 
 #[test]

@@ -294,13 +294,13 @@ fn register_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Optio
             format!("registers unavailable: a release without registers runs on {}; upgrade it", names(ids))
         }
         Notice::RegisterState(RegisterState::NeedsRecovery(ids)) => format!(
-            "registers unavailable: recovery needed: the data is missing on {}, so writes may be lost",
+            "registers unavailable: recovery needed: the data is missing or has another history on {}, so writes may be lost",
             names(ids)
         ),
         Notice::RegisterState(state) => format!("registers unavailable: {state}"),
         Notice::RegistersReplaced { keys } => format!(
-            "replacing this member's copy of the registers ({keys} keys), which predates a recovery or belongs \
-             to another generation; a state directory keeps it as registers*.replaced-N.slot"
+            "replacing this member's copy of the registers ({keys} keys), which predates a recovery or has \
+             writes that the new copy lacks; a state directory keeps it as registers*.replaced-N.slot"
         ),
         _ => return None,
     })

@@ -1,0 +1,151 @@
+//! Fencing tokens, their eviction, and the holders that they must not block (rule I9).
+
+use super::{Cluster, roster_of};
+use crate::quorum::RosterChange;
+use crate::registers::{Fence, RegisterError, RegisterRequest};
+use crate::{Command, Node, Rejected, Slot};
+
+fn fenced_put(lock: &str, token: u64) -> RegisterRequest {
+    RegisterRequest::put("key", "fenced").fenced(Fence::lock(lock, token))
+}
+
+impl Cluster {
+    fn with_few_fences() -> Self {
+        let mut cluster = Self::new();
+        cluster.restart_as(&[1, 2, 3], Node::with_tiny_limits);
+        cluster
+    }
+
+    fn token(&self, id: u64, lock: &str) -> Option<u64> {
+        self.lan.nodes[&id].locks().token(lock, self.lan.now)
+    }
+
+    fn lease(&self) -> u64 {
+        self.lan.nodes[&self.leader()].election().token(self.lan.now).expect("it leads")
+    }
+
+    fn acquire(&mut self, id: u64, lock: &str) -> u64 {
+        self.lan.command(id, Command::Lock(lock.into()));
+        for _ in 0..400 {
+            self.lan.run(100);
+            if let Some(token) = self.token(id, lock) {
+                return token;
+            }
+        }
+        panic!("the lock is not granted");
+    }
+
+    /// Runs more jobs, each under its own lock, than the table has fences.
+    fn evict_fences(&mut self) {
+        for number in 0..8 {
+            let lock = format!("job {number}");
+            let token = self.acquire(4, &lock);
+            assert!(self.request(fenced_put(&lock, token)).is_ok());
+            self.lan.command(4, Command::Unlock(lock));
+        }
+    }
+}
+
+// Rule I9.
+#[test]
+fn fenced_read_blocks_earlier_holders_of_the_same_lock() {
+    let mut cluster = Cluster::new();
+    assert!(cluster.request(RegisterRequest::get("absent").fenced(Fence::lock("job", 8))).is_ok());
+
+    assert_eq!(cluster.request(fenced_put("job", 7)), Err(RegisterError::Fenced { by: 8 }));
+    assert_eq!(cluster.value(), "first");
+    assert!(cluster.request(fenced_put("job", 8)).is_ok());
+    assert!(cluster.request(fenced_put("other job", 7)).is_ok());
+}
+
+// Rule I9.
+#[test]
+fn stale_token_is_refused_after_its_fence_is_evicted() {
+    let mut cluster = Cluster::with_few_fences();
+    for (lock, token) in [("busy", 1), ("idle", 20), ("c", 30), ("d", 40), ("busy", 1), ("e", 50)] {
+        assert!(cluster.request(fenced_put(lock, token)).is_ok());
+    }
+
+    for lock in ["idle", "never used"] {
+        assert_eq!(cluster.request(fenced_put(lock, 19)), Err(RegisterError::Fenced { by: 20 }));
+    }
+    assert!(cluster.request(fenced_put("busy", 1)).is_ok());
+}
+
+// Rule I9.
+#[test]
+fn new_tokens_exceed_stored_fences_after_the_clocks_go_back() {
+    let mut cluster = Cluster::unused(|lan| lan.run(1_000_000));
+    let token_of = |cluster: &Cluster| cluster.lan.nodes[&cluster.leader()].election().token(cluster.lan.now);
+    let old = token_of(&cluster).expect("it leads");
+    assert!(cluster.request(fenced_put("job", old)).is_ok());
+
+    cluster
+        .lan
+        .stored
+        .retain(|(_, slot, ..)| !matches!(slot, Slot::Epoch | Slot::SeenSet | Slot::Ballot | Slot::Map));
+    cluster.lan.in_flight.clear();
+    cluster.lan.now = crate::Time::ZERO;
+    cluster.restart(&[1, 2, 3, 4]);
+
+    assert!(token_of(&cluster) > Some(old));
+}
+
+#[test]
+fn token_that_was_not_issued_is_not_recorded() {
+    let mut cluster = Cluster::new();
+    let token = cluster.acquire(4, "job");
+
+    for fence in [Fence::lock("job", token + 1), Fence::leader(token), Fence { lock: Fence::TABLE_ID, token }]
+    {
+        let result = cluster.request(RegisterRequest::get("key").fenced(fence));
+        assert_eq!(result, Err(Rejected::UnissuedToken(fence.token).into()));
+    }
+    assert!(cluster.request(fenced_put("job", token)).is_ok());
+}
+
+#[test]
+fn eviction_spares_the_leader_the_holders_and_the_table_id() {
+    let mut cluster = Cluster::with_few_fences();
+    let history = |cluster: &Cluster| cluster.lan.nodes[&1].registers().replicas()[0].history;
+    let id = history(&cluster);
+    let token = cluster.acquire(4, "long");
+    assert!(cluster.request(fenced_put("long", token)).is_ok());
+    cluster.evict_fences();
+
+    assert!(cluster.request(fenced_put("long", token)).is_ok());
+    assert!(cluster.request(RegisterRequest::get("key").fenced(Fence::leader(cluster.lease()))).is_ok());
+    assert_eq!(history(&cluster), id);
+}
+
+#[test]
+fn fenced_holder_loses_its_lock_and_gets_a_usable_token() {
+    let mut cluster = Cluster::with_few_fences();
+    let token = cluster.acquire(4, "long");
+    cluster.evict_fences();
+
+    assert!(matches!(cluster.request(fenced_put("long", token)), Err(RegisterError::Fenced { .. })));
+    assert_eq!(cluster.token(4, "long"), None);
+    let token = cluster.acquire(4, "long");
+    assert!(cluster.request(fenced_put("long", token)).is_ok());
+}
+
+#[test]
+fn holder_under_a_forced_roster_fences_the_earlier_holders() {
+    let mut cluster = Cluster::new();
+    cluster.lan.side.insert(3, 1);
+    cluster.lan.run(15_000);
+    cluster.acquire(4, "job");
+    let earlier = cluster.acquire(4, "job");
+    assert!(cluster.request(fenced_put("job", earlier)).is_ok());
+    cluster.lan.command(4, Command::Unlock("job".into()));
+
+    cluster.lan.command(3, Command::ChangeRoster(RosterChange::Force(roster_of(&[3]))));
+    cluster.lan.run(10_000);
+    cluster.lan.side.clear();
+    cluster.lan.run(60_000);
+
+    let later = cluster.acquire(3, "job");
+    assert!(cluster.request(fenced_put("job", later)).is_ok());
+    assert_eq!(cluster.request(fenced_put("job", earlier)), Err(RegisterError::Fenced { by: later }));
+}

@@ -1,0 +1,179 @@
+//! Second tables, and the copies that must survive them (rules I7 and I12).
+
+use std::vec::Vec;
+
+use super::{Cluster, node_ids, roster_of, unavailable};
+use crate::quorum::RosterChange;
+use crate::registers::RegisterState::NeedsRecovery;
+use crate::registers::{Recovery, RegisterResponse};
+use crate::{Command, NodeId, Readiness, Rejected};
+
+impl Cluster {
+    fn force(&mut self, on: u64, voters: &[u64]) {
+        self.lan.command(on, Command::ChangeRoster(RosterChange::Force(roster_of(voters))));
+        self.lan.run(15_000);
+    }
+
+    /// Returns a cluster in which voters 2 and 3 have the value `majority`. Voter 1 has lost its disk, learned an
+    /// outdated roster from member 4, and written `minority`.
+    fn with_two_histories() -> Self {
+        let mut cluster = Self::with_voters(&[1], |_| {});
+        cluster.crash(4);
+        cluster.change_voters(&[1, 2]);
+        cluster.change_voters(&[1, 2, 3]);
+        cluster.put_on(2, "majority");
+
+        cluster.lan.side.extend([(1, 1), (4, 1)]);
+        cluster.lan.stored.retain(|(id, ..)| *id != 1);
+        cluster.restart(&[1, 4]);
+        cluster.put("minority");
+        cluster.lan.side.clear();
+        cluster.lan.run(60_000);
+        cluster
+    }
+
+    /// Returns the holders of each history that a member reports.
+    fn histories(&self, id: u64) -> Vec<Vec<NodeId>> {
+        self.lan.nodes[&id].registers().histories().into_iter().map(|history| history.holders).collect()
+    }
+
+    fn readiness(&self, id: u64) -> Readiness {
+        self.lan.nodes[&id].readiness(self.lan.now)
+    }
+
+    fn elect(&mut self, leader: u64) {
+        for id in (1..=3).filter(|id| *id != leader) {
+            self.lan.command(id, Command::Resign);
+        }
+        self.lan.run(15_000);
+        assert_eq!(self.leader(), leader);
+    }
+}
+
+#[test]
+fn majority_serves_beside_a_second_history_and_reports_it() {
+    let mut cluster = Cluster::with_two_histories();
+    cluster.elect(2);
+
+    assert_eq!(cluster.value(), "majority");
+    assert_eq!(cluster.histories(2), [node_ids(&[1]), node_ids(&[2, 3])]);
+    assert_eq!(cluster.histories(1), [node_ids(&[1]), node_ids(&[2])]);
+    assert_eq!(cluster.readiness(1), Readiness::NotAdmitted);
+}
+
+#[test]
+fn leader_with_the_second_history_does_not_serve_it() {
+    let mut cluster = Cluster::with_two_histories();
+    cluster.elect(1);
+
+    assert_eq!(cluster.get(), unavailable(NeedsRecovery(node_ids(&[1]))));
+    assert_eq!(cluster.recover(Recovery::Latest), Err(Rejected::RecoveryAmbiguous.into()));
+}
+
+#[test]
+fn recovery_chooses_either_history_and_backs_up_the_other() {
+    let start = Cluster::with_two_histories();
+    for leader in [1, 2] {
+        for (source, value, replaced) in [(1, "minority", &[2, 3][..]), (3, "majority", &[1])] {
+            let mut cluster = Cluster { lan: start.lan.clone() };
+            cluster.elect(leader);
+
+            assert_eq!(cluster.recover(Recovery::From(NodeId(source))), Ok(RegisterResponse::Recovered));
+            assert_eq!(cluster.value(), value);
+            assert!(replaced.iter().all(|id| cluster.has_replaced_its_table(*id)));
+            assert!(
+                (1..=3)
+                    .all(|id| cluster.histories(id).is_empty() && cluster.readiness(id) == Readiness::Ready)
+            );
+        }
+    }
+}
+
+#[test]
+fn former_voter_with_another_history_is_reported() {
+    let mut cluster = Cluster::with_two_histories();
+    cluster.force(2, &[2, 3]);
+    cluster.restart(&[2, 3]);
+    assert_eq!(cluster.histories(cluster.leader()), [node_ids(&[1]), node_ids(&[2, 3])]);
+
+    assert_eq!(cluster.recover(Recovery::From(NodeId(2))), Ok(RegisterResponse::Recovered));
+    assert!(cluster.histories(cluster.leader()).is_empty());
+}
+
+#[test]
+fn forced_roster_without_a_copy_needs_a_recovery_that_can_be_undone() {
+    let mut cluster = Cluster::new();
+    cluster.crash(2);
+    cluster.crash(3);
+    cluster.lan.stored.retain(|(id, ..)| *id != 1);
+    cluster.restart(&[1, 4]);
+    cluster.force(4, &[1]);
+
+    // The voter has only adopted the forced roster, and remembers it across a restart.
+    cluster.restart(&[1, 4]);
+    let error = cluster.get().expect_err("the dropped voters have the registers");
+    assert!(cluster.lan.nodes[&4].explain_register_error(&error).contains("recover --empty"), "{error}");
+    assert_eq!(cluster.recover(Recovery::Empty), Ok(RegisterResponse::Recovered));
+    cluster.put("second");
+
+    cluster.restart(&[2]);
+    assert_eq!(cluster.recover(Recovery::From(NodeId(2))), Ok(RegisterResponse::Recovered));
+    assert_eq!(cluster.value(), "first");
+    assert!(cluster.has_replaced_its_table(1));
+}
+
+#[test]
+fn forced_roster_leaves_a_cluster_without_registers_ready() {
+    let mut cluster = Cluster::unused(|_| {});
+    cluster.force(1, &[1, 2]);
+
+    assert_eq!(cluster.get(), unavailable(NeedsRecovery(node_ids(&[1, 2]))));
+    assert!((1..=4).all(|id| cluster.readiness(id) == Readiness::Ready));
+}
+
+#[test]
+fn forced_roster_that_keeps_all_voters_creates_the_registers() {
+    let mut cluster = Cluster::unused(|_| {});
+    cluster.force(1, &[1, 2, 3, 4]);
+
+    cluster.put("first");
+    assert_eq!(cluster.value(), "first");
+}
+
+// Rule I3.
+#[test]
+fn restored_majority_waits_for_a_slower_voter_with_a_newer_copy() {
+    let mut cluster = Cluster::new();
+    let backup = cluster.lan.stored.len();
+    cluster.put("second");
+    cluster.roll_back_registers(&[2, 3], backup);
+
+    // Voter 1 misses the first Prepare, and so responds last.
+    for id in [2, 3] {
+        cluster.start(id, |node| node);
+    }
+    cluster.lan.command(1, Command::Resign);
+    cluster.lan.dropped_kinds = vec![crate::wire::Kind::RegisterBatch, crate::wire::Kind::Forward];
+    while cluster.lan.nodes.values().all(|node| node.election().token(cluster.lan.now).is_none()) {
+        cluster.lan.run(10);
+    }
+    cluster.lan.dropped_kinds.clear();
+    cluster.lan.inbound_blocked = vec![1];
+    cluster.lan.run(500);
+    cluster.lan.inbound_blocked.clear();
+
+    assert_eq!(cluster.value(), "second");
+}
+
+#[test]
+fn copy_that_restored_voters_have_outvoted_is_backed_up() {
+    let mut cluster = Cluster::new();
+    let backup = cluster.lan.stored.len();
+    cluster.put("second");
+    cluster.crash(1);
+    cluster.roll_back_registers(&[2, 3], backup);
+    cluster.restart(&[2, 3]);
+
+    cluster.restart(&[1]);
+    assert!(cluster.has_replaced_its_table(1));
+}
