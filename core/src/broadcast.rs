@@ -438,8 +438,7 @@ impl Broadcast {
     /// Persists the seen set when the node stops. Nothing is sent afterwards.
     pub(crate) fn on_stopped(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.stopped = true;
-        self.log.write(cx);
-        self.process_events(peers, cx);
+        self.persist(peers, cx);
 
         let (parts, bcx) = &mut self.parts(peers, cx);
         parts.reports.stop(bcx.cx);
@@ -451,6 +450,12 @@ impl Broadcast {
         self.pushes = Pushes::default();
         self.unknown_origins = UnknownOriginBuffer::default();
         self.deadlines.clear();
+    }
+
+    /// Writes the seen set now, if it has changed.
+    pub(crate) fn persist(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.log.write(cx);
+        self.process_events(peers, cx);
     }
 
     pub(crate) fn on_member_returned(&mut self, cx: &Ctx<'_>) {

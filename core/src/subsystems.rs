@@ -298,6 +298,7 @@ impl Subsystems {
             }
             Command::Leave { within } => self.leave(within, cx),
             Command::LeavePermanently { within } => self.leave_permanently(within, cx),
+            Command::PersistBeforeStop => Ok(self.persist_before_stop(cx)),
             Command::SetMeta(meta) => membership.members.set_meta(meta, cx),
             Command::SetTags(tags) => membership.members.set_tags(&tags, cx),
             Command::SetAddr(addr) => membership.members.set_addr(addr, cx),

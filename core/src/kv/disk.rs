@@ -205,7 +205,7 @@ impl Kv {
     }
 
     /// Writes the whole table when the node stops, so that an older release can read all of it.
-    pub(super) fn persist_on_stop(&mut self, cx: &mut Ctx<'_>) {
+    pub(crate) fn persist_on_stop(&mut self, cx: &mut Ctx<'_>) {
         let is_dirty = self.disk.dirty.as_ref().is_some_and(DirtyKeys::has_changes);
         let is_due = self.disk.has_changed || is_dirty || self.table.tombstone_count() > 0;
         if is_due && cx.config.store.persist_after > Duration::ZERO {

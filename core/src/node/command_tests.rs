@@ -123,6 +123,7 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::CancelQuery(MessageId { origin: id, epoch: number, seq: number }),
         Command::Register(RegisterRequest::put(name(), vec![0; sizes.payload]).fenced(Fence::leader(number))),
         Command::RecoverRegisters(Recovery::From(id)),
+        Command::PersistBeforeStop,
     ]
 }
 
@@ -167,6 +168,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::Unlock(_)
         | Command::Discovery(_)
         | Command::NewCluster
+        | Command::PersistBeforeStop
         | Command::SetWallClock { .. }
         | Command::ReleaseShard { .. }
         | Command::CloseShards(_) => false,

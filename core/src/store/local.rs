@@ -227,7 +227,7 @@ impl Store {
     }
 
     /// Writes the local map to disk, if it has changed.
-    pub(super) fn persist(&mut self, cx: &mut Ctx<'_>) {
+    pub(crate) fn persist(&mut self, cx: &mut Ctx<'_>) {
         let Some(replica) = self.maps.get(&self.me) else { return };
         let map = &replica.map;
         if cx.config.store.persist_after == Duration::ZERO || self.local.written == map.version {

@@ -108,6 +108,21 @@ impl Subsystems {
         self.enter(Stage::DrainingShards, within, cx)
     }
 
+    /// Issues the delayed writes for a node that stops without a leave. Votes and registers have none that
+    /// matter, because they are written before they are acknowledged.
+    pub(super) fn persist_before_stop(&mut self, cx: &mut Ctx<'_>) -> Answer {
+        if self.is_running() {
+            self.membership.store_hints(cx);
+        }
+
+        let upper = self.upper.get_mut();
+        upper.broadcast.persist(self.membership.peers(), cx);
+        upper.store.persist(cx);
+        upper.kv.persist_on_stop(cx);
+        upper.quorum.rosters.on_stopped(cx);
+        Answer::Done
+    }
+
     fn release_locks(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         if self.upper.get_mut().locks_mut(cx).begin_leave(self.membership.peers(), cx) {
             return self.enter(Stage::ReleasingLocks, within, cx);

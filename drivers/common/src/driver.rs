@@ -520,12 +520,12 @@ impl Driver {
         self.panics_at = Some(selects);
     }
 
-    /// Stops the node and ends all notice subscriptions.
+    /// Issues the delayed disk writes, stops the node, and ends all notice subscriptions.
     ///
     /// **Release the driver's mutex before you drop the returned value.** Dropping the value waits for the
     /// last disk writes, and the writer thread needs the mutex to confirm them.
     pub fn stop(&mut self) -> LastWrites {
-        self.halt();
+        self.persist_and_halt(&mut Outbox::new());
         self.recorder = Recorder::Off;
         LastWrites { store: self.store.take() }
     }
@@ -552,8 +552,17 @@ impl Driver {
         }
     }
 
+    /// Halts the node after it has issued its delayed disk writes. A node that has panicked is already
+    /// halted, so its possibly inconsistent state is never written.
+    pub(crate) fn persist_and_halt(&mut self, out: &mut Outbox) {
+        if self.store.is_some() || self.environment.simulator().is_some() {
+            self.step(Event::Command(Command::PersistBeforeStop), out);
+        }
+        self.halt();
+    }
+
     /// Invalidates all fencing tokens, and rejects further events.
-    pub(crate) fn halt(&mut self) {
+    fn halt(&mut self) {
         self.state = RunState::Stopped;
         self.register_callers.on_stopped();
         self.has_changed = true;

@@ -92,6 +92,7 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
             let member = Recovery::From(arguments.id());
             Command::RecoverRegisters(arguments.one_of(&[Recovery::Latest, member, Recovery::Empty]))
         }
+        41 => Command::PersistBeforeStop,
         _ => return None,
     })
 }

@@ -173,7 +173,7 @@ impl Membership {
     }
 
     /// Updates the stored hints if they are outdated. A node without live peers keeps its stored hints.
-    pub(in crate::membership) fn store_hints(&mut self, cx: &mut Ctx<'_>) {
+    pub(crate) fn store_hints(&mut self, cx: &mut Ctx<'_>) {
         let root = self.members.root();
         if self.hints.checked_root_hash == Some(root) {
             return;

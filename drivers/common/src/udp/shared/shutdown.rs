@@ -51,7 +51,7 @@ impl<W: WakeUp> Shared<W> {
         }
         self.change(|driver, out| {
             driver.flush_unlocks(out);
-            driver.halt();
+            driver.persist_and_halt(out);
         });
     }
 
