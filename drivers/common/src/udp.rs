@@ -46,7 +46,7 @@ pub use handle::{GOODBYE_WITHIN, LEAVE_SLACK, PING_TIMEOUT, has_given_up_vote};
 pub use lock::LockUse;
 pub use multicast::{Interface, Multicast};
 #[doc(hidden)]
-pub use registers::{REGISTER_PROBE_TIMEOUT, RegisterClient};
+pub use registers::{REGISTER_PROBE_TIMEOUT, RegisterClient, UpdateConflicts};
 #[doc(hidden)]
 pub use setup::{NodeSetup, Opened, addresses};
 #[doc(hidden)]

@@ -131,9 +131,12 @@ impl Driver {
         self.environment.seed().map_or(max, |[byte, ..]| max * u32::from(byte) / u32::from(u8::MAX))
     }
 
+    pub(crate) fn register_timeout(&self) -> Duration {
+        self.node.extended_config().registers.effective_timeout(self.node.config())
+    }
+
     fn queue_register_request(&mut self, request: RegisterRequest, caller: Caller) {
-        let timeout = self.node.extended_config().registers.effective_timeout(self.node.config());
-        let deadline = self.clock.now() + timeout;
+        let deadline = self.clock.now() + self.register_timeout();
         self.register_callers.queue.push_back(QueuedRequest { request, caller, deadline });
     }
 

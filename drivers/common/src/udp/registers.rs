@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bruit_core::Time;
 use bruit_core::registers::{Fence, Recovery, RegisterError as ErrorKind, RegisterRequest, RegisterState};
 use bruit_core::text::quoted;
 
@@ -22,6 +23,15 @@ enum Fencing {
     On(Fence),
     /// The lock with this name had no token when the handle was created.
     LockNotHeld(String),
+}
+
+/// The conflicts that one update has had so far.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct UpdateConflicts {
+    count: u32,
+    /// The time from which a conflict ends the update.
+    deadline: Option<Time>,
 }
 
 /// Starts register requests, with or without a fence.
@@ -98,7 +108,38 @@ impl<W: WakeUp> RegisterClient<W> {
         }
     }
 
-    /// Returns the delay before an update is retried: exponential backoff with full jitter.
+    /// Returns the delay before an update is retried after `error`.
+    ///
+    /// # Errors
+    /// The error is not a conflict, or the update has had conflicts for `registers.timeout`.
+    pub fn retry_delay(
+        &self,
+        error: RegisterError,
+        conflicts: &mut UpdateConflicts,
+    ) -> Result<Duration, RegisterError> {
+        if !matches!(error.kind(), ErrorKind::Conflict { .. }) {
+            return Err(error);
+        }
+
+        let delay = self.conflict_delay(conflicts.count);
+        conflicts.count = conflicts.count.saturating_add(1);
+
+        // The time counts from the first conflict, so that a preceding failover does not use it up.
+        let driver = self.shared.lock();
+        let now = driver.clock().now();
+        let remaining = conflicts.deadline.get_or_insert(now + driver.register_timeout()).since(now);
+        if remaining.is_zero() {
+            let message = format!(
+                "conflict: other writes intervened in all {} attempts of the update, which changed nothing; \
+                 retry later, or update the register under a lock",
+                conflicts.count
+            );
+            return Err(RegisterError::new(error.kind().clone(), message));
+        }
+        Ok(delay.min(remaining))
+    }
+
+    /// Returns the delay after a conflict: exponential backoff with full jitter.
     #[must_use]
     pub fn conflict_delay(&self, earlier_conflicts: u32) -> Duration {
         let max = CONFLICT_DELAY_INITIAL.saturating_mul(2_u32.saturating_pow(earlier_conflicts));

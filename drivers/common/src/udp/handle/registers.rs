@@ -96,12 +96,14 @@ macro_rules! register_methods {
 
         /// Atomically replaces the value of a register with `change(current)`, and returns the new value.
         ///
-        /// If another write intervenes, the update starts again after a random delay, until it succeeds.
-        /// `change` can therefore run several times, and should have no side effects.
+        /// If another write intervenes, the update starts again after a random delay. `change` can therefore
+        /// run several times, and should have no side effects. The last attempt, one read and one write,
+        /// starts at most `registers.timeout` after the first conflict.
         ///
         /// # Errors
         ///
-        /// Fails for the same reasons as [`request`](Self::request). A write with an
+        /// Fails with [`Conflict`](RegisterErrorKind::Conflict), without a change, if every attempt has a
+        /// conflict. Also fails for the same reasons as [`request`](Self::request). A write with an
         /// [unknown outcome](RegisterErrorKind::Unknown) is not retried, because it could take effect twice.
         pub $($async)? fn update<V: AsRef<[u8]>>(
             &self,
@@ -122,7 +124,7 @@ macro_rules! register_methods {
             mut change: impl FnMut(Option<&[u8]>) -> Result<V, E>,
         ) -> Result<V, E> {
             let key: String = key.into();
-            let mut conflicts = 0;
+            let mut conflicts = $crate::udp::UpdateConflicts::default();
 
             loop {
                 let current = self.get(key.clone())$(.$await)??;
@@ -130,14 +132,9 @@ macro_rules! register_methods {
                 let expect = current.map_or(Expect::Nothing, |register| Expect::Version(register.version));
 
                 let request = RegisterRequest::put(key.clone(), value.as_ref()).expect(expect);
-                match self.write(request)$(.$await)? {
-                    Ok(_) => return Ok(value),
-                    Err(error) if matches!(error.kind(), RegisterErrorKind::Conflict { .. }) => {}
-                    Err(error) => return Err(error.into()),
-                }
-
-                sleep(self.client.conflict_delay(conflicts))$(.$await)?;
-                conflicts = conflicts.saturating_add(1);
+                let Err(error) = self.write(request)$(.$await)? else { return Ok(value) };
+                let delay = self.client.retry_delay(error, &mut conflicts)?;
+                sleep(delay)$(.$await)?;
             }
         }
 
