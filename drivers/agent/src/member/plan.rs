@@ -78,7 +78,7 @@ fn apply_election_options(args: &AgentArgs, config: &mut Config) {
         None => {}
     }
     config.election.priority = args.priority.unwrap_or(config.election.priority);
-    config.election.durable |= args.state.is_some();
+    bruit_driver::Settings::apply_state_dir(config, args.state.as_deref());
 }
 
 /// Validates the voter names, and enables lease elections if there are any.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bruit_core::{Boot, Config, ExtendedConfig, Node, NodeId, Slot, Time, broadcast::PersistSeen};
@@ -33,7 +33,8 @@ pub struct Settings {
     pub tags: BTreeMap<String, String>,
     /// The settings that all members share.
     pub config: Config,
-    /// The directory that persists state across restarts. Without one, nothing is persisted.
+    /// The directory that persists state across restarts. Without one, nothing is persisted. With one,
+    /// `election.durable` is enabled, except by [`start_verbatim`](Self::start_verbatim).
     pub state_dir: Option<PathBuf>,
     /// The settings of the journal, which records every event. If `None`, no event is recorded.
     pub journal: Option<JournalSettings>,
@@ -88,6 +89,28 @@ impl Settings {
     ///
     /// See [`start`](Self::start).
     pub fn start_extended(
+        mut self,
+        extended: ExtendedConfig,
+        runtime: Option<Arc<dyn Runtime>>,
+    ) -> Result<Started, StartError> {
+        Self::apply_state_dir(&mut self.config, self.state_dir.as_deref());
+        self.start_verbatim(extended, runtime)
+    }
+
+    /// Enables the settings that follow from a state directory: a voter that has a disk persists its votes,
+    /// so that fencing tokens do not depend on wall clocks.
+    #[doc(hidden)]
+    pub const fn apply_state_dir(config: &mut Config, state_dir: Option<&Path>) {
+        config.election.durable |= state_dir.is_some();
+    }
+
+    /// Like [`start_extended`](Self::start_extended), but a state directory does not enable
+    /// `election.durable`.
+    ///
+    /// # Errors
+    ///
+    /// See [`start`](Self::start).
+    pub fn start_verbatim(
         mut self,
         extended: ExtendedConfig,
         runtime: Option<Arc<dyn Runtime>>,

@@ -27,7 +27,14 @@ pub struct Setup {
 
 impl From<Setup> for NodeSetup {
     fn from(Setup { settings, advertise, peers_file, multicast }: Setup) -> Self {
-        Self { settings, extended: ExtendedConfig::default(), advertise, peers_file, multicast }
+        Self {
+            settings,
+            extended: ExtendedConfig::default(),
+            durable_tokens: None,
+            advertise,
+            peers_file,
+            multicast,
+        }
     }
 }
 

@@ -56,11 +56,22 @@ macro_rules! gso_method {
     };
 }
 
-/// Defines the method `extended_config` of a driver's builder, whose field `setup` must be a `NodeSetup`.
+/// Defines the methods `durable_tokens` and `extended_config` of a driver's builder, whose field `setup`
+/// must be a `NodeSetup`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! extended_config_method {
     () => {
+        /// Sets whether a voter persists its votes. This overrides `election.durable`, which a
+        /// [`state_dir`](Self::state_dir) enables by default.
+        ///
+        /// With `false`, elections never wait for the disk, but **fencing tokens can decrease** if a majority
+        /// of the voters restart and a wall clock is behind. With `true`, the node needs a state directory.
+        pub const fn durable_tokens(mut self, enabled: bool) -> Self {
+            self.setup.durable_tokens = Some(enabled);
+            self
+        }
+
         /// Sets the settings that are not part of [`Config`](crate::Config), such as `election.lease_term`
         /// and those of the [registers](crate::RegistersConfig). The node fails to start if one is out of
         /// range.
@@ -168,6 +179,9 @@ macro_rules! builder_methods {
         }
 
         /// Persists state across restarts in this directory, which is created if it is missing.
+        ///
+        /// This also enables `election.durable`, so that fencing tokens keep increasing when voters restart.
+        /// To opt out, call `durable_tokens(false)`.
         pub fn state_dir(mut self, path: impl Into<std::path::PathBuf>) -> Self {
             self.setup.settings.state_dir = Some(path.into());
             self

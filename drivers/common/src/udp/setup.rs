@@ -26,6 +26,8 @@ pub struct NodeSetup {
     pub settings: Settings,
     /// The node's further settings.
     pub extended: ExtendedConfig,
+    /// Overrides `election.durable`, which a state directory otherwise enables.
+    pub durable_tokens: Option<bool>,
     /// The advertised address, if it differs from the bound address.
     pub advertise: Option<SocketAddr>,
     /// A file with one `host:port` per line, reloaded when it changes.
@@ -99,7 +101,12 @@ impl NodeSetup {
         }
 
         self.settings.addr = socket.sender(addr);
-        let started = self.settings.start_extended(self.extended, runtime)?;
+        let started = if let Some(durable) = self.durable_tokens {
+            self.settings.config.election.durable = durable;
+            self.settings.start_verbatim(self.extended, runtime)?
+        } else {
+            self.settings.start_extended(self.extended, runtime)?
+        };
         Ok(Opened { socket, receivers, started, peers_file: self.peers_file, keys: None })
     }
 

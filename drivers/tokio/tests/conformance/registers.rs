@@ -86,6 +86,26 @@ pub(crate) fn concurrent_register_updates_lose_no_increment(kinds: [DriverKind; 
     assert_eq!(call!(nodes[2], state()), RegisterState::Serving);
 }
 
+pub(crate) fn an_update_that_always_conflicts_ends_without_a_change([kind, ..]: [DriverKind; 3]) {
+    let register_timeout = Some(Duration::from_millis(300));
+    let a = start_alone(kind, Options { register_timeout, ..options(&["a"]) });
+    let interfere = || until("a write", || call!(a, put("k", "other")).is_ok());
+    interfere();
+
+    let mut attempts = 0;
+    let change = |_: Option<&[u8]>| {
+        attempts += 1;
+        assert!(attempts < 40, "the update does not end");
+        // A thread that runs a future cannot block on another one.
+        thread::scope(|scope| drop(scope.spawn(interfere)));
+        "updated"
+    };
+    let error = call!(a, update("k", change)).expect_err("every attempt conflicts");
+
+    assert!(matches!(error.kind(), RegisterErrorKind::Conflict { .. }) && attempts > 1, "{error}");
+    assert_eq!(call!(a, get("k")).expect("read").expect("a value").value, b"other");
+}
+
 pub(crate) fn abandoned_register_writes_beyond_the_limit_take_effect(kinds: [DriverKind; 3]) {
     let [a, _b, _c] = cluster(kinds, &options(&["c"]));
     abandon_many_writes(&a);

@@ -2,11 +2,14 @@
 
 use std::net::UdpSocket;
 use std::thread;
+use std::time::Duration;
 
-use bruit_driver::StateDir;
-use bruit_tokio::Query;
+use bruit_driver::{StateDir, journal};
+use bruit_tokio::core::broadcast::PersistSeen;
+use bruit_tokio::core::{Command, Slot, Write};
+use bruit_tokio::{JournalSettings, Query};
 
-use crate::support::{DriverKind, Node, Options, TIMEOUT, cluster_of_three_with, on_either, until};
+use crate::support::{DriverKind, Node, Options, TIMEOUT, cluster_of_three_with, config, on_either, until};
 
 pub(crate) fn subscriptions_end_only_after_the_last_disk_write([kind, ..]: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
@@ -25,6 +28,59 @@ pub(crate) fn subscriptions_end_only_after_the_last_disk_write([kind, ..]: [Driv
     let restarted = kind.start_with("a", options);
     restarted.start().expect("the cluster starts");
     until("the restored key", || on_either!(&restarted, bruit => bruit.kv().get("checkpoint")).is_some());
+}
+
+pub(crate) fn a_stop_or_a_drop_persists_the_delayed_writes([kind, ..]: [DriverKind; 3]) {
+    for end in [|node: Node| node.stop(), drop] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [state, journal] = ["state", "journal"].map(|name| dir.path().join(name));
+        let mut broadcast = config().broadcast;
+        broadcast.persist_seen = PersistSeen::Every(Duration::from_secs(60));
+        let options =
+            Options { state_dir: Some(state.clone()), broadcast: Some(broadcast), ..Options::default() };
+
+        let node = kind
+            .start_with("a", Options { journal: Some(JournalSettings::new(&journal)), ..options.clone() });
+        let id = node.id();
+        node.start().expect("the cluster starts");
+        on_either!(&node, bruit => bruit.broadcast("topic", "text")).expect("the node is running");
+        for command in [Command::Kv, Command::Write] {
+            node.command(command(vec![Write::put("checkpoint", "42")])).expect("the node is running");
+        }
+
+        end(node);
+        until("the writer has ended", || StateDir::open(&state, id).is_ok());
+        assert!(state.join(Slot::SeenSet.file_name()).exists());
+        journal::replay(&journal, |_| {}).expect("the actions match");
+
+        // A node that never starts must leave the state intact.
+        kind.start_with("a", options.clone()).stop();
+        let restarted = kind.start_with("a", options);
+        restarted.start().expect("the cluster starts");
+        until("the KV key", || restarted.read(|node| node.kv().get("checkpoint").is_some()));
+        until("the map's key", || restarted.read(|node| node.store().get(id, "checkpoint").is_some()));
+    }
+}
+
+pub(crate) fn a_voter_with_a_state_directory_stores_its_votes_unless_it_opts_out(
+    [kind, ..]: [DriverKind; 3],
+) {
+    for (durable_tokens, has_ballot) in [(None, true), (Some(false), false)] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let options = Options {
+            state_dir: Some(dir.path().to_owned()),
+            voters: Some((vec!["a"], Duration::from_secs(2))),
+            new_cluster: true,
+            durable_tokens,
+            ..Options::default()
+        };
+        let node = kind.start_with("a", options);
+        node.start().expect("the cluster starts");
+        until("a lease", || on_either!(&node, bruit => bruit.token()).is_some());
+
+        node.stop();
+        assert_eq!(dir.path().join(Slot::Ballot.file_name()).exists(), has_ballot);
+    }
 }
 
 pub(crate) fn stopping_releases_the_port_even_if_a_handle_still_exists([kind, ..]: [DriverKind; 3]) {

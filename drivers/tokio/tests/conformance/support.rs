@@ -46,6 +46,7 @@ pub(crate) struct Options {
     /// The names of the voters, and the length of their lease.
     pub(crate) voters: Option<(Vec<&'static str>, Duration)>,
     pub(crate) new_cluster: bool,
+    pub(crate) durable_tokens: Option<bool>,
     pub(crate) register_timeout: Option<Duration>,
 }
 
@@ -77,6 +78,9 @@ macro_rules! builder {
         let mut builder = $driver::Builder::new($name, config).extended_config(extended);
         if let Some((names, _)) = $options.voters {
             builder = builder.voters(names);
+        }
+        if let Some(enabled) = $options.durable_tokens {
+            builder = builder.durable_tokens(enabled);
         }
         if $options.new_cluster {
             builder = builder.new_cluster();
