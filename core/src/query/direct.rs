@@ -218,7 +218,14 @@ impl Queries {
         table.until = table.until.max(cx.now + within);
 
         let spread = RESPONSE_INTERVAL.saturating_mul(query.others.into()).min(within / 2);
-        self.incoming.push(IncomingQuery::new(id, cx.now + self.rng.jitter(spread), cx.now + within));
+        let mut incoming = IncomingQuery::new(id, cx.now + self.rng.jitter(spread), cx.now + within);
+        if query.name == Query::REGISTER_QUOTA {
+            let response = alloc::format!("quota_bytes={}", cx.extended.registers.quota_bytes);
+            incoming.respond(response.into_bytes().into());
+            return self.incoming.push(incoming);
+        }
+
+        self.incoming.push(incoming);
         let name = query.name.to_string();
         let payload = query.payload.to_vec();
         cx.out.notify(Notice::Query { id, name: name.into(), payload: payload.into(), within });

@@ -7,6 +7,7 @@ pub(crate) mod join;
 pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod query;
+mod quota;
 pub(crate) mod registers;
 pub(crate) mod run;
 pub(crate) mod text;

@@ -187,6 +187,8 @@ pub(crate) enum Request {
     KvImport {
         writes: Vec<WriteView>,
     },
+    /// Returns the size and the quota of the KV store.
+    KvUsage {},
     KvGet {
         key: String,
     },
@@ -225,6 +227,8 @@ pub(crate) enum Request {
         if_absent: bool,
     },
     RegisterStatus {},
+    /// Returns the leader's `registers.quota_bytes`.
+    RegisterQuota {},
     /// Returns the agent's `registers.timeout`, which a client's own timeout must exceed.
     RegisterTimeout {},
     RegisterRecover {
@@ -403,6 +407,10 @@ pub(crate) enum Reply {
     KvImported {
         kept: usize,
     },
+    KvUsage {
+        bytes: usize,
+        quota_bytes: u32,
+    },
     KvEntry(KvView),
     KvEntries(Vec<KvView>),
     KvChanged(KvView),
@@ -428,6 +436,9 @@ pub(crate) enum Reply {
         keys: usize,
     },
     RegisterStatus(RegisterStatusView),
+    RegisterQuota {
+        bytes: u32,
+    },
     RegisterTimeout {
         timeout_ms: u64,
     },

@@ -54,7 +54,6 @@ pub(crate) enum KvCommand {
     /// Delete a key or all keys under a prefix, regardless of which member wrote them.
     Delete {
         /// The key.
-        #[arg(value_parser = key)]
         key: String,
         /// Delete only if the key has this version.
         #[arg(long, value_name = "VERSION", value_parser = version)]

@@ -55,11 +55,13 @@ pub(crate) enum RegisterCommand {
     /// Delete a register, if it exists.
     Delete {
         /// The key.
-        #[arg(value_parser = key)]
         key: String,
         /// Delete only if the register has this version.
         #[arg(long, value_name = "VERSION", value_parser = version)]
         if_version: Option<Version>,
+        /// Delete all registers that start with KEY. This is not atomic.
+        #[arg(long, conflicts_with = "if_version")]
+        prefix: bool,
         #[command(flatten)]
         fence: FenceArgs,
     },
@@ -84,7 +86,7 @@ pub(crate) enum RegisterCommand {
     /// Restore a backup made by `export`. Other registers are kept.
     ///
     /// Each line is a JSON object such as {"key":"schema","value":"7"}. The import is not atomic, and assigns
-    /// new versions.
+    /// new versions. It writes nothing if a line is invalid, or the result would exceed the quota.
     Import {
         /// The file, or - for standard input.
         file: PathBuf,

@@ -14,14 +14,13 @@ use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::input;
 use crate::base::label::{abridged, quoted};
+use crate::client::quota::{Quota, Target};
 use crate::protocol::maps::WriteView;
 
-/// The size overhead of an entry, in addition to its key and value.
-const ENTRY_OVERHEAD_BYTES: usize = 32;
 /// The maximum length of a line. The largest entry fits even if JSON escapes every byte.
 const LINE_BYTES_MAX: u64 = 1 << 20;
-/// The maximum size of all entries, which is the largest `store.quota_bytes`.
-const TOTAL_BYTES_MAX: usize = 1 << 30;
+/// The maximum size of the entries that later lines replace. It ends an input that repeats its keys forever.
+const REPLACED_BYTES_MAX: usize = 1 << 30;
 /// The maximum size of a UTF-16 file, which is decoded as a whole.
 const UTF16_BYTES_MAX: u64 = 256 << 20;
 /// The maximum number of unknown fields that get a warning.
@@ -40,50 +39,70 @@ struct Record {
 }
 
 /// A parsed backup.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Backup {
-    pub(super) writes: Vec<WriteView>,
+    /// The last entry of each key.
+    writes: BTreeMap<String, WriteView>,
     /// The unknown fields, each with the first line that contains it.
     unknown: BTreeMap<String, usize>,
-    bytes: usize,
+    limit: Quota,
+    /// The size of `writes`, as counted against the quota.
+    pub(super) bytes: usize,
+    replaced_bytes: usize,
 }
 
 impl Backup {
-    /// Reads a file or standard input, and prints the warnings.
-    pub(super) fn load(file: &Path) -> Result<Self, Failure> {
+    const fn new(limit: Quota) -> Self {
+        Self { writes: BTreeMap::new(), unknown: BTreeMap::new(), limit, bytes: 0, replaced_bytes: 0 }
+    }
+
+    /// Reads a file or standard input, and prints the warnings. Fails as soon as the entries exceed `limit`.
+    pub(super) fn load(file: &Path, limit: Quota) -> Result<Self, Failure> {
         let name = input::name(file);
         let opened =
             input::open(file).map_err(|error| Failure::Usage(format!("cannot read {name}: {error}")))?;
 
-        let backup = Self::read(opened).map_err(|error| Failure::Usage(format!("{name}, {error}")))?;
+        let mut backup = Self::new(limit);
+        if let Err(error) = backup.read(opened) {
+            let failure = if backup.bytes > limit.bytes { Failure::Refused } else { Failure::Usage };
+            return Err(failure(format!("{name}, {error}")));
+        }
+
         for warning in backup.warnings() {
             eprintln!("bruit: {warning}");
         }
         Ok(backup)
     }
 
+    /// Returns one write for each key, with the condition `expect`.
+    pub(super) fn into_writes(self, expect: Option<&str>) -> Vec<WriteView> {
+        self.writes
+            .into_values()
+            .map(|write| WriteView { expect: expect.map(str::to_owned), ..write })
+            .collect()
+    }
+
     /// Reads a whole backup. Stops at the first invalid line.
-    fn read(mut input: impl BufRead) -> Result<Self, String> {
+    fn read(&mut self, mut input: impl BufRead) -> Result<(), String> {
         let start = input.fill_buf().map_err(|error| error.to_string())?;
         // These bytes never occur in UTF-8, so they indicate a UTF-16 byte-order mark.
         if let [0xfe | 0xff, ..] = start {
-            return Self::read_lines(Cursor::new(input::read_text(input, UTF16_BYTES_MAX)?));
+            return self.read_lines(Cursor::new(input::read_text(input, UTF16_BYTES_MAX)?));
         }
-        Self::read_lines(input)
+        self.read_lines(input)
     }
 
-    fn read_lines(mut input: impl BufRead) -> Result<Self, String> {
-        let mut backup = Self::default();
+    fn read_lines(&mut self, mut input: impl BufRead) -> Result<(), String> {
         let mut number = 1;
         while let Some(text) = next_line(&mut input).map_err(|error| format!("line {number}: {error}"))? {
             // The text can contain several lines, because decoding turns a lone carriage return into a line
             // break.
             for line in text.lines() {
-                backup.add(line, number).map_err(|error| format!("line {number}: {error}"))?;
+                self.add(line, number).map_err(|error| format!("line {number}: {error}"))?;
                 number += 1;
             }
         }
-        Ok(backup)
+        Ok(())
     }
 
     fn add(&mut self, line: &str, number: usize) -> Result<(), String> {
@@ -99,22 +118,15 @@ impl Backup {
 
         let Record { key, value, life_ms, others } = serde_json::from_str(line)
             .map_err(|error| format!("invalid backup entry: {error}; a valid line is {EXAMPLE_LINE}"))?;
-        if key.is_empty() {
-            return Err("the key is empty".to_owned());
-        }
         let value = parse_value(value.ok_or("the value is missing")?)?;
 
         let len = value.to_vec().ok_or("the value is not hexadecimal")?.len();
-        let bytes = ENTRY_OVERHEAD_BYTES + key.len() + len;
+        let bytes = Target::Kv.entry_bytes(&key, Some(&value));
         if key.len() > KEY_BYTES_MAX || bytes > WRITE_BYTES_MAX {
             return Err(format!(
                 "key or value too long: the key is {} bytes and the value is {len} bytes",
                 key.len()
             ));
-        }
-        self.bytes += bytes;
-        if self.bytes > TOTAL_BYTES_MAX {
-            return Err("input too large: the entries exceed 1 GiB, the largest store.quota_bytes".to_owned());
         }
 
         // Ignore `version` without a warning: every export contains it, but an import assigns new versions.
@@ -124,13 +136,26 @@ impl Backup {
             }
         }
 
-        self.writes.push(WriteView {
-            key,
-            value: Some(value),
-            ttl_ms: life_ms,
-            expect: None,
-            if_changed: false,
-        });
+        self.insert(WriteView { key, value: Some(value), ttl_ms: life_ms, expect: None, if_changed: false })
+    }
+
+    fn insert(&mut self, write: WriteView) -> Result<(), String> {
+        let Quota { target, bytes: max } = self.limit;
+        self.bytes += target.write_bytes(&write);
+        let replaced = self.writes.insert(write.key.clone(), write).map_or(0, |old| target.write_bytes(&old));
+        self.bytes -= replaced;
+        self.replaced_bytes += replaced;
+
+        if self.bytes > max {
+            return Err(format!(
+                "import too large: the entries exceed the {max} bytes that fit within {}; nothing was \
+                 written; check that this is the right file",
+                target.setting()
+            ));
+        }
+        if self.replaced_bytes > REPLACED_BYTES_MAX {
+            return Err("input too large: the repeated keys exceed 1 GiB; list each key once".to_owned());
+        }
         Ok(())
     }
 
@@ -173,8 +198,7 @@ pub(super) fn batches(writes: Vec<WriteView>) -> Vec<Vec<WriteView>> {
     let mut free_bytes = 0;
 
     for write in writes {
-        let value = write.value.as_ref().and_then(Bytes::to_vec).map_or(0, |value| value.len());
-        let bytes = ENTRY_OVERHEAD_BYTES + write.key.len() + value;
+        let bytes = Target::Kv.write_bytes(&write);
         match batches.last_mut() {
             Some(batch) if bytes <= free_bytes => batch.push(write),
             Some(_) | None => {
@@ -194,8 +218,19 @@ mod tests {
     use super::*;
     use crate::protocol::maps::KvView;
 
+    fn read_from(input: impl BufRead) -> Result<Backup, String> {
+        let mut backup = Backup::new(Quota { target: Target::Kv, bytes: 120 });
+        backup.read(input).map(|()| backup)
+    }
+
     fn read(text: &str) -> Result<Backup, String> {
-        Backup::read(text.as_bytes())
+        read_from(text.as_bytes())
+    }
+
+    #[test]
+    fn reading_stops_when_the_distinct_entries_exceed_the_quota() {
+        let lines = ["a", "a", "a", "b", "c", "d", "e"].map(|key| format!(r#"{{"key":"{key}","value":""}}"#));
+        assert!(read(&lines.join("\n")).is_err_and(|error| error.starts_with("line 6: import too large")));
     }
 
     #[test]
@@ -203,16 +238,17 @@ mod tests {
         let value = Some(Bytes::of(b"\xff\n"));
         let view = KvView { key: "k".into(), value: value.clone(), version: "1.2".into(), life_ms: Some(5) };
         let backup = read(&serde_json::to_string(&view).expect("plain data")).expect("valid");
-        assert_eq!((&backup.writes[0].value, backup.writes[0].ttl_ms), (&value, Some(5)));
+        assert_eq!((&backup.writes["k"].value, backup.writes["k"].ttl_ms), (&value, Some(5)));
         assert_eq!(backup.warnings().count(), 0);
     }
 
     #[test]
     fn string_values_are_imported_from_utf8_and_utf16() {
-        let text = format!("\u{feff}{EXAMPLE_LINE}\r\n\r\n{EXAMPLE_LINE}\r{EXAMPLE_LINE}");
+        let [a, b, c] = ["a", "b", "c"].map(|key| EXAMPLE_LINE.replace("flags/dark", key));
+        let text = format!("\u{feff}{a}\r\n\r\n{b}\r{c}");
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes(), &utf16] {
-            let values = Backup::read(bytes).expect("valid").writes.into_iter().map(|write| write.value);
+            let values = read_from(bytes).expect("valid").writes.into_values().map(|write| write.value);
             assert_eq!(values.collect::<Vec<_>>(), vec![Some(Bytes::of(b"on")); 3]);
         }
     }
@@ -237,7 +273,7 @@ mod tests {
             assert!(read(text).is_err_and(|error| error.contains(reason)), "{text}");
         }
 
-        let endless = Backup::read(BufReader::new(io::repeat(0)));
+        let endless = read_from(BufReader::new(io::repeat(0)));
         assert!(endless.is_err_and(|error| error.starts_with("line 1: line too long")));
     }
 

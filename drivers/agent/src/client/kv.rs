@@ -10,15 +10,21 @@ use serde_json::json;
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::label::{escaped_lines, key_count, quoted};
-use crate::base::output::{print, print_bytes, print_raw};
+use crate::base::output::{print, print_bytes, print_raw, warn};
 use crate::cli::KvCommand;
 use crate::client::backup::{Backup, batches};
 use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::client::follow;
+use crate::client::quota::{Quota, Target};
 use crate::client::text::text;
 use crate::client::writes::{delete_write, put_write};
-use crate::protocol::maps::KvView;
+use crate::protocol::maps::{KvView, WriteView};
 use crate::protocol::{INITIAL_SYNC_TIMEOUT, Reply, Request};
+
+/// The largest `store.quota_bytes`.
+const QUOTA_BYTES_MAX: usize = 1 << 30;
+/// How much of a backup is checked if no agent responds.
+const OFFLINE_CHECK_BYTES: usize = 16 << 20;
 
 /// Sends a KV store request to the agent.
 pub(crate) fn run(subcommand: &KvCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
@@ -118,11 +124,9 @@ fn print_deleted(key: &str, replaced: usize) {
 
 /// Deletes all keys under a prefix that the local replica currently contains.
 fn delete_prefix(prefix: &str, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    require_prefix(prefix)?;
     let stream = connect(control)?;
-    let list = Request::KvList { prefix: prefix.to_owned() };
-    let Reply::KvEntries(entries) = reply(&mut Agent::send(&stream, &list)?)? else {
-        return Err(unexpected_reply());
-    };
+    let entries = list(&stream, prefix)?;
 
     let mut deleted = 0;
     for writes in batches(entries.iter().map(|entry| delete_write(&entry.key, None)).collect()) {
@@ -141,16 +145,12 @@ fn delete_prefix(prefix: &str, control: Option<PathBuf>, json: bool) -> Result<(
 
 /// Restores a backup in the format of `bruit kv export`.
 fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    // The whole input is parsed first, so that an invalid line causes no partial import.
-    let mut backup = Backup::load(file)?;
-    for write in &mut backup.writes {
-        write.expect = if_absent.then(String::new);
-    }
+    let writes = prepare_import(file, if_absent.then_some(""), control.clone())?;
 
     let stream = connect(control)?;
     let mut written = 0;
     let mut kept = 0;
-    for writes in batches(backup.writes) {
+    for writes in batches(writes) {
         let count = writes.len();
         let reply = send_batch(&stream, &Request::KvImport { writes }, written, "written")?;
         let Reply::KvImported { kept: skipped } = reply else { return Err(unexpected_reply()) };
@@ -159,6 +159,66 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
     }
 
     print_imported(written, kept, json);
+    Ok(())
+}
+
+/// Reads a whole backup and checks that it fits, so that neither an invalid line nor the quota causes a
+/// partial import. Returns the writes in the order in which they fit.
+fn prepare_import(
+    file: &Path,
+    expect: Option<&str>,
+    control: Option<PathBuf>,
+) -> Result<Vec<WriteView>, Failure> {
+    let load = |bytes| Backup::load(file, Quota { target: Target::Kv, bytes });
+    let (stored_bytes, quota) = match usage(control.clone()) {
+        Ok(usage) => usage,
+        Err(failure) => {
+            // An invalid file is reported even without an agent.
+            let invalid = load(OFFLINE_CHECK_BYTES).err().filter(|error| matches!(error, Failure::Usage(_)));
+            return Err(invalid.unwrap_or(failure));
+        }
+    };
+
+    // A store can exceed its quota after a partition, and must still accept its own export.
+    let backup = load(quota.bytes.max(stored_bytes))?;
+    if stored_bytes + backup.bytes <= quota.bytes {
+        return Ok(backup.into_writes(expect));
+    }
+
+    let stored = list(&connect(control)?, "")?;
+    let stored = stored.iter().map(|entry| (entry.key.as_str(), entry.value.as_ref()));
+    Ok(quota.plan(backup.into_writes(expect), stored)?.into_iter().flatten().collect())
+}
+
+/// Returns the size of the KV store, and its quota.
+fn usage(control: Option<PathBuf>) -> Result<(usize, Quota), Failure> {
+    let stream = connect(control)?;
+    let quota = |bytes| Quota { target: Target::Kv, bytes };
+
+    match Agent::send(&stream, &Request::KvUsage {})?.reply(Some(INITIAL_SYNC_TIMEOUT + RESPONSE_TIMEOUT)) {
+        Ok(Reply::KvUsage { bytes, quota_bytes }) => Ok((bytes, quota(quota_bytes as usize))),
+        Ok(_) => Err(unexpected_reply()),
+        Err(Failure::Refused(_)) => {
+            warn("quota not checked: the agent does not report it, so the import may fail halfway");
+            Ok((0, quota(QUOTA_BYTES_MAX)))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+fn list(stream: &UnixStream, prefix: &str) -> Result<Vec<KvView>, Failure> {
+    let request = Request::KvList { prefix: prefix.to_owned() };
+    let Reply::KvEntries(entries) = reply(&mut Agent::send(stream, &request)?)? else {
+        return Err(unexpected_reply());
+    };
+    Ok(entries)
+}
+
+/// Rejects an empty prefix, because it usually comes from an unset shell variable.
+pub(super) fn require_prefix(prefix: &str) -> Result<(), Failure> {
+    if prefix.is_empty() {
+        return Err(Failure::Usage("the key is empty, so --prefix would delete all keys".to_owned()));
+    }
     Ok(())
 }
 

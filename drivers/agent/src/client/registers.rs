@@ -2,24 +2,26 @@
 
 mod session;
 
-use std::collections::BTreeMap;
 use std::env;
 use std::path::{Path, PathBuf};
 
 use bruit_udp::RegisterRequest;
-use bruit_udp::core::limits::REGISTER_REQUESTS_MAX;
+use bruit_udp::core::limits::{REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
+use serde_json::json;
 
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::input;
-use crate::base::label::quoted;
+use crate::base::label::{key_count, quoted};
 use crate::base::output::{print, print_raw, warn};
 use crate::cli::{FenceArgs, RegisterCommand};
 use crate::client::backup::Backup;
-use crate::client::kv::{print_imported, print_value, unexpected_reply};
+use crate::client::kv::{print_imported, print_value, require_prefix, unexpected_reply};
+use crate::client::quota::{Quota, Target};
 use crate::client::text::text;
 use crate::client::writes::{expected_version, payload};
-use crate::protocol::registers::{FenceView, RecoverySource};
+use crate::protocol::maps::WriteView;
+use crate::protocol::registers::{FenceView, RecoverySource, RegisterView};
 use crate::protocol::{Reply, Request};
 use session::Session;
 
@@ -35,7 +37,10 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
             value: Bytes::of(&payload("value", value)?),
             expect: expected_version(*if_version, *if_absent),
         },
-        RegisterCommand::Delete { key, if_version, fence } => Request::RegisterDelete {
+        RegisterCommand::Delete { key, prefix: true, fence, .. } => {
+            return delete_prefix(key, read_fence(*fence)?.as_ref(), control, json);
+        }
+        RegisterCommand::Delete { key, if_version, prefix: false, fence } => Request::RegisterDelete {
             key: key.clone(),
             expect: if_version.map(|version| version.to_string()),
             fence: read_fence(*fence)?,
@@ -94,21 +99,59 @@ fn read_fence(args: FenceArgs) -> Result<Option<FenceView>, Failure> {
     Ok(Some(FenceView { lock: variable("BRUIT_LOCK")?, token: variable("BRUIT_TOKEN")? }))
 }
 
+fn list(session: &Session, prefix: &str, fence: Option<&FenceView>) -> Result<Vec<RegisterView>, Failure> {
+    let request = Request::RegisterList { prefix: prefix.to_owned(), fence: fence.cloned() };
+    let Reply::Registers(registers) = session.request(&request)? else { return Err(unexpected_reply()) };
+    Ok(registers)
+}
+
+/// Deletes the registers that have the prefix when the command starts.
+fn delete_prefix(
+    prefix: &str,
+    fence: Option<&FenceView>,
+    control: Option<PathBuf>,
+    json: bool,
+) -> Result<(), Failure> {
+    require_prefix(prefix)?;
+    let session = Session::open(control)?;
+
+    let mut deleted = 0;
+    for RegisterView { key, .. } in list(&session, prefix, fence)? {
+        let request = Request::RegisterDelete { key, expect: None, fence: fence.cloned() };
+        session.request(&request).map_err(|failure| partial_failure(&failure, deleted, "deleted"))?;
+        deleted += 1;
+    }
+
+    if json {
+        print(json!({ "registers_deleted": { "keys": deleted } }));
+    } else {
+        print(format_args!("deleted    {}", key_count(deleted)));
+    }
+    Ok(())
+}
+
+fn partial_failure(failure: &Failure, done: usize, verb: &str) -> Failure {
+    Failure::Exit(failure.code(), format!("failed after at least {done} keys were {verb}: {failure}"))
+}
+
 /// Restores a backup in the format of `bruit register export`.
 fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let entries = read_backup(file)?;
-    let session = Session::open(control)?;
+    let writes = read_backup(file, if_absent.then_some(""))?;
+    let session = Session::open(control.clone())?;
+
+    // The list comes first, because it waits for a leader.
+    let stored = list(&session, "", None)?;
+    let stored = stored.iter().map(|register| (register.key.as_str(), Some(&register.value)));
+    let phases = leader_quota(&session, control)?.plan(writes, stored)?;
+
+    // The writes of a batch run in any order, so a batch must not span both phases.
     let mut written = 0;
     let mut kept = 0;
-
-    for batch in entries.chunks(REGISTER_REQUESTS_MAX) {
-        let reply = session.request(&Request::RegisterImport { entries: batch.to_vec(), if_absent });
-        let reply = reply.map_err(|failure| {
-            Failure::Exit(
-                failure.code(),
-                format!("failed after at least {written} keys were written: {failure}"),
-            )
-        })?;
+    for batch in phases.iter().flat_map(|phase| phase.chunks(REGISTER_REQUESTS_MAX)) {
+        let entries =
+            batch.iter().filter_map(|write| Some((write.key.clone(), write.value.clone()?))).collect();
+        let reply = session.request(&Request::RegisterImport { entries, if_absent });
+        let reply = reply.map_err(|failure| partial_failure(&failure, written, "written"))?;
 
         let Reply::RegistersImported { kept: skipped } = reply else { return Err(unexpected_reply()) };
         written += batch.len() - skipped;
@@ -119,12 +162,34 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
     Ok(())
 }
 
-/// Reads and checks a whole backup, so that an invalid entry causes no partial import. Keeps only the last
-/// value of each key, because the writes of a batch run in any order.
-fn read_backup(file: &Path) -> Result<Vec<(String, Bytes)>, Failure> {
-    let mut entries = BTreeMap::new();
+/// Returns the leader's quota. If it is unknown, as with releases before 0.1.4, assumes the agent's quota.
+fn leader_quota(session: &Session, control: Option<PathBuf>) -> Result<Quota, Failure> {
+    let quota = |bytes: u32| Quota { target: Target::Registers, bytes: bytes as usize };
+    let Reply::RegisterStatus(status) = session.request(&Request::RegisterStatus {})? else {
+        return Err(unexpected_reply());
+    };
+    if status.is_leader {
+        return Ok(quota(status.quota_bytes));
+    }
 
-    for write in Backup::load(file)?.writes {
+    // Use a separate connection, in case an older agent closes it after an unknown request.
+    match Session::open(control)?.request(&Request::RegisterQuota {}) {
+        Ok(Reply::RegisterQuota { bytes }) => Ok(quota(bytes)),
+        Ok(_) => Err(unexpected_reply()),
+        Err(Failure::Refused(_)) => {
+            warn("the leader's registers.quota_bytes is unknown; assuming that it equals this member's");
+            Ok(quota(status.quota_bytes))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Reads and checks a whole backup, so that an invalid entry causes no partial import.
+fn read_backup(file: &Path, expect: Option<&str>) -> Result<Vec<WriteView>, Failure> {
+    let limit = Quota { target: Target::Registers, bytes: REGISTERS_QUOTA_MAX as usize };
+    let writes = Backup::load(file, limit)?.into_writes(expect);
+
+    for write in &writes {
         let invalid = |reason: &str| {
             Failure::Usage(format!("{}, key {}: {reason}", input::name(file), quoted(&write.key)))
         };
@@ -133,10 +198,9 @@ fn read_backup(file: &Path) -> Result<Vec<(String, Bytes)>, Failure> {
         }
 
         let value = write.value.as_ref().and_then(Bytes::to_vec).unwrap_or_default();
-        RegisterRequest::put(&write.key, &*value)
+        RegisterRequest::put(&write.key, value)
             .validate()
             .map_err(|rejected| invalid(&rejected.to_string()))?;
-        entries.insert(write.key, Bytes::of(&value));
     }
-    Ok(entries.into_iter().collect())
+    Ok(writes)
 }

@@ -132,9 +132,11 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Registers(registers) => RegisterView::table(registers),
         Reply::RegisterStatus(status) => status.text(),
         Reply::RegistersRecovered { keys } => format!("recovered  {}\n", key_count(*keys)),
-        Reply::KvImported { .. } | Reply::RegistersImported { .. } | Reply::RegisterTimeout { .. } => {
-            String::new()
-        }
+        Reply::KvImported { .. }
+        | Reply::KvUsage { .. }
+        | Reply::RegisterQuota { .. }
+        | Reply::RegistersImported { .. }
+        | Reply::RegisterTimeout { .. } => String::new(),
         Reply::KvEntry(entry) => {
             entry.value.as_ref().map_or_else(String::new, |value| value.escaped() + "\n")
         }

@@ -202,6 +202,7 @@ impl RequestHandler {
                 self.check_name_len(Field::Key, &key, KEY_BYTES_MAX, caller)?;
                 self.kv_get(&key)
             }
+            Request::KvUsage {} => Ok(self.kv_usage()),
             Request::KvList { prefix } => self.kv_list(&prefix),
             Request::KvWatch { prefix, initial } => self.kv_watch(&prefix, initial.into(), caller),
             Request::RegisterGet { key, fence } => self.register_get(key, fence),
@@ -214,6 +215,7 @@ impl RequestHandler {
             Request::RegisterList { prefix, fence } => self.register_list(prefix, fence),
             Request::RegisterImport { entries, if_absent } => self.register_import(entries, if_absent),
             Request::RegisterStatus {} => Ok(self.register_status()),
+            Request::RegisterQuota {} => self.register_quota(),
             Request::RegisterTimeout {} => Ok(self.register_timeout()),
             Request::RegisterRecover { source } => self.register_recover(source),
             Request::Pending {} => Ok(Reply::Pending(bruit.read(queue_usage))),

@@ -60,6 +60,14 @@ impl RequestHandler {
         Ok(Reply::KvImported { kept })
     }
 
+    pub(crate) fn kv_usage(&self) -> Reply {
+        self.bruit.kv().complete(INITIAL_SYNC_TIMEOUT);
+        self.bruit.read(|node| Reply::KvUsage {
+            bytes: node.kv().usage().bytes,
+            quota_bytes: node.config().store.quota_bytes,
+        })
+    }
+
     pub(crate) fn kv_get(&self, key: &str) -> Result<Reply, Refusal> {
         let kv = self.bruit.kv();
         // A recently started member may not have the key yet, so retry after the initial KV sync.

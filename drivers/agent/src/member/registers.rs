@@ -1,5 +1,9 @@
 //! Handles the requests for registers. The thread of the connection waits for the result.
 
+use std::time::Duration;
+
+use bruit_udp::core::limits::QUERY_TIME_MAX;
+use bruit_udp::core::{self, Query};
 use bruit_udp::{
     Expect, Recovery, RegisterError, RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterState,
     Registers, Rejected,
@@ -12,7 +16,7 @@ use crate::member::handler::RequestHandler;
 use crate::protocol::maps::parse_expect;
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::registers::{
-    FenceView, RecoverySource, RegisterStatusView, RegisterView, put_request, remedy,
+    FenceView, RecoverySource, RegisterStatusView, RegisterView, leader, put_request, remedy,
 };
 use crate::protocol::{Reply, warnings};
 
@@ -76,9 +80,25 @@ impl RequestHandler {
     }
 
     pub(super) fn register_timeout(&self) -> Reply {
-        let timeout =
-            self.bruit.read(|node| node.extended_config().registers.effective_timeout(node.config()));
-        Reply::RegisterTimeout { timeout_ms: millis(timeout) }
+        Reply::RegisterTimeout { timeout_ms: millis(self.request_timeout()) }
+    }
+
+    /// Queries the leader for its quota, which is the one that applies.
+    pub(super) fn register_quota(&self) -> Result<Reply, Refusal> {
+        let leader = self.bruit.read(leader).ok_or("quota unknown: there is no leader")?;
+        let query = Query::new(Query::REGISTER_QUOTA, "").within(self.request_timeout().min(QUERY_TIME_MAX));
+        let mut responses =
+            self.bruit.query_to([leader], query).map_err(|rejected| self.refusal_for(&rejected))?;
+
+        let bytes = responses.next().and_then(|response| {
+            let core::Reply::This(payload) = response.reply else { return None };
+            str::from_utf8(payload.strip_prefix(b"quota_bytes=")?).ok()?.parse().ok()
+        });
+        Ok(Reply::RegisterQuota { bytes: bytes.ok_or("quota unknown: the leader has not reported it")? })
+    }
+
+    fn request_timeout(&self) -> Duration {
+        self.bruit.read(|node| node.extended_config().registers.effective_timeout(node.config()))
     }
 
     pub(super) fn register_recover(&self, source: RecoverySource) -> Result<Reply, Refusal> {

@@ -69,11 +69,11 @@ pub(crate) struct RegisterStatusView {
     /// The description of the state, with its remedy.
     text: String,
     leader: Option<String>,
-    is_leader: bool,
+    pub(crate) is_leader: bool,
     /// The size of this member's copy.
     keys: usize,
     bytes: usize,
-    quota_bytes: u32,
+    pub(crate) quota_bytes: u32,
     /// The copies that this member knows. Only the leader knows those of other members.
     replicas: Vec<ReplicaView>,
     warning: Option<String>,
@@ -182,7 +182,7 @@ pub(crate) const fn state_name(state: &RegisterState) -> &'static str {
     }
 }
 
-fn leader(node: &Node) -> Option<NodeId> {
+pub(crate) fn leader(node: &Node) -> Option<NodeId> {
     let leadership = node.election().leadership();
     if let Leadership::Following { leader, .. } = leadership {
         return Some(leader);
@@ -228,8 +228,22 @@ pub(crate) fn warnings(node: &Node) -> Vec<WarningView> {
     unavailable
         .into_iter()
         .chain(diskless_warning(node))
+        .chain(quota_warning(node))
         .map(|text| WarningView::new("registers", text))
         .collect()
+}
+
+/// Warns when less than a tenth of the quota is free.
+fn quota_warning(node: &Node) -> Option<String> {
+    let bytes = node.registers().bytes();
+    let quota = node.extended_config().registers.quota_bytes as usize;
+
+    (bytes > quota - quota / 10).then(|| {
+        format!(
+            "registers nearly full: {bytes} bytes are stored, and registers.quota_bytes is {quota}; delete keys \
+             with `bruit register delete`"
+        )
+    })
 }
 
 fn diskless_warning(node: &Node) -> Option<String> {

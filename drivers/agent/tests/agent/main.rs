@@ -2,6 +2,7 @@
 #![cfg(unix)]
 #![expect(clippy::std_instead_of_core, reason = "a test is built on std")]
 
+mod backup;
 mod broadcast;
 mod commands;
 mod config;

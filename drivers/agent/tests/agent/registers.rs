@@ -19,7 +19,7 @@ fn register(agent: &Agent, args: &str) -> Output {
 
 /// Checks the exit code, and that the command has printed `text`.
 #[track_caller]
-fn assert_outcome(output: &Output, code: i32, text: &str) {
+pub(crate) fn assert_outcome(output: &Output, code: i32, text: &str) {
     let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(code) && printed.contains(text), "{}: {printed}", output.status);
 }

@@ -85,5 +85,11 @@ impl Session {
 }
 
 const fn is_read(request: &Request) -> bool {
-    matches!(request, Request::RegisterGet { .. } | Request::RegisterList { .. } | Request::RegisterStatus {})
+    matches!(
+        request,
+        Request::RegisterGet { .. }
+            | Request::RegisterList { .. }
+            | Request::RegisterStatus {}
+            | Request::RegisterQuota {}
+    )
 }

@@ -1,0 +1,80 @@
+//! Decides whether an import fits into the KV store or the registers, and orders its writes so that it does.
+
+use std::collections::BTreeMap;
+
+use crate::base::bytes::Bytes;
+use crate::base::failure::Failure;
+use crate::protocol::maps::WriteView;
+
+/// The store that receives an import.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Target {
+    Kv,
+    Registers,
+}
+
+impl Target {
+    /// Returns the size that an entry counts against the quota.
+    pub(super) fn entry_bytes(self, key: &str, value: Option<&Bytes>) -> usize {
+        let overhead = match self {
+            Self::Kv => 32,
+            Self::Registers => 24,
+        };
+        overhead + key.len() + value.and_then(Bytes::to_vec).map_or(0, |value| value.len())
+    }
+
+    pub(super) fn write_bytes(self, write: &WriteView) -> usize {
+        self.entry_bytes(&write.key, write.value.as_ref())
+    }
+
+    pub(super) const fn setting(self) -> &'static str {
+        match self {
+            Self::Kv => "store.quota_bytes",
+            Self::Registers => "registers.quota_bytes",
+        }
+    }
+}
+
+/// A store's size limit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Quota {
+    pub(super) target: Target,
+    pub(super) bytes: usize,
+}
+
+impl Quota {
+    /// Splits an import into two phases: the writes that need no more space, and then the others. In this
+    /// order, no write exceeds the quota. `stored` has all current entries.
+    pub(super) fn plan<'a>(
+        self,
+        writes: Vec<WriteView>,
+        stored: impl Iterator<Item = (&'a str, Option<&'a Bytes>)>,
+    ) -> Result<[Vec<WriteView>; 2], Failure> {
+        let sizes: BTreeMap<_, _> =
+            stored.map(|(key, value)| (key, self.target.entry_bytes(key, value))).collect();
+        let before: usize = sizes.values().sum();
+        let mut after = before;
+        let mut fitting = Vec::new();
+        let mut growing = Vec::new();
+
+        for write in writes {
+            let old = sizes.get(write.key.as_str()).copied().unwrap_or(0);
+            let is_skipped = write.expect.is_some() && old > 0;
+            let new = if is_skipped { old } else { self.target.write_bytes(&write) };
+
+            after = after + new - old;
+            if new > old { growing.push(write) } else { fitting.push(write) }
+        }
+
+        // A store that is already over its quota still accepts writes that need no more space.
+        if after > self.bytes && !growing.is_empty() {
+            return Err(Failure::Refused(format!(
+                "import too large: the {before} stored bytes would become {after}, and {} is {}; nothing was \
+                 written; delete keys, or import fewer",
+                self.target.setting(),
+                self.bytes
+            )));
+        }
+        Ok([fitting, growing])
+    }
+}
