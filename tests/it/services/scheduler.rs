@@ -24,8 +24,7 @@ pub async fn run(
     db: Db,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let mut config = Config::local("scheduler");
-    config.election.durable = options.state.is_some();
+    let config = Config::local("scheduler");
     let mut builder = Bruit::builder(&options.name, config).voters(["n1", "n2", "n3"]);
     if let Some(dir) = &options.state {
         builder = builder.state_dir(dir);

@@ -70,7 +70,6 @@ fn member(name: String) -> bruit::tokio::Builder {
     let Ok(folder) = env::var("STATE_DIRECTORY") else {
         return Bruit::builder(name, Config::local("orders"));
     };
-    let mut config = Config::lan("orders");
-    config.election.durable = true; // fencing tokens increase even if all hosts restart
+    let config = Config::lan("orders");
     Bruit::builder(name, config).state_dir(format!("{folder}/state")).keyring(format!("{folder}/keyring"))
 }

@@ -28,7 +28,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     let state_dir = env::temp_dir().join("bruit-shards-example").join(&name);
     let stop = stop_on_signal_or_end_of_input()?;
 
-    // On several hosts, also set `election.durable`, so that tokens do not depend on clocks.
     let (bruit, notices) = Bruit::builder(name, Config::local("shards"))
         .voters(NAMES)
         .state_dir(state_dir)
