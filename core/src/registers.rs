@@ -26,6 +26,7 @@ mod quorum;
 mod read;
 mod replica;
 mod rounds;
+mod salvage;
 mod services;
 mod sessions;
 mod survey;
@@ -65,6 +66,7 @@ pub use crate::api::register::{
     RequestId,
 };
 pub use read::{History, ReplicaStatus, View};
+pub use salvage::{LogLoss, Salvage};
 pub(crate) use services::Services;
 
 /// The time that a response timeout allows for a disk flush, in addition to the round trip.

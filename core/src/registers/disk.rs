@@ -1,7 +1,7 @@
 //! A replica's two slots, and the responses that wait for them (rule I4).
 //!
-//! Each commit rewrites the log slot. A snapshot is written once those writes add up to its size, which
-//! minimises the bytes written. Only one write is in flight, so later commits share the next write.
+//! Each commit passes the whole log slot to the driver. A snapshot is written once those writes have cost as
+//! much as the snapshot does. Only one write is in flight, so later commits share the next write.
 
 use alloc::vec::Vec;
 
@@ -16,6 +16,9 @@ use crate::base::id::{NodeId, Slot};
 
 /// The number of leaders whose responses may wait for one write.
 const WAITING_ACKS_MAX: usize = 4;
+/// The cost of a register's byte in a snapshot, relative to a byte of a log write. bruit's drivers write only
+/// the new part of the log to disk, so the rest costs only copies in memory.
+const SNAPSHOT_COST_FACTOR: usize = 16;
 
 /// The start of the log slot. The entries since the snapshot follow it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -112,7 +115,8 @@ impl Disk {
             return;
         }
 
-        let snapshot_after = table.snapshot_bytes().max(env.limits.log_bytes_per_snapshot);
+        let snapshot_cost = table.snapshot_bytes().max(table.bytes().saturating_mul(SNAPSHOT_COST_FACTOR));
+        let snapshot_after = snapshot_cost.max(env.limits.log_bytes_per_snapshot);
         let needs_snapshot = self.needs_snapshot || self.bytes_written_since_snapshot > snapshot_after;
         let (slot, bytes) = match self.header_at_snapshot.take() {
             // The snapshot is already outdated. Complete it anyway, or a slow disk would never release a response.

@@ -122,7 +122,8 @@ pub(crate) enum CliCommand {
     /// of voters) is created.
     ///
     /// This command prints each archived roster in the format that `bruit roster set` accepts. It also lists
-    /// the archived keys of the member map and the KV store.
+    /// the archived keys of the member map and the KV store, and each copy of the registers that was archived,
+    /// replaced or damaged.
     ///
     /// To restore the state of a different cluster, start an agent with the same state directory, and pass
     /// that cluster's name to `bruit agent --cluster`.
@@ -139,6 +140,10 @@ pub(crate) enum CliCommand {
         /// `bruit put KEY -`.
         #[arg(long)]
         key: Option<String>,
+        /// Print the registers of the archive with this tag, such as replaced-1 or damaged, in the format of
+        /// `bruit register import`.
+        #[arg(long, value_name = "TAG", conflicts_with_all = ["cluster", "key"])]
+        registers: Option<String>,
     },
 }
 

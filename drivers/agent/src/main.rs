@@ -113,7 +113,8 @@ fn run(cli: Cli, options: &ResolvedOptions) -> Result<(), Failure> {
             });
             Ok(())
         }
-        CliCommand::Aside { state, cluster, key } => {
+        CliCommand::Aside { state, registers: Some(tag), .. } => aside::export_registers(&state, &tag),
+        CliCommand::Aside { state, cluster, key, registers: None } => {
             aside::aside(&state, cluster.as_deref(), key.as_deref(), json)
         }
     }

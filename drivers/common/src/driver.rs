@@ -169,7 +169,7 @@ impl Driver {
         }
     }
 
-    /// Starts the thread that writes the node's persistent state, one [`Slot`] at a time, to `state`. The
+    /// Starts the threads that write the node's persistent state, one [`Slot`] at a time, to `state`. A
     /// thread calls `done` after each write. `done` must pass [`Event::Stored`] to the node if the write
     /// succeeded, and report [`Trouble::Store`] if it failed.
     ///

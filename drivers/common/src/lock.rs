@@ -1,4 +1,4 @@
-//! An exclusive lock on a directory. If two processes shared a state directory, each could restore the
+//! Creates, flushes and locks directories. If two processes shared a state directory, each could restore the
 //! other's election promises.
 
 use std::fs::{File, OpenOptions};
@@ -96,8 +96,11 @@ pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<DirLock>> {
     }
 }
 
-/// Creates a directory that only its owner can enter, and its missing parents.
+/// Durably creates a directory that only its owner can enter, and its missing parents.
 pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
+    let absolute = std::path::absolute(Path::new(".").join(dir))?;
+    let missing = absolute.ancestors().take_while(|path| !path.exists()).count();
+
     let mut builder = std::fs::DirBuilder::new();
     builder.recursive(true);
     #[cfg(unix)]
@@ -107,7 +110,51 @@ pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
             return io::Error::new(error.kind(), "it is a file, not a directory");
         }
         error
-    })
+    })?;
+
+    for parent in absolute.ancestors().skip(1).take(missing) {
+        match flush_dir(parent) {
+            // A user may be allowed to create entries in a directory, but not to open it.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            result => result?,
+        }
+    }
+    Ok(())
+}
+
+/// Fsyncs a directory, which makes its new entries and its renames durable.
+pub(crate) fn flush_dir(path: &Path) -> io::Result<()> {
+    open_dir(path)?.sync_all().or_else(|error| if cannot_flush_dirs(&error) { Ok(()) } else { Err(error) })
+}
+
+#[cfg(unix)]
+fn open_dir(path: &Path) -> io::Result<File> {
+    File::open(path)
+}
+
+/// Windows opens a directory only with backup semantics, and flushes only a handle with write access.
+#[cfg(windows)]
+fn open_dir(path: &Path) -> io::Result<File> {
+    use std::os::windows::fs::OpenOptionsExt;
+    const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
+    OpenOptions::new().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
+}
+
+/// Returns whether the error means that the file system cannot fsync directories. The error is harmless: it
+/// comes from network file systems that order directory updates themselves.
+#[cfg(unix)]
+fn cannot_flush_dirs(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let unsupported = [Errno::INVAL, Errno::NOTSUP, Errno::OPNOTSUPP];
+    unsupported.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
+}
+
+#[cfg(windows)]
+fn cannot_flush_dirs(error: &io::Error) -> bool {
+    const INVALID_FUNCTION: i32 = 1;
+    const NOT_SUPPORTED: i32 = 50;
+    const INVALID_PARAMETER: i32 = 87;
+    matches!(error.raw_os_error(), Some(INVALID_FUNCTION | NOT_SUPPORTED | INVALID_PARAMETER))
 }
 
 /// Options that create a file which only its owner can read.
@@ -149,5 +196,13 @@ mod tests {
 
         drop(lock);
         assert!(try_lock(dir.path()).expect("opened").is_some());
+    }
+
+    #[test]
+    fn a_directory_fsync_error_is_ignored_only_if_fsync_is_unsupported() {
+        use rustix::io::Errno;
+        let is_ignored = |errno: Errno| cannot_flush_dirs(&errno.into());
+        assert!([Errno::INVAL, Errno::NOTSUP, Errno::OPNOTSUPP].into_iter().all(is_ignored));
+        assert!(![Errno::IO, Errno::NOSPC, Errno::DQUOT, Errno::ROFS].into_iter().any(is_ignored));
     }
 }

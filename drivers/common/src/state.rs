@@ -7,34 +7,38 @@
 //! it, and a member that finds it at startup renames it.
 //!
 //! A running member writes `registers-log.slot` through a write-ahead log instead, which needs only one
-//! fsync. After a crash, that file can be stale without `registers-log.wal`, until the member has started
-//! again.
+//! fsync. Until the member stops cleanly, only `registers-log.wal` has the content of that slot.
 
 use std::fmt;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 use bruit_core::state_file::{self, Damage};
 use bruit_core::{NodeId, Slot};
 use crc::{CRC_32_ISCSI, Crc};
 
 use crate::lock::{DirLock, create_private_dir, try_lock};
+use file_system::{FileSystem, Os};
+use register_repair::Repair;
 
 mod archive_names;
 mod aside;
 mod damaged;
-pub(crate) mod file;
+mod file;
+mod file_system;
 mod owner;
-mod register_backup;
-mod register_wal;
+mod register_files;
+mod register_repair;
+mod register_writer;
 mod rewrite;
+mod wal;
 
 pub(crate) use archive_names::REGISTER_SLOTS;
 pub use aside::Aside;
 pub(crate) use file::{SpaceBudget, check_space};
 pub(crate) use owner::Restored;
-pub(crate) use register_wal::RegisterWal;
+pub(crate) use register_writer::RegisterWriter;
 pub(crate) use rewrite::WrittenFiles;
 
 /// The maximum size of a slot in bytes. It does not apply to the member map, the KV store and the
@@ -196,7 +200,9 @@ pub struct StateDir {
     unwritten: Vec<(Slot, Vec<u8>)>,
     /// The slots whose damaged files could not be renamed. They are treated as missing.
     ignored: Vec<Slot>,
-    lock: DirLock,
+    register_repair: Repair,
+    fs: Arc<dyn FileSystem>,
+    lock: Mutex<DirLock>,
 }
 
 impl StateDir {
@@ -208,15 +214,26 @@ impl StateDir {
     /// Returns [`StateError::Locked`] if another process is using the directory, and [`StateError::Io`] if
     /// I/O fails.
     pub fn open(path: impl Into<PathBuf>, owner: NodeId) -> Result<Self, StateError> {
-        let path = path.into();
+        Self::open_on(Arc::new(Os), path.into(), owner)
+    }
+
+    fn open_on(fs: Arc<dyn FileSystem>, path: PathBuf, owner: NodeId) -> Result<Self, StateError> {
         create_private_dir(&path).map_err(|source| io_error("create the state directory", &path, source))?;
         let locked = try_lock(&path).map_err(|source| io_error("lock the state directory", &path, source))?;
         let Some(lock) = locked else { return Err(StateError::Locked(path)) };
 
         for slot in Slot::ALL {
-            file::remove_temp_file(&path.join(slot.file_name()));
+            file::remove_temp_file(&*fs, &path.join(slot.file_name()));
         }
-        Ok(Self { path, owner, unwritten: Vec::new(), ignored: Vec::new(), lock })
+        Ok(Self {
+            path,
+            owner,
+            unwritten: Vec::new(),
+            ignored: Vec::new(),
+            register_repair: Repair::default(),
+            fs,
+            lock: Mutex::new(lock),
+        })
     }
 
     /// Reads all stored slots.
@@ -227,14 +244,27 @@ impl StateDir {
     pub fn restore(&self) -> Result<Vec<(Slot, Vec<u8>)>, StateError> {
         let mut restored = Vec::new();
         for slot in Slot::ALL.iter().copied().filter(|slot| !self.ignored.contains(slot)) {
-            let path = self.path.join(slot.file_name());
-            match fs::read(&path) {
-                Ok(bytes) => restored.push((slot, self.decode(&path, slot, &bytes)?)),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(source) => return Err(io_error("read", &path, source)),
-            }
+            restored.extend(self.restore_slot(slot)?.map(|content| (slot, content)));
         }
         Ok(restored)
+    }
+
+    fn restore_slot(&self, slot: Slot) -> Result<Option<Vec<u8>>, StateError> {
+        // Return what the register files will contain once they are repaired.
+        if slot == Slot::Registers && self.register_repair.removes_snapshot {
+            return Ok(None);
+        }
+        if slot == Slot::RegistersLog {
+            if let Some(log) = &self.register_repair.log {
+                return Ok(Some(log.clone()));
+            }
+            if let Some(log) = Repair::replayed_log(self)? {
+                return Ok(Some(log));
+            }
+        }
+
+        let path = self.file(slot);
+        self.read(&path)?.map(|bytes| self.decode(&path, slot, &bytes)).transpose()
     }
 
     /// Writes `content` to `slot` durably: after this returns, the content survives a crash.
@@ -249,19 +279,37 @@ impl StateDir {
             return Err(StateError::Oversized { slot, len: content.len() });
         }
 
-        let path = self.path.join(slot.file_name());
-        let bytes = state_file::encode(self.owner, slot, content);
-        let write = |temp: &Path| {
-            // The application's data must leave disk space for the other files, which hold essential
-            // state such as election promises.
-            if is_store {
-                check_space(temp, bytes.len() as u64, SpaceBudget::KeepReserve)?;
-            }
-            file::write_flushed(temp, &bytes)
-        };
+        // The application's data must leave disk space for the other files, which hold essential state such as
+        // election promises.
+        let budget = if is_store { SpaceBudget::KeepReserve } else { SpaceBudget::All };
+        self.replace(&self.file(slot), &state_file::encode(self.owner, slot, content), budget)
+    }
 
-        file::replace(&path, write).map_err(|source| io_error("write", &path, source))?;
-        file::flush_dir(&self.path).map_err(|source| io_error("flush the directory", &self.path, source))
+    fn file(&self, slot: Slot) -> PathBuf {
+        self.path.join(slot.file_name())
+    }
+
+    fn read(&self, path: &Path) -> Result<Option<Vec<u8>>, StateError> {
+        self.fs.read(path).map_err(|source| io_error("read", path, source))
+    }
+
+    /// Replaces a file atomically and durably.
+    fn replace(&self, path: &Path, bytes: &[u8], budget: SpaceBudget) -> Result<(), StateError> {
+        file::replace(&*self.fs, path, bytes, budget).map_err(|source| io_error("write", path, source))?;
+        self.flush()
+    }
+
+    /// Removes a file durably, if it exists.
+    fn remove(&self, path: &Path) -> Result<(), StateError> {
+        match self.fs.remove(path) {
+            Ok(()) => self.flush(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(source) => Err(io_error("remove", path, source)),
+        }
+    }
+
+    fn flush(&self) -> Result<(), StateError> {
+        self.fs.flush_dir(&self.path).map_err(|source| io_error("flush the directory", &self.path, source))
     }
 
     /// Queues a write that has failed at startup, to be retried.

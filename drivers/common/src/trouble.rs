@@ -146,6 +146,17 @@ pub enum Trouble {
         /// Whether the clock was set to a later time.
         is_forward: bool,
     },
+    /// A register file shows either an interrupted write or damage, so acknowledged writes may be missing.
+    ///
+    /// This voter counts once it is admitted again, or once all replicas have responded. A sole voter serves.
+    RegistersMayBeStale {
+        /// The file.
+        path: PathBuf,
+        /// The path of the file's copy, or its original path if it could not be copied yet.
+        kept: PathBuf,
+        /// A description of the fault.
+        reason: &'static str,
+    },
 }
 
 /// The end of the message for a failed write.
@@ -235,6 +246,15 @@ impl fmt::Display for Trouble {
                     path.display()
                 )?;
                 if kept == path { Ok(()) } else { write!(f, "; it is kept as {}", kept.display()) }
+            }
+            Self::RegistersMayBeStale { path, kept, reason } => {
+                write!(
+                    f,
+                    "the latest register writes may be missing from {} ({reason}). A power loss can cause \
+                     this without losing data; otherwise check the disk",
+                    path.display()
+                )?;
+                if kept == path { Ok(()) } else { write!(f, ". The file is kept as {}", kept.display()) }
             }
             Self::JournalAgain { path } => {
                 write!(

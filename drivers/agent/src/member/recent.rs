@@ -29,7 +29,10 @@ fn warning_kind(notice: &DriverNotice) -> Option<&'static str> {
         DriverNotice::Node(Notice::SeedOfOtherCluster { .. }) => "cluster",
         DriverNotice::Node(_) | DriverNotice::Lagged { .. } => return None,
         DriverNotice::Trouble(trouble) => match trouble {
-            Trouble::Store { .. } | Trouble::Damaged { .. } | Trouble::LeftAside { .. } => "disk",
+            Trouble::Store { .. }
+            | Trouble::Damaged { .. }
+            | Trouble::RegistersMayBeStale { .. }
+            | Trouble::LeftAside { .. } => "disk",
             Trouble::Journal { .. } | Trouble::JournalAgain { .. } => "journal",
             Trouble::KeyFile { .. } | Trouble::KeyKept { .. } => "key-file",
             Trouble::OtherFamily { .. } | Trouble::AddressGone { .. } => "address",

@@ -1,4 +1,5 @@
-//! `bruit archived`: lists a state directory's archives of other clusters and earlier generations.
+//! `bruit archived`: lists a state directory's archives of other clusters and earlier generations, and its
+//! replaced or damaged copies of the registers.
 
 use std::io::{IsTerminal, Write, stdout};
 use std::path::Path;
@@ -10,8 +11,9 @@ use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
 use crate::base::label::quoted;
-use crate::base::output::{print, print_raw};
+use crate::base::output::{print, print_raw, warn};
 use crate::base::roster::{ARCHIVE_HEADING_PREFIX, RosterFile};
+use crate::protocol::registers::RegisterView;
 
 /// Prints each archived roster in the TOML format of `bruit roster set`, preceded by the archived keys as
 /// comments. With `key`, prints only that key's value.
@@ -21,6 +23,50 @@ pub(crate) fn aside(
     key: Option<&str>,
     json: bool,
 ) -> Result<(), Failure> {
+    let archives = select(state, cluster)?;
+    if let Some(key) = key {
+        return print_value(&archives, key, json);
+    }
+
+    if json {
+        print(json!({ "aside": archives.iter().map(to_json).collect::<Vec<_>>() }));
+    } else if archives.is_empty() {
+        print(format_args!("# no archived state in {}", state.display()));
+    } else {
+        for aside in &archives {
+            print_raw(&text(aside));
+        }
+    }
+    Ok(())
+}
+
+/// Prints the registers of one archive as the JSON lines that `bruit register import` reads.
+pub(crate) fn export_registers(state: &Path, tag: &str) -> Result<(), Failure> {
+    let archives = select(state, Some(tag))?;
+    let [archive] = archives.as_slice() else {
+        let tags = archives.iter().map(|aside| harmless(&aside.mark)).collect::<Vec<_>>().join(", ");
+        return Err(Failure::Refused(format!("several archives match; pass one of these tags: {tags}")));
+    };
+
+    for path in &archive.damaged {
+        warn(&format!(
+            "warning: {} is damaged or missing, so values may be missing, outdated or corrupt; check them \
+             before you import them",
+            path.display()
+        ));
+    }
+    if archive.registers.is_empty() {
+        return Err(Failure::Refused(format!("no readable registers in the archive {}", harmless(tag))));
+    }
+
+    for (key, register) in &archive.registers {
+        print(json!(RegisterView::new(key.clone(), register)));
+    }
+    Ok(())
+}
+
+/// Returns the archives with this cluster name or tag, or all archives.
+fn select(state: &Path, cluster: Option<&str>) -> Result<Vec<Aside>, Failure> {
     let mut archives = Aside::list(state).map_err(Failure::refused)?;
     if let Some(wanted) = cluster {
         let is_wanted = |aside: &Aside| aside.mark == wanted || aside.cluster.as_deref() == Some(wanted);
@@ -36,20 +82,7 @@ pub(crate) fn aside(
         }
     }
 
-    if let Some(key) = key {
-        return print_value(&archives, key, json);
-    }
-
-    if json {
-        print(json!({ "aside": archives.iter().map(to_json).collect::<Vec<_>>() }));
-    } else if archives.is_empty() {
-        print(format_args!("# no archived state in {}", state.display()));
-    } else {
-        for aside in &archives {
-            print_raw(&text(aside));
-        }
-    }
-    Ok(())
+    Ok(archives)
 }
 
 /// Prints the value of a key: escaped on a terminal, and as raw bytes otherwise.
@@ -88,13 +121,20 @@ fn label(aside: &Aside) -> String {
 }
 
 fn text(aside: &Aside) -> String {
-    let Aside { mark, cluster, roster, keys, kv, damaged, .. } = aside;
+    let Aside { mark, cluster, roster, keys, kv, registers, damaged, .. } = aside;
     let mut text = match cluster {
         Some(cluster) => format!("{ARCHIVE_HEADING_PREFIX}{mark}: of cluster {}\n", harmless(cluster)),
         None => format!("{ARCHIVE_HEADING_PREFIX}{mark}\n"),
     };
     for path in damaged {
         text += &format!("# damaged: {}\n", path.display());
+    }
+
+    if !registers.is_empty() {
+        text += &format!("# registers: {} (export them with --registers {mark})\n", registers.len());
+        if roster.is_none() && keys.is_empty() && kv.is_empty() {
+            return text;
+        }
     }
 
     text += &format!("# member map keys: {}\n", keys.len());
@@ -122,6 +162,7 @@ fn to_json(aside: &Aside) -> Value {
         "roster": aside.roster.as_ref().map(RosterFile::of),
         "keys": aside.keys,
         "kv": aside.kv.iter().map(|(key, _)| key).collect::<Vec<_>>(),
+        "registers": aside.registers.keys().collect::<Vec<_>>(),
         "damaged": aside.damaged,
     })
 }

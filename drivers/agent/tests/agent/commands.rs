@@ -320,13 +320,18 @@ fn replay(dir: &Path, args: &[&str]) -> (Option<i32>, Vec<String>, String) {
 
 #[test]
 fn old_journal_is_listed_with_the_commit_that_can_replay_it() {
-    let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/44b95e9/journal");
-    let (code, lines, error) = replay(&journal, &["--events"]);
-    assert_eq!(code, Some(0), "{error}");
+    for (version, commit) in [("0.1.2", "44b95e9"), ("0.1.3", "ba185bb")] {
+        let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/{commit}/journal"));
+        let (code, lines, error) = replay(&journal, &["--events"]);
+        assert_eq!(code, Some(0), "{error}");
 
-    let (last, events) = lines.split_last().expect("lines");
-    assert!(!events.is_empty() && events.iter().all(|line| !line.contains("unreadable")), "{events:?}");
-    assert!(last.ends_with("written by bruit 0.1.2: replay it with commit 44b95e9"), "{last}");
+        let (last, events) = lines.split_last().expect("lines");
+        assert!(!events.is_empty() && events.iter().all(|line| !line.contains("unreadable")), "{events:?}");
+        assert!(
+            last.ends_with(&format!("written by bruit {version}: replay it with commit {commit}")),
+            "{last}"
+        );
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::locks::lock;
-use crate::support::{Agent, wait_until};
+use crate::support::{Agent, bruit, wait_until};
 
 fn fixture(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(release)
@@ -14,13 +14,16 @@ fn fixture(release: &str) -> PathBuf {
 /// Returns a temporary directory in which the member `name` has a copy of a fixture's state.
 fn copy_state(release: &str, source: &str, name: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
-    let state = dir.path().join(name);
-    fs::create_dir(&state).expect("created");
+    copy_state_to(&dir.path().join(name), release, source);
+    dir
+}
+
+fn copy_state_to(state: &Path, release: &str, source: &str) {
+    fs::create_dir(state).expect("created");
 
     for file in fs::read_dir(fixture(release).join(source)).expect("listed").flatten() {
         fs::copy(file.path(), state.join(file.file_name())).expect("copied");
     }
-    dir
 }
 
 /// Starts an agent on the state directory of an earlier release. Checks that the restored KV store and one
@@ -60,4 +63,80 @@ fn sole_voter_of_an_earlier_release_continues_its_lock_tokens() {
     let token = String::from_utf8_lossy(&output.stdout);
     assert!(token.trim().parse::<u64>().expect("a token") > 1_798_404_643_731_013_633);
     assert_eq!(voter.cli_ok(&["kv", "get", "only"]).trim(), "here");
+}
+
+const SHORT_LEASE: &str = "[election]\nlease = '600ms'\npatience = '75ms'\n";
+
+fn output_once_serving(agent: &Agent, args: &[&str]) -> Vec<u8> {
+    wait_until("the registers serve", || Some(agent.cli(args)).filter(|output| output.status.success()))
+        .stdout
+}
+
+fn exported_registers() -> Vec<u8> {
+    fs::read(fixture("ba185bb").join("register-export.jsonl")).expect("read")
+}
+
+#[test]
+fn registers_are_restored_from_the_write_ahead_log_of_0_1_3() {
+    let dir = copy_state("ba185bb", "state-a", "a");
+    copy_state_to(&dir.path().join("b"), "ba185bb", "state-b");
+    // That release overwrites this file in place, so a power loss can tear it.
+    fs::write(dir.path().join("b/registers-log.slot"), "torn").expect("written");
+
+    let args = ["--cluster", "fixture", "--voters", "a,b,c"];
+    let a = Agent::start_with(dir.path(), "a", &[], &args, SHORT_LEASE);
+    let b = Agent::start_with(dir.path(), "b", &[&a.addr], &args, SHORT_LEASE);
+    assert_eq!(output_once_serving(&b, &["register", "export"]), exported_registers());
+    assert_eq!(
+        b.cli(&["kv", "export"]).stdout,
+        fs::read(fixture("ba185bb").join("kv-export.jsonl")).expect("read")
+    );
+
+    let mut put = bruit();
+    put.args(["register", "put", "k", "v", "--fenced", "--control"]).arg(&b.control);
+    let stale =
+        put.env("BRUIT_LOCK", "job").env("BRUIT_TOKEN", "1798514595162226689").output().expect("it runs");
+    assert!(String::from_utf8_lossy(&stale.stderr).contains("1798514595162226690"), "{stale:?}");
+}
+
+#[test]
+fn a_sole_voter_of_0_1_3_keeps_its_data_and_serves_after_a_torn_write() {
+    let dir = copy_state("ba185bb", "state-sole", "s");
+    let start =
+        || Agent::start_with(dir.path(), "s", &[], &["--cluster", "sole", "--voters", "s"], SHORT_LEASE);
+    let mut voter = start();
+    output_once_serving(&voter, &["register", "put", "only", "torn value"]);
+    assert_eq!(voter.cli_ok(&["kv", "get", "only"]).trim(), "here");
+    voter.signal("KILL");
+    voter.wait_exit();
+
+    let path = dir.path().join("s/registers-log.wal");
+    let mut wal = fs::read(&path).expect("read");
+    let at = wal.windows(10).position(|bytes| bytes == b"torn value").expect("the value is in the WAL");
+    wal[at..].fill(0);
+    fs::write(&path, wal).expect("written");
+
+    let voter = start();
+    voter.wait("the warning", |line| line.to_string().contains("registers-log.damaged.wal"));
+    assert_eq!(output_once_serving(&voter, &["register", "get", "only"]).trim_ascii(), b"here");
+}
+
+#[test]
+fn the_siblings_of_a_missing_register_file_are_kept_listed_and_exported() {
+    let dir = copy_state("ba185bb", "state-a", "a");
+    let state = dir.path().join("a");
+    fs::remove_file(state.join("registers-log.slot")).expect("removed");
+    let _agent = Agent::start_with(dir.path(), "a", &[], &["--cluster", "fixture"], "");
+
+    let archived = |args: &[&str]| {
+        bruit().args(["archived", "--state"]).arg(&state).args(args).output().expect("it runs").stdout
+    };
+    assert!(String::from_utf8_lossy(&archived(&[])).contains("--registers damaged"));
+    assert_eq!(archived(&["--registers", "damaged"]), exported_registers());
+
+    for name in ["registers", "registers-log"] {
+        let from = fixture("ba185bb").join(format!("state-a/{name}.slot"));
+        fs::copy(from, state.join(format!("{name}.replaced-1.slot"))).expect("copied");
+    }
+    assert_eq!(archived(&["--registers", "replaced-1"]), exported_registers());
 }

@@ -13,7 +13,7 @@ use bruit_core::wire::KeyIds;
 use bruit_core::{Key, KeyChange, KeyId, Keyring, KeyringError};
 use zeroize::Zeroizing;
 
-use crate::state::file::flush_dir;
+use crate::lock::flush_dir;
 use crate::text::decode;
 
 /// The maximum size of a key file, including comments.

@@ -1,10 +1,10 @@
 //! The names of archived state files, and the file that records their generations.
 
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use bruit_core::{Lives, NodeId, Slot, wire::cluster_tag};
 
+use super::file_system::FileSystem;
 use super::{StateError, io_error};
 
 /// The slots (state files) whose content is valid only in the cluster in which it was written.
@@ -14,6 +14,23 @@ pub(super) const CLUSTER_SLOTS: [Slot; 7] =
 /// The slots of the registers. They survive a change of the generation, because they may be the only copy.
 pub(crate) const REGISTER_SLOTS: [Slot; 2] = [Slot::Registers, Slot::RegistersLog];
 
+/// The write-ahead log of [`Slot::RegistersLog`].
+pub(super) const WAL_FILE: &str = "registers-log.wal";
+
+/// The files that make up one copy of the registers.
+pub(super) const REGISTER_FILES: [&str; 3] =
+    [Slot::Registers.file_name(), Slot::RegistersLog.file_name(), WAL_FILE];
+
+/// Returns the tag of a damaged file: `damaged`, then `damaged.2`, and so on.
+pub(super) fn damaged_tag(number: u32) -> String {
+    if number == 1 { "damaged".to_owned() } else { format!("damaged.{number}") }
+}
+
+/// Returns the tag of a copy of the registers that the node has replaced.
+pub(super) fn replaced_tag(number: u32) -> String {
+    format!("replaced-{number}")
+}
+
 /// Returns the tag that identifies a cluster in the names of archived files.
 pub(super) fn cluster_archive_tag(cluster: &str) -> String {
     format!("of-{:016x}", cluster_tag(cluster))
@@ -21,16 +38,21 @@ pub(super) fn cluster_archive_tag(cluster: &str) -> String {
 
 /// Returns the path of a slot's file in the archive that `tag` identifies.
 pub(super) fn archive_path(dir: &Path, slot: Slot, tag: &str) -> PathBuf {
-    let stem = slot.file_name().trim_end_matches(".slot");
-    dir.join(format!("{stem}.{tag}.slot"))
+    tagged_path(dir, slot.file_name(), tag)
+}
+
+/// Returns the path of the file `name`, with a tag before its extension.
+pub(super) fn tagged_path(dir: &Path, name: &str, tag: &str) -> PathBuf {
+    dir.join(name.replacen('.', &format!(".{tag}."), 1))
 }
 
 /// Reads a file that records the cluster generation of each state file. Returns `None` if it is missing.
-pub(super) fn read_generations(path: &Path) -> Result<Option<(NodeId, Lives)>, StateError> {
-    let bytes = match fs::read(path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(io_error("read", path, source)),
+pub(super) fn read_generations(
+    fs: &dyn FileSystem,
+    path: &Path,
+) -> Result<Option<(NodeId, Lives)>, StateError> {
+    let Some(bytes) = fs.read(path).map_err(|source| io_error("read", path, source))? else {
+        return Ok(None);
     };
 
     let corrupt = |reason| StateError::Corrupt { path: path.to_owned(), reason };

@@ -1,4 +1,5 @@
-//! Reads the state that was archived from other clusters and from earlier generations of this cluster.
+//! Reads the state that was archived from other clusters and from earlier generations of this cluster, and
+//! the copies of the registers that were replaced or damaged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,21 +7,29 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use bruit_core::quorum::Roster;
+use bruit_core::registers::{Register, Salvage};
 use bruit_core::wire::{KvChanges, KvEntries, KvState, Segment};
 use bruit_core::{Boot, Config, Node, NodeId, Slot, Time};
 
-use super::archive_names::{CLUSTER_SLOTS, archive_path, cluster_archive_tag, read_generations};
+use super::archive_names::{
+    CLUSTER_SLOTS, REGISTER_FILES, REGISTER_SLOTS, WAL_FILE, archive_path, cluster_archive_tag,
+    read_generations, tagged_path,
+};
+use super::file_system::Os;
+use super::wal::{self, Condition, Replay};
 use super::{StateError, io_error};
 
 /// An archived roster, member map and KV store. The member does not use them until it returns to the cluster
 /// and generation that they belong to. A generation is one lifetime of a cluster, and starts when the
 /// cluster's first roster is created.
+///
+/// A copy of the registers that was replaced or damaged is an archive of its own.
 #[doc(alias = "Archived", alias = "Archive")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Aside {
     /// The tag in the archive's file names: `of-` followed by a cluster's tag, or `life-` followed by a
-    /// generation's id.
+    /// generation's id. A copy of the registers has `replaced-N`, `damaged` or `damaged.N`.
     pub mark: String,
     /// The name of the cluster, if it is known.
     pub cluster: Option<String>,
@@ -32,7 +41,9 @@ pub struct Aside {
     pub values: Vec<Vec<u8>>,
     /// The unexpired keys of the KV store, with their values.
     pub kv: Vec<(String, Vec<u8>)>,
-    /// The files that cannot be read.
+    /// The registers. If a register file is among `damaged`, values may be missing, outdated or corrupt.
+    pub registers: BTreeMap<String, Register>,
+    /// The files that are damaged, or that are missing although another file depends on them.
     pub damaged: Vec<PathBuf>,
 }
 
@@ -55,7 +66,12 @@ impl Aside {
         let mut aside = Self { mark: mark.to_owned(), cluster: cluster(dir, mark), ..Self::default() };
         let mut keys = MergedKv::default();
 
-        for slot in CLUSTER_SLOTS {
+        aside.add_registers(dir);
+        if !is_cluster_archive(mark) {
+            return aside;
+        }
+
+        for slot in CLUSTER_SLOTS.into_iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
             let path = archive_path(dir, slot, mark);
             let Ok(bytes) = fs::read(&path) else { continue };
             if aside.add(slot, &bytes, &mut keys).is_none() {
@@ -65,6 +81,44 @@ impl Aside {
 
         aside.kv = keys.latest.into_iter().filter_map(|(key, (_, value))| Some((key, value?))).collect();
         aside
+    }
+
+    fn add_registers(&mut self, dir: &Path) {
+        let [snapshot_path, log_path] = REGISTER_SLOTS.map(|slot| archive_path(dir, slot, &self.mark));
+        let snapshot = self.salvage_slot(Slot::Registers, &snapshot_path).unwrap_or_default();
+        let mut log = self.salvage_slot(Slot::RegistersLog, &log_path);
+
+        let wal_path = tagged_path(dir, WAL_FILE, &self.mark);
+        if let Ok(wal) = fs::read(&wal_path) {
+            let replay = Replay::read(&wal);
+            if replay.condition != Condition::Intact {
+                self.damaged.push(wal_path);
+            }
+            if replay.owner.is_some() {
+                log = Some(replay.into_salvage());
+            }
+        } else if log.is_none() && log_path.exists() {
+            self.damaged.push(wal_path);
+        } else if log.is_none() && !snapshot.is_empty() {
+            self.damaged.push(log_path);
+        }
+
+        let salvage = Salvage::read(&snapshot, &log.unwrap_or_default());
+        if salvage.has_gaps && self.damaged.is_empty() {
+            self.damaged.push(snapshot_path);
+        }
+        self.registers = salvage.registers;
+    }
+
+    /// Returns the content of a register slot even if its checksum is wrong, because it may be the only copy.
+    fn salvage_slot(&mut self, slot: Slot, path: &Path) -> Option<Vec<u8>> {
+        let file = fs::read(path).ok().filter(|file| !wal::is_marker(file))?;
+        if let Ok((_, content)) = bruit_core::state_file::decode(slot, &file) {
+            return Some(content.to_vec());
+        }
+
+        self.damaged.push(path.to_owned());
+        Some(file.get(wal::CONTENT_AT..).unwrap_or_default().to_vec())
     }
 
     fn add(&mut self, slot: Slot, bytes: &[u8], keys: &mut MergedKv) -> Option<()> {
@@ -127,17 +181,31 @@ fn cluster(dir: &Path, mark: &str) -> Option<String> {
     // Further archives of the same cluster have a number after the tag.
     let first = mark.split('.').next().unwrap_or(mark);
     let owner_files = [archive_path(dir, Slot::Life, first), dir.join(Slot::Life.file_name())];
-    let clusters =
-        owner_files.iter().filter_map(|file| read_generations(file).ok()?).map(|(_, lives)| lives.cluster);
+    let clusters = owner_files
+        .iter()
+        .filter_map(|file| read_generations(&Os, file).ok()?)
+        .map(|(_, lives)| lives.cluster);
     clusters.into_iter().find(|cluster| cluster_archive_tag(cluster) == first)
 }
 
 /// Returns the tag in an archived file's name, which identifies the archive that the file belongs to.
 fn archive_tag(file: &str) -> Option<String> {
-    let file = file.strip_suffix(".slot")?;
-    let (stem, mark) = file.split_once('.')?;
-    CLUSTER_SLOTS.iter().find(|slot| slot.file_name().strip_suffix(".slot") == Some(stem))?;
-    (mark.starts_with("of-") || mark.starts_with("life-")).then(|| mark.to_owned())
+    let (stem, rest) = file.split_once('.')?;
+    let (mark, extension) = rest.rsplit_once('.')?;
+    let original = format!("{stem}.{extension}");
+
+    let is_archived = if is_cluster_archive(mark) {
+        CLUSTER_SLOTS.iter().any(|slot| slot.file_name() == original)
+    } else {
+        (mark.starts_with("replaced-") || mark.starts_with("damaged"))
+            && REGISTER_FILES.contains(&original.as_str())
+    };
+    is_archived.then(|| mark.to_owned())
+}
+
+/// Returns whether a tag belongs to a cluster or a generation, and not only to a copy of the registers.
+fn is_cluster_archive(mark: &str) -> bool {
+    mark.starts_with("of-") || mark.starts_with("life-")
 }
 
 /// Decodes a stored roster by restoring it into a temporary node.

@@ -1,10 +1,9 @@
 //! Replaces a file of the state directory atomically. [`bruit_core::state_file`] defines its format.
 
-use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
-use crate::lock::private_file;
+use super::file_system::FileSystem;
 
 /// Files up to this size are written without a free-space check.
 const UNCHECKED_BYTES_MAX: usize = 4 * 1024;
@@ -27,32 +26,46 @@ pub(crate) enum SpaceBudget {
     KeepDoubleReserve,
 }
 
-/// Replaces a file atomically: `write` fills a temporary file, which is then renamed. On failure, the
-/// temporary file is removed.
-pub(super) fn replace(path: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+/// Replaces a file atomically, by renaming a temporary file. On failure, the temporary file is removed.
+pub(super) fn replace(fs: &dyn FileSystem, path: &Path, bytes: &[u8], budget: SpaceBudget) -> io::Result<()> {
     let temp = path.with_extension("new");
-    let replaced = write(&temp).and_then(|()| fs::rename(&temp, path));
+    let replaced = write_flushed(fs, &temp, bytes, budget).and_then(|()| fs.rename(&temp, path));
     if replaced.is_err() {
-        remove_temp_file(path);
+        remove_temp_file(fs, path);
     }
     replaced
 }
 
 /// Removes the temporary file of an incomplete write to `path`.
-pub(super) fn remove_temp_file(path: &Path) {
-    // The file usually does not exist. If it cannot be removed, only the next write is affected, and that
-    // write reports the error.
-    let _ = fs::remove_file(path.with_extension("new"));
+pub(super) fn remove_temp_file(fs: &dyn FileSystem, path: &Path) {
+    // If the file cannot be removed, only the next write is affected, and that write reports the error.
+    let temp = path.with_extension("new");
+    if fs.exists(&temp) {
+        let _ = fs.remove(&temp);
+    }
 }
 
 /// Writes and fsyncs a file.
-pub(super) fn write_flushed(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    if bytes.len() > UNCHECKED_BYTES_MAX {
-        check_space(path, bytes.len() as u64, SpaceBudget::All)?;
+fn write_flushed(fs: &dyn FileSystem, path: &Path, bytes: &[u8], budget: SpaceBudget) -> io::Result<()> {
+    if bytes.len() > UNCHECKED_BYTES_MAX || budget != SpaceBudget::All {
+        check_space(path, bytes.len() as u64, budget)?;
     }
-    let mut file = private_file().create(true).truncate(true).open(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
+
+    let mut file = fs.create(path)?;
+    file.write_at(0, bytes)?;
+    // Another thread may have counted on the same free space.
+    if bytes.len() > UNCHECKED_BYTES_MAX {
+        check_space(path, 0, budget)?;
+    }
+    file.sync()
+}
+
+/// Copies a file, unless it is missing or the copy exists. Prefers a hard link, which needs no disk space.
+pub(super) fn link_or_copy(fs: &dyn FileSystem, from: &Path, to: &Path) -> io::Result<()> {
+    if fs.exists(to) || fs.hard_link(from, to).is_ok() {
+        return Ok(());
+    }
+    fs.read(from)?.map_or(Ok(()), |bytes| replace(fs, to, &bytes, SpaceBudget::All))
 }
 
 /// Fails if `len` bytes do not fit in the budget. Without this check, an oversized write would temporarily
@@ -93,52 +106,10 @@ fn fits(len: u64, budget: SpaceBudget, free: u64, size: u64) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::StorageFull, text))
 }
 
-/// Fsyncs a directory, which makes its renames durable.
-#[cfg(unix)]
-pub(crate) fn flush_dir(path: &Path) -> io::Result<()> {
-    fs::File::open(path)?
-        .sync_all()
-        .or_else(|error| if cannot_flush_dirs(&error) { Ok(()) } else { Err(error) })
-}
-
-/// Returns whether the error means that the file system cannot fsync directories. The error is harmless: it
-/// comes from network file systems that order directory updates themselves.
-#[cfg(unix)]
-fn cannot_flush_dirs(error: &io::Error) -> bool {
-    use rustix::io::Errno;
-    let unsupported = [Errno::INVAL, Errno::NOTSUP, Errno::OPNOTSUPP];
-    unsupported.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
-}
-
-/// Does nothing. Non-Unix systems cannot open a directory to fsync it, and rely on the file system's own
-/// journaling to order renames.
-#[cfg(not(unix))]
-pub(crate) fn flush_dir(_: &Path) -> io::Result<()> {
-    Ok(())
-}
-
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_failed_write_leaves_only_the_old_file() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let path = dir.path().join("map.slot");
-        replace(&path, |temp| write_flushed(temp, b"old")).expect("written");
-
-        let full = replace(&path, |temp| {
-            fs::write(temp, b"ha")?;
-            Err(io::ErrorKind::StorageFull.into())
-        });
-        assert_eq!(full.expect_err("refused").kind(), io::ErrorKind::StorageFull);
-
-        let files: Vec<_> =
-            fs::read_dir(dir.path()).expect("listed").map(|file| file.expect("a file").path()).collect();
-        assert_eq!((files, fs::read(&path).expect("readable")), (vec![path], b"old".to_vec()));
-    }
-
-    #[cfg(unix)]
     #[test]
     fn space_check_rejects_oversized_file() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -148,7 +119,6 @@ mod tests {
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     }
 
-    #[cfg(unix)]
     #[test]
     fn a_write_is_rejected_if_it_needs_reserved_disk_space() {
         const MIB: u64 = 1024 * 1024;
@@ -161,14 +131,5 @@ mod tests {
             "a small disk can have a journal, too"
         );
         assert!(!fits(MIB, SpaceBudget::KeepReserve, MIB, 2 * MIB));
-    }
-
-    #[cfg(unix)]
-    #[test]
-    fn a_directory_fsync_error_is_ignored_only_if_fsync_is_unsupported() {
-        use rustix::io::Errno;
-        let is_ignored = |errno: Errno| cannot_flush_dirs(&errno.into());
-        assert!([Errno::INVAL, Errno::NOTSUP, Errno::OPNOTSUPP].into_iter().all(is_ignored));
-        assert!(![Errno::IO, Errno::NOSPC, Errno::DQUOT, Errno::ROFS].into_iter().any(is_ignored));
     }
 }

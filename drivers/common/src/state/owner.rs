@@ -12,8 +12,6 @@
 //!
 //! Each step is derived from the files that exist, so a start can resume an interrupted one.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 
 use bruit_core::{Life, Lives, Slot};
@@ -22,7 +20,9 @@ use super::archive_names::{
     CLUSTER_SLOTS, REGISTER_SLOTS, archive_path, cluster_archive_tag, read_generations,
 };
 use super::aside::Aside;
-use super::{StateDir, StateError, file, io_error};
+use super::file_system::Os;
+use super::register_repair::Repair;
+use super::{SpaceBudget, StateDir, StateError, file, io_error};
 use crate::trouble::Trouble;
 
 /// The result of reading a state directory at startup.
@@ -34,8 +34,8 @@ pub(crate) struct Restored {
     pub(crate) archive_report: Option<Trouble>,
     /// The files that are damaged. The member starts without them.
     pub(crate) damaged: Vec<Trouble>,
-    /// The error, if the directory's owner (its cluster and member) could not be recorded. The write is
-    /// retried later.
+    /// The error, if the directory's owner (its cluster and member) could not be recorded, or the register
+    /// files could not be repaired. The write is retried later.
     pub(crate) write_error: Option<StateError>,
 }
 
@@ -61,34 +61,61 @@ impl StateDir {
     /// or records no name.
     #[must_use]
     pub fn owner_name(path: impl AsRef<Path>) -> Option<String> {
-        let (_, generations) = read_generations(&path.as_ref().join(Slot::Life.file_name())).ok()??;
+        let (_, generations) = read_generations(&Os, &path.as_ref().join(Slot::Life.file_name())).ok()??;
         Some(generations.name).filter(|name| !name.is_empty())
     }
 
     /// Assigns the directory to this cluster and member, and reads their stored slots.
     pub(crate) fn take_over(&mut self, cluster: &str, name: &str) -> Result<Restored, StateError> {
-        let damaged = self.move_damaged().map_err(|error| self.with_owner_name(error, name))?;
-        let mut slots = self.restore()?;
+        let mut damaged = self.move_damaged().map_err(|error| self.with_owner_name(error, name))?;
+        self.register_repair = Repair::plan(self)?;
+        let mut restored = self.migrate(cluster, name)?;
+
+        // Only now does a missing file mean a loss, because a migration moves the files one by one.
+        self.register_repair.check_pair(&restored.slots);
+        if let Err(error) = self.repair_registers()
+            && let Some((slot, content)) =
+                restored.slots.iter().rfind(|(slot, _)| REGISTER_SLOTS.contains(slot))
+        {
+            // Each write of a register slot first retries the repair.
+            self.write_later(*slot, content);
+            restored.write_error.get_or_insert(error);
+        }
+
+        damaged.extend(self.register_repair.reports(self));
+        Ok(Restored { damaged, ..restored })
+    }
+
+    fn repair_registers(&mut self) -> Result<(), StateError> {
+        let mut repair = std::mem::take(&mut self.register_repair);
+        let result = repair.apply(self);
+        self.register_repair = repair;
+        result
+    }
+
+    /// Performs all migration steps, and reads the resulting slots.
+    fn migrate(&mut self, cluster: &str, name: &str) -> Result<Restored, StateError> {
         let former = self
             .generations()?
             .map(|generations| generations.cluster)
             .filter(|former| is_other_cluster(former, cluster));
 
-        let mut changed = false;
+        let not_archived = |error| match &former {
+            Some(former) => StateError::NotLeftAside { former: former.clone(), source: Box::new(error) },
+            None => error,
+        };
+
+        // An archive of a cluster has only self-contained files.
+        if former.is_some() {
+            self.repair_registers().map_err(not_archived)?;
+        }
+
         let mut write_error = None;
         let mut unrecorded = None;
         while let Some(step) = self.next_step(cluster, name)? {
-            let result = self.apply_step(&step).map_err(|error| match &former {
-                Some(former) => StateError::NotLeftAside { former: former.clone(), source: Box::new(error) },
-                None => error,
-            });
-            match (result, step) {
-                (Ok(()), step) => {
-                    if matches!(step, MigrationStep::RecordOwner(_)) {
-                        self.ignored.retain(|slot| *slot != Slot::Life);
-                    }
-                    changed = true;
-                }
+            match (self.apply_step(&step).map_err(not_archived), step) {
+                (Ok(()), MigrationStep::RecordOwner(_)) => self.ignored.retain(|slot| *slot != Slot::Life),
+                (Ok(()), _) => {}
                 // The directory still names the former cluster, so the member must not start. Any roster or
                 // member map that it wrote would later be attributed to that cluster.
                 (Err(error), _) if former.is_some() => return Err(error),
@@ -102,9 +129,7 @@ impl StateDir {
             }
         }
 
-        if changed {
-            slots = self.restore()?;
-        }
+        let mut slots = self.restore()?;
         if let Some(generations) = unrecorded {
             // The directory's owner could not be recorded, and the driver will retry that write. Tell the
             // node that the record is stored, so that the node neither requests the write nor waits for it.
@@ -119,7 +144,7 @@ impl StateDir {
             let cluster = cluster.to_owned();
             (roster || keys > 0).then_some(Trouble::LeftAside { former, cluster, roster, keys })
         });
-        Ok(Restored { slots, archive_report, damaged, write_error })
+        Ok(Restored { slots, archive_report, damaged: Vec::new(), write_error })
     }
 
     /// Archives a copy of the roster, the member map and the KV store under the tag of their generation.
@@ -127,21 +152,9 @@ impl StateDir {
         for slot in CLUSTER_SLOTS.into_iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
             let from = self.file(slot);
             let to = archive_path(&self.path, slot, &format!("life-{:016x}", generation.0));
-            if to.exists() {
-                continue;
-            }
-
-            // A write replaces the slot's file, so a hard link preserves the current content. Fall back to a
-            // copy, because some file systems have no hard links.
-            let copied = fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop));
-            match copied {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(io_error("write", &to, error));
-                }
-                Ok(()) | Err(_) => {}
-            }
+            file::link_or_copy(&*self.fs, &from, &to).map_err(|source| io_error("write", &to, source))?;
         }
-        Ok(())
+        self.flush()
     }
 
     /// Applies the next migration step. Returns whether there was one.
@@ -167,11 +180,7 @@ impl StateDir {
         if self.ignored.contains(&Slot::Life) {
             return Ok(None);
         }
-        Ok(read_generations(&self.file(Slot::Life))?.map(|(_, generations)| generations))
-    }
-
-    fn file(&self, slot: Slot) -> PathBuf {
-        self.path.join(slot.file_name())
+        Ok(read_generations(&*self.fs, &self.file(Slot::Life))?.map(|(_, generations)| generations))
     }
 
     /// Returns the next step that migrates the directory to this cluster and member, or `None` when done.
@@ -184,11 +193,11 @@ impl StateDir {
         if let Some(generations) =
             recorded.as_ref().filter(|generations| is_other_cluster(&generations.cluster, cluster))
         {
-            if let Some(step) = self.next_archive_step(generations) {
+            if let Some(step) = self.next_archive_step(generations)? {
                 return Ok(Some(step));
             }
             return Ok(Some(MigrationStep::RecordOwner(owned_by(
-                self.archived_generations(cluster).unwrap_or_default(),
+                self.archived_generations(cluster)?.unwrap_or_default(),
             ))));
         }
 
@@ -199,44 +208,44 @@ impl StateDir {
 
         // Restore this cluster's archived files. The file that records their generations is removed last.
         let renames = CLUSTER_SLOTS.into_iter().map(|slot| (self.archive(slot, cluster), self.file(slot)));
-        let mut archived = renames.filter(|(from, _)| from.exists()).peekable();
+        let mut archived = renames.filter(|(from, _)| self.fs.exists(from)).peekable();
         let has_archive = archived.peek().is_some();
-        if let Some((from, to)) = archived.find(|(_, to)| !to.exists()) {
+        if let Some((from, to)) = archived.find(|(_, to)| !self.fs.exists(to)) {
             return Ok(Some(MigrationStep::Rename { from, to }));
         }
         let generations = self.archive(Slot::Life, cluster);
-        Ok((!has_archive && generations.exists()).then_some(MigrationStep::Remove(generations)))
+        Ok((!has_archive && self.fs.exists(&generations)).then_some(MigrationStep::Remove(generations)))
     }
 
     /// Returns the next step that archives the state of the cluster named in `generations`.
-    fn next_archive_step(&self, generations: &Lives) -> Option<MigrationStep> {
-        let mut present = CLUSTER_SLOTS.into_iter().filter(|slot| self.file(*slot).exists());
-        let slot = present.next()?;
-        if self.archived_generations(&generations.cluster).as_ref() != Some(generations) {
+    fn next_archive_step(&self, generations: &Lives) -> Result<Option<MigrationStep>, StateError> {
+        let mut present = CLUSTER_SLOTS.into_iter().filter(|slot| self.fs.exists(&self.file(*slot)));
+        let Some(slot) = present.next() else { return Ok(None) };
+        if self.archived_generations(&generations.cluster)?.as_ref() != Some(generations) {
             let path = self.archive(Slot::Life, &generations.cluster);
-            return Some(MigrationStep::ArchiveGenerations { path, generations: generations.clone() });
+            return Ok(Some(MigrationStep::ArchiveGenerations { path, generations: generations.clone() }));
         }
 
         let to = self.archive(slot, &generations.cluster);
-        if to.exists() {
+        if self.fs.exists(&to) {
             // Move the earlier archive to a numbered name first.
             let numbered = |number: u32| to.with_extension(format!("{number}.slot"));
             let free = (2..)
                 .map(numbered)
-                .find(|path| !path.exists())
+                .find(|path| !self.fs.exists(path))
                 .expect("a directory cannot contain all numbered names");
-            return Some(MigrationStep::Rename { from: to, to: free });
+            return Ok(Some(MigrationStep::Rename { from: to, to: free }));
         }
-        Some(MigrationStep::Rename { from: self.file(slot), to })
+        Ok(Some(MigrationStep::Rename { from: self.file(slot), to }))
     }
 
     /// Reads which generations a cluster's archived state belongs to. Returns `None` if the file that records
     /// them is missing or damaged.
-    fn archived_generations(&self, cluster: &str) -> Option<Lives> {
-        read_generations(&self.archive(Slot::Life, cluster))
-            .ok()
-            .flatten()
-            .map(|(_, generations)| generations)
+    fn archived_generations(&self, cluster: &str) -> Result<Option<Lives>, StateError> {
+        match read_generations(&*self.fs, &self.archive(Slot::Life, cluster)) {
+            Err(StateError::Corrupt { .. }) => Ok(None),
+            result => Ok(result?.map(|(_, generations)| generations)),
+        }
     }
 
     /// Returns the path at which the file of `slot` is archived for `cluster`.
@@ -245,16 +254,18 @@ impl StateDir {
     }
 
     fn apply_step(&self, step: &MigrationStep) -> Result<(), StateError> {
-        let (what, path, result) = match step {
-            MigrationStep::RecordOwner(generations) => return self.write(Slot::Life, &generations.bytes()),
+        match step {
+            MigrationStep::RecordOwner(generations) => self.write(Slot::Life, &generations.bytes()),
             MigrationStep::ArchiveGenerations { path, generations } => {
                 let bytes = bruit_core::state_file::encode(self.owner, Slot::Life, &generations.bytes());
-                ("write", path, file::replace(path, |temp| file::write_flushed(temp, &bytes)))
+                self.replace(path, &bytes, SpaceBudget::All)
             }
-            MigrationStep::Rename { from, to } => ("rename", from, fs::rename(from, to)),
-            MigrationStep::Remove(path) => ("remove", path, fs::remove_file(path)),
-        };
-        result.and_then(|()| file::flush_dir(&self.path)).map_err(|source| io_error(what, path, source))
+            MigrationStep::Rename { from, to } => {
+                self.fs.rename(from, to).map_err(|source| io_error("rename", from, source))?;
+                self.flush()
+            }
+            MigrationStep::Remove(path) => self.remove(path),
+        }
     }
 }
 

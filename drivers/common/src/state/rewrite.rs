@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Seek};
+use std::sync::PoisonError;
 
 use bruit_core::Slot;
 
@@ -19,13 +20,19 @@ use crate::lock::{create_private_dir, is_locked_by, try_lock, unlock};
 pub(crate) struct WrittenFiles(BTreeMap<Slot, File>);
 
 impl WrittenFiles {
-    /// Opens all slot files that exist in the directory.
-    pub(crate) fn all(dir: &StateDir) -> Self {
+    /// Opens the existing files of these slots.
+    pub(crate) fn open(dir: &StateDir, slots: impl Iterator<Item = Slot>) -> Self {
         let mut files = Self::default();
-        for slot in Slot::ALL {
-            files.reopen(dir, *slot);
+        // A damaged snapshot that still awaits its removal must not be rewritten.
+        for slot in slots.filter(|slot| *slot != Slot::Registers || !dir.register_repair.removes_snapshot) {
+            files.reopen(dir, slot);
         }
         files
+    }
+
+    /// Stops watching a slot.
+    pub(crate) fn close(&mut self, slot: Slot) {
+        self.0.remove(&slot);
     }
 
     /// Reopens the file of a slot after a write has replaced it.
@@ -44,23 +51,24 @@ impl StateDir {
     ///
     /// # Errors
     /// Another process has taken over the directory, or I/O fails.
-    pub(crate) fn ensure_locked(&mut self) -> Result<(), StateError> {
-        if is_locked_by(&self.path, &self.lock) {
+    pub(crate) fn ensure_locked(&self) -> Result<(), StateError> {
+        let mut lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_locked_by(&self.path, &lock) {
             return Ok(());
         }
 
-        unlock(&self.lock);
+        unlock(&lock);
         create_private_dir(&self.path)
             .map_err(|source| io_error("create the state directory", &self.path, source))?;
         let locked = try_lock(&self.path)
             .map_err(|source| io_error("lock the state directory", &self.path, source))?;
 
         // Check the owner again, because another member may have used the directory while it was unlocked.
-        let owner = read_generations(&self.path.join(Slot::Life.file_name()))?.map(|(owner, _)| owner);
+        let owner = read_generations(&*self.fs, &self.file(Slot::Life))?.map(|(owner, _)| owner);
         if owner.is_some_and(|owner| owner != self.owner) {
             return Err(StateError::Locked(self.path.clone()));
         }
-        self.lock = locked.ok_or_else(|| StateError::Locked(self.path.clone()))?;
+        *lock = locked.ok_or_else(|| StateError::Locked(self.path.clone()))?;
         Ok(())
     }
 

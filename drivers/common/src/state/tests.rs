@@ -1,9 +1,14 @@
+use std::fs;
+
 use bruit_core::quorum::{Roster, RosterVersion};
 use bruit_core::wire::Segment;
 use bruit_core::{Action, Boot, Command, Config, Event, Life, Lives, Node, NodeId, Time, Write};
 
 use super::*;
 use crate::trouble::Trouble;
+
+mod crashes;
+mod fake_disk;
 
 fn open(path: &Path) -> StateDir {
     StateDir::open(path, NodeId(7)).expect("the directory opens")
@@ -95,6 +100,9 @@ fn damaged_files_are_quarantined_at_startup() {
             if is_new {
                 // The release that wrote the fixture did not have this slot.
                 open_as(dir.path(), "a").write(slot, b"keys").expect("written");
+            }
+            if slot == Slot::Registers {
+                open_as(dir.path(), "a").write(Slot::RegistersLog, b"log").expect("written");
             }
             let intact =
                 if is_new { start(dir.path(), "fixture", "a").expect("the node starts") } else { intact };

@@ -1,0 +1,95 @@
+//! Reads and marks the register slots outside a node. Drivers use this for damaged and archived files.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::codec::Codec;
+use super::disk::LogHeader;
+use super::message::{Change, Entry, Stamp};
+use super::table::{Table, decode_list};
+use crate::api::register::Register;
+use crate::base::id::hash64;
+use crate::wire::Reader;
+
+/// The registers that remain in one member's copy. They may include writes that were never committed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Salvage {
+    /// The latest surviving value of each key.
+    pub registers: BTreeMap<String, Register>,
+    /// Whether the log refers to changes that neither slot contains. Keys may then be missing or outdated.
+    pub has_gaps: bool,
+}
+
+impl Salvage {
+    /// Decodes as much as possible of [`Slot::Registers`](crate::Slot::Registers) and
+    /// [`Slot::RegistersLog`](crate::Slot::RegistersLog). Pass an empty slice for a missing slot.
+    #[must_use]
+    pub fn read(snapshot: &[u8], log: &[u8]) -> Self {
+        let table = Table::decode(snapshot).unwrap_or_default();
+        let rows = table.encode_list("", usize::MAX).and_then(|list| decode_list(&list));
+        let mut salvage = Self { registers: rows.into_iter().flatten().collect(), has_gaps: false };
+
+        let mut reader = Reader::new(log);
+        let Some(header) = LogHeader::read(&mut reader) else { return salvage };
+        let mut stamp = table.stamp;
+        while let Some(entry) = Entry::read(&mut reader) {
+            // After a crash, the log can be older than the snapshot.
+            if entry.stamp > stamp {
+                salvage.has_gaps |= entry.previous != stamp;
+                stamp = entry.stamp;
+                salvage.apply(entry);
+            }
+        }
+
+        salvage.has_gaps |= header.stamp.has_data() && stamp < header.stamp;
+        salvage
+    }
+
+    fn apply(&mut self, entry: Entry) {
+        let version = entry.stamp.version();
+        for change in entry.changes {
+            if let Change::Row { key, value } = change {
+                match value {
+                    Some(value) => self.registers.insert(key, Register { value, version }),
+                    None => self.registers.remove(&key),
+                };
+            }
+        }
+    }
+}
+
+/// What a driver knows about the writes that a restored [`Slot::RegistersLog`](crate::Slot::RegistersLog) is
+/// missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LogLoss {
+    /// Acknowledged writes may be missing. The voter counts once it is admitted again, or once all replicas
+    /// have responded, so a sole voter serves.
+    Possible,
+    /// Acknowledged writes are missing. The voter counts as wiped, but a recovery can use the rest of its log.
+    Certain,
+}
+
+impl LogLoss {
+    /// Returns `log` with this loss recorded in it. Store and restore the result in place of `log`, which is
+    /// empty if nothing of it remains.
+    #[must_use]
+    pub fn mark(self, log: &[u8]) -> Vec<u8> {
+        let mut reader = Reader::new(log);
+        let Some(mut header) = LogHeader::read(&mut reader) else {
+            return LogHeader { stamp: Stamp::LOST, ..LogHeader::default() }.encode();
+        };
+
+        match self {
+            Self::Possible => header.may_be_rolled_back = true,
+            Self::Certain => {
+                header.disk_id = hash64(log);
+                // The lost writes may have created the table, so it must not be created again.
+                header.stamp = header.stamp.max(Stamp::LOST);
+            }
+        }
+        [&header.encode(), reader.rest()].concat()
+    }
+}
