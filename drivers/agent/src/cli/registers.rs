@@ -94,13 +94,13 @@ pub(crate) enum RegisterCommand {
         #[arg(long)]
         if_absent: bool,
     },
-    /// Resume after a majority of the copies is permanently lost.
+    /// Resume after a majority of the copies is permanently lost, or choose between two histories.
     ///
     /// Acknowledged writes may be lost. Make sure that the lost voters never run with their old disks again,
     /// start all current voters, and run this command on the leader. By default, it continues from the latest
     /// copy. Without --yes, it only prints each voter's copy.
     Recover {
-        /// Continue from this member's copy, even if it belongs to another generation of the cluster.
+        /// Continue from this member's copy, even if it belongs to another history or generation.
         #[arg(long, value_name = "MEMBER", conflicts_with = "empty")]
         from: Option<String>,
         /// Continue without any data.

@@ -128,7 +128,7 @@ impl RequestHandler {
         match error.kind() {
             RegisterErrorKind::Conflict { .. } => Refusal::new(Code::Conflict, error.to_string()),
             RegisterErrorKind::Fenced { .. } => Refusal::new(Code::Fenced, error.to_string()),
-            RegisterErrorKind::Rejected(Rejected::NothingToRecover) => {
+            RegisterErrorKind::Rejected(Rejected::NothingToRecover | Rejected::RecoveryAmbiguous) => {
                 format!("{error} (--from MEMBER, or --empty)").into()
             }
             RegisterErrorKind::Rejected(Rejected::NoRoster | Rejected::NoLeases | Rejected::NoElection) => {

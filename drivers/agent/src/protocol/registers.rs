@@ -77,6 +77,8 @@ pub(crate) struct RegisterStatusView {
     /// The copies that this member knows. Only the leader knows those of other members.
     replicas: Vec<ReplicaView>,
     warning: Option<String>,
+    /// The description of the conflicting histories, if there are several.
+    conflict: Option<String>,
 }
 
 /// One member's copy of the registers.
@@ -88,6 +90,8 @@ struct ReplicaView {
     state: String,
     /// `None` if the member has not responded.
     has_disk: Option<bool>,
+    /// The id of the copy's history, if the member has reported one.
+    history: Option<String>,
 }
 
 impl ReplicaView {
@@ -107,6 +111,7 @@ impl ReplicaView {
             version: status.and_then(|status| status.version).map(|version| version.to_string()),
             state: state.to_owned(),
             has_disk: status.map(|status| status.has_disk),
+            history: status.and_then(|status| status.history).map(|id| format!("{id:07x}")),
         }
     }
 
@@ -137,6 +142,7 @@ impl RegisterStatusView {
             bytes: node.registers().bytes(),
             quota_bytes: node.extended_config().registers.quota_bytes,
             replicas: ReplicaView::all(node),
+            conflict: node.explain_register_histories().map(|text| harmless(&text)),
             warning: diskless_warning(node),
         }
     }
@@ -151,6 +157,9 @@ impl RegisterStatusView {
         if let Some(warning) = &self.warning {
             text += &format!("warning    {warning}\n");
         }
+        if let Some(conflict) = self.conflict.as_ref().filter(|conflict| !self.text.contains(*conflict)) {
+            text += &format!("warning    {conflict}\n");
+        }
         if self.replicas.is_empty() {
             return text;
         }
@@ -158,11 +167,17 @@ impl RegisterStatusView {
         let row = |replica: &ReplicaView| {
             let storage = replica.has_disk.map_or("", |has_disk| if has_disk { "disk" } else { "memory" });
             let version = replica.version.clone().unwrap_or_default();
-            [replica.member.clone(), replica.state.clone(), storage.to_owned(), version]
+            [
+                replica.member.clone(),
+                replica.state.clone(),
+                storage.to_owned(),
+                version,
+                replica.history.clone().unwrap_or_default(),
+            ]
         };
         text += &format!("local copy {}, {bytes} of {quota_bytes} bytes\n\n", key_count(*keys));
         text + &table(
-            ["MEMBER", "STATE", "STORAGE", "VERSION"],
+            ["MEMBER", "STATE", "STORAGE", "VERSION", "HISTORY"],
             &self.replicas.iter().map(row).collect::<Vec<_>>(),
         )
     }
@@ -200,11 +215,16 @@ pub(crate) fn remedy(node: &Node, state: &RegisterState) -> String {
         (RegisterState::OldRelease(ids), Some(leader)) if ids.contains(&leader) => {
             format!(", or run `bruit resign` on {}", node_label(node, leader))
         }
+        (RegisterState::NeedsRecovery(_), Some(leader))
+            if !node.registers().is_in_use() || !node.registers().histories().is_empty() =>
+        {
+            format!("; the leader is {}", node_label(node, leader))
+        }
         (RegisterState::NeedsRecovery(_), Some(leader)) => {
             format!(": run `bruit register recover` on {}", node_label(node, leader))
         }
         (RegisterState::WaitingFor(_), Some(_)) if !node.registers().is_in_use() => {
-            "; the first request creates the registers, and needs all voters".to_owned()
+            "; until the first write has created the registers, each request needs all voters".to_owned()
         }
         (RegisterState::WaitingFor(ids), Some(leader)) if ids.iter().any(|id| !is_voter(node, *id)) => {
             format!(
@@ -223,10 +243,13 @@ pub(crate) fn warnings(node: &Node) -> Vec<WarningView> {
     };
     let state =
         node.registers().state().filter(|state| needs_attention(state) && node.registers().is_in_use());
+    let names_conflict = matches!(state, Some(RegisterState::NeedsRecovery(_)));
+    let conflict = node.explain_register_histories().filter(|_| !names_conflict).map(|text| harmless(&text));
     let unavailable = state.map(|state| format!("registers unavailable: {}", describe(node, &state)));
 
     unavailable
         .into_iter()
+        .chain(conflict)
         .chain(diskless_warning(node))
         .chain(quota_warning(node))
         .map(|text| WarningView::new("registers", text))
