@@ -90,7 +90,14 @@ pub(super) fn find_latest(copies: &[(NodeId, Lineage)], voters: &[NodeId]) -> Fi
     let Some(&(holder, latest)) = heads.iter().max_by_key(|(_, copy)| copy.rank()) else {
         return Finding::NoTable;
     };
-    if copies.iter().all(|(_, copy)| copy.is_foreign || latest.may_replace(*copy)) {
+
+    // A copy without an id could be the latest of either history.
+    let current = || copies.iter().map(|(_, copy)| *copy).filter(|copy| !copy.is_foreign && !copy.is_blank());
+    let has_conflict = || current().any(|one| current().any(|other| one.conflicts_with(other)));
+    if current().any(|copy| copy.table_id.is_none()) && has_conflict() {
+        return Finding::Undecided;
+    }
+    if current().all(|copy| latest.may_replace(copy)) {
         return Finding::Latest(holder);
     }
 
@@ -99,13 +106,8 @@ pub(super) fn find_latest(copies: &[(NodeId, Lineage)], voters: &[NodeId]) -> Fi
         let holders = copies.iter().filter(|(_, copy)| copy.stamp.exists() && copy.shares_history(head));
         holders.filter(|(id, _)| voters.contains(id)).count() > voters.len() / 2
     };
-    let mut prevailing = heads.iter().filter(|(_, head)| prevails(*head));
-
-    // A copy without a reported id counts for every history, so several can seem to prevail.
-    match prevailing.next() {
-        Some((holder, head)) if prevailing.all(|(_, other)| other.stamp == head.stamp) => {
-            Finding::Prevailing(*holder)
-        }
-        Some(_) | None => Finding::Undecided,
-    }
+    heads
+        .iter()
+        .find(|(_, head)| prevails(*head))
+        .map_or(Finding::Undecided, |(holder, _)| Finding::Prevailing(*holder))
 }

@@ -100,6 +100,22 @@ impl Rounds {
         follower.in_flight.retain(|(ticket, _)| *ticket > ack.ticket);
         follower.retry.on_response();
         follower.latest_ack = Some(ack);
+        self.infer_table_ids();
+    }
+
+    /// Completes the responses of replicas of 0.1.3. Copies from the same term belong to the same history.
+    fn infer_table_ids(&mut self) {
+        if self.latest_acks().all(|(_, ack)| ack.table_id.is_some()) {
+            return;
+        }
+
+        let reported =
+            self.latest_acks().filter_map(|(_, ack)| Some((ack.status.stamp.ballot, ack.table_id?)));
+        let known: Vec<(Ballot, u32)> = reported.collect();
+        for ack in self.followers.values_mut().filter_map(|follower| follower.latest_ack.as_mut()) {
+            let inferred = known.iter().find(|(term, _)| *term == ack.status.stamp.ballot);
+            ack.table_id = ack.table_id.or(inferred.map(|(_, id)| *id));
+        }
     }
 
     /// Returns each replica's latest response, to any request of this term.

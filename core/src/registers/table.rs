@@ -103,7 +103,13 @@ impl Table {
         let is_set_back = |(key, row): (&String, &Register)| {
             next.rows.get(key).is_some_and(|replacement| replacement.version < row.version)
         };
-        next.stamp.index < self.stamp.index || self.rows.iter().any(is_set_back)
+
+        // A missing key may also have been deleted since, so only the latest write counts.
+        let latest = self.rows.iter().max_by_key(|(_, row)| row.version);
+        let lacks_latest = latest.is_some_and(|(key, _)| !next.rows.contains_key(key));
+
+        next.stamp.ballot != self.stamp.ballot
+            && (next.stamp.index < self.stamp.index || lacks_latest || self.rows.iter().any(is_set_back))
     }
 
     pub(super) fn apply(&mut self, entry: Entry) {

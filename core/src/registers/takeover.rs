@@ -87,10 +87,16 @@ pub(super) fn choose_table(
 
     match (result, recovery) {
         (Err(_), Some(recovery)) => recover_table(rounds, recovery, finding, env),
-        (Ok(takeover), Some(recovery @ Recovery::From(source)))
+        (Ok(takeover), Some(Recovery::From(source)))
             if chooses_history(rounds, takeover.source, source, stragglers, env)? =>
         {
-            recover_table(rounds, recovery, finding, env)
+            // The operator may have named a member that lags behind the working history.
+            let copy = |id| rounds.latest_ack(id).map(|ack| ack.lineage());
+            let keeps_history = copy(source)
+                .zip(copy(takeover.source))
+                .is_some_and(|(named, working)| named.shares_history(working));
+            let source = if keeps_history { takeover.source } else { source };
+            recover_table(rounds, Recovery::From(source), finding, env)
         }
         (result, _) => result,
     }

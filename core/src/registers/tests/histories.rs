@@ -5,8 +5,10 @@ use std::vec::Vec;
 use super::{Cluster, node_ids, roster_of, unavailable};
 use crate::quorum::RosterChange;
 use crate::registers::RegisterState::NeedsRecovery;
-use crate::registers::{Recovery, RegisterResponse};
-use crate::{Command, NodeId, Readiness, Rejected};
+use crate::registers::lineage::{Finding, Lineage, find_latest};
+use crate::registers::message::{Ballot, Stamp};
+use crate::registers::{Recovery, RegisterRequest, RegisterResponse};
+use crate::{Command, NodeId, Notice, Readiness, Rejected};
 
 impl Cluster {
     fn force(&mut self, on: u64, voters: &[u64]) {
@@ -167,13 +169,27 @@ fn restored_majority_waits_for_a_slower_voter_with_a_newer_copy() {
 
 #[test]
 fn copy_that_restored_voters_have_outvoted_is_backed_up() {
-    let mut cluster = Cluster::new();
-    let backup = cluster.lan.stored.len();
-    cluster.put("second");
-    cluster.crash(1);
-    cluster.roll_back_registers(&[2, 3], backup);
-    cluster.restart(&[2, 3]);
+    for (key, keys) in [("key", 1), ("new key", 2)] {
+        let mut cluster = Cluster::new();
+        let backup = cluster.lan.stored.len();
+        assert!(cluster.request(RegisterRequest::put(key, "second")).is_ok());
+        cluster.crash(1);
+        cluster.roll_back_registers(&[2, 3], backup);
+        cluster.restart(&[2, 3]);
 
-    cluster.restart(&[1]);
-    assert!(cluster.has_replaced_its_table(1));
+        cluster.restart(&[1]);
+        assert!(cluster.lan.notices.contains(&(1, Notice::RegistersReplaced { keys })), "{key}");
+    }
+}
+
+#[test]
+fn replica_without_a_reported_id_does_not_make_a_second_history_prevail() {
+    let copy = |table_id, round, index| {
+        let stamp = Stamp { era: 0, ballot: Ballot { round, boot: 1 }, index };
+        Lineage { table_id, stamp, is_foreign: false }
+    };
+    let copies =
+        [(NodeId(1), copy(Some(7), 1, 10)), (NodeId(2), copy(None, 2, 11)), (NodeId(3), copy(Some(8), 3, 4))];
+
+    assert_eq!(find_latest(&copies, &node_ids(&[1, 2, 3])), Finding::Undecided);
 }
