@@ -20,6 +20,13 @@ const ATTEMPTS: u32 = 32;
 /// The number of partitions that a plan has for each of its partition kinds.
 const PARTITIONS_PER_KIND: u32 = 4;
 
+/// The range of cluster sizes and loads from which a plan is generated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Size {
+    Any,
+    Small,
+}
+
 /// A plan that is being generated.
 pub(super) struct PlanBuilder {
     pub(super) random: Random,
@@ -34,17 +41,21 @@ pub(super) struct PlanBuilder {
 
 /// Generates the basic plan of a seed.
 pub(super) fn generate(seed: u64) -> Plan {
-    let (mut plan, _) = plan(seed, |_| true);
+    let (mut plan, _) = plan(seed, Size::Any, |_| true);
     plan.acts.sort_by_key(|act| act.at);
     plan
 }
 
 /// Generates the basic fault plan of a seed, with only the fault kinds that `is_allowed` accepts. The
 /// operations are not yet sorted by time, and the returned builder can add more.
-pub(super) fn plan(seed: u64, mut is_allowed: impl FnMut(Kind) -> bool) -> (Plan, PlanBuilder) {
+pub(super) fn plan(seed: u64, size: Size, mut is_allowed: impl FnMut(Kind) -> bool) -> (Plan, PlanBuilder) {
     let mut random = Random::of(seed, Purpose::Plan, 0);
     let preset = if random.chance(300_000) { Preset::Local } else { Preset::Lan };
-    let nodes = if random.chance(100_000) { random.between(17, 32) } else { random.between(3, 12) };
+    let nodes = match size {
+        Size::Small => random.between(3, 5),
+        Size::Any if random.chance(100_000) => random.between(17, 32),
+        Size::Any => random.between(3, 12),
+    };
     let safety = Duration::from_secs(random.between(20, 60));
 
     let density = random.between(100_000, 600_000);

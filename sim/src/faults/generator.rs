@@ -3,6 +3,7 @@
 use core::fmt;
 use core::str::FromStr;
 
+use super::basic::Size;
 use super::{Plan, Plans, mixed};
 
 /// Generates the fault plan of a seed.
@@ -15,6 +16,9 @@ pub enum Generator {
     Mixed,
     /// Plans that focus on one feature, without sustained load, tiny limits or full caches.
     Only(Plans),
+    /// [`Mixed`](Self::Mixed) plans with three to five initial members and a lighter load. They have the same
+    /// faults, and take less CPU time.
+    Small,
 }
 
 impl Generator {
@@ -22,7 +26,8 @@ impl Generator {
     #[must_use]
     pub fn plan(self, seed: u64) -> Plan {
         match self {
-            Self::Mixed => mixed::plan(seed),
+            Self::Mixed => mixed::plan(seed, Size::Any),
+            Self::Small => mixed::plan(seed, Size::Small),
             Self::Only(plans) => plans.draw(seed),
         }
     }
@@ -38,12 +43,16 @@ impl FromStr for Generator {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if text == "mixed" {
-            return Ok(Self::Mixed);
+        match text {
+            "mixed" => Ok(Self::Mixed),
+            "small" => Ok(Self::Small),
+            _ => text.parse().map(Self::Only).map_err(|_| {
+                format!(
+                    "unknown plans `{text}`; use mixed, small, basic, wide, elections, generations, topology, \
+                     store or locks"
+                )
+            }),
         }
-        text.parse().map(Self::Only).map_err(|_| {
-            format!("unknown plans `{text}`; use mixed, basic, wide, elections, generations, topology, store or locks")
-        })
     }
 }
 
@@ -51,6 +60,7 @@ impl fmt::Display for Generator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Mixed => f.write_str("mixed"),
+            Self::Small => f.write_str("small"),
             Self::Only(plans) => plans.fmt(f),
         }
     }

@@ -15,7 +15,7 @@ use core::time::Duration;
 use bruit_core::{Config, ElectionMode};
 use serde_json::json;
 
-use super::basic::WARM_UP;
+use super::basic::{Size, WARM_UP};
 use super::{Act, DELAY, Field, Kind, Plan, Setting, wide};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::{Op, Release, lock_command};
@@ -32,12 +32,16 @@ const CACHE_BYTES: u64 = 256 << 10;
 /// Limits the CPU time of a run: a load's operation count times the member count must not exceed this value.
 const LOAD_BUDGET: u32 = 6_000;
 
+/// The shortest periods of the sustained loads in a small plan.
+const SMALL_LOCK_PERIOD: Duration = Duration::from_millis(400);
+const SMALL_DATA_PERIOD: Duration = Duration::from_millis(1_500);
+
 /// The sustained load writes KV keys numbered from `FIRST_LOAD_KEY`, and the writes that exceed the quota
 /// start at `FIRST_OVER_QUOTA_KEY`. All other writes use lower numbers.
 const FIRST_LOAD_KEY: u32 = 20;
 const FIRST_OVER_QUOTA_KEY: u32 = 40;
 
-pub(super) fn plan(seed: u64) -> Plan {
+pub(super) fn plan(seed: u64, size: Size) -> Plan {
     let mut random = Random::of(seed, Purpose::Mixed, 0);
     let has_faults = random.chance(800_000);
     let mut always = if has_faults { wide::optional_kinds(seed, &mut random) } else { Vec::new() };
@@ -53,12 +57,12 @@ pub(super) fn plan(seed: u64) -> Plan {
         true => Vec::new(),
     };
 
-    let mut plan = wide::plan_without(seed, &always, &never);
+    let mut plan = wide::plan_without(seed, size, &always, &never);
     if !has_faults {
         remove_faults(&mut plan);
     }
 
-    let mut builder = Builder { config: plan.config(), plan, random };
+    let mut builder = Builder { config: plan.config(), plan, size, random };
     builder.add_stress(has_faults);
     builder.name_voters();
     if has_faults {
@@ -105,6 +109,7 @@ pub(super) fn release(random: &mut Random) -> Release {
 struct Builder {
     plan: Plan,
     config: Config,
+    size: Size,
     random: Random,
 }
 
@@ -328,6 +333,11 @@ impl Builder {
     fn load(&mut self, ops: Vec<Op>, end: Duration, count_max: u32) {
         let shortest = Duration::from_millis(2 << self.random.below(12));
         let mut period = self.duration(shortest, shortest * 2);
+        if self.size == Size::Small {
+            let is_lock_load = matches!(ops[..], [Op::ToggleLock { .. }]);
+            period += if is_lock_load { SMALL_LOCK_PERIOD } else { SMALL_DATA_PERIOD };
+        }
+
         let mut at = WARM_UP + self.duration(Duration::ZERO, period.min(WARM_UP));
         let mut until = end;
 

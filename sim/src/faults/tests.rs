@@ -1,4 +1,6 @@
 use super::*;
+use crate::kernel::LeaderFault;
+use crate::network::{InFlight, Partition};
 use bruit_core::broadcast::{FirstPhase, Order, PersistSeen, Repair};
 
 #[test]
@@ -7,7 +9,7 @@ fn generated_plans_are_valid() {
     let generations = (0..200).map(|seed| Plans::Lives.draw(seed));
     let topology = (0..200).map(|seed| Plans::Roads.draw(seed));
     let wide = (0..600).map(|seed| Plans::Wide.draw(seed));
-    let mixed = (0..400).map(|seed| Generator::Mixed.plan(seed));
+    let mixed = (0..400).flat_map(|seed| [Generator::Mixed.plan(seed), Generator::Small.plan(seed)]);
 
     for plan in (0..200).map(Plan::draw).chain(wide).chain(generations).chain(topology).chain(mixed) {
         let seed = plan.seed;
@@ -46,6 +48,30 @@ fn plan_with_unknown_process_is_rejected() {
     assert_eq!(plan.validate(), Err("act 1 (crash): names n999, and must name n1 to n16".into()));
     plan.acts = vec![Act { at: Duration::ZERO, op: Op::Replace { former: Index(16) } }];
     assert_eq!(plan.validate(), Ok(()), "n17 is started by this act");
+}
+
+#[test]
+fn gateway_never_imitates_a_release_without_the_kv_store() {
+    for seed in 0..20 {
+        let plan = wide::plan(seed, &[Kind::FormerMembers, Kind::Faces]);
+        let spares_gateway = |op: &Op| matches!(op, Op::Former { nodes } if !nodes.contains(&Index(0)));
+        assert!(plan.acts.iter().any(|act| spares_gateway(&act.op)), "seed {seed}");
+    }
+}
+
+#[test]
+fn partition_of_a_leader_fault_is_not_taken_for_a_planned_one() -> Result<(), Violation> {
+    let isolate = Op::Leader { fault: LeaderFault::Isolate, lasts: Duration::from_micros(1) };
+    let cut = Partition::Split { groups: vec![vec![Index(0)]] };
+    let split = Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: None, gray: None };
+    let acts = [(1, isolate), (2, split)].map(|(seconds, op)| Act { at: Duration::from_secs(seconds), op });
+    let plan = Plan { nodes: 3, kinds: vec![Kind::Split], acts: acts.to_vec(), ..Plan::draw(1) };
+
+    let mut sim = trial::nodes(1, plan.config());
+    trial::begin(&mut sim, &plan)?;
+    sim.run_for(Duration::from_secs(5))?;
+    assert_eq!(plan.idle_kinds(&sim.applied()), []);
+    Ok(())
 }
 
 fn broadcasts(plan: &Plan) -> impl Iterator<Item = (u32, u32)> {

@@ -18,7 +18,7 @@ use core::time::Duration;
 
 use bruit_core::ElectionMode;
 
-use super::basic::{self, PlanBuilder};
+use super::basic::{self, PlanBuilder, Size};
 use super::{Act, DELAY, Kind, Plan, keys, kv, locks, queries, rosters, settings, vote_removal, writes};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
@@ -104,7 +104,7 @@ pub(super) fn store(seed: u64) -> Plan {
 
 /// Generates a fault plan that has at least the fault kinds in `always`.
 pub(super) fn plan(seed: u64, always: &[Kind]) -> Plan {
-    plan_without(seed, always, &[])
+    plan_without(seed, Size::Any, always, &[])
 }
 
 /// Picks extra fault kinds from three groups: generations, topology and the KV store. Each group is included
@@ -119,7 +119,7 @@ pub(super) fn optional_kinds(seed: u64, random: &mut Random) -> Vec<Kind> {
 }
 
 /// Generates a fault plan that has the fault kinds in `always`, and none of those in `never`.
-pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
+pub(super) fn plan_without(seed: u64, size: Size, always: &[Kind], never: &[Kind]) -> Plan {
     let mut random = Random::of(seed, Purpose::Wide, 0);
     // A third of the plans has no basic faults, which makes their failures easier to understand.
     let basic_ppm = [0, 350_000, 700_000][random.position(3)];
@@ -136,7 +136,7 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
                 && (restricted.is_empty() || topology::is_compatible(seed, kind))
     };
 
-    let (plan, builder) = basic::plan(seed, |kind| random.chance(basic_ppm) && fits(kind));
+    let (plan, builder) = basic::plan(seed, size, |kind| random.chance(basic_ppm) && fits(kind));
     let mut kinds = Kind::WIDE.to_vec();
     kinds.retain(|kind| (random.chance(chance) || always.contains(kind)) && fits(*kind));
     if kinds.is_empty() && plan.kinds.is_empty() && restricted.is_empty() {
@@ -187,6 +187,7 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     }));
 
     wide.plan.kinds.extend(&kinds);
+    wide.keep_gateway_current();
     wide.finish()
 }
 

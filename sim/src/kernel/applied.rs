@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::op::Op;
 use crate::network::{CutId, DropReason, Network};
 
 macro_rules! counters {
@@ -15,6 +16,10 @@ macro_rules! counters {
             $(pub $field: u64,)*
             /// Each partition, with the number of datagrams that it blocked or delayed.
             pub cuts: Vec<(CutId, u64)>,
+            /// The partitions that an [`Op::Cut`] created, each with that operation. Other faults create
+            /// partitions too.
+            #[serde(skip)]
+            pub(crate) cut_ops: Vec<(CutId, Op)>,
         }
 
         impl Applied {

@@ -12,7 +12,7 @@ use super::op::{LeaderFault, Op, Release};
 use super::payload::payload;
 use super::sim::Sim;
 use crate::base::Index;
-use crate::network::{InFlight, Partition};
+use crate::network::Partition;
 use crate::process::{Join, Process, Spawn};
 
 /// How often [`Op::AwaitLeader`] looks for a leader.
@@ -171,8 +171,9 @@ impl<P: Process> Sim<P> {
                 let join = through.map_or(first, Join::Through);
                 (0..count).try_for_each(|_| self.spawn(Spawn::new().join(join.clone())).map(drop))
             }
-            Op::Cut { cut, in_flight, flap, lasts, gray } => {
-                let id = self.partition_with(&cut, in_flight, flap, gray)?;
+            Op::Cut { ref cut, in_flight, flap, lasts, gray } => {
+                let id = self.partition_with(cut, in_flight, flap, gray)?;
+                self.applied.cut_ops.push((id, op));
                 if let Some(lasts) = lasts {
                     self.schedule(self.cluster.now + lasts, Op::Heal { cut: id });
                 }
@@ -205,7 +206,9 @@ impl<P: Process> Sim<P> {
     }
 
     fn partition_for(&mut self, cut: Partition, lasts: Duration) -> Result<(), Violation> {
-        self.apply(Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None })
+        let id = self.partition(&cut)?;
+        self.schedule(self.cluster.now + lasts, Op::Heal { cut: id });
+        Ok(())
     }
 
     /// Returns the target of a leader fault: the leader, or the first process if there is none.

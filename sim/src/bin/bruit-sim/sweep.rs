@@ -34,8 +34,9 @@ pub(super) struct Arguments {
     shard: Option<Shard>,
     #[command(flatten)]
     jobs: Jobs,
-    /// The plan generator: mixed (all features together), basic (a seed's plan never changes), wide (all
-    /// kinds of fault), or a generator for one feature: elections, generations, topology, store or locks
+    /// The plan generator: mixed (all features together), small (mixed, with few members and a light load),
+    /// basic (a seed's plan never changes), wide (all kinds of fault), or a generator for one feature:
+    /// elections, generations, topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
     plans: Generator,
     /// Run this scenario with each seed instead of the seed's fault plan
@@ -65,7 +66,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         }
         None => {
             let plan = arguments.plans.plan(seed);
-            SeedResult::of(seed, Some(&plan), &trial::run(&plan, Vec::new()))
+            SeedResult::of(seed, Some(&plan), &trial::run_sampled(&plan))
         }
     };
 
