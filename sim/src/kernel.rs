@@ -39,6 +39,7 @@ pub use happening::{Happening, Memory};
 pub(crate) use keys::unix_secs;
 pub(crate) use load::lock_command;
 pub use op::{LeaderFault, Op, RegisterAction, Release};
+pub(crate) use operator::is_old_release;
 pub(crate) use shared_state::SharedState;
 pub use sim::Sim;
 

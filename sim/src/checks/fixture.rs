@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::{
     Answer, Boot, Command, Config, Incarnation, Member, MemberChange, MemberState, MessageId, Node, NodeId,
-    Notice, Tags, Time, Version,
+    Notice, Slot, Tags, Time, Version,
     broadcast::{Mark, Pending, Usage},
     virtual_addr,
 };
@@ -35,6 +35,7 @@ struct FakeCluster {
     cached: BTreeSet<(usize, MessageId)>,
     marks: BTreeMap<usize, Vec<Mark>>,
     usage: BTreeMap<usize, (Usage, Pending)>,
+    disks: BTreeMap<Index, BTreeMap<Slot, Vec<u8>>>,
     delay_min: Duration,
     traffic: Option<Traffic>,
     paused: BTreeSet<usize>,
@@ -96,8 +97,8 @@ impl Nodes for FakeCluster {
         self.traffic
     }
 
-    fn disk(&self, _: Index) -> Option<Vec<(bruit_core::Slot, Vec<u8>)>> {
-        Some(Vec::new())
+    fn disk(&self, index: Index) -> Option<Vec<(Slot, Vec<u8>)>> {
+        Some(self.disks.get(&index).cloned().into_iter().flatten().collect())
     }
 
     fn is_member(&self, index: Index) -> bool {
@@ -335,6 +336,14 @@ impl Fixture {
     pub(super) fn sets_node(&mut self, index: usize, node: Node) -> &mut Self {
         self.cluster.nodes[index] = Some(node);
         self.observes(&Happening::Handled { node: Index::new(index) })
+    }
+
+    /// Writes a slot, and makes it durable.
+    pub(super) fn stores(&mut self, node: usize, slot: Slot, content: &str) -> &mut Self {
+        let node = Index::new(node);
+        self.observes(&Happening::Storing { node, slot, serial: 1 });
+        self.cluster.disks.entry(node).or_default().insert(slot, content.into());
+        self.observes(&Happening::Durable { node, slot, serial: 1 })
     }
 
     pub(super) fn crashes(&mut self, node: usize) -> &mut Self {

@@ -1,9 +1,11 @@
-//! The checks of registers: CR1 to CR4.
+//! The checks of registers: CR1 to CR6.
 
+mod copies;
 mod data_loss;
 mod history;
 mod linearizable;
 mod operation;
+mod outages;
 mod progress;
 mod results;
 mod silence;
@@ -11,9 +13,11 @@ mod silence;
 mod test_histories;
 mod traffic;
 
+pub(super) use copies::KeptCopies;
 pub(crate) use data_loss::{DataLoss, Exemption};
 pub(super) use linearizable::Linearizable;
 pub(crate) use operation::is_committed;
+pub(super) use outages::JustifiedOutages;
 pub(super) use progress::RegisterProgress;
 pub(super) use results::OneResult;
 pub(super) use silence::RegisterSilence;

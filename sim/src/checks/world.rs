@@ -17,6 +17,7 @@ use crate::kernel::{Happening, Memory};
 use admissions::Admissions;
 use delays::DelayHistory;
 use voters::VoterHistory;
+pub(super) use voters::voters_of;
 
 pub(super) use delays::Delays;
 
@@ -572,6 +573,12 @@ impl World {
     pub(crate) fn has_duplicate_voter(&self) -> bool {
         let has_duplicates = self.by_id.len() < self.histories.len() || !self.resumed_ids.is_empty();
         has_duplicates && self.voters.ids.iter().any(|id| self.has_duplicate(*id))
+    }
+
+    /// Returns whether a fault has voided the guarantee of a single leader: a voter has a duplicate, or has lost
+    /// its disk and returned to an outdated roster.
+    pub(crate) fn may_have_two_leaders(&self) -> bool {
+        self.voters.has_outdated_leader || self.has_duplicate_voter()
     }
 
     /// Returns whether a process with this id has resumed from a snapshot. That process may learn of actions

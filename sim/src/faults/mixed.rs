@@ -6,6 +6,7 @@
 
 mod delays;
 mod failovers;
+mod outdated_roster;
 mod overload;
 mod registers;
 mod restarts;
@@ -43,7 +44,9 @@ const FIRST_OVER_QUOTA_KEY: u32 = 40;
 
 pub(super) fn plan(seed: u64, size: Size) -> Plan {
     let mut random = Random::of(seed, Purpose::Mixed, 0);
-    let has_faults = random.chance(800_000);
+    // Other faults would rarely let all steps towards an outdated roster succeed.
+    let has_outdated_roster = Random::of(seed, Purpose::Mixed, 4).chance(60_000);
+    let has_faults = random.chance(800_000) && !has_outdated_roster;
     let mut always = if has_faults { wide::optional_kinds(seed, &mut random) } else { Vec::new() };
     match random.below(10) {
         0..6 => always.extend([Kind::Elections, Kind::Locks]),
@@ -63,6 +66,9 @@ pub(super) fn plan(seed: u64, size: Size) -> Plan {
     }
 
     let mut builder = Builder { config: plan.config(), plan, size, random };
+    if has_outdated_roster && builder.has_leases() {
+        builder.outdated_roster();
+    }
     builder.add_stress(has_faults);
     builder.name_voters();
     if has_faults {

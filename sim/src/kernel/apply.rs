@@ -158,6 +158,7 @@ impl<P: Process> Sim<P> {
                 self.submit_register_request(node, request, if_unchanged, fence)
             }
             Op::RecoverRegisters { force } => self.recover_registers(force),
+            Op::Upgrade => self.upgrade(),
         }
     }
 

@@ -666,12 +666,15 @@ pub enum Op {
     /// Makes the leader recover the registers from their latest copy, if it reports that they need a
     /// recovery.
     RecoverRegisters {
-        /// Whether to also give up unavailable replicas that are no longer voters, and to fall back to the
-        /// copy of another generation or to no data. It applies only while all running members know each
-        /// other.
+        /// Whether to also give up unavailable replicas that are no longer voters, to choose one of several
+        /// histories, and to fall back to the copy of another generation or to no data. It applies only while
+        /// all running members know each other.
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         force: bool,
     },
+    /// Ends [`Former`](Self::Former) and [`Downgrades`](Self::Downgrades). Each member that imitates an earlier
+    /// release restarts with its disk, and all later boots run the current release.
+    Upgrade,
 }
 
 const fn first_network() -> u8 {

@@ -3,11 +3,11 @@
 use core::time::Duration;
 
 use bruit_core::quorum::RosterChange;
-use bruit_core::{Admission, Command, NodeId, Phase};
+use bruit_core::{Admission, Command, Node, NodeId, Phase};
 
 use super::applied::Applied;
 use super::check::Violation;
-use super::happening::Happening;
+use super::happening::{Happening, Memory};
 use super::op::Op;
 use super::sim::Sim;
 use crate::base::Index;
@@ -15,6 +15,11 @@ use crate::process::{Answers, Epochs, Process, WallClock};
 
 /// Selects the counter to increment when a command is accepted.
 pub(super) type Counter = fn(&mut Applied) -> &mut u64;
+
+/// Returns whether a node imitates an earlier release. None of those releases has registers.
+pub(crate) fn is_old_release(node: &Node) -> bool {
+    node.locks().imitates_earlier_release()
+}
 
 impl<P: Process> Sim<P> {
     /// Sets how a process chooses its [epoch](Epochs) at each boot; [`Epochs::Boots`] by default. Call this
@@ -94,6 +99,23 @@ impl<P: Process> Sim<P> {
             let command = Command::Admit { id, admission };
             self.schedule(self.cluster.now + after, Op::Command { node: index, command });
         }
+    }
+
+    /// Restarts the members of earlier releases with the current one. A member that has left stays away.
+    pub(super) fn upgrade(&mut self) -> Result<(), Violation> {
+        let Some(factory) = self.upgraded_factory.take() else { return Ok(()) };
+        self.factory = factory;
+
+        let needs_restart = |node: &Node| {
+            is_old_release(node) && !matches!(node.phase(), Phase::Leaving | Phase::Left | Phase::Ended)
+        };
+        for index in (0..self.cluster.len()).map(Index::new) {
+            if self.cluster.node(index).is_some_and(needs_restart) {
+                self.crash(index)?;
+                self.restart(index, Memory::Disk)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the counter for a command, or `None` if the command is not counted.

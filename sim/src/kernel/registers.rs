@@ -1,10 +1,11 @@
 //! Simulates the applications that use registers, and the operator who recovers them.
 
 use bruit_core::registers::{Recovery, RegisterRequest, RegisterState};
-use bruit_core::{Command, Node};
+use bruit_core::{Command, Node, NodeId, Phase};
 
 use super::check::Violation;
 use super::op::RegisterAction;
+use super::operator::is_old_release;
 use super::sim::Sim;
 use crate::base::Index;
 use crate::process::Process;
@@ -52,14 +53,25 @@ impl<P: Process> Sim<P> {
 
         // A replica that is only unreachable may still serve elsewhere, so the operator must not give it up.
         let may_force = force && self.cluster.all_know_all();
-        let is_gone = |id| leader.live_members().all(|member| member.id != id);
+
+        // The seed chooses between histories, because each of them must be recoverable.
+        let histories = leader.registers().histories();
+        if !histories.is_empty() {
+            let chosen = &histories[usize::from(self.seed.to_le_bytes()[0]) % histories.len()];
+            let command = Command::RecoverRegisters(Recovery::From(chosen.holders[0]));
+            return if may_force { self.command(index, command) } else { Ok(()) };
+        }
+
+        let is_lost = |id: &NodeId| {
+            let is_replica =
+                |node: &Node| node.id() == *id && node.phase() == Phase::Running && !is_old_release(node);
+            !leader.quorum().votes(*id) && !self.cluster.nodes().any(|(_, node)| is_replica(node))
+        };
         let is_needed = match leader.registers().state() {
+            // Check CR6 fails the run unless an injected fault explains this state.
             Some(RegisterState::NeedsRecovery(_)) => true,
-            Some(RegisterState::WaitingFor(ids)) => {
-                may_force && ids.iter().all(|id| is_gone(*id) && !leader.quorum().votes(*id))
-            }
-            Some(RegisterState::OldRelease(ids)) => {
-                may_force && ids.iter().all(|id| !leader.quorum().votes(*id))
+            Some(RegisterState::WaitingFor(ids) | RegisterState::OldRelease(ids)) => {
+                may_force && !ids.is_empty() && ids.iter().all(is_lost)
             }
             _ => false,
         };

@@ -39,6 +39,8 @@ pub struct Sim<P> {
     pub(super) engine: Engine,
     pub(super) checks: Vec<Box<dyn Check<Cluster<P>>>>,
     pub(super) factory: Factory<P>,
+    /// Replaces `factory` at an [`Op::Upgrade`].
+    pub(crate) upgraded_factory: Option<Factory<P>>,
     /// Applies the operations of a plan.
     pub(crate) applier: Applier<P>,
     /// The scheduled operations, by number. An entry is `None` once it has been applied.
@@ -69,7 +71,7 @@ pub struct Sim<P> {
 }
 
 /// Creates a process at each boot. The result must depend only on the argument.
-pub(super) type Factory<P> = Arc<dyn Fn(Boot) -> P + Send + Sync>;
+pub(crate) type Factory<P> = Arc<dyn Fn(Boot) -> P + Send + Sync>;
 
 /// [`Sim::apply`], or a function that supports fewer operations.
 pub(crate) type Applier<P> = fn(&mut Sim<P>, Op) -> Result<(), Violation>;
@@ -96,6 +98,7 @@ impl<P: Process + Clone> Clone for Sim<P> {
             engine: self.engine.clone(),
             checks: Vec::new(),
             factory: Arc::clone(&self.factory),
+            upgraded_factory: self.upgraded_factory.clone(),
             applier: self.applier,
             plan: self.plan.clone(),
             held: self.held.clone(),
@@ -145,6 +148,7 @@ impl<P: Process> Sim<P> {
             voters: 0,
             shard_sets: Vec::new(),
             is_new_cluster: false,
+            upgraded_factory: None,
             applied: Applied::default(),
             serial: 0,
             keys: Keys::default(),

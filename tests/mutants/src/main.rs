@@ -48,6 +48,8 @@ enum By {
     LocksSweep,
     /// The same with mixed plans.
     MixedSweep,
+    /// The same with small mixed plans.
+    SmallSweep,
     /// A test of `tests/it`.
     Scenario(&'static str),
     /// An exhaustive check in the core, which takes too long without optimisation.

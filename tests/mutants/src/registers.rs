@@ -8,6 +8,72 @@ const RANDOM_RUNS: By =
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
+        name: "register-tables-have-no-identity",
+        checks: &["CR5"],
+        patches: &[(
+            "core/src/registers/lineage.rs",
+            "(has_same_id || has_same_term)",
+            "(has_same_id || has_same_term || true)",
+        )],
+        by: By::SmallSweep,
+    },
+    Mutant {
+        name: "a-replaced-table-is-not-announced",
+        checks: &["CR5"],
+        patches: &[("core/src/registers/replica.rs", "if !self.lineage().is_blank() &&", "if false &&")],
+        by: By::SmallSweep,
+    },
+    Mutant {
+        name: "a-conditional-delete-always-succeeds",
+        checks: &["CR1"],
+        patches: &[(
+            "core/src/registers/table.rs",
+            "if !expect.holds(version) {",
+            "if !expect.holds(version) && value.is_some() {",
+        )],
+        by: By::SmallSweep,
+    },
+    Mutant {
+        name: "an-expired-read-gets-no-result",
+        checks: &["CR2"],
+        patches: &[(
+            "core/src/registers/client.rs",
+            "env.complete(pending.seq, Err(error));",
+            "if pending.request.has_effect() { env.complete(pending.seq, Err(error)); }",
+        )],
+        by: By::SmallSweep,
+    },
+    Mutant {
+        name: "an-idle-client-never-confirms-the-term",
+        checks: &["CR3"],
+        patches: &[(
+            "core/src/registers/client.rs",
+            "self.state_poll.next_attempt(env)",
+            "self.state_poll.next_attempt(env).filter(|_| self.report.is_none())",
+        )],
+        by: By::SmallSweep,
+    },
+    Mutant {
+        name: "an-idle-leader-repeats-its-request",
+        checks: &["CR4"],
+        patches: &[(
+            "core/src/registers/rounds.rs",
+            "status.process.boot != *boot",
+            "status.process.boot != *boot || *id != env.me",
+        )],
+        by: By::SmallSweep,
+    },
+    Mutant {
+        name: "a-restart-counts-as-a-wiped-disk",
+        checks: &["CR6"],
+        patches: &[(
+            "core/src/registers/quorum.rs",
+            "status.process.disk != listed.disk",
+            "status.process.disk != listed.disk || listed.boot != 0",
+        )],
+        by: By::SmallSweep,
+    },
+    Mutant {
         name: "a-register-majority-counts-member-ids",
         checks: &["I1"],
         patches: &[(

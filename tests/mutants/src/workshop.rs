@@ -95,6 +95,7 @@ impl Workshop {
             By::StoreSweep => self.sweep_in_slices("store", mutant),
             By::LocksSweep => self.sweep_in_slices("locks", mutant),
             By::MixedSweep => self.sweep_in_slices("mixed", mutant),
+            By::SmallSweep => self.sweep_in_slices("small", mutant),
             By::Scenario(name) => self.test(SCENARIOS, name, mutant),
             By::Model(name) | By::Unit(name) => self.test(CORE_TESTS, name, mutant),
         }

@@ -59,8 +59,8 @@ fn in_different_generations(one: Index, other: Index, has_forced: bool, cx: &Che
 
 impl Check<CheckContext<'_>> for Exclusion {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        // Two processes with one voter's id can vote for two leaders, so such runs are not checked (rule E8).
-        if cx.config.election.mode != ElectionMode::Lease || cx.world.has_duplicate_voter() {
+        // A duplicated voter, or a wiped one with an outdated roster, can elect a second leader (rule E8).
+        if cx.config.election.mode != ElectionMode::Lease || cx.world.may_have_two_leaders() {
             return Ok(());
         }
         self.track_forced_rosters(event, cx);

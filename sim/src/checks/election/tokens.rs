@@ -17,7 +17,7 @@ pub(crate) struct Tokens {
 impl Check<CheckContext<'_>> for Tokens {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let settings = &cx.config.election;
-        if settings.mode != ElectionMode::Lease || cx.world.has_duplicate_voter() {
+        if settings.mode != ElectionMode::Lease || cx.world.may_have_two_leaders() {
             return Ok(());
         }
 

@@ -1,20 +1,24 @@
-//! Recognises the events after which the registers may lose acknowledged writes without an error.
+//! Recognises the injected faults after which the registers may lose acknowledged writes, or need a recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bruit_core::quorum::RosterChange;
 use bruit_core::registers::{RegisterError, RegisterResponse, RequestId};
-use bruit_core::{Answer, Command, Node, NodeId, Notice, Slot};
+use bruit_core::{Answer, Command, MemberState, Node, NodeId, Notice, Slot};
 
 use crate::base::Index;
 use crate::checks::nodes::Nodes;
-use crate::kernel::{Happening, Memory};
+use crate::checks::world::voters_of;
+use crate::kernel::{Happening, Memory, is_old_release};
 
 /// The effect of an event on the guarantee of linearizability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exemption {
     /// The registers may return to an earlier state once, and are linearizable from there.
     NewHistory,
-    /// Two versions of the registers may serve side by side, so no later result can be checked.
+    /// A second table may serve beside the first, until an operator has chosen one of them.
+    UntilRecovery,
+    /// Two versions of one table may serve side by side, so no later result can be checked.
     RestOfRun,
 }
 
@@ -33,12 +37,20 @@ pub(crate) struct DataLoss {
     /// Every replica set that a member has stored, and the latest of them.
     replica_sets: BTreeSet<Vec<NodeId>>,
     latest_set: Vec<NodeId>,
-    /// The origin, first ballot round and first replica set of each table that was created. The round alone is
-    /// not unique, because the voters of two forced rosters need not overlap.
-    creations: BTreeSet<(u64, u64, Vec<NodeId>)>,
+    /// The origins of all tables that were ever stored.
+    origins: BTreeSet<u64>,
+    /// The origins of the tables of which a fault has destroyed a copy.
+    destroyed: BTreeSet<u64>,
     /// The processes that have completed a write of their log, and have not handled it yet.
     stored: BTreeSet<Index>,
     is_submitting_recovery: bool,
+    is_forcing_roster: bool,
+    has_forced_roster: bool,
+    /// Whether a majority of some replica set has been damaged at the same time.
+    has_damaged_majority: bool,
+    /// Whether [`Exemption::UntilRecovery`] applies.
+    may_have_two_tables: bool,
+    has_requested_recovery: bool,
     /// The recoveries that are running or have an unknown outcome. They may take effect at any time.
     open_recoveries: Vec<(u64, RequestId)>,
 }
@@ -52,15 +64,23 @@ impl DataLoss {
             Happening::Cloned { node, .. } if nodes.has_begun(node) => return Some(Exemption::RestOfRun),
             Happening::Restarted { node, memory } => return self.on_restart(nodes.node(node)?, memory),
             Happening::Durable { node, slot: Slot::RegistersLog, .. } => _ = self.stored.insert(node),
-            Happening::Handled { node } if self.stored.remove(&node) => {
-                return self.on_stored(nodes.node(node)?);
+            Happening::Handled { node } => {
+                if self.stored.remove(&node) {
+                    self.on_stored(nodes.node(node)?);
+                }
+                return self.excuse_uninformed_leader(node, nodes);
             }
             Happening::Command { command, .. } => {
                 self.is_submitting_recovery = matches!(command, Command::RecoverRegisters(_));
+                self.is_forcing_roster = matches!(command, Command::ChangeRoster(RosterChange::Force(_)));
+            }
+            Happening::Answered { answer: Ok(_), .. } if self.is_forcing_roster => {
+                self.has_forced_roster = true
             }
             Happening::Answered { node, answer: Ok(Answer::Requested(id)) }
                 if self.is_submitting_recovery =>
             {
+                self.has_requested_recovery = true;
                 self.open_recoveries.push((nodes.node(node)?.boot(), *id));
                 return Some(Exemption::NewHistory);
             }
@@ -72,11 +92,29 @@ impl DataLoss {
             {
                 let request = (nodes.node(node)?.boot(), *id);
                 self.open_recoveries.retain(|recovery| *recovery != request);
-                return (*result == Ok(RegisterResponse::Recovered)).then_some(Exemption::NewHistory);
+                if *result == Ok(RegisterResponse::Recovered) {
+                    self.may_have_two_tables &= !all_share_roster(nodes.node(node)?, nodes);
+                    return Some(Exemption::NewHistory);
+                }
             }
             _ => {}
         }
         None
+    }
+
+    pub(super) const fn may_have_two_tables(&self) -> bool {
+        self.may_have_two_tables
+    }
+
+    pub(super) const fn has_requested_recovery(&self) -> bool {
+        self.has_requested_recovery
+    }
+
+    /// Returns whether the faults so far can leave this leader unable to continue without a recovery.
+    pub(super) fn justifies_recovery(&self, leader: &Node) -> bool {
+        let has_other_generation =
+            self.origins.iter().any(|origin| *origin != leader.quorum().life().origin());
+        self.has_damaged_majority || self.has_forced_roster || has_other_generation
     }
 
     fn on_restart(&mut self, node: &Node, memory: Memory) -> Option<Exemption> {
@@ -86,12 +124,13 @@ impl DataLoss {
             _ => Damage::Wiped,
         };
         self.damaged.insert(node.id(), damage);
+        self.note_damaged_majority();
 
         let restored_set = node.registers().replica_set();
         let is_former_set_back =
             restored_set != self.latest_set && restored_set.iter().all(|id| self.damaged.contains_key(id));
         if restored_set.is_empty() {
-            self.holders.remove(&node.id());
+            self.destroyed.extend(self.holders.remove(&node.id()));
         } else if node.extended_config().registers.trust_disk || is_former_set_back {
             return Some(Exemption::RestOfRun);
         }
@@ -109,35 +148,62 @@ impl DataLoss {
         damaged == set.len() || damaged > set.len() / 2 && wiped <= set.len() / 2
     }
 
-    fn on_stored(&mut self, node: &Node) -> Option<Exemption> {
-        let own = node.registers().replicas().into_iter().find(|replica| replica.id == node.id())?;
-        let version = own.version.filter(|_| !own.is_foreign)?;
+    fn note_damaged_majority(&mut self) {
+        let damaged = |set: &[NodeId]| set.iter().filter(|id| self.damaged.contains_key(id)).count();
+        self.has_damaged_majority |= self.replica_sets.iter().any(|set| damaged(set) > set.len() / 2);
+    }
+
+    fn on_stored(&mut self, node: &Node) {
+        let own = node.registers().replicas().into_iter().find(|replica| replica.id == node.id());
+        let Some(own) = own.filter(|own| own.version.is_some() && !own.is_foreign) else { return };
         let origin = node.quorum().life().origin();
 
-        let creation = (origin, version.epoch, node.registers().replica_set());
-        let is_new_table = version.number == 1 && !self.creations.contains(&creation);
-        let exemption = if is_new_table { self.on_creation(node, origin, version.epoch) } else { None };
-
+        self.origins.insert(origin);
         self.holders.insert(node.id(), origin);
         self.latest_set = node.registers().replica_set();
         self.replica_sets.insert(self.latest_set.clone());
         if own.is_admitted {
             self.damaged.remove(&node.id());
         }
-        exemption
     }
 
-    /// Excuses a second table in one generation if no voter has the first, which looks like a new cluster.
-    fn on_creation(&mut self, node: &Node, origin: u64, round: u64) -> Option<Exemption> {
-        let is_first = self.creations.iter().all(|(other, ..)| *other != origin);
-        self.creations.insert((origin, round, node.registers().replica_set()));
-
-        let mut holders = self.holders.iter().filter(|(_, other)| **other == origin).map(|(id, _)| *id);
-        if is_first || holders.clone().any(|id| node.quorum().votes(id)) {
+    /// Excuses a leader to which the cluster looks new, because faults have destroyed every copy that it could
+    /// know of: those of its voters, and those of the members that it has met.
+    fn excuse_uninformed_leader(&mut self, index: Index, nodes: &dyn Nodes) -> Option<Exemption> {
+        if self.destroyed.is_empty() || self.may_have_two_tables {
             return None;
         }
-        Some(if holders.next().is_some() { Exemption::RestOfRun } else { Exemption::NewHistory })
+        let leader = nodes.node(index)?;
+        leader.election().token(nodes.local_now(index))?;
+
+        let origin = leader.quorum().life().origin();
+        let is_known = |id: NodeId| {
+            let shows_table = all_nodes(nodes).any(|node| node.id() == id && !is_old_release(node));
+            leader.quorum().votes(id) || shows_table && nodes.view(index, id) == Some(MemberState::Alive)
+        };
+        let mut survivors = self.holders.iter().filter(|(_, other)| **other == origin).map(|(id, _)| *id);
+        if !self.destroyed.contains(&origin) || survivors.clone().any(is_known) {
+            return None;
+        }
+
+        if survivors.next().is_none() {
+            self.destroyed.remove(&origin);
+            return Some(Exemption::NewHistory);
+        }
+
+        // Voters that never had a copy are no excuse, even after a forced roster.
+        self.may_have_two_tables = voters_of(leader).iter().any(|id| self.damaged.contains_key(id));
+        self.has_damaged_majority |= self.may_have_two_tables;
+        self.may_have_two_tables.then_some(Exemption::UntilRecovery)
     }
+}
+
+fn all_nodes(nodes: &dyn Nodes) -> impl Iterator<Item = &Node> {
+    (0..nodes.len()).filter_map(|index| nodes.node(Index::new(index)))
+}
+
+fn all_share_roster(leader: &Node, nodes: &dyn Nodes) -> bool {
+    all_nodes(nodes).all(|node| node.quorum().version() == leader.quorum().version())
 }
 
 #[cfg(test)]

@@ -32,6 +32,8 @@ pub(crate) struct Linearizable {
     data_loss: DataLoss,
     /// The events at which a new history starts.
     history_starts: Vec<EventNumber>,
+    /// The starts of the histories that may mix the results of two tables.
+    unchecked_starts: Vec<EventNumber>,
     has_stopped_recording: bool,
     has_tiny_limits: bool,
 }
@@ -101,7 +103,12 @@ impl Check<CheckContext<'_>> for Linearizable {
 
         self.event += 1;
         match self.data_loss.observe(event, cx.nodes) {
-            Some(Exemption::NewHistory) => self.history_starts.push(self.event),
+            Some(Exemption::NewHistory | Exemption::UntilRecovery) => {
+                self.history_starts.push(self.event);
+                if self.data_loss.may_have_two_tables() {
+                    self.unchecked_starts.push(self.event);
+                }
+            }
             Some(Exemption::RestOfRun) => self.has_stopped_recording = true,
             None => {}
         }
@@ -141,13 +148,15 @@ impl Check<CheckContext<'_>> for Linearizable {
             if let Some(completion) = &operation.completion
                 && is_committed(&completion.result)
                 && self.history_start(completion.event) == start
+                && !self.unchecked_starts.contains(&start)
             {
                 cx.count_evaluation();
                 histories.entry((start, completion.origin)).or_default().insert(index, completion);
             }
         }
 
-        let fences_max = if self.has_tiny_limits { TINY_FENCES } else { FENCES_MAX };
+        // The id of the table takes the place of one fence.
+        let fences_max = if self.has_tiny_limits { TINY_FENCES } else { FENCES_MAX - 1 };
         for ((start, _), results) in histories {
             History::check(&self.operations, results, start, fences_max)
                 .map_err(|anomaly| self.violation(anomaly, cx))?;

@@ -8,9 +8,10 @@ use super::operation::{RegisterResult, is_committed};
 use super::results::request_timeout;
 use crate::base::Index;
 use crate::checks::context::CheckContext;
-use crate::checks::election::{has_tiny_limits, lease_guarantees_apply, token};
+use crate::checks::election::{has_tiny_limits, token};
 use crate::checks::steady::Steady;
-use crate::kernel::{Check, Happening, Violation};
+use crate::checks::world::voters_of;
+use crate::kernel::{Check, Happening, Violation, is_old_release};
 
 /// The number of round trips that must fit into the request timeout, so that it leaves time for retries.
 const ROUND_TRIPS_MIN: u32 = 20;
@@ -27,6 +28,7 @@ pub(crate) struct RegisterProgress {
     next_sample: Time,
 }
 
+/// Returns whether only an operator can end this state. CR6 checks that a fault has caused it.
 const fn needs_operator(state: &RegisterState) -> bool {
     matches!(
         state,
@@ -42,7 +44,7 @@ pub(super) fn steady_for_registers(before: Time, cx: &CheckContext<'_>) -> Optio
     let generation = nodes().next()?.quorum().life();
     let shares_roster = nodes().all(|node| node.quorum().life() == generation && !node.quorum().sleeps());
     // An older release does not forward register messages.
-    let lacks_route = steady.has_broken_link && nodes().any(|node| node.locks().imitates_earlier_release());
+    let lacks_route = steady.has_broken_link && nodes().any(is_old_release);
     (shares_roster && !lacks_route).then_some(steady)
 }
 
@@ -55,7 +57,8 @@ impl RegisterProgress {
         let has_time = timeout >= cx.config.election.lease
             && cx.world.delays.worst_since(before).round_trip * ROUND_TRIPS_MIN <= timeout
             && cx.nodes.loss_ppm() <= LOSS_PPM_MAX;
-        if !has_time || self.needs_operator || self.interrupted_at >= before || !lease_guarantees_apply(cx) {
+        if !has_time || self.needs_operator || self.interrupted_at >= before || cx.world.has_duplicate_voter()
+        {
             return false;
         }
 
@@ -104,11 +107,10 @@ impl RegisterProgress {
 /// Returns whether all voters are running, and so is every replica that any member's table lists.
 fn are_all_replicas_running(leader: &Node, members: &[Index], cx: &CheckContext<'_>) -> bool {
     let is_running = |id: NodeId| members.iter().any(|index| cx.world.id(*index) == id);
-    let listed = leader.quorum().roster().into_iter().flat_map(|roster| roster.nodes.keys().copied());
     let replicas =
         members.iter().filter_map(|index| cx.node(*index)).flat_map(|node| node.registers().replica_set());
 
-    listed.filter(|id| leader.quorum().votes(*id)).chain(replicas).all(is_running)
+    voters_of(leader).into_iter().chain(replicas).all(is_running)
 }
 
 impl Check<CheckContext<'_>> for RegisterProgress {

@@ -1,32 +1,84 @@
 //! The members that have ever been voters. Only their faults void the guarantees of leases and locks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bruit_core::{Config, NodeId, Notice};
+use bruit_core::election::Leadership;
+use bruit_core::quorum::RosterVersion;
+use bruit_core::{Config, Life, Node, NodeId, Notice};
 
 use crate::checks::nodes::Nodes;
 use crate::kernel::{Happening, Memory};
+
+/// Returns the voters of a node's roster.
+pub(in crate::checks) fn voters_of(node: &Node) -> Vec<NodeId> {
+    let listed = node.quorum().roster().into_iter().flat_map(|roster| roster.nodes.keys().copied());
+    listed.filter(|id| node.quorum().votes(*id)).collect()
+}
+
+#[derive(Clone, Debug)]
+struct KnownRoster {
+    generation: Life,
+    version: RosterVersion,
+    voters: Vec<NodeId>,
+}
+
+impl KnownRoster {
+    fn of(node: &Node) -> Self {
+        Self { generation: node.quorum().life(), version: node.quorum().version(), voters: voters_of(node) }
+    }
+
+    fn changes_voters_of(&self, earlier: &Self) -> bool {
+        self.generation == earlier.generation
+            && self.version > earlier.version
+            && self.voters != earlier.voters
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VoterHistory {
     pub(super) ids: BTreeSet<NodeId>,
     has_restarted: bool,
     has_lost_disk: bool,
+    latest_rosters: BTreeMap<NodeId, KnownRoster>,
+    /// The rosters that voters have lost with their disks.
+    lost_rosters: Vec<(NodeId, KnownRoster)>,
+    /// Whether a member has led under a roster whose successor one of its voters had lost.
+    pub(super) has_outdated_leader: bool,
 }
 
 impl VoterHistory {
     pub(super) fn observe(&mut self, event: &Happening<'_>, nodes: &dyn Nodes) {
+        self.track_lost_rosters(event, nodes);
+
         match *event {
             // A process votes only if its own roster lists it as a voter.
             Happening::Handled { node } | Happening::Notice { node, notice: Notice::Roster { .. } } => {
                 let voter = nodes.node(node).filter(|node| node.quorum().votes(node.id()));
-                self.ids.extend(voter.map(bruit_core::Node::id));
+                self.ids.extend(voter.map(Node::id));
             }
             Happening::Restarted { node, memory }
                 if nodes.node(node).is_some_and(|node| self.ids.contains(&node.id())) =>
             {
                 self.has_restarted = true;
                 self.has_lost_disk |= memory != Memory::Disk;
+            }
+            _ => {}
+        }
+    }
+
+    fn track_lost_rosters(&mut self, event: &Happening<'_>, nodes: &dyn Nodes) {
+        match *event {
+            Happening::Notice { node, notice: Notice::Roster { .. } } => {
+                self.latest_rosters.extend(nodes.node(node).map(|node| (node.id(), KnownRoster::of(node))));
+            }
+            Happening::Restarted { node, memory } if memory != Memory::Disk => {
+                let lost = nodes.node(node).and_then(|node| self.latest_rosters.remove_entry(&node.id()));
+                self.lost_rosters.extend(lost);
+            }
+            Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { .. }) } => {
+                let Some(roster) = nodes.node(node).map(KnownRoster::of) else { return };
+                let mut lost = self.lost_rosters.iter().filter(|(id, _)| roster.voters.contains(id));
+                self.has_outdated_leader |= lost.any(|(_, lost)| lost.changes_voters_of(&roster));
             }
             _ => {}
         }

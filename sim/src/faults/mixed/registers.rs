@@ -16,6 +16,8 @@ const REQUESTS_PER_STREAM: u32 = 60;
 /// The number of faults that coincide with a burst of requests, and the length of each burst.
 const BURSTS: u32 = 8;
 const REQUESTS_PER_BURST: u32 = 12;
+/// The number of further keys, each of which is written only once.
+const WRITE_ONCE_KEYS: u32 = 5;
 
 impl Builder {
     /// Adds register requests to most plans with leases. The other plans show that unused registers are
@@ -24,7 +26,8 @@ impl Builder {
     /// This step switches to a separate random stream, to keep the rest of the plan unchanged.
     pub(super) fn registers(&mut self) {
         self.random = Random::of(self.plan.seed, Purpose::Mixed, 3);
-        if !self.has_leases() || !self.random.chance(850_000) {
+        let has_requests = self.plan.acts.iter().any(|act| matches!(act.op, Op::Register { .. }));
+        if !self.has_leases() || !self.random.chance(850_000) && !has_requests {
             return;
         }
         self.register_settings();
@@ -38,6 +41,11 @@ impl Builder {
             self.act(at, Op::Every { period, until, ops });
         }
         self.register_bursts(&fences);
+        for _ in 0..WRITE_ONCE_KEYS {
+            let at = self.duration(WARM_UP, self.plan.safety * 2 / 3);
+            let node = self.node();
+            self.write_once(at, node);
+        }
 
         // The operator gives up missing replicas only after the faults have healed.
         let period = self.lease() * 2;
@@ -45,6 +53,18 @@ impl Builder {
         let healing = self.plan.safety - Duration::from_millis(1);
         self.act(WARM_UP, Op::Every { period, until: healing, ops: ops[..1].to_vec() });
         self.act(healing, Op::Every { period, until, ops: ops.to_vec() });
+
+        // A voter of an earlier release could block the registers for the rest of the run.
+        if self.plan.acts.iter().any(|act| matches!(act.op, Op::Former { .. } | Op::Downgrades)) {
+            self.act(healing, Op::Upgrade);
+        }
+    }
+
+    /// Writes a key that no other request changes, so that its value must stay on the disks (check CR5).
+    pub(super) fn write_once(&mut self, at: Duration, node: Index) {
+        let key = format!("once{}", self.plan.acts.len());
+        let action = RegisterAction::Put;
+        self.act(at, Op::Register { node, action, key, bytes: 24, if_unchanged: false, fence: None });
     }
 
     fn register_settings(&mut self) {

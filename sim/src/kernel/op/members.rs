@@ -98,6 +98,7 @@ impl Op {
             | Self::Heal { .. }
             | Self::CrashLoop { node: None, .. }
             | Self::Downgrades
+            | Self::Upgrade
             | Self::RecoverRegisters { .. }
             | Self::OpenShards { .. }
             | Self::NameVoters { .. }

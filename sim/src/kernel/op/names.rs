@@ -97,4 +97,5 @@ names! {
     Expect => "expect",
     Register => "register",
     RecoverRegisters => "recover-registers",
+    Upgrade => "upgrade",
 }

@@ -1,0 +1,201 @@
+//! CR5: a member keeps its copy of an acknowledged write, unless it announces the replacement of its table after
+//! an operator's recovery (rule I7). This also holds while CR1 excuses a second table.
+//!
+//! The check searches the simulated disks for the values of keys that were written only once. It therefore
+//! depends neither on the format of the slots, nor on how the core tells tables apart.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bruit_core::registers::{RegisterOp, RegisterRequest, RequestId};
+use bruit_core::{Answer, Command, Notice, Slot};
+
+use super::data_loss::{DataLoss, Exemption};
+use crate::base::{Index, hash_bytes};
+use crate::checks::context::CheckContext;
+use crate::kernel::payload::HEADER_BYTES;
+use crate::kernel::{Check, Happening, Memory, Violation};
+
+/// Limits the cost of searching a disk.
+const TRACKED_WRITES_MAX: usize = 16;
+
+/// The only write of a key.
+#[derive(Clone, Debug, Default)]
+struct SoleWrite {
+    value: Vec<u8>,
+    is_acknowledged: bool,
+    /// The processes that had the value on disk when they began their latest snapshot.
+    holders: BTreeSet<Index>,
+    /// The processes that may drop the value.
+    released: BTreeSet<Index>,
+}
+
+/// Checks that no copy of the registers is erased silently (CR5). The check runs at each snapshot of a table,
+/// because only a snapshot discards what the slots contained.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeptCopies {
+    data_loss: DataLoss,
+    has_stopped: bool,
+    /// The register command whose answer comes next.
+    submitted: Option<Command>,
+    pending: BTreeMap<(Index, RequestId), String>,
+    written_keys: BTreeSet<String>,
+    /// The hashes of all long values.
+    written_values: BTreeSet<u64>,
+    writes: BTreeMap<String, SoleWrite>,
+}
+
+fn read_slots(node: Index, slots: &[Slot], cx: &CheckContext<'_>) -> Vec<u8> {
+    let disk = cx.nodes.disk(node).into_iter().flatten();
+    disk.filter(|(slot, _)| slots.contains(slot)).map(|(_, bytes)| bytes).collect::<Vec<_>>().concat()
+}
+
+fn contains(bytes: &[u8], value: &[u8]) -> bool {
+    bytes.windows(value.len()).any(|window| window[0] == value[0] && window == value)
+}
+
+impl KeptCopies {
+    fn on_accepted(&mut self, node: Index, id: RequestId, request: RegisterRequest) {
+        let RegisterRequest { key, op, .. } = request;
+        let value = match op {
+            RegisterOp::Put(value) => value,
+            RegisterOp::Delete => Vec::new(),
+            _ => return,
+        };
+
+        // A short value, or one that another key has too, could be on a disk that never had this write.
+        let is_recognisable = value.len() >= HEADER_BYTES && self.written_values.insert(hash_bytes(&value));
+        self.writes.retain(|other, write| *other != key && write.value != value);
+        if self.written_keys.insert(key.clone()) && is_recognisable && self.writes.len() < TRACKED_WRITES_MAX
+        {
+            self.pending.insert((node, id), key.clone());
+            self.writes.insert(key, SoleWrite { value, ..SoleWrite::default() });
+        }
+    }
+
+    fn release(&mut self, node: Index) {
+        for write in self.writes.values_mut() {
+            write.released.insert(node);
+        }
+    }
+
+    fn before_snapshot(&mut self, node: Index, slots: &[u8]) {
+        for write in self.writes.values_mut() {
+            if contains(slots, &write.value) {
+                write.holders.insert(node);
+            } else {
+                write.holders.remove(&node);
+            }
+        }
+    }
+
+    fn check_snapshot(&self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let snapshot = read_slots(node, &[Slot::Registers], cx);
+
+        for (key, write) in &self.writes {
+            if !write.is_acknowledged || !write.holders.contains(&node) || write.released.contains(&node) {
+                continue;
+            }
+            cx.count_evaluation();
+            if !contains(&snapshot, &write.value) {
+                let text = format!(
+                    "erased its copy of the acknowledged write of {key}, outside an announced recovery"
+                );
+                return Err(cx.violation(node, text));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Check<CheckContext<'_>> for KeptCopies {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        self.has_stopped |= self.data_loss.observe(event, cx.nodes) == Some(Exemption::RestOfRun);
+        if self.has_stopped {
+            return Ok(());
+        }
+
+        match *event {
+            Happening::Command {
+                command: command @ (Command::Register(_) | Command::RecoverRegisters(_)),
+                ..
+            } => {
+                self.submitted = Some(command.clone());
+            }
+            Happening::Answered { node, answer } => match (self.submitted.take(), answer) {
+                (Some(Command::Register(request)), Ok(Answer::Requested(id))) => {
+                    self.on_accepted(node, *id, request)
+                }
+                // An application's own request is not in the trace, and may overwrite any key.
+                (None, Ok(Answer::Requested(_))) => self.has_stopped = true,
+                _ => {}
+            },
+            Happening::Notice { node, notice: Notice::Register { id, result } } => {
+                if let Some(write) =
+                    self.pending.remove(&(node, *id)).and_then(|key| self.writes.get_mut(&key))
+                {
+                    write.is_acknowledged = result.is_ok();
+                }
+            }
+            Happening::Notice { node, notice: Notice::RegistersReplaced { .. } }
+                if self.data_loss.has_requested_recovery() =>
+            {
+                self.release(node)
+            }
+            Happening::Crashed { node } => self.pending.retain(|(requester, _), _| *requester != node),
+            // The restored log may not continue the restored snapshot, which makes its entries unusable.
+            Happening::Restarted { node, memory: Memory::StaleDisk } => self.release(node),
+            Happening::Storing { node, slot: Slot::Registers, .. } => {
+                self.before_snapshot(node, &read_slots(node, &[Slot::Registers, Slot::RegistersLog], cx));
+            }
+            Happening::Durable { node, slot: Slot::Registers, .. } if !cx.world.has_duplicate_voter() => {
+                return self.check_snapshot(node, cx);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bruit_core::registers::Recovery;
+
+    use super::super::operation::RegisterResult;
+    use super::super::test_histories::{UNKNOWN, put, written};
+    use super::*;
+    use crate::checks::fixture::Fixture;
+
+    const VALUE: &str = "a value that is long enough to be found";
+    const REPLACED: Notice<'_> = Notice::RegistersReplaced { keys: 1 };
+
+    fn history(result: RegisterResult) -> Fixture {
+        let mut history = Fixture::new(2, "CR5");
+        history.calls(0, put(VALUE), result).stores(1, Slot::RegistersLog, VALUE);
+        history
+    }
+
+    #[test]
+    fn erased_copy_is_detected() {
+        history(written(1)).stores(1, Slot::Registers, "").assert_violation("erased its copy");
+        history(written(1)).stores(1, Slot::Registers, VALUE).stores(0, Slot::Registers, "").assert_passes();
+    }
+
+    #[test]
+    fn unacknowledged_or_overwritten_value_may_disappear() {
+        history(UNKNOWN).stores(1, Slot::Registers, "").assert_passes();
+        history(written(1)).submits(0, put("b")).stores(1, Slot::Registers, "").assert_passes();
+    }
+
+    #[test]
+    fn replacement_needs_both_a_recovery_and_a_notice() {
+        let recover = Command::RecoverRegisters(Recovery::Empty);
+
+        history(written(1)).notices(1, &REPLACED).stores(1, Slot::Registers, "").assert_violation("erased");
+        history(written(1)).accepts(0, &recover).stores(1, Slot::Registers, "").assert_violation("erased");
+        history(written(1))
+            .accepts(0, &recover)
+            .notices(1, &REPLACED)
+            .stores(1, Slot::Registers, "")
+            .assert_passes();
+    }
+}
