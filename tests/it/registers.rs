@@ -32,7 +32,7 @@ fn cluster_with_leader(members: u32) -> Result<Lan, Violation> {
 
 fn serving_cluster() -> Result<Lan, Violation> {
     let mut lan = cluster_with_leader(4)?;
-    lan.sim.command(CLIENT, Command::Register(RegisterRequest::get("w")))?;
+    lan.sim.command(CLIENT, Command::Register(RegisterRequest::put("w0", "")))?;
     await_results(&mut lan, CLIENT)?;
     lan.notices.clear();
     Ok(lan)
@@ -42,13 +42,19 @@ fn await_results(lan: &mut Lan, node: Index) -> Result<Duration, Violation> {
     lan.until(secs(120), |cluster| cluster.node(node).is_some_and(|node| node.registers().pending() == 0))
 }
 
-/// Makes the client overwrite one key with 900 bytes in each period.
-fn start_writes(lan: &mut Lan, period: Duration, lasts: Duration) -> Checked {
+/// Makes the client write 900 bytes in each period, to `keys` keys in turn. Its writes to one key do not overlap.
+fn start_writes(lan: &mut Lan, keys: u32, period: Duration, lasts: Duration) -> Checked {
     let action = RegisterAction::Put;
-    let put =
-        Op::Register { node: CLIENT, action, key: "w".into(), bytes: 900, if_unchanged: false, fence: None };
+    let put = |key| Op::Register {
+        node: CLIENT,
+        action,
+        key: format!("w{key}"),
+        bytes: 900,
+        if_unchanged: false,
+        fence: None,
+    };
     let until = lan.sim.now().since(Time::ZERO) + lasts;
-    lan.sim.apply(Op::Every { period, until, ops: vec![put] })
+    lan.sim.apply(Op::Every { period, until, ops: (0..keys).map(put).collect() })
 }
 
 /// Returns the number of the client's results. Panics if a request has failed or the leader has changed.
@@ -82,7 +88,7 @@ fn full_table_is_listed_and_copied_under_writes_and_packet_loss() -> Checked {
 
     lan.sim
         .set_network(NetworkConfig::uniform(Link { loss: Loss::Independent { ppm: 100_000 }, ..link() }))?;
-    start_writes(&mut lan, millis(100), secs(240))?;
+    start_writes(&mut lan, 1, millis(100), secs(240))?;
 
     lan.sim.command(Index(0), Command::Register(RegisterRequest::list("r")))?;
     let listed_in = await_results(&mut lan, Index(0))?;
@@ -115,7 +121,7 @@ fn traffic_of_writes(per_second: u32, slow_down: &[Op]) -> Result<u64, Violation
     }
 
     let before = lan.sim.cluster().counters().sent_bytes;
-    start_writes(&mut lan, secs(1) / per_second, secs(30))?;
+    start_writes(&mut lan, 20, secs(1) / per_second, secs(30))?;
     lan.sim.run_for(secs(40))?;
 
     assert_eq!(successful_writes(&lan), u64::from(per_second) * 30);

@@ -339,7 +339,7 @@ impl Fixture {
     }
 
     /// Writes a slot, and makes it durable.
-    pub(super) fn stores(&mut self, node: usize, slot: Slot, content: &str) -> &mut Self {
+    pub(super) fn writes_slot(&mut self, node: usize, slot: Slot, content: &str) -> &mut Self {
         let node = Index::new(node);
         self.observes(&Happening::Storing { node, slot, serial: 1 });
         self.cluster.disks.entry(node).or_default().insert(slot, content.into());

@@ -170,32 +170,41 @@ mod tests {
 
     fn history(result: RegisterResult) -> Fixture {
         let mut history = Fixture::new(2, "CR5");
-        history.calls(0, put(VALUE), result).stores(1, Slot::RegistersLog, VALUE);
+        history.calls(0, put(VALUE), result).writes_slot(1, Slot::RegistersLog, VALUE);
         history
     }
 
     #[test]
     fn erased_copy_is_detected() {
-        history(written(1)).stores(1, Slot::Registers, "").assert_violation("erased its copy");
-        history(written(1)).stores(1, Slot::Registers, VALUE).stores(0, Slot::Registers, "").assert_passes();
+        history(written(1)).writes_slot(1, Slot::Registers, "").assert_violation("erased its copy");
+        history(written(1))
+            .writes_slot(1, Slot::Registers, VALUE)
+            .writes_slot(0, Slot::Registers, "")
+            .assert_passes();
     }
 
     #[test]
     fn unacknowledged_or_overwritten_value_may_disappear() {
-        history(UNKNOWN).stores(1, Slot::Registers, "").assert_passes();
-        history(written(1)).submits(0, put("b")).stores(1, Slot::Registers, "").assert_passes();
+        history(UNKNOWN).writes_slot(1, Slot::Registers, "").assert_passes();
+        history(written(1)).submits(0, put("b")).writes_slot(1, Slot::Registers, "").assert_passes();
     }
 
     #[test]
     fn replacement_needs_both_a_recovery_and_a_notice() {
         let recover = Command::RecoverRegisters(Recovery::Empty);
 
-        history(written(1)).notices(1, &REPLACED).stores(1, Slot::Registers, "").assert_violation("erased");
-        history(written(1)).accepts(0, &recover).stores(1, Slot::Registers, "").assert_violation("erased");
+        history(written(1))
+            .notices(1, &REPLACED)
+            .writes_slot(1, Slot::Registers, "")
+            .assert_violation("erased");
+        history(written(1))
+            .accepts(0, &recover)
+            .writes_slot(1, Slot::Registers, "")
+            .assert_violation("erased");
         history(written(1))
             .accepts(0, &recover)
             .notices(1, &REPLACED)
-            .stores(1, Slot::Registers, "")
+            .writes_slot(1, Slot::Registers, "")
             .assert_passes();
     }
 }
