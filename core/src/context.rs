@@ -127,6 +127,14 @@ pub(crate) enum Signal {
     TokenUsed(u64),
     /// The registers have refused a request of this node, because its token is too low.
     Fenced(Fence),
+    /// This leader cannot serve the registers, but this voter can.
+    HandOver(NodeId),
+    /// A change of the voters needs fresh votes on a renewal.
+    RollCall,
+    /// A voter has granted a renewal that was sent during the roll call.
+    VoterPresent(NodeId),
+    /// An operator has forced a roster in which this node is the only voter.
+    SoleVoterForced,
 }
 
 /// A FIFO queue of undelivered signals. The queue is drained after each message and each timer, which bounds

@@ -73,6 +73,8 @@ pub(crate) struct Lan {
     pub(crate) stored: Vec<(u64, Slot, u64, Vec<u8>)>,
     /// Whether ballot writes are confirmed automatically. Otherwise the test must confirm them.
     pub(crate) confirms_ballots: bool,
+    /// Whether the writes to all slots are confirmed automatically.
+    pub(crate) confirms_all_writes: bool,
     /// The nodes whose writes to the register slots are never confirmed.
     pub(crate) stalled_register_disks: Vec<u64>,
     /// The latency of a ballot write.
@@ -125,6 +127,7 @@ impl Lan {
             answers: Vec::new(),
             stored: Vec::new(),
             confirms_ballots: false,
+            confirms_all_writes: false,
             stalled_register_disks: Vec::new(),
             ballot_delay: Duration::ZERO,
             ballot_writes: BTreeSet::new(),
@@ -247,6 +250,7 @@ impl Lan {
                         self.ballot_writes.insert((self.now + self.ballot_delay, id, serial));
                     } else if matches!(slot, Slot::Map | Slot::Life | Slot::Roster)
                         || slot == Slot::Ballot && self.confirms_ballots
+                        || self.confirms_all_writes
                     {
                         durable.push((slot, serial));
                     }

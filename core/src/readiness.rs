@@ -37,8 +37,8 @@ pub enum Readiness {
     },
     /// The member receives traffic, but most of its probes go unanswered. Its outgoing datagrams may be lost.
     Unanswered,
-    /// The member expects other members ([`Command::ExpectMembers`](crate::Command::ExpectMembers)) and has
-    /// not reached any yet.
+    /// The member expects other members ([`Command::ExpectMembers`](crate::Command::ExpectMembers)) or its
+    /// named voters, and has not reached any yet.
     MetNobody,
     /// The initial KV sync is in progress ([`Keys::is_complete`](crate::kv::Keys::is_complete)). Stopping
     /// other members now could lose keys.
@@ -50,9 +50,12 @@ pub enum Readiness {
     /// The member is a voter, and abstains for one lease period after its start. Stopping another voter now
     /// could leave the leader without a majority.
     Abstaining,
-    /// The member is a voter, and does not count towards the majority of the [registers](crate::registers) yet.
-    /// Stopping another voter now could make them unavailable.
+    /// The member is a voter, and does not count towards the majority of the [registers](crate::registers) yet,
+    /// or has not caught up since its start. Stopping another voter now could make them unavailable.
     NotAdmitted,
+    /// The member is a voter that has started without a roster, and abstains until a majority of the voters
+    /// confirms the roster that it has found. See `election.confirm_roster`.
+    Unconfirmed,
 }
 
 impl Node {
@@ -123,6 +126,9 @@ impl Node {
             return Readiness::Unanswered;
         }
 
+        if self.subsystems.upper.get().quorum.lacks_named_voters(self.subsystems.membership.peers()) {
+            return Readiness::MetNobody;
+        }
         match self.kv() {
             keys if keys.is_complete() => self.voter_readiness(now),
             keys if keys.awaits_first_contact() => Readiness::MetNobody,
@@ -155,6 +161,9 @@ impl Node {
         let election = &self.subsystems.upper.get().election;
         if election.abstains(config, now) {
             return Readiness::Abstaining;
+        }
+        if election.is_voter(config) && !self.subsystems.upper.get().quorum.rosters.local.is_confirmed {
+            return Readiness::Unconfirmed;
         }
 
         // Every start writes the epoch to disk. If that write is still unconfirmed, assume that the voter

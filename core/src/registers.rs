@@ -18,6 +18,7 @@ mod client;
 mod codec;
 mod disk;
 mod env;
+mod handover;
 mod leader;
 mod lineage;
 mod message;
@@ -155,6 +156,11 @@ impl Registers {
         self.active.as_ref().is_some_and(|active| active.protocol.replica.table.exists())
     }
 
+    /// Returns whether the local copy conflicts with the latest leader's table.
+    pub(crate) fn has_conflict(&self) -> bool {
+        self.active.as_ref().is_some_and(|active| active.protocol.replica.refused.is_some())
+    }
+
     pub(crate) fn next_wake(&self) -> Option<Time> {
         self.active.as_ref()?.next_wake
     }
@@ -162,7 +168,9 @@ impl Registers {
     /// Returns the members of all replica sets in the local table of the current generation.
     pub(crate) fn replica_set(&self) -> Vec<NodeId> {
         let replica = self.active.as_ref().map(|active| &active.protocol.replica);
-        let sets = replica.filter(|replica| !replica.status().is_foreign).map(|replica| &replica.table.sets);
+        let sets = replica
+            .filter(|replica| !replica.status().is_foreign && replica.refused.is_none())
+            .map(|replica| &replica.table.sets);
 
         let mut ids: Vec<NodeId> = sets.into_iter().flatten().flat_map(ReplicaSet::keys).copied().collect();
         ids.sort_unstable();
@@ -359,6 +367,7 @@ impl Registers {
             settings: &cx.extended.registers,
             limits,
             request_timeout: cx.extended.registers.effective_timeout(cx.config),
+            lease_duration: cx.config.election.lease,
             response_timeout: response_timeout + FLUSH_ALLOWANCE,
             rng,
             out: Output::default(),

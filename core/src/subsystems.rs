@@ -26,6 +26,7 @@ use crate::context::{Ctx, Signal};
 use crate::error::{ConfigError, Rejected};
 use crate::link::{Packed, Shares};
 use crate::membership::{IncomingDatagram, Membership};
+use crate::quorum::Evidence;
 use crate::reconcile::{MEMBERS, TABLES};
 use crate::shards::{Services, Shards};
 use crate::wire::{Capability, Datagram, Kind, KvEntries, Message, Swim, Trust};
@@ -321,9 +322,15 @@ impl Subsystems {
             Command::KvIfChanged(writes) => kv.write(&writes, Unchanged::Skip, membership.peers(), cx),
             Command::SetWallClock { nanos } => Ok(kv.set_wall_clock(nanos, cx.now)),
             Command::ChangeRoster(change) => {
-                let token = election.leads(cx.config, cx.now);
-                upper.pass_replicas_to_quorum(membership.peers(), cx);
-                upper.quorum.rosters.change(change, token, membership.peers(), cx)
+                upper.change_roster(change, Evidence::View, membership.peers(), cx)
+            }
+            Command::ChangeRosterChecked(change) => {
+                upper.change_roster(change, Evidence::RollCall, membership.peers(), cx)
+            }
+            Command::KeepVote if leave.is_some() => Err(Rejected::Leaving),
+            Command::KeepVote => {
+                membership.members.set_gives_up_vote(false, cx);
+                Ok(Answer::Done)
             }
             Command::GiveUpVote => quorum.rosters.give_up_vote(membership.peers(), cx),
             Command::SetStatus { id, status } => quorum.set_status(id, status, cx),
@@ -384,7 +391,13 @@ impl Subsystems {
                 registers.recover(source, services, cx)
             }
             Command::CloseShards(set) => Ok(upper.shards.close(&set, cx)),
-            Command::NameVoters(voters) => quorum.name_voters(&voters),
+            Command::NameVoters(voters) => {
+                let answer = quorum.name_voters(&voters)?;
+                if !quorum.has_roster() {
+                    membership.expect_voters(&voters.ids());
+                }
+                Ok(answer)
+            }
             Command::Discovery(report) => {
                 let answer = membership.on_discovery(report, cx);
                 kv.on_join_targets_added(membership.peers());
@@ -533,7 +546,14 @@ impl Subsystems {
     }
 
     fn follow_election(&mut self, cx: &mut Ctx<'_>) {
-        let UpperLayers { quorum, election, .. } = self.upper.get_mut();
+        let upper = self.upper.get_mut();
+        if let Some(successor) = upper.election.successor_for_retirement(self.membership.peers(), cx) {
+            upper.hand_over(successor, self.membership.peers(), cx);
+        }
+
+        let UpperLayers { quorum, election, registers, .. } = upper;
+        election.is_impaired = registers.has_conflict()
+            || self.unconfirmed.has_stalled_registers(cx.config.election.lease, cx.now);
         let quorum_state = quorum.view(&self.membership).quorum_state();
         election.follow(quorum_state, &quorum.rosters.local, self.membership.peers(), cx);
         self.drain_signals(cx);
@@ -691,6 +711,10 @@ impl Subsystems {
                 }
                 Signal::TokenUsed(token) => election.on_token_used(token, membership.peers(), cx),
                 Signal::Fenced(fence) => upper.locks_mut(cx).on_fenced(fence, cx),
+                Signal::HandOver(successor) => upper.hand_over(successor, membership.peers(), cx),
+                Signal::RollCall => election.call_roll(membership.peers(), cx),
+                Signal::VoterPresent(id) => quorum.rosters.on_present(id),
+                Signal::SoleVoterForced => membership.stand_alone(),
                 Signal::Stopped => {
                     broadcast.on_stopped(membership.peers(), cx);
                     store.on_stopped(cx);

@@ -13,7 +13,7 @@ use super::{Election, Timer};
 use crate::api::boot::PLAUSIBLE_EPOCH_END;
 use crate::base::id::NodeId;
 use crate::base::time::{Time, nanos};
-use crate::context::Ctx;
+use crate::context::{Ctx, Signal};
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Peer;
 use crate::wire::{Election as ElectionMessage, LeaseAsk, LeaseTrailer, LockSummary, Step};
@@ -97,6 +97,12 @@ impl Election {
         }
     }
 
+    /// Sends a renewal, and reports the voters that grant it or a later one (rule E32).
+    pub(crate) fn call_roll(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.roll_call = Some((self.proposer.ticket + 1, cx.now + cx.config.election.lease / 2));
+        self.renew(self.next_term(peers, cx), peers, cx);
+    }
+
     /// Returns the duration that a new renewal requests, or `None` for a full lease (rule E26).
     pub(super) fn next_term(&self, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<Duration> {
         let term = self.term.next(cx.extended.election.lease_term?, response_timeout(peers, cx), cx.now);
@@ -114,8 +120,10 @@ impl Election {
         }
 
         // If the vote that triggered this request came through another member, the direct link is probably
-        // broken, so forward this request too.
-        self.send(vote_request, Attempt::retry_if(cx.forwarded.is_some()), peers, cx);
+        // broken, so forward this request too. A roll call needs more votes than the renewal, which is not retried
+        // once it has a majority.
+        let is_roll_call = self.roll_call.is_some_and(|(ticket, _)| ticket == vote_request.ticket);
+        self.send(vote_request, Attempt::retry_if(cx.forwarded.is_some() || is_roll_call), peers, cx);
     }
 
     /// Repeats the current request, or renews the lease.
@@ -297,6 +305,13 @@ impl Election {
         if self.electorate.has(from) {
             self.proposer.observe_round(vote.promised);
             self.publisher.on_cookie(from, trailer.cookie);
+        }
+        if let Some((first_ticket, end)) = self.roll_call
+            && vote.granted
+            && cx.now < end
+            && (first_ticket..=self.proposer.ticket).contains(&vote.ticket)
+        {
+            cx.signals.push(Signal::VoterPresent(from));
         }
 
         let matches_vote = |request: &&OutgoingRequest| {

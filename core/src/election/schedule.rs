@@ -152,8 +152,11 @@ impl Election {
 
         // Two candidates can receive each other's Prepare while both wait for disk writes. Exactly one
         // candidate must give way.
-        let is_ahead = matches!(self.proposer.stage, Stage::Prepare(_))
-            && (self.proposer.round, self.me) > (vote_request.round, owner.id);
+        let is_preparing = matches!(self.proposer.stage, Stage::Prepare(_));
+        let is_ahead = is_preparing && (self.proposer.round, self.me) > (vote_request.round, owner.id);
+
+        // Candidates with the same round refuse each other, and would tie again unless one gives way.
+        let is_contender = is_granted || is_preparing && self.proposer.round == vote_request.round;
 
         match vote_request.step {
             // Give way to another candidate's pre-vote at most once per lease. A candidate that receives no
@@ -163,7 +166,9 @@ impl Election {
                 self.defer_until(self.schedule.defers_until.max(cx.now), peers, cx);
             }
             // Give the candidate half a lease, because it may have to wait for other voters' disk writes.
-            Step::Prepare if is_granted && !is_ahead && vote_request.round > self.schedule.deferred_round => {
+            Step::Prepare
+                if is_contender && !is_ahead && vote_request.round > self.schedule.deferred_round =>
+            {
                 self.schedule.deferred_round = vote_request.round;
                 self.defer_until(cx.now + settings.lease / 2, peers, cx);
             }
@@ -224,7 +229,7 @@ impl Election {
         }
 
         let has_rival = self.schedule.deferred_round > round;
-        if successor == self.me && self.candidacy.stands {
+        if successor == self.me && self.candidacy.stands && !self.is_impaired {
             self.stand(Some(round), peers, cx);
         } else if successor != NodeId::NOBODY || has_rival {
             self.defer_until(cx.now + cx.config.election.patience, peers, cx);

@@ -189,7 +189,7 @@ impl Promises {
 /// The summary of held locks that a leader sends with its renewals. Each lease starts with a new publisher.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct SummaryPublisher {
-    /// The encoded summary. Empty while the leader does not know all locks.
+    /// The encoded summary. Empty until the lock table has supplied one.
     summary: Vec<u8>,
     version: u64,
     cookies: SmallVec<[(NodeId, u64); 4]>,

@@ -17,18 +17,19 @@ const TIMEOUTS_PER_TERM: u32 = 8;
 const DELAY_HEADROOM_FACTOR: u32 = 4;
 
 /// How slowly the requested lease duration shrinks after a delay has raised it. It shrinks by one second in
-/// this many seconds of leadership.
+/// this many seconds.
 const TERM_DECAY_DIVISOR: u32 = 200;
 
 /// The timing of a leader's renewals.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Term {
-    /// The send time of the latest request that a majority has granted.
-    renewed_at: Time,
+    /// The duration of the latest request that a majority has granted.
+    pub(super) granted: Duration,
     /// When the next renewal is due.
     due: Time,
     /// The duration that a renewal must request to tolerate the recently measured delays.
     needed_duration: Duration,
+    measured_at: Time,
 }
 
 impl Term {
@@ -36,14 +37,14 @@ impl Term {
     pub(super) fn next(&self, minimum: Duration, timeout: Duration, now: Time) -> Duration {
         let overdue = now.since(self.due);
         minimum
-            .max(self.needed_duration)
+            .max(self.needed_at(now))
             .max(overdue.saturating_mul(DELAY_HEADROOM_FACTOR))
             .max(timeout * TIMEOUTS_PER_TERM)
     }
 
     /// Records that a majority has granted the request sent at `sent`. Returns when the next renewal is due.
     pub(super) fn on_granted(&mut self, sent: Time, term: Option<Duration>, lease: Duration) -> Time {
-        self.renewed_at = sent;
+        self.granted = term.unwrap_or(lease);
         self.due = sent + term.map_or(lease / LEASE_RENEWALS, |term| term / TERM_RENEWALS);
         self.due
     }
@@ -51,8 +52,29 @@ impl Term {
     /// Measures the delay of a renewal that was sent at `sent` and has just been granted. If the renewal was
     /// sent late, the delay starts at its due time, so that a pause of this process counts too.
     pub(super) fn measure(&mut self, sent: Time, lease: Duration, now: Time) {
-        let decayed = self.needed_duration.saturating_sub(sent.since(self.renewed_at) / TERM_DECAY_DIVISOR);
         let delay = now.since(self.due.min(sent));
-        self.needed_duration = decayed.max(delay.saturating_mul(DELAY_HEADROOM_FACTOR)).min(lease);
+        self.needed_duration =
+            self.needed_at(now).max(delay.saturating_mul(DELAY_HEADROOM_FACTOR)).min(lease);
+        self.measured_at = now;
+    }
+
+    /// Returns the needed duration, which also shrinks while another node leads.
+    fn needed_at(&self, now: Time) -> Duration {
+        self.needed_duration.saturating_sub(now.since(self.measured_at) / TERM_DECAY_DIVISOR)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_does_not_lengthen_the_term_of_a_much_later_leadership() {
+        let [minimum, lease, hour] = [1, 5, 3_600].map(Duration::from_secs);
+        let mut term = Term::default();
+        term.measure(Time::ZERO, lease, Time::ZERO + lease);
+
+        let due = term.on_granted(Time::ZERO + hour, None, lease);
+        assert_eq!(term.next(minimum, Duration::ZERO, due), minimum);
     }
 }

@@ -1,5 +1,6 @@
 //! Election tests with a few nodes on a lossless network.
 
+mod lost_voters;
 mod slow;
 
 use std::vec::Vec;

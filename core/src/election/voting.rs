@@ -12,7 +12,9 @@ use crate::config::ElectionMode;
 use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Peer;
-use crate::wire::{Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step};
+use crate::wire::{
+    Capability, Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step,
+};
 
 /// A request that this voter has received.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -41,7 +43,11 @@ impl Election {
         cx: &mut Ctx<'_>,
     ) {
         let settings = &cx.config.election;
-        if settings.mode != ElectionMode::Lease || !peers.is_running() || !self.electorate.has(self.me) {
+        if settings.mode != ElectionMode::Lease
+            || !peers.is_running()
+            || !self.electorate.has(self.me)
+            || !self.is_confirmed
+        {
             return;
         }
         self.release_expired(peers, cx);
@@ -110,7 +116,8 @@ impl Election {
         self.summary_store.on_request(owner, vote_request, is_accepted, trailer, cx.now + times.whole);
         let Some(mut vote) = vote else { return false };
 
-        if vote_request.step == Step::Propose && vote.granted && request.is_forwarded {
+        let may_keep_boot = request.is_forwarded && !peers.supports(owner.id, Capability::NEW_BOOT_AT_REJOIN);
+        if vote_request.step == Step::Propose && vote.granted && may_keep_boot {
             self.ignores_leaves_until = cx.now + times.whole;
         }
         if vote_request.step == Step::PreVote && owner.id != self.me {

@@ -67,6 +67,8 @@ struct UnclaimedLocks {
 pub(super) struct Counters {
     /// Until this time any lock may be held, because this leader has inherited no summary of the held locks.
     holders_unknown_until: Option<Time>,
+    /// The number of counters.
+    len: u16,
     unclaimed: BTreeMap<u16, UnclaimedLocks>,
     /// The number of locks for each (counter index, reservation in lease durations).
     counted: BTreeMap<(u16, u8), u32>,
@@ -81,11 +83,16 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    pub(super) fn inherit(summary: Option<&LockSummary>, settings: &ElectionConfig, now: Time) -> Self {
+    pub(super) fn inherit(
+        summary: Option<&LockSummary>,
+        len: u16,
+        settings: &ElectionConfig,
+        now: Time,
+    ) -> Self {
         let unclaimed = |(index, Counter { count, leases })| {
             (index, UnclaimedLocks { count, until: now + duration_of_leases(leases, settings) })
         };
-        let mut counters = Self { has_changed: true, ..Self::default() };
+        let mut counters = Self { len, has_changed: true, ..Self::default() };
         match summary {
             Some(summary) => counters.unclaimed.extend(summary.counters().map(unclaimed)),
             None => {
@@ -127,7 +134,7 @@ impl Counters {
 
     /// Changes a lock's reservation in the summary from `before` to `after` lease durations. A value of 0
     /// means that the summary does not include the lock.
-    pub(super) fn recount(&mut self, name: &str, index: u16, [before, after]: [u8; 2], now: Time) {
+    pub(super) fn recount(&mut self, name: &str, index: u16, [before, after]: [u8; 2]) {
         if before == after {
             return;
         }
@@ -138,12 +145,8 @@ impl Counters {
             return;
         }
 
-        // A leader that does not know all held locks can grant a lock without waiting for the voters. It has
-        // sent them no summary, so its successor would wait for all locks to expire anyway.
-        if !self.is_unknown(now) {
-            self.version += 1;
-            self.pending.insert(name.to_owned(), self.version);
-        }
+        self.version += 1;
+        self.pending.insert(name.to_owned(), self.version);
     }
 
     /// Changes one lock's reservation from `before` to `after` lease durations, and updates the counter
@@ -180,19 +183,18 @@ impl Counters {
 
     /// Forgets expired inherited locks. The summary also changes as the remaining inherited locks age.
     pub(super) fn expire(&mut self, now: Time) {
-        let has_ended = self.holders_unknown_until.take_if(|until| *until <= now).is_some();
-        self.has_changed |= has_ended || !self.unclaimed.is_empty();
+        self.has_changed |= self.holders_unknown_until.is_some() || !self.unclaimed.is_empty();
+        self.holders_unknown_until.take_if(|until| *until <= now);
         self.unclaimed.retain(|_, locks| now < locks.until);
     }
 
-    /// Returns the lock summary and its version. Returns `None` if the summary is unchanged, or if unknown
-    /// locks may still be held.
+    /// Returns the lock summary and its version. Returns `None` if the summary is unchanged.
     pub(super) fn take_summary(
         &mut self,
         settings: &ElectionConfig,
         now: Time,
     ) -> Option<(u64, LockSummary)> {
-        if self.is_unknown(now) || !core::mem::take(&mut self.has_changed) {
+        if !core::mem::take(&mut self.has_changed) {
             return None;
         }
 
@@ -200,11 +202,17 @@ impl Counters {
         // only after a failover.
         let mut summary = self.summary.clone();
         let expiries = [1, 2, 3].map(|leases| now + duration_of_leases(leases, settings));
-        for (index, UnclaimedLocks { count, until }) in
-            self.unclaimed.iter().filter(|(_, locks)| now < locks.until)
-        {
-            let leases = (1..).zip(expiries).find_map(|(leases, end)| (*until <= end).then_some(leases));
-            summary.add(*index, (*count).into(), leases.unwrap_or(RESERVATION_LEASES_MAX));
+        let leases_until = |until: Time| {
+            let leases = (1..).zip(expiries).find_map(|(leases, end)| (until <= end).then_some(leases));
+            leases.unwrap_or(RESERVATION_LEASES_MAX)
+        };
+        for (index, locks) in self.unclaimed.iter().filter(|(_, locks)| now < locks.until) {
+            summary.add(*index, locks.count.into(), leases_until(locks.until));
+        }
+
+        // Saturated counters pass the rest of the wait for unknown locks on to a successor.
+        if let Some(until) = self.holders_unknown_until.filter(|until| now < *until) {
+            summary.saturate(self.len, leases_until(until));
         }
         Some((self.version, summary))
     }

@@ -8,7 +8,6 @@ use super::counters::Reservation;
 use super::table::{QueueEntry, Requester};
 use super::{Batches, Locks, Timer};
 use crate::base::id::NodeId;
-use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Peer;
@@ -158,8 +157,8 @@ impl Locks {
         !names.is_empty()
     }
 
-    pub(crate) fn cancel_pending_grants(&mut self, now: Time) {
-        self.table.cancel_pending_grants(now);
+    pub(crate) fn cancel_pending_grants(&mut self) {
+        self.table.cancel_pending_grants();
     }
 
     fn respond_all(&mut self, responses: Responses, peers: Peers<'_>, cx: &mut Ctx<'_>) {

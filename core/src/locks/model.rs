@@ -481,6 +481,14 @@ fn locks_with_colliding_hashes_stay_exclusive_across_three_leaders() {
     check(MEMBERS, [2, 1, 0, 2, 3], false, 8);
 }
 
+// Rule E24.
+#[test]
+#[ignore = "long"]
+fn successor_continues_the_wait_for_unknown_locks() {
+    const MEMBERS: &[Member] = &[holder("x", LONG_TTL), waiter("x", LONG_TTL)];
+    check(MEMBERS, [2, 2, 0, 2, 6], false, 8);
+}
+
 // Rule E19.
 #[test]
 #[ignore = "long"]

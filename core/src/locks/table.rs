@@ -137,10 +137,10 @@ impl LockQueue {
     ///
     /// The reservation time in the summary never shrinks. Each increase delays the holder's renewals until
     /// the voters acknowledge it, so waiters that come and go must not cause repeated increases.
-    fn count(&mut self, name: &str, is_used: bool, counters: &mut Counters, now: Time) {
+    fn count(&mut self, name: &str, is_used: bool, counters: &mut Counters) {
         let longest = self.entries.iter().map(|queued| queued.reservation.leases).fold(self.leases, u8::max);
         let leases = if is_used { longest } else { 0 };
-        counters.recount(name, self.counter, [core::mem::replace(&mut self.leases, leases), leases], now);
+        counters.recount(name, self.counter, [core::mem::replace(&mut self.leases, leases), leases]);
     }
 }
 
@@ -198,7 +198,7 @@ impl LockTable {
         settings: &ElectionConfig,
         now: Time,
     ) {
-        let counters = Counters::inherit(inherited, settings, now);
+        let counters = Counters::inherit(inherited, self.limits.counters, settings, now);
         let unlock_retention = Reservation::longest(settings).duration;
         *self =
             Self { lease, token: lease, counters, unlock_retention, limits: self.limits, ..Self::default() };
@@ -350,7 +350,7 @@ impl LockTable {
         };
         let next = queue.entries.iter().enumerate().filter(may_win).min_by_key(|(_, queued)| queued.since);
         let next = next.map(|(index, _)| index);
-        queue.count(name, is_held || next.is_some(), &mut self.counters, now);
+        queue.count(name, is_held || next.is_some(), &mut self.counters);
 
         // Keep an empty queue if its `is_claimed` flag is still needed. Without the flag, this leader would
         // have to assume that an earlier leader's grant of this lock is still valid.
@@ -379,10 +379,10 @@ impl LockTable {
     }
 
     /// Removes the locks without a holder from the summary. The caller must end the lease afterwards.
-    pub(super) fn cancel_pending_grants(&mut self, now: Time) {
+    pub(super) fn cancel_pending_grants(&mut self) {
         for (name, queue) in &mut self.queues {
             if queue.entries.iter().all(|queued| queued.token == 0) {
-                queue.count(name, false, &mut self.counters, now);
+                queue.count(name, false, &mut self.counters);
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Unicast messages, which are forwarded through another member when the direct link fails (rule B24).
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -15,6 +16,12 @@ use crate::wire::{Capability, Forward, Forwarded, Forwarding, Kind, Message, for
 
 /// The number of members whose last forwarder is remembered.
 const FORWARDERS_MAX: usize = 64;
+
+/// The number of searches after which every member has been tried as a forwarder.
+const SEARCH_SHARES: u64 = 4;
+
+/// The maximum number of additional forwarders in one search.
+const SEARCH_WIDTH_MAX: usize = 32;
 
 /// Pairs of a sender and the member that last forwarded a message from it, oldest first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -41,6 +48,9 @@ pub(crate) enum Attempt {
     Retry,
     /// A retry near a deadline. It is forwarded even while delayed acks throttle other retries.
     Urgent,
+    /// An urgent retry that also tries a share of all members as forwarders. Consecutive numbers select different
+    /// shares.
+    Search(u8),
 }
 
 impl Attempt {
@@ -75,6 +85,7 @@ impl Peers<'_> {
                 only(self.intermediary_for(to.id).or_else(|| self.last_forwarder_if_silent(to.id, cx)))
             }
             Attempt::Retry | Attempt::Urgent => self.retry_forwarders(to.id, message, rng),
+            Attempt::Search(number) => self.search_forwarders(to.id, number, message, rng),
         };
 
         for id in forwarders {
@@ -108,6 +119,26 @@ impl Peers<'_> {
         chosen.dedup();
         let random = self.random_peer(rng, |id| is_usable(id) && !chosen.contains(&id));
         chosen.extend(random.map(|peer| peer.id));
+        chosen
+    }
+
+    /// Returns the forwarders of a retry, and one share of the other members. If only one member reaches the
+    /// receiver, random choices would often miss it before the deadline.
+    fn search_forwarders(
+        self,
+        to: NodeId,
+        number: u8,
+        message: &Message<'_>,
+        rng: &mut Rng,
+    ) -> SmallVec<[NodeId; 3]> {
+        let mut chosen = self.retry_forwarders(to, message, rng);
+        let is_in_share = |id: NodeId| id.0 % SEARCH_SHARES == u64::from(number) % SEARCH_SHARES;
+
+        let mut share = Vec::new();
+        self.choose(SEARCH_WIDTH_MAX, rng, &mut share, |id| {
+            is_in_share(id) && id != to && !chosen.contains(&id) && self.can_forward(id, message)
+        });
+        chosen.extend(share);
         chosen
     }
 

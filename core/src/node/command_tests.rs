@@ -95,6 +95,8 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::Write(writes()),
         Command::ChangeRoster(RosterChange::Add { id, seat: Seat::new(name()).domain(name()) }),
         Command::GiveUpVote,
+        Command::KeepVote,
+        Command::ChangeRosterChecked(RosterChange::Add { id, seat: Seat::new(name()).domain(name()) }),
         Command::SetStatus { id, status: NodeStatus::Down },
         Command::SetPriority(int),
         Command::Resign,
@@ -137,6 +139,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::Broadcast(_)
         | Command::Write(_)
         | Command::ChangeRoster(_)
+        | Command::ChangeRosterChecked(_)
         | Command::Kv(_)
         | Command::Query(_)
         | Command::Respond { .. }
@@ -158,6 +161,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::AddPeer(_)
         | Command::RemovePeer(_)
         | Command::GiveUpVote
+        | Command::KeepVote
         | Command::SetStatus { .. }
         | Command::SetPriority(_)
         | Command::Resign

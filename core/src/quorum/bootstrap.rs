@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Quorum, Roster, RosterChange, Timer, View, Voters};
+use super::{Evidence, Quorum, Roster, RosterChange, Timer, View, Voters};
 use crate::api::command::Answer;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -139,6 +139,13 @@ impl Quorum {
         self.bootstrap.is_some()
     }
 
+    /// Whether this node has no roster, is not among the named voters, and has reached none of them.
+    pub(crate) fn lacks_named_voters(&self, peers: Peers<'_>) -> bool {
+        self.bootstrap
+            .as_ref()
+            .is_some_and(|bootstrap| !bootstrap.ids.iter().any(|id| self.is_running(*id, peers)))
+    }
+
     /// Starts or cancels the wait before this node creates the roster. Called at the end of each event.
     pub(crate) fn follow_named_voters(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if self.has_roster() {
@@ -183,7 +190,13 @@ impl Quorum {
         let Some(mut bootstrap) = self.bootstrap.take() else { return };
         if self.role(&bootstrap, peers, cx.now) == bootstrap.role {
             // If the change is rejected, the wait starts again.
-            drop(self.rosters.change(RosterChange::Replace(bootstrap.roster.clone()), None, peers, cx));
+            drop(self.rosters.change(
+                RosterChange::Replace(bootstrap.roster.clone()),
+                Evidence::View,
+                None,
+                peers,
+                cx,
+            ));
             bootstrap.role = Role::Passive;
         }
 

@@ -7,10 +7,12 @@
 //! ```
 
 mod change;
+mod confirm;
 mod disk;
 mod fetch;
 mod local;
 mod replicas;
+mod roll_call;
 mod verify;
 mod vote_removal;
 
@@ -32,11 +34,15 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::{ConfigError, Rejected};
 use crate::membership::{Peers, RosterUpdate};
+use crate::wire::Founders;
+use confirm::Confirmation;
 use disk::Disk;
 use fetch::{Fetch, ResponseLimiter};
+use roll_call::RollCall;
 
 pub(crate) use local::LocalRoster;
 pub(crate) use replicas::RegisterReplicas;
+pub(crate) use roll_call::Evidence;
 
 /// The roster timers. Timers that are due at the same time fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,6 +55,8 @@ pub(super) enum Timer {
     Unverified,
     /// The next requested vote removal is due.
     VoteRemoval,
+    /// The voters that could confirm the roster may be pinged again.
+    Confirmation,
 }
 
 /// A roster change that has not yet been passed to membership.
@@ -83,6 +91,12 @@ pub(crate) struct Rosters {
     last_publish_token: u64,
     /// The replica set of the registers. It is updated before each event that can change the voters.
     pub(crate) register_replicas: RegisterReplicas,
+    /// Whether the registers still need this node's copy. It is updated while the node gives up its vote.
+    pub(crate) is_register_replica: bool,
+    roll_call: Option<RollCall>,
+    confirmation: Confirmation,
+    /// The processes for which this node confirms the current roster, as its author.
+    founders: Founders,
     pub(crate) disk: Disk,
     /// Whether the member map restored from disk may be published, because it belongs to this generation.
     pub(crate) trusts_disk: bool,
@@ -122,6 +136,10 @@ impl Rosters {
             last_publish_token: 0,
             register_replicas: RegisterReplicas::Unused,
             disk: Disk::new(boot.name.clone(), local.roster_ref, slot(Slot::Life).is_some()),
+            is_register_replica: false,
+            roll_call: None,
+            confirmation: Confirmation::default(),
+            founders: Founders::default(),
             trusts_disk: false,
             archived: None,
             reported_generation: Life::UNKNOWN,
@@ -167,7 +185,9 @@ impl Rosters {
     pub(crate) fn take_update(&mut self, durable: bool) -> Option<RosterUpdate<'_>> {
         let is_local_change = self.pending_event.take()? == RosterEvent::Local;
         let roster_ref = self.local.roster_ref;
-        if !durable || self.disk.has(roster_ref.version) {
+        if !self.local.is_confirmed {
+            self.advertised = RosterRef::NONE.adopted_by(roster_ref);
+        } else if !durable || self.disk.has(roster_ref.version) {
             self.advertised = roster_ref;
         }
 
@@ -175,6 +195,7 @@ impl Rosters {
         Some(RosterUpdate {
             roster,
             advertised: self.advertised,
+            founders: (self.advertised == roster_ref).then_some(&self.founders),
             is_unverified: roster_ref.is_unverified(),
             is_local_change,
         })
@@ -215,13 +236,15 @@ impl Rosters {
         cx: &mut Ctx<'_>,
     ) {
         let overruled = roster_ref.version.number() == self.local.roster_ref.version.number();
-        self.local = LocalRoster { me: self.local.me, roster: Some(roster), roster_ref, bytes };
+        self.local = LocalRoster { roster: Some(roster), roster_ref, bytes, ..self.local };
         self.pending_event = Some(pending_event);
         self.has_changed = true;
 
         self.dormant_from = None;
         self.awaits_first_roster = false;
         self.committed_at = None;
+        self.roll_call = None;
+        self.founders = Founders::default();
         if roster_ref.is_verified {
             self.deadlines.cancel(Timer::Unverified);
         }
@@ -236,6 +259,7 @@ impl Rosters {
                 Timer::Dormancy => self.pending_event = Some(RosterEvent::External),
                 Timer::Fetch => self.fetch_newer(peers, cx),
                 Timer::Unverified => self.on_verification_timeout(peers, cx),
+                Timer::Confirmation => self.has_changed = true,
                 Timer::VoteRemoval => self.remove_next_vote(token, peers, cx),
             }
         }
@@ -245,7 +269,10 @@ impl Rosters {
     pub(super) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.try_verify(peers, cx);
         self.update_disk_trust(peers);
-        self.disk.write(self.local.roster_ref, &self.local.bytes, cx);
+        self.try_confirm(peers, cx);
+        if self.local.is_confirmed {
+            self.disk.write(self.local.roster_ref, &self.local.bytes, cx);
+        }
         self.update_committed(peers, cx);
         self.schedule_vote_removal(peers, cx);
         if has_left(peers) {
@@ -255,7 +282,9 @@ impl Rosters {
 
     /// Persists the roster and cancels any fetch, because this node has stopped.
     pub(crate) fn on_stopped(&mut self, cx: &mut Ctx<'_>) {
-        self.disk.finish(self.local.roster_ref, &self.local.bytes, cx);
+        if self.local.is_confirmed {
+            self.disk.finish(self.local.roster_ref, &self.local.bytes, cx);
+        }
         self.fetch = None;
         self.awaits_first_roster = false;
         self.deadlines.cancel(Timer::Fetch);

@@ -34,6 +34,12 @@ pub(super) trait Directory {
     /// Returns the known members that advertise a table, in any state and of any generation.
     fn table_holders(&self) -> Vec<NodeId>;
 
+    /// Returns the priority of another live member that stands for election.
+    fn candidate_priority(&self, id: NodeId) -> Option<u32>;
+
+    /// Returns whether a member waits for the removal of its vote.
+    fn gives_up_vote(&self, id: NodeId) -> bool;
+
     /// Returns the highest fencing token that this node has issued under its lease.
     fn last_token(&self, lease: u64) -> u64;
 
@@ -90,6 +96,8 @@ pub(super) struct Output {
     pub(super) next_wake: Option<Time>,
     /// A stored fencing token that this leader's tokens do not exceed, so that it needs a new lease.
     pub(super) token_to_exceed: Option<u64>,
+    /// The voter to which this leader must hand over, because its own replica keeps it from serving.
+    pub(super) successor: Option<NodeId>,
     /// The fences of this node's requests that the registers have refused.
     pub(super) refused_fences: Vec<Fence>,
 }
@@ -116,6 +124,7 @@ pub(super) struct Env<'a> {
     pub(super) settings: &'a RegistersConfig,
     pub(super) limits: &'a Limits,
     pub(super) request_timeout: Duration,
+    pub(super) lease_duration: Duration,
     /// The time to wait for a response before the first retry.
     pub(super) response_timeout: Duration,
     pub(super) rng: &'a mut Rng,

@@ -1,6 +1,7 @@
 //! The Paxos proposer: starts and ends terms as the lease comes and goes, and responds to clients.
 
 use alloc::collections::BTreeMap;
+use alloc::vec;
 use alloc::vec::Vec;
 use core::mem::discriminant;
 use core::task::Poll;
@@ -8,6 +9,7 @@ use core::task::Poll;
 use serde::{Deserialize, Serialize};
 
 use super::env::{Env, RetryTimer};
+use super::handover::best_candidate;
 use super::message::{Ack, Ballot, ReplicaSet, Reply};
 use super::replica::{Replica, Source};
 use super::sessions::{ClientId, Sessions};
@@ -278,7 +280,14 @@ impl Leader {
                 self.on_committed(env);
             }
             Ok(takeover) => self.adopt(takeover, replica, env),
+            Err(Obstacle::Waiting) if term.rounds.latest_ack(env.me).is_none() => {
+                env.out.successor = term.successors.for_slow_disk(&term.rounds, term.waiting_since, env);
+            }
             Err(Obstacle::Waiting) => {}
+            Err(Obstacle::LocalConflict(others)) => {
+                term.blocked_by = Some(RegisterState::NeedsRecovery(vec![env.me]));
+                env.out.successor = best_candidate(&others, env);
+            }
             Err(Obstacle::Blocked(state)) => term.blocked_by = Some(state),
             Err(Obstacle::Refused(reason)) => {
                 self.finish_recovery(Err(reason.into()), env);

@@ -70,14 +70,17 @@ pub(super) fn next_sets(
         return Some(vec![current.clone()]);
     }
 
-    // A new voter that has not caught up would count as a wiped disk, so the set waits for it.
+    // A new voter that has not caught up would count as a wiped disk, so the set omits it. Until all
+    // have caught up, the set also keeps its former voters.
     let process = |id: NodeId| caught_up(id).or_else(|| current.get(&id).copied());
     let follows_voters = voters.len() <= REPLICAS_MAX && voters.iter().all(|id| process(*id).is_some());
-    let ids = if follows_voters { voters.to_vec() } else { current.keys().copied().collect() };
+    let kept = current.keys().filter(|_| !follows_voters);
 
     let mut next = ReplicaSet::new();
-    for id in ids {
-        next.insert(id, process(id)?);
+    for id in kept.chain(voters) {
+        if let Some(process) = process(*id).filter(|_| next.len() < REPLICAS_MAX) {
+            next.insert(*id, process);
+        }
     }
 
     let has_majority = next.keys().filter(|id| caught_up(**id).is_some()).count() > next.len() / 2;

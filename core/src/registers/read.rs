@@ -147,7 +147,7 @@ impl View<'_> {
         let is_admitted = self.registers.active.as_ref().is_some_and(|active| {
             let replica = &active.protocol.replica;
             let has_conflict = replica.refused.is_some() || active.protocol.leader.is_blocked_by(me);
-            !has_conflict && replica.status().is_admitted_by(me, &replica.table.sets)
+            replica.has_caught_up && !has_conflict && replica.status().is_admitted_by(me, &replica.table.sets)
         });
 
         self.registers.is_supported && !is_admitted && self.is_in_use() && self.services.can_admit(me)

@@ -56,6 +56,8 @@ pub(super) struct Replica {
     pub(super) trusts_disk: bool,
     /// Whether this process was resumed from a memory snapshot, and has not been admitted again.
     may_be_rolled_back: bool,
+    /// Whether this process has reached a leader's table since its start.
+    pub(super) has_caught_up: bool,
     pub(super) disk: Option<Disk>,
     /// The latest encoded entries, each with the stamp that precedes it.
     tail: VecDeque<(Stamp, Vec<u8>)>,
@@ -234,6 +236,7 @@ impl Replica {
         // A round may span several datagrams, so only entries missing before this datagram count as a gap.
         let stamp = self.status().current_stamp();
         if stamp >= latest.head {
+            self.has_caught_up = true;
             self.download = None;
             self.acknowledge(latest, env);
         } else if stamp < previous && self.download.is_none() {
@@ -365,6 +368,7 @@ impl Replica {
             env,
         );
         self.apply_buffered(env.limits);
+        self.has_caught_up |= self.status().current_stamp() > before;
         self.acknowledge(latest, env);
     }
 

@@ -82,6 +82,9 @@ impl<'a> Services<'a> {
         if let Some(token) = out.token_to_exceed {
             cx.signals.push(Signal::TokenUsed(token));
         }
+        if let Some(successor) = out.successor {
+            cx.signals.push(Signal::HandOver(successor));
+        }
         for fence in out.refused_fences {
             cx.signals.push(Signal::Fenced(fence));
         }
@@ -122,6 +125,15 @@ impl Directory for Services<'_> {
 
     fn table_holders(&self) -> Vec<NodeId> {
         self.peers.members_with(Capability::RegisterTable).collect()
+    }
+
+    fn candidate_priority(&self, id: NodeId) -> Option<u32> {
+        let (_, _, candidacy) = self.peers.candidate(id)?;
+        candidacy.stands.then_some(candidacy.priority)
+    }
+
+    fn gives_up_vote(&self, id: NodeId) -> bool {
+        self.peers.gives_up_vote(id)
     }
 
     fn last_token(&self, lease: u64) -> u64 {

@@ -49,6 +49,8 @@ pub(super) enum Obstacle {
     Waiting,
     /// An operator must act.
     Blocked(RegisterState),
+    /// This leader's own copy conflicts with the table to continue. These members could continue it.
+    LocalConflict(Vec<NodeId>),
     /// The requested recovery is impossible.
     Refused(Rejected),
 }
@@ -148,7 +150,8 @@ fn continue_table(
         ))
     };
     if conflicting.contains(&env.me) {
-        return Err(conflict());
+        let others = rounds.latest_acks().map(|(id, _)| id).filter(|id| !conflicting.contains(id));
+        return Err(Obstacle::LocalConflict(others.collect()));
     }
     let response = |id| rounds.response(id).filter(|_| !conflicting.contains(&id));
 

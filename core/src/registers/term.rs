@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::env::{Env, WINDOW_BYTES};
+use super::handover::Successors;
 use super::message::{Ballot, Blob, Change, Entry, Outcome, ReplicaSet, Stamp};
 use super::quorum::{Quorum, count_responses, next_sets};
 use super::replica::Replica;
@@ -46,6 +47,7 @@ pub(super) struct Term {
     pub(super) waiting_since: Time,
     pub(super) rounds: Rounds,
     pub(super) survey: Survey,
+    pub(super) successors: Successors,
     /// The highest fencing token that this term has accepted.
     pub(super) highest_token: u64,
     /// Whether the term may only finish its round, because the lease has ended or a later term exists.
@@ -66,6 +68,7 @@ impl Term {
             waiting_since: now,
             rounds: Rounds::new(ballot),
             survey: Survey::default(),
+            successors: Successors::default(),
             highest_token: 0,
             is_ending: false,
             blocked_by: None,
@@ -77,6 +80,8 @@ impl Term {
 
     /// Updates the members that get this term's requests.
     pub(super) fn update_followers(&mut self, env: &Env<'_>) {
+        self.find_uninformed_leavers(env);
+
         let Self { rounds, sets, removed, .. } = self;
         removed.retain(|(id, stamp)| {
             env.reachable_boot(*id).is_some_and(|boot| !rounds.has_refused(*id, boot))
@@ -90,6 +95,20 @@ impl Term {
         }
         for id in followers {
             rounds.add_follower(*id);
+        }
+    }
+
+    /// Adds the leaving members that an earlier term has removed from the replica set, but not informed.
+    fn find_uninformed_leavers(&mut self, env: &Env<'_>) {
+        let Some(proposal) = self.rounds.proposal().filter(|_| self.sets == self.committed_sets) else {
+            return;
+        };
+
+        for (id, ack) in self.survey.responses() {
+            let lists_itself = ack.sets.iter().any(|set| set.contains_key(&id));
+            if lists_itself && env.directory.gives_up_vote(id) && proposal.supersedes(ack.lineage()) {
+                self.removed.push((id, proposal.stamp));
+            }
         }
     }
 

@@ -75,6 +75,13 @@ impl UnconfirmedWrites {
         self.0.iter().find(|write| write.overdue_at <= now).map(|write| write.slot)
     }
 
+    /// Whether a write of the registers has had no confirmation for `limit`.
+    pub(super) fn has_stalled_registers(&self, limit: Duration, now: Time) -> bool {
+        let mut writes =
+            self.0.iter().filter(|write| matches!(write.slot, Slot::Registers | Slot::RegistersLog));
+        writes.any(|write| write.overdue_at + limit <= now + OVERDUE_AFTER)
+    }
+
     /// Whether the latest write to this slot is unconfirmed.
     pub(crate) fn contains(&self, slot: Slot) -> bool {
         self.0.iter().any(|write| write.slot == slot)

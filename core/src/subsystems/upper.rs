@@ -12,6 +12,7 @@ use super::leave::Leave;
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::Answer;
 use crate::base::deadlines::soonest;
+use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::broadcast::Broadcast;
 use crate::config::{Config, ElectionMode};
@@ -22,7 +23,7 @@ use crate::kv::Kv;
 use crate::locks::Locks;
 use crate::membership::{Membership, Peers};
 use crate::query::Queries;
-use crate::quorum::Quorum;
+use crate::quorum::{Evidence, Quorum, RosterChange};
 use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Peer, TABLES};
 use crate::registers::{self, Registers};
 use crate::shards::{Services, Shards};
@@ -291,8 +292,24 @@ impl UpperLayers {
         (registers, registers::Services::new(peers, quorum, election, locks))
     }
 
-    /// On the leader, passes the replica set of the registers to the roster, which may be about to change.
-    pub(super) fn pass_replicas_to_quorum(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+    pub(super) fn change_roster(
+        &mut self,
+        change: RosterChange,
+        evidence: Evidence,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        self.pass_replicas_to_quorum(peers, cx);
+        self.quorum.rosters.change(change, evidence, self.election.leads(cx.config, cx.now), peers, cx)
+    }
+
+    /// Passes the replica set of the registers to the roster, which may be about to change.
+    fn pass_replicas_to_quorum(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let me = self.quorum.rosters.local.me;
+        if peers.gives_up_vote(me) {
+            self.quorum.rosters.is_register_replica = self.registers.replica_set().contains(&me);
+        }
+
         if self.lease(cx).is_some() {
             let (registers, services) = self.register_services(peers);
             self.quorum.rosters.register_replicas = registers.replicas(services);
@@ -358,8 +375,14 @@ impl UpperLayers {
     /// Removes the locks without a holder from the summary of held locks before the lease is released. The
     /// next leader can then grant these locks without waiting.
     pub(super) fn prepare_handover(&mut self, cx: &mut Ctx<'_>) {
-        self.locks_mut(cx).cancel_pending_grants(cx.now);
+        self.locks_mut(cx).cancel_pending_grants();
         self.pass_lock_summary_to_election(cx);
+    }
+
+    /// Passes the lease to another voter. This node remains a candidate.
+    pub(super) fn hand_over(&mut self, successor: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.prepare_handover(cx);
+        self.election.hand_over(successor, peers, cx);
     }
 
     /// Declares that the cluster is new, so this node need not wait for earlier leases and locks to expire

@@ -38,6 +38,9 @@ capabilities! {
 impl Capability {
     /// The member responds to queries. Release 0.1.1 added queries and the KV store, so one flag covers both.
     pub(crate) const QUERY: Self = Self::Kv;
+
+    /// The member takes a new boot number when it rejoins. Release 0.1.3 added this and the registers.
+    pub(crate) const NEW_BOOT_AT_REJOIN: Self = Self::Registers;
 }
 
 /// A set of capabilities, as bits of the flags byte.

@@ -12,6 +12,9 @@ use super::sizes::MESSAGE_BYTES;
 const SPARSE_FORMAT: u8 = 1;
 /// The format that lists the values of all counters.
 const DENSE_FORMAT: u8 = 2;
+/// The format for saturated counters: their lowest value, and then the higher ones as in the sparse format.
+/// Earlier releases take it for a missing summary.
+const SATURATED_FORMAT: u8 = 3;
 const SPARSE_ENTRY_BYTES: usize = 3;
 
 /// The bytes after the fields of a lease message. Earlier releases ignore them.
@@ -120,6 +123,15 @@ impl LockSummary {
         self.set(index, Counter { count: sum.min(Counter::SATURATED), leases: counter.leases.max(leases) });
     }
 
+    /// Declares that any lock of the first `len` counters may be held for `leases` lease durations.
+    pub(crate) fn saturate(&mut self, len: u16, leases: u8) {
+        let lowest = Counter { count: Counter::SATURATED, leases }.to_byte();
+        self.0.resize(self.0.len().max(len.into()), 0);
+        for byte in &mut self.0[..len.into()] {
+            *byte = lowest.max(*byte | Counter::SATURATED);
+        }
+    }
+
     /// Merges another summary by taking the maximum of each counter.
     pub(crate) fn merge(&mut self, other: &Self) {
         for (index, Counter { count, leases }) in other.counters() {
@@ -128,12 +140,17 @@ impl LockSummary {
         }
     }
 
-    /// Returns the shorter of the two encodings.
+    /// Returns the shortest encoding.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let used = self.0.iter().filter(|byte| **byte != 0).count();
+        let is_saturated = self.0.len() == usize::from(Self::COUNTERS)
+            && self.0.iter().all(|byte| byte & Counter::SATURATED == Counter::SATURATED);
+        let base = if is_saturated { self.0.iter().copied().min().unwrap_or(0) } else { 0 };
+
+        let used = self.0.iter().filter(|byte| **byte != base).count();
         if used * SPARSE_ENTRY_BYTES < usize::from(Self::COUNTERS) {
-            let mut bytes = Vec::from([SPARSE_FORMAT]);
-            for (index, counter) in self.counters() {
+            let mut bytes =
+                if is_saturated { Vec::from([SATURATED_FORMAT, base]) } else { Vec::from([SPARSE_FORMAT]) };
+            for (index, counter) in self.counters().filter(|(_, counter)| counter.to_byte() != base) {
                 bytes.put_u16(index);
                 bytes.put_u8(counter.to_byte());
             }
@@ -150,6 +167,10 @@ impl LockSummary {
     /// means that the held locks are unknown.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut summary = Self::default();
+        if let [SATURATED_FORMAT, base, ..] = bytes {
+            summary.saturate(Self::COUNTERS, Counter::from_byte(*base).leases);
+        }
+
         let mut add = |index: u16, byte: u8| {
             let Counter { count, leases } = Counter::from_byte(byte);
             if count > 0 && index < Self::COUNTERS {
@@ -159,7 +180,9 @@ impl LockSummary {
         };
 
         match bytes {
-            [SPARSE_FORMAT, entries @ ..] if entries.len().is_multiple_of(SPARSE_ENTRY_BYTES) => {
+            [SPARSE_FORMAT, entries @ ..] | [SATURATED_FORMAT, _, entries @ ..]
+                if entries.len().is_multiple_of(SPARSE_ENTRY_BYTES) =>
+            {
                 for entry in entries.chunks_exact(SPARSE_ENTRY_BYTES) {
                     add(u16::from_le_bytes([entry[0], entry[1]]), entry[2])?;
                 }

@@ -6,6 +6,7 @@ use super::capability::Capability;
 use super::codec::{Put, Reader, read_prefixed, utf8};
 use super::election::Candidacy;
 use super::error::DecodeError;
+use super::founders::{FOUNDERS_TAG, Founders};
 use super::key_ids::KeyIds;
 use super::sizes::PROFILE_FIXED_BYTES;
 use crate::base::limits::{TAGS_BYTES_MAX, ZONE_BYTES_MAX};
@@ -93,6 +94,11 @@ impl<'a> Profile<'a> {
         self.extensions().roster
     }
 
+    /// Returns whether the member confirms its roster for the process with this boot number.
+    pub(crate) fn lists_founder(self, boot: u64) -> bool {
+        Founders::lists(self.extensions().founders, boot)
+    }
+
     pub(crate) fn zone(self) -> &'a str {
         let mut rest = Reader::new(self.rest);
         read_prefixed(&mut rest, ZONE_BYTES_MAX, "zone").and_then(utf8).expect(VALIDATED)
@@ -120,7 +126,7 @@ impl<'a> Profile<'a> {
         KeyIds::find(&mut tail).expect(VALIDATED)
     }
 
-    fn extensions(self) -> Extensions {
+    fn extensions(self) -> Extensions<'a> {
         self.tail().and_then(|mut tail| Extensions::read(&mut tail)).expect(VALIDATED)
     }
 }
@@ -167,15 +173,16 @@ pub(super) const ROSTER_TAG: u8 = 2;
 
 /// The known extensions of a record.
 #[derive(Clone, Copy, Debug, Default)]
-struct Extensions {
+struct Extensions<'a> {
     /// The member's fencing token if it is the leader, or 0.
     leader_token: u64,
     roster: Option<HeldRoster>,
+    founders: &'a [u8],
 }
 
-impl Extensions {
+impl<'a> Extensions<'a> {
     /// Decodes a record's extensions, after skipping the unused list of key ids that precedes them.
-    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let key_count = usize::from(reader.u8()?);
         reader.bytes(4 * key_count)?;
 
@@ -190,6 +197,7 @@ impl Extensions {
                         value.first_chunk().map_or(0, |token| u64::from_le_bytes(*token))
                 }
                 ROSTER_TAG => extensions.roster = HeldRoster::read(value),
+                FOUNDERS_TAG => extensions.founders = value,
                 _ => {}
             }
         }

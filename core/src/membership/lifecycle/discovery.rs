@@ -49,6 +49,10 @@ pub(in crate::membership) struct Lookups {
 }
 
 impl Lookups {
+    pub(in crate::membership) fn is_used(&self) -> bool {
+        self.state != Lookup::Unused
+    }
+
     pub(in crate::membership) fn is_resolving(&self) -> bool {
         self.state == Lookup::Resolving
     }

@@ -54,12 +54,25 @@ pub(in crate::membership) struct JoinTargets {
     pub(in crate::membership) since: Time,
     /// Until this time, this node expects members whose addresses it does not know yet.
     pub(in crate::membership) expected_until: Time,
+    pub(in crate::membership) company: Company,
     /// The earliest time of the next notice about unresponsive seeds.
     next_notice_at: Time,
     notice_backoff: Duration,
     /// The current event's Joins that must be sent from a new source port.
     #[serde(skip)]
     pub(in crate::membership) new_port_joins: Vec<TemporaryPortDatagram>,
+}
+
+/// What this node knows about other members before it has reached any (rule D16).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::membership) enum Company {
+    Unknown,
+    /// The application has named voters, and this node is not one of them.
+    Voters,
+    /// This node is one of several named voters. Without any address to try, it is the first to start.
+    FellowVoters,
+    /// An operator has declared the other voters lost, so this node continues although no seed responds.
+    Lost,
 }
 
 /// A datagram that must be sent from a temporary port instead of the main socket.
@@ -147,6 +160,7 @@ impl JoinTargets {
             has_reached_member: false,
             since: Time::ZERO,
             expected_until: Time::ZERO,
+            company: Company::Unknown,
             next_notice_at: Time::ZERO,
             notice_backoff: NOTICE_BACKOFF_MIN,
             new_port_joins: Vec::new(),

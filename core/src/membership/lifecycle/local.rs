@@ -21,7 +21,9 @@ use crate::membership::paths::ObservedAddr;
 use crate::membership::rules::{self, Claim, Visibility};
 use crate::membership::table::Update;
 use crate::membership::{Members, Membership, Reply, Source};
-use crate::wire::{Accused, Candidacy, Capabilities, KeyIds, Record, RecordBuffer, RecordFields, Trust};
+use crate::wire::{
+    Accused, Candidacy, Capabilities, Founders, KeyIds, Record, RecordBuffer, RecordFields, Trust,
+};
 
 /// The contents of the local record, and the identity of this process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,6 +52,7 @@ pub(in crate::membership) struct LocalMember {
     pub(in crate::membership) candidacy: Candidacy,
     /// Whether this node gives up its vote.
     pub(in crate::membership) gives_up_vote: bool,
+    pub(in crate::membership) founders: Founders,
     /// The capabilities that this node advertises.
     pub(in crate::membership) capabilities: Capabilities,
     /// The ids of the encryption keys that this node accepts.
@@ -81,6 +84,7 @@ impl LocalMember {
             roster_ref: RosterRef::NONE,
             candidacy: config.election.candidacy(),
             gives_up_vote: false,
+            founders: Founders::default(),
             capabilities: Capabilities::INITIAL,
             key_ids: KeyIds::UNSEALED,
             epoch_write_serial: 0,
@@ -123,6 +127,7 @@ impl LocalMember {
         let mut record = fields.encode_with(self.capabilities);
         self.roster_ref.append_to(&mut record);
         self.key_ids.append_to(&mut record);
+        self.founders.append_to(&mut record);
         record
     }
 }

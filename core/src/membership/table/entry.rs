@@ -136,6 +136,11 @@ impl<'a> Entry<'a> {
         self.profile().map(Profile::candidacy)
     }
 
+    /// Whether the member confirms its roster for the process with this boot number (rule E33).
+    pub(in crate::membership) fn lists_founder(self, boot: u64) -> bool {
+        self.profile().is_some_and(|profile| profile.lists_founder(boot))
+    }
+
     /// The roster that the member advertises.
     pub(in crate::membership) fn roster_ref(self) -> Option<RosterRef> {
         self.profile().map(RosterRef::of)

@@ -3,14 +3,14 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{RosterEvent, Rosters};
+use super::{Evidence, RosterEvent, Rosters};
 use crate::api::command::Answer;
 use crate::api::life::Life;
 use crate::api::roster::{Roster, RosterChange, RosterVersion, Rule, Seat};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::config::ElectionMode;
-use crate::context::Ctx;
+use crate::context::{Ctx, Signal};
 use crate::error::Rejected;
 use crate::membership::Peers;
 
@@ -19,6 +19,7 @@ impl Rosters {
     pub(crate) fn change(
         &mut self,
         change: RosterChange,
+        evidence: Evidence,
         token: Option<u64>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
@@ -32,6 +33,15 @@ impl Rosters {
             || !is_forced && self.local.roster.as_ref().is_some_and(|current| current.leased);
         if !is_forced && roster.leased {
             self.require_safe_change(&roster, token, peers, cx)?;
+
+            let changes_voters = self
+                .local
+                .roster
+                .as_ref()
+                .is_some_and(|current| !current.usable_voters().eq(roster.usable_voters()));
+            if changes_voters && evidence == Evidence::RollCall {
+                self.require_roll_call(&roster, peers, cx)?;
+            }
         }
 
         if roster.rule == Rule::ActiveDomains {
@@ -43,13 +53,22 @@ impl Rosters {
             }
         }
 
-        if self.local.roster.as_ref() != Some(&roster) {
+        // Wiped voters need a new roster for their confirmation, even if its content is the same (rule E33).
+        let is_founded = is_forced || self.local.roster.is_none();
+        if self.local.roster.as_ref() != Some(&roster) || is_forced && cx.extended.election.confirm_roster {
             let generation = match &self.local.roster {
                 None => Life::from_random(self.rng.next_u64()),
                 Some(current) if is_forced => forced_generation(self.local.generation(), current, &roster)?,
                 Some(_) => self.local.generation(),
             };
             self.publish(roster, generation, 1 + u32::from(is_forced), cx)?;
+        }
+
+        if is_founded {
+            self.confirm_founders(peers, cx);
+        }
+        if is_forced && self.local.is_last_voter() {
+            cx.signals.push(Signal::SoleVoterForced);
         }
         Ok(Answer::Roster(self.local.roster_ref.version))
     }

@@ -18,7 +18,7 @@ use crate::context::Ctx;
 use crate::error::Misbehavior;
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Peer;
-use crate::wire::{RosterAsk, RosterPart};
+use crate::wire::{Founders, RosterAsk, RosterPart};
 
 /// The maximum number of parts in the response to one request.
 const PARTS_PER_RESPONSE: usize = 8;
@@ -119,6 +119,8 @@ impl Rosters {
 
         if theirs.version == local.version {
             self.archive_if_foreign(theirs, id, cx);
+            self.doubt_if_first(theirs, cx);
+            self.founders = Founders::default();
             self.local.roster_ref = local.replaced_by(theirs, &self.local.bytes);
             self.pending_event.get_or_insert(RosterEvent::External);
         } else if self.fetch.as_ref().is_none_or(|fetch| theirs.supersedes(fetch.roster_ref)) {
@@ -242,6 +244,7 @@ impl Rosters {
 
         if local.should_adopt(theirs) {
             self.archive_if_foreign(theirs, from, cx);
+            self.doubt_if_first(theirs, cx);
             let roster_ref = local.replaced_by(theirs, &bytes);
             self.adopt(roster, roster_ref, bytes, RosterEvent::External, cx);
         }

@@ -19,6 +19,8 @@ pub(crate) struct LocalRoster {
     pub(crate) me: NodeId,
     pub(crate) roster: Option<Roster>,
     pub(crate) roster_ref: RosterRef,
+    /// False while this node may have lost a later roster, and so must not vote (rule E33).
+    pub(crate) is_confirmed: bool,
     /// The encoded roster, which other members fetch.
     pub(super) bytes: Vec<u8>,
 }
@@ -27,13 +29,25 @@ impl LocalRoster {
     /// Restores the roster from its slot, if any. The roster starts unverified, because it may be stale.
     pub(super) fn new(me: NodeId, slot: Option<&[u8]>, generations: &Lives) -> Option<Self> {
         let Some(slot) = slot else {
-            return Some(Self { me, roster: None, roster_ref: RosterRef::NONE, bytes: Vec::new() });
+            return Some(Self {
+                me,
+                roster: None,
+                roster_ref: RosterRef::NONE,
+                is_confirmed: true,
+                bytes: Vec::new(),
+            });
         };
 
         let (version, bytes) = slot.split_first_chunk()?;
         let version = RosterVersion(u32::from_le_bytes(*version));
         let roster_ref = RosterRef { generation: Some(generations.of(version)), version, is_verified: false };
-        Some(Self { me, roster: Some(Roster::read(bytes).ok()?), roster_ref, bytes: bytes.to_vec() })
+        Some(Self {
+            me,
+            roster: Some(Roster::read(bytes).ok()?),
+            roster_ref,
+            is_confirmed: true,
+            bytes: bytes.to_vec(),
+        })
     }
 
     /// Returns the roster if it is verified.

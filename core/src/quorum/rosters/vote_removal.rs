@@ -7,7 +7,7 @@
 //! The flag survives a leave for as long as the record is gossiped. Each vote is removed in a separate roster
 //! change (rule E2).
 
-use super::{Rosters, Timer};
+use super::{Evidence, Rosters, Timer};
 use crate::api::command::Answer;
 use crate::api::roster::{Roster, RosterChange};
 use crate::base::id::NodeId;
@@ -65,7 +65,12 @@ impl Rosters {
     /// own request once its vote is gone.
     pub(super) fn remove_next_vote(&mut self, token: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if peers.gives_up_vote(self.local.me) && self.is_removal_complete(peers) {
-            cx.signals.push(Signal::GivesUpVote(false));
+            // The application may leave once the flag is clear, so the registers must not need its copy.
+            if self.is_register_replica && !self.local.is_voter() {
+                self.schedule_vote_removal(peers, cx);
+            } else {
+                cx.signals.push(Signal::GivesUpVote(false));
+            }
         }
 
         let Some(roster) = self.local.followed() else { return };
@@ -75,12 +80,12 @@ impl Rosters {
         let Some(next) = self.next_vote_to_remove(token, peers, cx) else { return };
         let change = RosterChange::Replace(roster.without_vote(next));
 
-        // Retry on a timer only if the previous roster change is not committed yet. Any other rejection
-        // persists until the view changes.
-        if let (Err(Rejected::RosterUnsettled), Some(since)) =
-            (self.change(change, token, peers, cx), self.committed_at)
+        // Retry on a timer only if the previous roster change is not committed yet, or the voters have not
+        // responded. Any other rejection persists until the view changes.
+        if let (Err(Rejected::RosterUnsettled | Rejected::AwaitingVoters), Some(since)) =
+            (self.change(change, Evidence::RollCall, token, peers, cx), self.committed_at)
         {
-            // If the previous change has settled, the removal waits for the replica set of the registers.
+            // If the previous change has settled, the removal waits for the registers or the roll call.
             let settled_at = since + cx.config.election.grant();
             let retry_at =
                 if cx.now < settled_at { settled_at } else { cx.now + cx.config.membership.gossip_interval };
@@ -98,7 +103,8 @@ impl Rosters {
     }
 
     /// Returns the voter whose vote this node removes next. Stopped voters come first, because the majority
-    /// needs the running voters. The leader comes last, because it cannot lead without a vote.
+    /// needs the running voters. A leader that has found no successor comes last, because it cannot lead
+    /// without a vote.
     fn next_vote_to_remove(&self, token: Option<u64>, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<NodeId> {
         let only_leader_changes_roster = self.only_leader_changes_roster(cx);
         if self.local.is_last_voter() || only_leader_changes_roster && token.is_none() {
@@ -276,8 +282,12 @@ mod tests {
 
     // Rule E18.
     #[test]
-    fn leader_removes_own_vote_last() {
+    fn leader_without_a_successor_removes_own_vote_last() {
         let mut lan = cluster(4, ElectionMode::Lease);
+        for id in [2, 3, 4] {
+            lan.command(id, Command::Resign);
+        }
+        lan.run(1_000);
         for id in [1, 3] {
             lan.command(id, Command::GiveUpVote);
         }
@@ -288,7 +298,7 @@ mod tests {
 
         lan.run(CONVERGENCE_MS);
         assert_eq!(lan.voters(), [2, 4]);
-        assert!(!lan.is_removing_vote(1) && matches!(lan.leader_id(), Some(2 | 4)));
+        assert!(!lan.is_removing_vote(1));
     }
 
     // Rule E18.
@@ -299,9 +309,9 @@ mod tests {
             lan.command(id, Command::GiveUpVote);
         }
         lan.run(CONVERGENCE_MS);
-        assert_eq!(lan.voters(), [1]);
-        assert!(!lan.is_removing_vote(1), "the last voter clears its flag");
-        assert_eq!(lan.refused(1, Command::GiveUpVote), Rejected::LastVoter);
+        let [last] = lan.voters()[..] else { panic!("{:?}", lan.voters()) };
+        assert!(!lan.is_removing_vote(last), "the last voter clears its flag");
+        assert_eq!(lan.refused(last, Command::GiveUpVote), Rejected::LastVoter);
     }
 
     // Rule E18.

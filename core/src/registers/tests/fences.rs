@@ -16,15 +16,15 @@ impl Cluster {
         cluster
     }
 
-    fn token(&self, id: u64, lock: &str) -> Option<u64> {
+    pub(super) fn token(&self, id: u64, lock: &str) -> Option<u64> {
         self.lan.nodes[&id].locks().token(lock, self.lan.now)
     }
 
-    fn lease(&self) -> u64 {
+    pub(super) fn lease(&self) -> u64 {
         self.lan.nodes[&self.leader()].election().token(self.lan.now).expect("it leads")
     }
 
-    fn acquire(&mut self, id: u64, lock: &str) -> u64 {
+    pub(super) fn acquire(&mut self, id: u64, lock: &str) -> u64 {
         self.lan.command(id, Command::Lock(lock.into()));
         for _ in 0..400 {
             self.lan.run(100);

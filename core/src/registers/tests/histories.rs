@@ -11,7 +11,7 @@ use crate::registers::{Recovery, RegisterRequest, RegisterResponse};
 use crate::{Command, NodeId, Notice, Readiness, Rejected};
 
 impl Cluster {
-    fn force(&mut self, on: u64, voters: &[u64]) {
+    pub(super) fn force(&mut self, on: u64, voters: &[u64]) {
         self.lan.command(on, Command::ChangeRoster(RosterChange::Force(roster_of(voters))));
         self.lan.run(15_000);
     }
@@ -39,7 +39,7 @@ impl Cluster {
         self.lan.nodes[&id].registers().histories().into_iter().map(|history| history.holders).collect()
     }
 
-    fn readiness(&self, id: u64) -> Readiness {
+    pub(super) fn readiness(&self, id: u64) -> Readiness {
         self.lan.nodes[&id].readiness(self.lan.now)
     }
 
@@ -70,6 +70,10 @@ fn leader_with_the_second_history_does_not_serve_it() {
 
     assert_eq!(cluster.get(), unavailable(NeedsRecovery(node_ids(&[1]))));
     assert_eq!(cluster.recover(Recovery::Latest), Err(Rejected::RecoveryAmbiguous.into()));
+
+    // Rule I13.
+    cluster.lan.command(2, Command::Stand);
+    assert_eq!(cluster.value(), "majority");
 }
 
 #[test]

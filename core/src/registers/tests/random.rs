@@ -49,6 +49,14 @@ impl Directory for ClusterView {
         Vec::new()
     }
 
+    fn candidate_priority(&self, _: NodeId) -> Option<u32> {
+        None
+    }
+
+    fn gives_up_vote(&self, _: NodeId) -> bool {
+        false
+    }
+
     fn last_token(&self, _: u64) -> u64 {
         u64::MAX
     }
@@ -178,6 +186,7 @@ impl World {
             settings: &self.settings,
             limits: &self.limits,
             request_timeout: REQUEST_TIMEOUT,
+            lease_duration: REQUEST_TIMEOUT / 2,
             response_timeout: Duration::from_millis(25),
             rng: &mut self.rng,
             out: Output::default(),

@@ -105,6 +105,32 @@ fn replica_set_follows_the_active_domains() {
 }
 
 #[test]
+fn new_voter_is_admitted_although_another_new_voter_is_down() {
+    let mut cluster = Cluster::new();
+    cluster.force(3, &[1, 2, 3, 4, 5]);
+
+    assert_eq!(cluster.replica_set(), node_ids(&[1, 2, 3, 4]));
+}
+
+#[test]
+fn vote_is_given_up_only_once_the_registers_do_not_need_the_copy() {
+    let mut cluster = Cluster::with_voters(&[1, 2], |_| {});
+    cluster.put("first");
+    cluster.lan.command(2, Command::GiveUpVote);
+    cluster.lan.run(1_000);
+
+    cluster.lan.dropped_kinds = vec![Kind::RegisterBatch, Kind::Forward];
+    cluster.lan.run(20_000);
+    assert!(cluster.lan.nodes[&2].quorum().gives_up_vote());
+
+    cluster.lan.dropped_kinds.clear();
+    cluster.lan.run(5_000);
+    assert!(!cluster.lan.nodes[&2].quorum().gives_up_vote());
+    cluster.crash(2);
+    assert_eq!(cluster.value(), "first");
+}
+
+#[test]
 fn sixteenth_voter_is_refused_while_registers_are_in_use() {
     let mut cluster = Cluster::new();
     for id in 5..=9 {

@@ -1,0 +1,161 @@
+//! Voters that crash just before a change, lose their disks, or survive alone.
+
+use core::time::Duration;
+
+use super::{config, voters};
+use crate::lan::Lan;
+use crate::quorum::{RosterChange, Voters};
+use crate::{Command, Config, Discovery, ElectionMode, Event, NodeId, Readiness, Rejected};
+
+fn durable() -> Config {
+    let mut config = config(ElectionMode::Lease);
+    config.election.durable = true;
+    config
+}
+
+fn forced(ids: impl IntoIterator<Item = u64>) -> Command {
+    let RosterChange::Replace(roster) = voters(ids) else { unreachable!("`voters` replaces the roster") };
+    Command::ChangeRoster(RosterChange::Force(roster))
+}
+
+impl Lan {
+    /// Returns four members. Member 1 has founded the cluster, and added voters 2 and 3 while member 4 was off.
+    fn grown(configure: fn(&mut Self)) -> Self {
+        let mut lan = Self::new(0);
+        lan.confirms_all_writes = true;
+        configure(&mut lan);
+        lan.restart_durably(&[1, 2, 3, 4]);
+        lan.command(1, Command::ChangeRoster(voters([1])));
+        lan.run(3_000);
+        lan.nodes.remove(&4);
+
+        for last in [2, 2, 3] {
+            lan.event(1, Event::Command(Command::ChangeRoster(voters(1..=last))));
+            lan.run(7_000);
+        }
+        assert!(lan.nodes[&1].quorum().votes(NodeId(3)));
+        lan
+    }
+
+    fn grown_with_confirmation() -> Self {
+        Self::grown(|lan| lan.extended.election.confirm_roster = true)
+    }
+
+    fn restart_durably(&mut self, ids: &[u64]) {
+        for id in ids {
+            self.start_with_seeds(*id, self.boot_from_disk(*id), &durable(), &[1, 2, 3, 4]);
+        }
+        self.run(25_000);
+    }
+
+    fn readiness_of(&self, id: u64) -> Readiness {
+        self.nodes[&id].readiness(self.now)
+    }
+}
+
+// Rule E32.
+#[test]
+fn vote_is_not_removed_just_after_another_voter_has_crashed() {
+    let mut lan = Lan::grown(|_| {});
+    lan.nodes.remove(&2);
+    lan.command(3, Command::LeavePermanently { within: Duration::from_secs(10) });
+    lan.run(20_000);
+
+    lan.restart_durably(&[3]);
+    assert_eq!(lan.leaders().len(), 1);
+}
+
+// Rule E32.
+#[test]
+fn checked_change_needs_responses_from_the_next_majority() {
+    let mut lan = Lan::grown(|_| {});
+    lan.nodes.remove(&2);
+    for _ in 0..2 {
+        assert_eq!(lan.refused(1, Command::ChangeRosterChecked(voters([1, 2]))), Rejected::AwaitingVoters);
+        lan.run(100);
+    }
+
+    assert_eq!(lan.refused(1, Command::ChangeRosterChecked(voters([1, 3]))), Rejected::AwaitingVoters);
+    lan.run(100);
+    lan.command(1, Command::ChangeRosterChecked(voters([1, 3])));
+}
+
+// Rule E18.
+#[test]
+fn withdrawn_request_removes_no_vote() {
+    let mut lan = Lan::grown(|_| {});
+    lan.nodes.remove(&2);
+    lan.command(3, Command::GiveUpVote);
+    lan.run(5_000);
+    lan.command(3, Command::KeepVote);
+    lan.run(1_000);
+
+    lan.restart_durably(&[2]);
+    assert!(lan.nodes[&1].quorum().votes(NodeId(3)));
+}
+
+// Rule E17.
+#[test]
+fn sole_survivor_with_seeds_leads_after_each_forced_roster() {
+    let mut lan = Lan::grown(|_| {});
+    lan.nodes.clear();
+
+    for _ in 0..2 {
+        lan.restart_durably(&[2]);
+        assert_eq!(lan.leaders(), []);
+
+        lan.command(2, forced([2]));
+        lan.run(15_000);
+        assert_eq!((lan.leader().0, lan.readiness_of(2)), (2, Readiness::Ready));
+    }
+}
+
+// Rule E33.
+#[test]
+fn wiped_founder_does_not_lead_with_an_outdated_roster() {
+    let mut lan = Lan::grown_with_confirmation();
+    lan.side.extend([(1, 1), (4, 1)]);
+    lan.stored.retain(|(id, ..)| *id != 1);
+
+    // A restart must not confirm the roster either.
+    for _ in 0..2 {
+        lan.restart_durably(&[1, 4]);
+        assert_eq!((lan.leaders().len(), lan.readiness_of(1)), (1, Readiness::Unconfirmed));
+    }
+
+    lan.side.clear();
+    lan.run(60_000);
+    assert_eq!(lan.readiness_of(1), Readiness::Ready);
+}
+
+// Rule E33.
+#[test]
+fn wiped_majority_needs_a_forced_roster() {
+    let mut lan = Lan::grown_with_confirmation();
+    lan.stored.retain(|(id, ..)| *id == 3);
+    lan.restart_durably(&[1, 2]);
+    assert_eq!(lan.leaders(), []);
+
+    lan.command(3, forced(1..=3));
+    lan.run(10_000);
+    assert_eq!(lan.leaders().len(), 1);
+    assert!((1..=3).all(|id| lan.readiness_of(id) == Readiness::Ready));
+}
+
+// Rule D16.
+#[test]
+fn member_is_not_ready_until_it_reaches_a_named_voter() {
+    for id in [1, 4] {
+        let mut lan = Lan::new(0);
+        lan.confirms_all_writes = true;
+        lan.nodes.insert(id, crate::Node::new(lan.boot_from_disk(id), durable(), lan.now).expect("valid"));
+        let named = Voters::with_ids((1..=3).map(|id| (NodeId(id), std::format!("node-{id}"))));
+        lan.command(id, Command::NameVoters(named));
+        lan.command(id, Command::Discovery(Discovery::Complete));
+        lan.command(id, Command::Join { seeds: vec![] });
+        lan.run(60_000);
+
+        assert_eq!(lan.readiness_of(id), Readiness::MetNobody);
+        assert!(!lan.nodes[&id].kv().is_complete());
+    }
+}

@@ -1,0 +1,105 @@
+//! Confirmation of a roster that this node has adopted without having an earlier one (rule E33).
+//!
+//! Such a node may have lost a later roster with its disk. Until the roster is confirmed, the node does not vote,
+//! and neither stores nor advertises the roster. A stored or advertised roster is therefore a confirmed one, also
+//! for members of earlier releases.
+
+#[cfg(test)]
+mod model;
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::{RosterEvent, Rosters, Timer};
+use crate::api::roster_ref::RosterRef;
+use crate::base::id::NodeId;
+use crate::context::{Ctx, Signal};
+use crate::membership::Peers;
+use crate::wire::Founders;
+
+/// How often the interval between the pings doubles.
+const PING_DOUBLINGS_MAX: u32 = 3;
+
+/// The progress of a confirmation.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Confirmation {
+    /// The voters that have answered a ping of this process. Gossip can repeat outdated records, but an ack
+    /// reveals the current incarnation.
+    answered: Vec<NodeId>,
+    attempts: u32,
+}
+
+/// Returns whether enough voters have a roster to show that no majority has replaced it twice.
+const fn is_confirmed_by(holders: usize, voters: usize) -> bool {
+    holders > voters / 2
+}
+
+impl Rosters {
+    /// Requires a confirmation if `theirs`, which this node is about to adopt, is its first roster of that origin.
+    pub(super) fn doubt_if_first(&mut self, theirs: RosterRef, cx: &Ctx<'_>) {
+        let local = self.local.roster_ref;
+        if cx.extended.election.confirm_roster && (!local.is_some() || theirs.is_foreign_to(local)) {
+            self.local.is_confirmed = false;
+        }
+    }
+
+    /// Confirms a roster that this node has created or forced, also for the voters' processes that it sees. They
+    /// started before the roster existed, so they cannot have lost a successor of it.
+    pub(super) fn confirm_founders(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        self.local.is_confirmed = true;
+        if cx.extended.election.confirm_roster {
+            let running =
+                self.local.voters().filter(|(id, _)| *id != self.local.me && peers.live_addr(*id).is_some());
+            self.founders = Founders::of(running.filter_map(|(id, _)| peers.boot_of(id)));
+        }
+    }
+
+    /// Confirms the roster if there is enough evidence, and otherwise asks for more.
+    pub(super) fn try_confirm(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if self.local.is_confirmed || !peers.is_running() {
+            return;
+        }
+
+        let ours = self.local.roster_ref;
+        let is_ours = |theirs: RosterRef| theirs.version == ours.version && ours.is_same_generation(theirs);
+        let is_founder =
+            peers.live_roster_refs().any(|(id, theirs)| is_ours(theirs) && peers.is_founder_for(id));
+
+        let holders = self.local.voters().map(|(id, _)| id).filter(|id| is_ours(peers.roster_ref(*id)));
+        let is_fresh = |id: &NodeId| self.confirmation.answered.contains(id) && peers.has_current_record(*id);
+        let (fresh, silent): (Vec<NodeId>, Vec<NodeId>) = holders.partition(is_fresh);
+
+        let has_leases = self.local.roster.as_ref().is_some_and(|roster| roster.leased);
+        if !has_leases || is_founder || is_confirmed_by(fresh.len(), self.local.voters().count()) {
+            self.local.is_confirmed = true;
+            self.confirmation = Confirmation::default();
+            self.pending_event.get_or_insert(RosterEvent::External);
+        } else if self.deadlines.at(Timer::Confirmation).is_none() {
+            self.ping_voters(&silent, peers, cx);
+        }
+    }
+
+    fn ping_voters(&mut self, voters: &[NodeId], peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let live: Vec<_> = voters.iter().filter_map(|id| Some((*id, peers.live_addr(*id)?))).collect();
+        if live.is_empty() {
+            return;
+        }
+        for (id, addr) in live {
+            cx.signals.push(Signal::CheckLiveness { id, addr });
+        }
+
+        let wait = cx.config.membership.probe_interval * (1 << self.confirmation.attempts);
+        self.confirmation.attempts = PING_DOUBLINGS_MAX.min(self.confirmation.attempts + 1);
+        self.deadlines.arm(Timer::Confirmation, cx.now + wait, cx.now);
+    }
+
+    /// Handles the ack for one of this node's pings.
+    pub(in crate::quorum) fn on_ping_answered(&mut self, id: NodeId) {
+        self.on_present(id);
+        if !self.local.is_confirmed && !self.confirmation.answered.contains(&id) {
+            self.confirmation.answered.push(id);
+            self.has_changed = true;
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! An exhaustive check that lost disks never give two rosters of one generation a majority each (rule E33).
+//!
+//! - Any member creates or forces any roster, and confirms the processes that run at that moment.
+//! - A leader changes one voter, once a confirmed majority has the previous roster (rule E2).
+//! - A member adopts any later roster, and after a wipe any roster, because stale members may still have it.
+
+use std::collections::HashSet;
+use std::vec::Vec;
+
+use super::is_confirmed_by;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rule {
+    Current,
+    /// A member votes with any roster that it finds.
+    NoConfirmation,
+    /// Half of the voters suffice, which would let one of two voters lose its disk.
+    Half,
+    /// The author of a roster confirms members instead of processes.
+    FoundersSurviveWipes,
+}
+
+/// Members are interchangeable, so each carries its own seats, and a world keeps them sorted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Member {
+    /// One bit for each roster in which the member is a voter.
+    votes_in: u8,
+    /// One bit for each roster whose author has confirmed this process.
+    founder_of: u8,
+    /// The confirmed roster. An unconfirmed roster has no effect, so it is not modelled.
+    roster: Option<u8>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct World {
+    members: Vec<Member>,
+    /// The generation of each roster.
+    generations: Vec<u8>,
+    wipes_left: u8,
+}
+
+impl World {
+    fn rosters(&self) -> u8 {
+        self.generations.len().try_into().expect("there are few rosters")
+    }
+
+    /// Returns the number of voters that have this roster, and the number of its voters.
+    fn tally(&self, roster: u8) -> (usize, usize) {
+        let voters = self.members.iter().filter(|member| member.votes_in >> roster & 1 == 1);
+        (voters.clone().filter(|member| member.roster == Some(roster)).count(), voters.count())
+    }
+
+    fn has_majority(&self, roster: u8) -> bool {
+        let (holders, voters) = self.tally(roster);
+        holders > voters / 2
+    }
+
+    fn has_two_leaders(&self) -> bool {
+        let led = (0..self.rosters()).filter(|roster| self.has_majority(*roster));
+        let generations: Vec<u8> = led.map(|roster| self.generations[usize::from(roster)]).collect();
+        generations.windows(2).any(|pair| pair[0] == pair[1])
+    }
+
+    fn publish(&self, author: usize, generation: u8, is_voter: impl Fn(usize) -> bool) -> Self {
+        let roster = self.rosters();
+        let is_founded = self.generations.last() != Some(&generation);
+
+        let mut next = self.clone();
+        for (index, member) in next.members.iter_mut().enumerate().filter(|(index, _)| is_voter(*index)) {
+            member.votes_in |= 1 << roster;
+            member.founder_of |= u8::from(is_founded && index != author) << roster;
+        }
+        next.members[author].roster = Some(roster);
+        next.generations.push(generation);
+        next
+    }
+
+    /// Adds the worlds in which a member has created, forced or changed the roster.
+    fn new_rosters(&self, author: usize, successors: &mut Vec<Self>) {
+        let generation = self.generations.last().copied().unwrap_or(0);
+        if generation < 2 {
+            for voters in 1..1_u8 << self.members.len() {
+                successors.push(self.publish(author, generation + 1, |index| voters >> index & 1 == 1));
+            }
+        }
+
+        let Some(latest) = self.rosters().checked_sub(1) else { return };
+        let votes = |index: usize| self.members[index].votes_in >> latest & 1 == 1;
+        if votes(author) && self.members[author].roster == Some(latest) && self.has_majority(latest) {
+            for changed in 0..self.members.len() {
+                successors.push(self.publish(author, generation, |index| votes(index) != (index == changed)));
+            }
+        }
+    }
+
+    fn may_follow(&self, member: Member, roster: u8, rule: Rule) -> bool {
+        let (holders, voters) = self.tally(roster);
+        match member.roster {
+            Some(current) => roster > current,
+            None if rule == Rule::NoConfirmation || member.founder_of >> roster & 1 == 1 => true,
+            None => is_confirmed_by(holders, voters) || rule == Rule::Half && holders * 2 == voters,
+        }
+    }
+
+    fn successors(&self, rosters_max: u8, rule: Rule) -> Vec<Self> {
+        let mut successors = Vec::new();
+        for (index, member) in self.members.iter().copied().enumerate() {
+            if self.rosters() < rosters_max {
+                self.new_rosters(index, &mut successors);
+            }
+
+            for roster in (0..self.rosters()).filter(|roster| self.may_follow(member, *roster, rule)) {
+                let mut next = self.clone();
+                next.members[index].roster = Some(roster);
+                successors.push(next);
+            }
+
+            if self.wipes_left > 0 {
+                let founder_of = if rule == Rule::FoundersSurviveWipes { member.founder_of } else { 0 };
+                let mut next = self.clone();
+                next.members[index] = Member { roster: None, founder_of, ..member };
+                next.wipes_left -= 1;
+                successors.push(next);
+            }
+        }
+        successors
+    }
+}
+
+fn find_two_leaders(members: usize, rosters_max: u8, wipes: u8, rule: Rule) -> Option<World> {
+    let start =
+        World { members: vec![Member::default(); members], generations: Vec::new(), wipes_left: wipes };
+    let mut seen = HashSet::new();
+    let mut open = vec![start];
+
+    while let Some(world) = open.pop() {
+        if world.has_two_leaders() {
+            return Some(world);
+        }
+        for mut next in world.successors(rosters_max, rule) {
+            next.members.sort_unstable();
+            if seen.insert(next.clone()) {
+                open.push(next);
+            }
+        }
+    }
+
+    println!("{} states", seen.len());
+    None
+}
+
+#[test]
+#[ignore = "deep"]
+fn confirmation_prevents_a_second_leader() {
+    assert_eq!(find_two_leaders(4, 4, 3, Rule::Current), None);
+}
+
+#[test]
+#[ignore = "deep"]
+fn weaker_rules_allow_a_second_leader() {
+    for rule in [Rule::NoConfirmation, Rule::Half, Rule::FoundersSurviveWipes] {
+        assert!(find_two_leaders(3, 4, 2, rule).is_some(), "{rule:?}");
+    }
+}

@@ -1,0 +1,45 @@
+//! Finds a successor for a leader whose own replica keeps it from serving (rule I13).
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::env::Env;
+use super::rounds::Rounds;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+
+/// The leader waits this many times as long as another voter has needed, so that equally slow disks do not
+/// rotate the leadership.
+const SLOWNESS_FACTOR: u32 = 3;
+
+/// The voters that have stored this term's promise, each with the time from which it counts as a better leader.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Successors(Vec<(NodeId, Time)>);
+
+impl Successors {
+    /// Returns the candidate that should lead instead, if this node cannot store its promise of `prepared_at`.
+    pub(super) fn for_slow_disk(
+        &mut self,
+        rounds: &Rounds,
+        prepared_at: Time,
+        env: &mut Env<'_>,
+    ) -> Option<NodeId> {
+        for (id, _) in rounds.latest_acks() {
+            if self.0.iter().all(|(known, _)| *known != id) {
+                let wait = env.now.since(prepared_at).saturating_mul(SLOWNESS_FACTOR);
+                self.0.push((id, env.now + wait.clamp(env.lease_duration / 2, env.lease_duration * 2)));
+            }
+        }
+
+        let faster: Vec<NodeId> =
+            self.0.iter().filter(|(_, from)| env.is_due(*from)).map(|(id, _)| *id).collect();
+        best_candidate(&faster, env)
+    }
+}
+
+/// Returns the voter with the highest priority among those of `members` that stand for election.
+pub(super) fn best_candidate(members: &[NodeId], env: &Env<'_>) -> Option<NodeId> {
+    let voters = members.iter().filter(|id| env.voters.contains(id));
+    voters.filter_map(|id| Some((env.directory.candidate_priority(*id)?, *id))).max().map(|(_, id)| id)
+}

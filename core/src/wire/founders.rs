@@ -1,0 +1,43 @@
+//! The record extension in which the author of a first or forced roster confirms it for others (rule E33).
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::codec::Put as _;
+
+pub(super) const FOUNDERS_TAG: u8 = 4;
+
+/// The number of processes that fit into the record. With the author, they are a majority of 19 voters.
+const FOUNDERS_MAX: usize = 9;
+
+/// Boot numbers are random, so their lowest bytes identify a process.
+const PREFIX_BYTES: usize = 4;
+
+/// The processes of the voters that were running when this member created or forced its roster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Founders(Vec<u8>);
+
+impl Founders {
+    pub(crate) fn of(boots: impl Iterator<Item = u64>) -> Self {
+        Self(
+            boots
+                .take(FOUNDERS_MAX)
+                .flat_map(|boot| boot.to_le_bytes().into_iter().take(PREFIX_BYTES))
+                .collect(),
+        )
+    }
+
+    /// Returns whether the value of an extension lists a process.
+    pub(super) fn lists(value: &[u8], boot: u64) -> bool {
+        value.chunks_exact(PREFIX_BYTES).any(|prefix| boot.to_le_bytes().starts_with(prefix))
+    }
+
+    pub(crate) fn append_to(&self, record: &mut Vec<u8>) {
+        if !self.0.is_empty() {
+            record.put_u8(FOUNDERS_TAG);
+            record.put_u8(u8::try_from(self.0.len()).expect("the number of founders is bounded"));
+            record.put(&self.0);
+        }
+    }
+}
