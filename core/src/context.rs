@@ -129,6 +129,8 @@ pub(crate) enum Signal {
     Fenced(Fence),
     /// This leader cannot serve the registers, but this voter can.
     HandOver(NodeId),
+    /// Like `CheckLiveness`, but the ack may take as long as a vote.
+    PingVoter { id: NodeId, addr: SocketAddr },
     /// A change of the voters needs fresh votes on a renewal.
     RollCall,
     /// A voter has granted a renewal that was sent during the roll call.

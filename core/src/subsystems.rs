@@ -703,7 +703,12 @@ impl Subsystems {
                 }
                 Signal::Candidacy(candidacy) => membership.members.set_candidacy(candidacy, cx),
                 Signal::GivesUpVote(gives_up) => membership.members.set_gives_up_vote(gives_up, cx),
-                Signal::CheckLiveness { id, addr } => membership.start_internal_ping(id, addr, cx),
+                Signal::CheckLiveness { id, addr } => {
+                    membership.start_internal_ping(id, addr, cx.config.membership.probe_timeout, cx)
+                }
+                Signal::PingVoter { id, addr } => {
+                    membership.start_internal_ping(id, addr, cx.config.election.lease / 2, cx)
+                }
                 Signal::LivenessChecked { id, answered } => quorum.on_ping_result(id, answered, cx),
                 Signal::RegisterTableCreated => {
                     membership.members.add_capability(Capability::RegisterTable);

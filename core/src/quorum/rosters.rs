@@ -93,7 +93,7 @@ pub(crate) struct Rosters {
     pub(crate) register_replicas: RegisterReplicas,
     /// Whether the registers still need this node's copy. It is updated while the node gives up its vote.
     pub(crate) is_register_replica: bool,
-    roll_call: Option<RollCall>,
+    roll_calls: Vec<RollCall>,
     confirmation: Confirmation,
     /// The processes for which this node confirms the current roster, as its author.
     founders: Founders,
@@ -137,7 +137,7 @@ impl Rosters {
             register_replicas: RegisterReplicas::Unused,
             disk: Disk::new(boot.name.clone(), local.roster_ref, slot(Slot::Life).is_some()),
             is_register_replica: false,
-            roll_call: None,
+            roll_calls: Vec::new(),
             confirmation: Confirmation::default(),
             founders: Founders::default(),
             trusts_disk: false,
@@ -243,7 +243,7 @@ impl Rosters {
         self.dormant_from = None;
         self.awaits_first_roster = false;
         self.committed_at = None;
-        self.roll_call = None;
+        self.roll_calls.clear();
         self.founders = Founders::default();
         if roster_ref.is_verified {
             self.deadlines.cancel(Timer::Unverified);

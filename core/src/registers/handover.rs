@@ -39,7 +39,13 @@ impl Successors {
 }
 
 /// Returns the voter with the highest priority among those of `members` that stand for election.
+///
+/// Returns `None` unless `members` are a majority of the voters. The successor could otherwise neither serve nor
+/// win without this node, and the locks would lose their leader too.
 pub(super) fn best_candidate(members: &[NodeId], env: &Env<'_>) -> Option<NodeId> {
     let voters = members.iter().filter(|id| env.voters.contains(id));
+    if voters.clone().count() <= env.voters.len() / 2 {
+        return None;
+    }
     voters.filter_map(|id| Some((env.directory.candidate_priority(*id)?, *id))).max().map(|(_, id)| id)
 }

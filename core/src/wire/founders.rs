@@ -8,9 +8,6 @@ use super::codec::Put as _;
 
 pub(super) const FOUNDERS_TAG: u8 = 4;
 
-/// The number of processes that fit into the record. With the author, they are a majority of 19 voters.
-const FOUNDERS_MAX: usize = 9;
-
 /// Boot numbers are random, so their lowest bytes identify a process.
 const PREFIX_BYTES: usize = 4;
 
@@ -19,10 +16,13 @@ const PREFIX_BYTES: usize = 4;
 pub(crate) struct Founders(Vec<u8>);
 
 impl Founders {
+    /// The number of processes that fit into the record. With the author, they are a majority of 19 voters.
+    pub(crate) const MAX: usize = 9;
+
     pub(crate) fn of(boots: impl Iterator<Item = u64>) -> Self {
         Self(
             boots
-                .take(FOUNDERS_MAX)
+                .take(Self::MAX)
                 .flat_map(|boot| boot.to_le_bytes().into_iter().take(PREFIX_BYTES))
                 .collect(),
         )

@@ -142,6 +142,25 @@ fn wiped_majority_needs_a_forced_roster() {
     assert!((1..=3).all(|id| lan.readiness_of(id) == Readiness::Ready));
 }
 
+// Rule E33.
+#[test]
+fn wiped_voter_is_confirmed_although_acks_miss_the_probe_timeout() {
+    let mut lan = Lan::grown_with_confirmation();
+    lan.delay = Duration::from_millis(400);
+    lan.stored.retain(|(id, ..)| *id != 2);
+    lan.restart_durably(&[2]);
+
+    assert!(lan.nodes[&2].quorum().votes(NodeId(2)));
+    assert!(lan.nodes[&2].subsystems.upper.get().quorum.rosters.local.is_confirmed);
+}
+
+// Rule E33.
+#[test]
+fn roster_that_could_not_be_confirmed_is_refused() {
+    let mut lan = Lan::grown_with_confirmation();
+    assert_eq!(lan.refused(1, forced([1, 8, 9])), Rejected::TooFewVoters);
+}
+
 // Rule D16.
 #[test]
 fn member_is_not_ready_until_it_reaches_a_named_voter() {

@@ -43,13 +43,15 @@ struct Ping {
     sent: [Time; ATTEMPTS as usize],
     /// Whether a subsystem, rather than the application, requested the ping.
     is_internal: bool,
+    /// How long an ack still counts after the last attempt.
+    timeout: Duration,
 }
 
 /// The next step of an unacknowledged ping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// The ping is tried again.
-    Send { id: NodeId, addr: SocketAddr, seq: u32, last: bool },
+    Send { id: NodeId, addr: SocketAddr, seq: u32, timeout: Duration },
     /// The ping has failed.
     Fail(Ping),
 }
@@ -78,7 +80,9 @@ impl Pings {
         let seq = ping.seq.wrapping_add(ping.attempts.into());
         ping.sent[usize::from(ping.attempts)] = now;
         ping.attempts += 1;
-        Some(Step::Send { id: ping.id, addr: ping.addr, seq, last: ping.attempts == ATTEMPTS })
+        let timeout =
+            if ping.attempts == ATTEMPTS { RETRY_INTERVAL.max(ping.timeout) } else { RETRY_INTERVAL };
+        Some(Step::Send { id: ping.id, addr: ping.addr, seq, timeout })
     }
 
     /// Removes the ping that an ack matches, and returns it with the round trip of the acknowledged attempt.
@@ -97,6 +101,7 @@ impl Detector {
         id: NodeId,
         addr: SocketAddr,
         is_internal: bool,
+        timeout: Duration,
         cx: &mut Ctx<'_>,
     ) -> PingId {
         let seq = self.prober.next_seqs(ATTEMPTS);
@@ -111,6 +116,7 @@ impl Detector {
             seq,
             sent: [cx.now; ATTEMPTS as usize],
             is_internal,
+            timeout,
         });
 
         self.on_ping_due(members, ping.0, cx);
@@ -127,12 +133,7 @@ impl Detector {
         match self.prober.pings.step(serial, cx.now) {
             None => {}
             Some(Step::Fail(ping)) => ping.fail(cx),
-            Some(Step::Send { id, addr, seq, last }) => {
-                let timeout = if last {
-                    RETRY_INTERVAL.max(cx.config.membership.probe_timeout)
-                } else {
-                    RETRY_INTERVAL
-                };
+            Some(Step::Send { id, addr, seq, timeout }) => {
                 members.deadlines.arm(Timer::Ping(serial), cx.now + timeout, cx.now);
 
                 let ping = wire::Ping { seq, roots: members.roots(cx), kv: cx.kv.for_ping() };
@@ -186,13 +187,26 @@ impl Membership {
             return Err(Rejected::TooMany { what: Field::Pings, len, max: PINGS_MAX });
         }
 
-        Ok(Answer::Pinging(self.detector.start_ping(&mut self.members, id, addr, false, cx)))
+        Ok(Answer::Pinging(self.detector.start_ping(
+            &mut self.members,
+            id,
+            addr,
+            false,
+            cx.config.membership.probe_timeout,
+            cx,
+        )))
     }
 
     /// Starts a ping for another subsystem. The result is a `LivenessChecked` signal (rule E14).
-    pub(crate) fn start_internal_ping(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
+    pub(crate) fn start_internal_ping(
+        &mut self,
+        id: NodeId,
+        addr: SocketAddr,
+        timeout: Duration,
+        cx: &mut Ctx<'_>,
+    ) {
         if self.members.phase == Phase::Running {
-            self.detector.start_ping(&mut self.members, id, addr, true, cx);
+            self.detector.start_ping(&mut self.members, id, addr, true, timeout, cx);
         }
     }
 }

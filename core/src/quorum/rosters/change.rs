@@ -44,6 +44,11 @@ impl Rosters {
             }
         }
 
+        let is_founded = is_forced || self.local.roster.is_none();
+        if is_founded && roster.leased && cx.extended.election.confirm_roster {
+            self.require_founders(&roster, peers)?;
+        }
+
         if roster.rule == Rule::ActiveDomains {
             // Members need a dormant node's address to reactivate it, even after they have forgotten the
             // node.
@@ -54,7 +59,6 @@ impl Rosters {
         }
 
         // Wiped voters need a new roster for their confirmation, even if its content is the same (rule E33).
-        let is_founded = is_forced || self.local.roster.is_none();
         if self.local.roster.as_ref() != Some(&roster) || is_forced && cx.extended.election.confirm_roster {
             let generation = match &self.local.roster {
                 None => Life::from_random(self.rng.next_u64()),

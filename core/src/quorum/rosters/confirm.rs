@@ -12,9 +12,11 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{RosterEvent, Rosters, Timer};
+use crate::api::roster::Roster;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::context::{Ctx, Signal};
+use crate::error::Rejected;
 use crate::membership::Peers;
 use crate::wire::Founders;
 
@@ -42,6 +44,15 @@ impl Rosters {
         if cx.extended.election.confirm_roster && (!local.is_some() || theirs.is_foreign_to(local)) {
             self.local.is_confirmed = false;
         }
+    }
+
+    /// Rejects a first or forced roster whose voters could never be confirmed, because too few are running.
+    pub(super) fn require_founders(&self, roster: &Roster, peers: Peers<'_>) -> Result<(), Rejected> {
+        let me = self.local.me;
+        let running = roster.voters().filter(|(id, _)| *id != me && peers.live_addr(*id).is_some()).count();
+        let confirmed = running.min(Founders::MAX) + usize::from(roster.is_voter(me));
+
+        if is_confirmed_by(confirmed, roster.voters().count()) { Ok(()) } else { Err(Rejected::TooFewVoters) }
     }
 
     /// Confirms a roster that this node has created or forced, also for the voters' processes that it sees. They
@@ -86,7 +97,7 @@ impl Rosters {
             return;
         }
         for (id, addr) in live {
-            cx.signals.push(Signal::CheckLiveness { id, addr });
+            cx.signals.push(Signal::PingVoter { id, addr });
         }
 
         let wait = cx.config.membership.probe_interval * (1 << self.confirmation.attempts);

@@ -15,6 +15,9 @@ use crate::context::{Ctx, Signal};
 use crate::error::Rejected;
 use crate::membership::Peers;
 
+/// The number of changes that can wait concurrently, so that a stuck vote removal does not block an operator.
+const ROLL_CALLS_MAX: usize = 4;
+
 /// What a roster change must know about the next voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
@@ -42,14 +45,15 @@ impl Rosters {
     ) -> Result<(), Rejected> {
         let me = self.local.me;
         let next_voters: Vec<NodeId> = next.usable_voters().collect();
-        self.roll_call.take_if(|call| call.next_voters != next_voters || call.expires_at <= cx.now);
+        self.roll_calls.retain(|call| cx.now < call.expires_at);
 
-        let present = self.roll_call.as_ref().map_or(&[][..], |call| &call.present);
+        let call = self.roll_calls.iter().find(|call| call.next_voters == next_voters);
+        let present = call.map_or(&[][..], |call| &call.present);
         let responses = next_voters.iter().filter(|id| **id == me || present.contains(id)).count();
         if responses > next.voters().count() / 2 {
             return Ok(());
         }
-        if self.roll_call.is_some() {
+        if call.is_some() || self.roll_calls.len() == ROLL_CALLS_MAX {
             return Err(Rejected::AwaitingVoters);
         }
 
@@ -59,22 +63,21 @@ impl Rosters {
             if self.local.voters().all(|(voter, _)| voter != id)
                 && let Some(addr) = peers.live_addr(id)
             {
-                cx.signals.push(Signal::CheckLiveness { id, addr });
+                cx.signals.push(Signal::PingVoter { id, addr });
             }
         }
 
         let expires_at = cx.now + cx.config.election.lease / 2;
-        self.roll_call = Some(RollCall { next_voters, expires_at, present: Vec::new() });
+        self.roll_calls.push(RollCall { next_voters, expires_at, present: Vec::new() });
         Err(Rejected::AwaitingVoters)
     }
 
     /// Records that a member has responded to a request that was sent during the roll call.
     pub(crate) fn on_present(&mut self, id: NodeId) {
-        if let Some(call) = &mut self.roll_call
-            && call.next_voters.contains(&id)
-            && !call.present.contains(&id)
-        {
-            call.present.push(id);
+        for call in &mut self.roll_calls {
+            if call.next_voters.contains(&id) && !call.present.contains(&id) {
+                call.present.push(id);
+            }
         }
     }
 }

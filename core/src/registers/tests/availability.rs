@@ -34,9 +34,9 @@ fn voter_with_an_overdue_write_stands_last() {
 
 // Rule I13.
 #[test]
-fn leader_stays_if_no_disk_is_better() {
+fn leader_stays_unless_a_majority_has_better_disks() {
     let mut cluster = Cluster::new();
-    cluster.lan.stalled_register_disks = vec![1, 2, 3];
+    cluster.lan.stalled_register_disks = vec![2, 3];
     cluster.lan.command(3, Command::Resign);
     cluster.lan.run(100);
 
