@@ -1,4 +1,4 @@
-//! Confirmation of a roster that this node has adopted without having an earlier one (rule E33).
+//! Confirmation of a roster that this node has adopted as its first one of a generation (rule E33).
 //!
 //! Such a node may have lost a later roster with its disk. Until the roster is confirmed, the node does not vote,
 //! and neither stores nor advertises the roster. A stored or advertised roster is therefore a confirmed one, also
@@ -38,10 +38,14 @@ const fn is_confirmed_by(holders: usize, voters: usize) -> bool {
 }
 
 impl Rosters {
-    /// Requires a confirmation if `theirs`, which this node is about to adopt, is its first roster of that origin.
+    /// Requires a confirmation if `theirs`, which this node is about to adopt, is its first roster of that generation.
+    /// An earlier generation may still have a majority, so its confirmation proves nothing about a later one.
     pub(super) fn doubt_if_first(&mut self, theirs: RosterRef, cx: &Ctx<'_>) {
         let local = self.local.roster_ref;
-        if cx.extended.election.confirm_roster && (!local.is_some() || theirs.is_foreign_to(local)) {
+        let is_forced = theirs.known_generation().precedence() > local.known_generation().precedence();
+        if cx.extended.election.confirm_roster
+            && (!local.is_some() || is_forced || theirs.is_foreign_to(local))
+        {
             self.local.is_confirmed = false;
         }
     }

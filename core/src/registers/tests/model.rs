@@ -35,7 +35,7 @@ const fn node_id(member: usize) -> NodeId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Variant {
     Current,
-    /// Leaders may run 0.1.3: they ignore ids, and evict the id of one table.
+    /// Leaders may run 0.1.3: they ignore ids, and evict the id of one table. No operator recovers.
     OldLeaders,
     /// Tables have no ids.
     WithoutIds,
@@ -141,13 +141,14 @@ struct Search {
     variant: Variant,
     terms: u8,
     seen: HashSet<World>,
-    /// The number of states with two histories that both have an acknowledged write.
+    /// The number of visits to states with two histories that both have an acknowledged write.
     conflicts: usize,
 }
 
 impl Search {
     fn explore(&mut self, world: &World) -> Verdict {
-        if !self.seen.insert(world.clone()) {
+        // Most states are final, and storing them would save nothing.
+        if world.terms < self.terms && !self.seen.insert(world.clone()) {
             return Ok(());
         }
         let [first, _, last] = world.replicas.each_ref().map(|replica| &replica.table);
@@ -193,7 +194,7 @@ impl Search {
             }
         }
 
-        if !world.has_recovered && roster & !responders == 0 {
+        if self.variant != Variant::OldLeaders && !world.has_recovered && roster & !responders == 0 {
             world.has_recovered = true;
             for source in members(responders) {
                 let table = world.first_table(&world.replicas[source].table, round, roster, self.variant);
@@ -288,13 +289,23 @@ fn check(variant: Variant, terms: u8) -> Result<usize, std::boxed::Box<World>> {
     let mut search = Search { variant, terms, seen: HashSet::new(), conflicts: 0 };
     search.explore(&World::default())?;
 
-    println!("{variant:?}: {} states, {} with a conflict", search.seen.len(), search.conflicts);
+    println!(
+        "{variant:?}: {} expanded states, {} visits with a conflict",
+        search.seen.len(),
+        search.conflicts
+    );
     Ok(search.conflicts)
 }
 
 #[test]
 fn second_table_erases_no_write() {
     assert!(check(Variant::Current, 2).expect("no write is erased") > 0);
+}
+
+#[test]
+#[ignore = "deep"]
+fn interrupted_creations_and_recoveries_erase_no_write_in_three_terms() {
+    assert!(check(Variant::Current, 3).expect("no write is erased") > 0);
 }
 
 #[test]

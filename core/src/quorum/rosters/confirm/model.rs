@@ -18,6 +18,8 @@ enum Rule {
     Half,
     /// The author of a roster confirms members instead of processes.
     FoundersSurviveWipes,
+    /// A confirmation remains valid after a forced roster.
+    AcrossGenerations,
 }
 
 /// Members are interchangeable, so each carries its own seats, and a world keeps them sorted.
@@ -95,10 +97,14 @@ impl World {
 
     fn may_follow(&self, member: Member, roster: u8, rule: Rule) -> bool {
         let (holders, voters) = self.tally(roster);
+        let generation = |roster: u8| self.generations[usize::from(roster)];
         match member.roster {
-            Some(current) => roster > current,
-            None if rule == Rule::NoConfirmation || member.founder_of >> roster & 1 == 1 => true,
-            None => is_confirmed_by(holders, voters) || rule == Rule::Half && holders * 2 == voters,
+            Some(current) if roster <= current => false,
+            Some(current) if generation(current) == generation(roster) || rule == Rule::AcrossGenerations => {
+                true
+            }
+            _ if rule == Rule::NoConfirmation || member.founder_of >> roster & 1 == 1 => true,
+            _ => is_confirmed_by(holders, voters) || rule == Rule::Half && holders * 2 == voters,
         }
     }
 
@@ -158,7 +164,7 @@ fn confirmation_prevents_a_second_leader() {
 #[test]
 #[ignore = "deep"]
 fn weaker_rules_allow_a_second_leader() {
-    for rule in [Rule::NoConfirmation, Rule::Half, Rule::FoundersSurviveWipes] {
+    for rule in [Rule::NoConfirmation, Rule::Half, Rule::FoundersSurviveWipes, Rule::AcrossGenerations] {
         assert!(find_two_leaders(3, 4, 2, rule).is_some(), "{rule:?}");
     }
 }
