@@ -156,11 +156,6 @@ impl Registers {
         self.active.as_ref().is_some_and(|active| active.protocol.replica.table.exists())
     }
 
-    /// Returns whether the local copy conflicts with the latest leader's table.
-    pub(crate) fn has_conflict(&self) -> bool {
-        self.active.as_ref().is_some_and(|active| active.protocol.replica.refused.is_some())
-    }
-
     pub(crate) fn next_wake(&self) -> Option<Time> {
         self.active.as_ref()?.next_wake
     }

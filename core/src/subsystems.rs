@@ -551,9 +551,8 @@ impl Subsystems {
             upper.hand_over(successor, self.membership.peers(), cx);
         }
 
-        let UpperLayers { quorum, election, registers, .. } = upper;
-        election.is_impaired = registers.has_conflict()
-            || self.unconfirmed.has_stalled_registers(cx.config.election.lease, cx.now);
+        let UpperLayers { quorum, election, .. } = upper;
+        election.is_impaired = self.unconfirmed.has_stalled_registers(cx.config.election.lease, cx.now);
         let quorum_state = quorum.view(&self.membership).quorum_state();
         election.follow(quorum_state, &quorum.rosters.local, self.membership.peers(), cx);
         self.drain_signals(cx);

@@ -164,7 +164,8 @@ impl Leader {
 
     pub(super) fn step(&mut self, replica: &mut Replica, uploads: &mut Uploads, env: &mut Env<'_>) {
         if let Some(term) = &mut self.term {
-            term.is_ending |= env.lease().is_none() || replica.promised > term.rounds.ballot;
+            term.is_ending |=
+                env.lease().is_none() || replica.promised > term.rounds.ballot || term.is_outvoted(env);
             let is_takeover = term.committed_sets.is_empty();
             if matches!(term.stage, Stage::Committing) && term.try_commit() {
                 self.on_committed(env);

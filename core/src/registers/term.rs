@@ -98,6 +98,15 @@ impl Term {
         }
     }
 
+    /// Returns whether a majority of the voters has another history. That happens if the term began under an
+    /// outdated roster (rule I12).
+    pub(super) fn is_outvoted(&self, env: &Env<'_>) -> bool {
+        let Some(proposal) = self.rounds.proposal() else { return false };
+        let copies = env.voters.iter().filter_map(|id| Some(self.rounds.latest_ack(*id)?.lineage()));
+
+        copies.filter(|copy| !copy.is_foreign && copy.conflicts_with(proposal)).count() > env.voters.len() / 2
+    }
+
     /// Adds the leaving members that an earlier term has removed from the replica set, but not informed.
     fn find_uninformed_leavers(&mut self, env: &Env<'_>) {
         let Some(proposal) = self.rounds.proposal().filter(|_| self.sets == self.committed_sets) else {

@@ -19,6 +19,13 @@ impl Cluster {
     /// Returns a cluster in which voters 2 and 3 have the value `majority`. Voter 1 has lost its disk, learned an
     /// outdated roster from member 4, and written `minority`.
     fn with_two_histories() -> Self {
+        let mut cluster = Self::with_partitioned_histories();
+        cluster.lan.side.clear();
+        cluster.lan.run(60_000);
+        cluster
+    }
+
+    fn with_partitioned_histories() -> Self {
         let mut cluster = Self::with_voters(&[1], |_| {});
         cluster.crash(4);
         cluster.change_voters(&[1, 2]);
@@ -29,8 +36,6 @@ impl Cluster {
         cluster.lan.stored.retain(|(id, ..)| *id != 1);
         cluster.restart(&[1, 4]);
         cluster.put("minority");
-        cluster.lan.side.clear();
-        cluster.lan.run(60_000);
         cluster
     }
 
@@ -74,6 +79,18 @@ fn leader_with_the_second_history_does_not_serve_it() {
     // Rule I13.
     cluster.lan.command(2, Command::Stand);
     assert_eq!(cluster.value(), "majority");
+}
+
+// Rule I13.
+#[test]
+fn serving_leader_yields_to_the_history_of_a_returning_majority() {
+    let mut cluster = Cluster::with_partitioned_histories();
+    cluster.lan.command(1, Command::SetPriority(9));
+    cluster.lan.side.clear();
+    cluster.restart(&[2, 3]);
+
+    assert_eq!(cluster.value(), "majority");
+    assert_eq!([1, 2, 3].map(|id| cluster.readiness(id) == Readiness::Ready), [false, true, true]);
 }
 
 #[test]
