@@ -189,6 +189,8 @@ impl Oracle {
             | Change::Paused(..)
             | Change::Resumed(_)
             | Change::SlowDisks(_)
+            | Change::FailedDisk(_)
+            | Change::Candidates
             | Change::Demoted(_)
             | Change::Network(_) => {}
             Change::Stalled => self.report.count("machine stalls (they restart the time limits)"),

@@ -98,7 +98,9 @@ impl Context {
         let limits = Limits::new(options.preset.lease());
         let other_voters: &[AgentId] = if options.other_voters { &[AgentId(1), AgentId(3)] } else { &[] };
         let mut oracle = Oracle::new(agents, limits);
+        let mut settings = Settings::new(seed, limits.lease);
         if other.is_some() {
+            settings = settings.for_mixed_releases();
             oracle.expect_no_increments();
         }
         if options.other_voters {
@@ -109,7 +111,7 @@ impl Context {
             seed,
             agents,
             preset: options.preset,
-            settings: Settings::new(seed, limits.lease),
+            settings,
             limits,
             dir: dir.to_owned(),
             bruit,

@@ -1,5 +1,5 @@
-//! Slow and full disks. A preloaded library delays or fails `fsync`, which needs no privileges and works with
-//! any release.
+//! Slow, hung and full disks. A preloaded library delays or fails `fsync`, which needs no privileges and
+//! works with any release.
 
 use std::process::Command;
 use std::time::Duration;
@@ -12,9 +12,36 @@ const LIBRARY: &str = "slow_fsync.so";
 const LOG: &str = "fsync.log";
 const FULL_LOG: &str = "disk-full.log";
 const FULL_MARKER_EXTENSION: &str = "disk-full";
+const HUNG_MARKER_EXTENSION: &str = "disk-hung";
 const DELAY_FILE_EXTENSION: &str = "fsync-delay";
 /// The number of `fsync` calls per write: one for the file, and one for its directory.
 const FSYNCS_PER_WRITE: u32 = 2;
+
+/// A fault under which an agent completes no write.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum DiskFailure {
+    Full,
+    Hung,
+}
+
+impl DiskFailure {
+    pub(super) fn start(self, context: &Context, agent: AgentId) -> io::Result<()> {
+        context.record(Event::Changed(Change::FailedDisk(Some(agent))));
+        fs::write(context.path(agent, self.marker_extension()), "")
+    }
+
+    pub(super) fn end(self, context: &Context, agent: AgentId) -> io::Result<()> {
+        context.record(Event::Changed(Change::FailedDisk(None)));
+        fs::remove_file(context.path(agent, self.marker_extension()))
+    }
+
+    fn marker_extension(self) -> &'static str {
+        match self {
+            Self::Full => FULL_MARKER_EXTENSION,
+            Self::Hung => HUNG_MARKER_EXTENSION,
+        }
+    }
+}
 
 pub(super) fn compile_library(context: &Context) -> io::Result<()> {
     let source = context.dir.join("slow_fsync.c");
@@ -37,6 +64,7 @@ pub(super) fn attach(context: &Context, host: AgentId, command: &mut Command) {
 pub(super) fn attach_agent(context: &Context, host: AgentId, command: &mut Command) {
     attach(context, host, command);
     command.env("CHAOS_DISK_FULL", context.path(host, FULL_MARKER_EXTENSION));
+    command.env("CHAOS_DISK_HUNG", context.path(host, HUNG_MARKER_EXTENSION));
     command.env("CHAOS_DISK_FULL_LOG", context.dir.join(FULL_LOG));
 }
 

@@ -1,5 +1,6 @@
 //! The main thread of a run: it executes the schedule and polls the oracle.
 
+mod failed_disk;
 mod registers;
 
 use std::sync::Arc;
@@ -75,9 +76,12 @@ impl Runner {
             return Err(io::Error::other("the cluster did not become healthy; see the agents' logs"));
         }
 
+        let mut round = 0;
         while self.context.now() < self.end {
             self.steady_phase(&mut schedule)?;
             self.storm(&schedule.storm())?;
+            self.failed_disk_phase(round)?;
+            round += 1;
         }
         self.final_check(schedule.steady_duration())
     }
@@ -164,7 +168,7 @@ impl Runner {
 
         let names: Vec<_> = order.iter().map(ToString::to_string).collect();
         let leader = leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
-        let fault = step.fault;
+        let fault = self.context.settings.tolerated(step.fault);
         let duration = step.duration;
         let names = names.join(" ");
         self.context

@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fmt, fs, io};
 
 use super::context::Context;
+use super::schedule::Fault;
 
 /// The key file of all agents and workers. It exists only if the run is encrypted.
 pub(super) const KEY_FILE: &str = "keyring";
@@ -15,15 +16,27 @@ const CONFIG_FILE: &str = "agent.toml";
 pub(super) struct Settings {
     is_encrypted: bool,
     lease_term: Option<Duration>,
+    confirms_roster: bool,
 }
 
 impl Settings {
-    /// Derives the settings from the seed. Any six consecutive seeds cover all combinations of settings.
+    /// Derives the settings from the seed. Any 30 consecutive seeds cover all combinations of settings.
     pub(super) fn new(seed: u64, lease: Duration) -> Self {
         Self {
             is_encrypted: !seed.is_multiple_of(2),
             lease_term: seed.is_multiple_of(3).then_some(lease / 2),
+            confirms_roster: seed.is_multiple_of(5),
         }
+    }
+
+    /// Adapts the settings to agents of another release, whose first roster would confirm no other voter.
+    pub(super) fn for_mixed_releases(self) -> Self {
+        Self { confirms_roster: false, ..self }
+    }
+
+    /// Replaces a fault after which these settings would need a forced roster.
+    pub(super) fn tolerated(self, fault: Fault) -> Fault {
+        if self.confirms_roster && fault == Fault::WipeMajority { Fault::WipeVoter } else { fault }
     }
 
     pub(super) fn write_files(self, context: &Context) -> io::Result<()> {
@@ -45,6 +58,9 @@ impl Settings {
         if self.is_encrypted {
             agent.arg("--keyring").arg(context.dir.join(KEY_FILE));
         }
+        if self.confirms_roster {
+            agent.arg("--confirm-roster");
+        }
         // Only the binary under test gets the lease term, because an earlier release rejects that setting.
         if self.lease_term.is_some() && binary == context.bruit {
             agent.arg("--config").arg(context.dir.join(CONFIG_FILE));
@@ -55,6 +71,9 @@ impl Settings {
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.is_encrypted { "encrypted" } else { "unencrypted" })?;
+        if self.confirms_roster {
+            f.write_str(", confirmed rosters")?;
+        }
         self.lease_term.map_or(Ok(()), |term| write!(f, ", lease term {term:?}"))
     }
 }

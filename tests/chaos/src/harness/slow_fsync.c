@@ -3,6 +3,8 @@
 //
 // While the file $CHAOS_DISK_FULL exists, fsync fails with ENOSPC instead, as on a full file system with
 // delayed allocation. Each failure appends one byte to the file $CHAOS_DISK_FULL_LOG.
+//
+// While the file $CHAOS_DISK_HUNG exists, fsync does not return. That counts as one delay.
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -37,9 +39,16 @@ static void delay(void) {
     while (nanosleep(&left, &left) != 0 && errno == EINTR) {}
 }
 
+static int exists(const char *variable) {
+    const char *marker = getenv(variable);
+    return marker && access(marker, F_OK) == 0;
+}
+
 static int flush(long call, int fd) {
-    const char *marker = getenv("CHAOS_DISK_FULL");
-    if (marker && access(marker, F_OK) == 0) {
+    if (exists("CHAOS_DISK_HUNG")) count_in("CHAOS_FSYNC_LOG");
+    while (exists("CHAOS_DISK_HUNG")) usleep(100000);
+
+    if (exists("CHAOS_DISK_FULL")) {
         count_in("CHAOS_DISK_FULL_LOG");
         errno = ENOSPC;
         return -1;

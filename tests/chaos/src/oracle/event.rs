@@ -119,6 +119,10 @@ pub(crate) enum Change {
     Network(Links),
     /// How long one write takes on the slowest disk. `Duration::MAX` is a full disk, and zero ends the fault.
     SlowDisks(Duration),
+    /// The one agent whose disk stays full or hung. `None` ends the fault.
+    FailedDisk(Option<AgentId>),
+    /// Voters are about to resign, or to stand for election again.
+    Candidates,
     /// The voter that the test is temporarily making a non-voter. `None` once all agents list it as a voter
     /// again.
     Demoted(Option<AgentId>),

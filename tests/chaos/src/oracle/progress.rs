@@ -45,7 +45,10 @@ pub(super) fn required(world: &World, without_jobs: &[AgentId]) -> Vec<Task> {
         if !without_jobs.contains(&agent) {
             tasks.extend(SHARED_LOCKS.map(|lock| Task::Lock(agent, lock.to_owned())));
         }
-        tasks.extend([Task::Write(agent), Task::Increment(agent), Task::Read(agent), Task::Health(agent)]);
+        tasks.extend([Task::Write(agent), Task::Increment(agent), Task::Read(agent)]);
+        if world.failed_disk != Some(agent) {
+            tasks.push(Task::Health(agent));
+        }
     }
 
     for (from, to) in world.pairs().filter(|&(from, to)| from != to && world.are_connected(from, to)) {

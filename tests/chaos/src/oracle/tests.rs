@@ -2,6 +2,7 @@
 
 mod counter;
 mod exclusion;
+mod failed_disk;
 
 use super::report::Excuse;
 use super::*;

@@ -37,6 +37,8 @@ pub(super) struct World {
     links: Links,
     /// How long one write takes on the slowest disk.
     write_time: Duration,
+    /// The agent whose disk stays full or hung.
+    pub(super) failed_disk: Option<AgentId>,
     /// Since when all disks have been fast enough for the load. `Time::MAX` while a disk is too slow.
     disks_fast_since: Time,
     /// The voter that the test is temporarily making a non-voter.
@@ -54,6 +56,7 @@ impl World {
             hosts,
             links: Links::default(),
             write_time: Duration::ZERO,
+            failed_disk: None,
             disks_fast_since: Time::ZERO,
             demoted: None,
             last_change: Time::ZERO,
@@ -71,6 +74,8 @@ impl World {
 
         self.update(at, change);
         self.last_change = at;
+        self.disks_fast_since =
+            if self.are_disks_fast_enough() { self.disks_fast_since.min(at) } else { Time::MAX };
         self.intact_since = self.is_intact().then(|| self.intact_since.unwrap_or(at));
         for agent in self.agents() {
             let since = self.hosts[agent.0].undisturbed_since.unwrap_or(at);
@@ -103,11 +108,9 @@ impl World {
                 }
             }
             Change::Network(ref links) => self.links = links.clone(),
-            Change::SlowDisks(write_time) => {
-                self.write_time = write_time;
-                self.disks_fast_since =
-                    if self.are_disks_fast_enough() { self.disks_fast_since.min(at) } else { Time::MAX };
-            }
+            Change::SlowDisks(write_time) => self.write_time = write_time,
+            Change::FailedDisk(agent) => self.failed_disk = agent,
+            Change::Candidates => {}
             Change::Demoted(voter) => self.demoted = voter,
             Change::Stalled => {
                 self.intact_since = None;
@@ -130,7 +133,7 @@ impl World {
     }
 
     fn are_disks_fast_enough(&self) -> bool {
-        self.write_time <= self.limits.tolerated_write_time()
+        self.failed_disk.is_none() && self.write_time <= self.limits.tolerated_write_time()
     }
 
     /// Returns whether a fault is active that can affect every member's locks: packet loss, a slow disk or a
@@ -226,9 +229,11 @@ impl World {
         let loss = self.links.loss_percent;
         let rate_limited_hosts =
             self.links.rate_limited_hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+        let failed_disk =
+            self.failed_disk.map_or_else(String::new, |agent| format!(", failed disk on {agent}"));
         format!(
             "last fault change at {:.2?}, blocked links [{blocked}], thin links [{rate_limited_hosts}], {loss}% loss, \
-             disk delay {:?}",
+             disk delay {:?}{failed_disk}",
             self.last_change, self.write_time
         )
     }
