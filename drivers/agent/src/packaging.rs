@@ -84,6 +84,7 @@ fn kubernetes_voters_are_the_pods_of_the_stateful_set() {
 
     for kind in ["StatefulSet", "Deployment"] {
         assert_eq!(field(kind, "- { name: BRUIT_VOTERS, value: "), format!("\"{}\" }}", pods.join(",")));
+        assert_eq!(field(kind, "- { name: BRUIT_CONFIRM_ROSTER, value: "), "\"true\" }");
     }
     assert_eq!(field("StatefulSet", "podManagementPolicy: "), "Parallel");
 

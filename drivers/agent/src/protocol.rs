@@ -116,6 +116,9 @@ pub(crate) enum Request {
         /// Whether to remove the member from the voters before it leaves.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         for_good: bool,
+        /// Whether the member stays if its vote is not removed in time. Earlier agents reject this field.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        stay_on_timeout: bool,
     },
     Why {
         member: String,

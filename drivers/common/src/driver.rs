@@ -245,6 +245,7 @@ impl Driver {
         }
 
         let phase = self.node.phase();
+        let was_giving_up_vote = self.node.quorum().gives_up_vote();
         if matches!(event, Event::Command(Command::Leave { .. } | Command::LeavePermanently { .. }))
             && phase == Phase::Running
         {
@@ -268,7 +269,8 @@ impl Driver {
         self.submit_queued_register_requests(out);
 
         let may_change_status = !matches!(answer, None | Some(Ok(Answer::Requested(_))));
-        if may_change_status || self.node.phase() != phase {
+        let has_given_up_vote = was_giving_up_vote && !self.node.quorum().gives_up_vote();
+        if may_change_status || has_given_up_vote || self.node.phase() != phase {
             self.on_status_change();
         }
         self.halt_if_finished();

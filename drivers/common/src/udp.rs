@@ -34,6 +34,7 @@ mod socket;
 mod stats;
 mod trace;
 mod turn;
+mod voters;
 
 #[doc(hidden)]
 pub use basic_setup::Setup;
@@ -57,6 +58,8 @@ pub use stats::{DriverStats, Status};
 pub use trace::{Direction, Traced};
 #[doc(hidden)]
 pub use turn::{Sockets, Turn};
+#[doc(hidden)]
+pub use voters::{VoteRemoval, roster_retry_delays};
 
 #[doc(hidden)]
 pub use crate::register_call::RegisterCall;

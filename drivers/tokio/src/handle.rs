@@ -5,9 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bruit_core::quorum::{RosterChange, RosterVersion};
 use bruit_core::{Command, NodeId, PingId, Rejected};
 use bruit_driver::udp::{
-    GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, RegisterClient, Shared, Topic,
+    GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, RegisterClient, Shared, Topic, VoteRemoval,
+    has_given_up_vote,
 };
 use bruit_driver::{AcquireError, Driver};
 
@@ -31,8 +33,9 @@ use crate::watch::Watch;
 ///
 /// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
 /// [`acquire`](Self::acquire), [`acquire_for`](Self::acquire_for),
-/// [`stop`](Self::stop) and [`ping`](Self::ping) are async. All other methods only lock the node briefly, and
-/// can be called from any thread or task.
+/// [`give_up_vote`](Self::give_up_vote), [`change_roster_checked`](Self::change_roster_checked),
+/// [`stop`](Self::stop) and [`ping`](Self::ping) are async. All other methods can be called from any thread
+/// or task. Except for [`change_roster`](Self::change_roster), they only lock the node briefly.
 ///
 /// The methods are grouped by topic: [creating a node](#creating-a-node), [joining and
 /// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
@@ -124,7 +127,8 @@ impl Bruit {
     /// Gives up this member's vote and leaves the cluster permanently.
     ///
     /// Waits up to `within` for this member to be removed from the voters and for its shard sets to drain,
-    /// then [leaves](Self::leave) even if it is still a voter.
+    /// then [leaves](Self::leave) even if it is still a voter. To stay in that case, first call
+    /// [`give_up_vote`](Self::give_up_vote).
     ///
     /// With lease elections, the leader performs the removal. The removal takes several
     /// seconds, because voter changes are applied one at a time. Allow a minute for `within`.
@@ -143,6 +147,32 @@ impl Bruit {
         self.shared.leave(Command::LeavePermanently { within })?;
         let acknowledged = self.finish_leave(within.saturating_add(GOODBYE_WITHIN)).await;
         Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
+    }
+
+    /// Waits up to `within` for this member's removal from the voters, and returns whether it is complete. The
+    /// member keeps running, with its locks and shards.
+    ///
+    /// The request is withdrawn on timeout, or if the future is dropped.
+    /// **A removal may still be in flight then**, so the member can lose its vote afterwards.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn example(bruit: &bruit_tokio::Bruit) -> Result<(), bruit_tokio::Rejected> {
+    /// let within = Duration::from_secs(60);
+    /// if bruit.give_up_vote(within).await? {
+    ///     bruit.leave_permanently(within).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`leave_permanently`](Self::leave_permanently).
+    pub async fn give_up_vote(&self, within: Duration) -> Result<bool, Rejected> {
+        let removal = VoteRemoval::request(&self.shared)?;
+        wait(&self.shared, Topic::Status, within, has_given_up_vote).await;
+        Ok(removal.finish())
     }
 
     /// The released name of [`leave_permanently`](Self::leave_permanently).
@@ -280,6 +310,25 @@ impl Bruit {
 /// # }
 /// ```
 impl Bruit {
+    /// Changes the roster, and returns the new roster version.
+    ///
+    /// With lease elections, a change of the voters waits until a majority of the next voters has responded,
+    /// so that an undetected crash cannot end the quorum. Dropping the future cancels the change.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`change_roster`](Self::change_roster), or with [`Rejected::AwaitingVoters`] after two lease
+    /// durations.
+    pub async fn change_roster_checked(&self, change: RosterChange) -> Result<RosterVersion, Rejected> {
+        for delay in self.shared.roster_retry_delays() {
+            match self.shared.try_change_roster(change.clone()) {
+                Err(Rejected::AwaitingVoters) => tokio::time::sleep(delay).await,
+                result => return result,
+            }
+        }
+        self.shared.try_change_roster(change)
+    }
+
     bruit_driver::leader_methods!(@leader);
     bruit_driver::leader_methods!(@candidacy);
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bruit_core::{Command, NodeId, Rejected};
 use bruit_driver::udp::{
-    GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, RegisterClient, Shared, Topic,
+    GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, RegisterClient, Shared, Topic, VoteRemoval,
+    has_given_up_vote,
 };
 use bruit_driver::{AcquireError, Driver, Messages, Notices, Responses};
 
@@ -27,6 +28,7 @@ use crate::wake::{ThreadWakeUp, wait};
 ///
 /// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
 /// [`acquire`](Self::acquire), [`acquire_for`](Self::acquire_for),
+/// [`give_up_vote`](Self::give_up_vote), [`change_roster`](Self::change_roster),
 /// [`stop`](Self::stop) and [`ping`](Self::ping) wait for the network or the disk. All other methods only
 /// lock the node briefly.
 ///
@@ -116,7 +118,8 @@ impl Bruit {
     /// Gives up this member's vote and leaves the cluster permanently.
     ///
     /// Waits up to `within` for this member to be removed from the voters and for its shard sets to drain,
-    /// then [leaves](Self::leave) even if it is still a voter.
+    /// then [leaves](Self::leave) even if it is still a voter. To stay in that case, first call
+    /// [`give_up_vote`](Self::give_up_vote).
     ///
     /// With lease elections, the leader performs the removal. The removal takes several
     /// seconds, because voter changes are applied one at a time. Allow a minute for `within`.
@@ -133,6 +136,32 @@ impl Bruit {
         self.shared.leave(Command::LeavePermanently { within })?;
         let acknowledged = self.finish_leave(within.saturating_add(GOODBYE_WITHIN));
         Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
+    }
+
+    /// Waits up to `within` for this member's removal from the voters, and returns whether it is complete. The
+    /// member keeps running, with its locks and shards.
+    ///
+    /// The request is withdrawn on timeout.
+    /// **A removal may still be in flight then**, so the member can lose its vote afterwards.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # fn example(bruit: &bruit_udp::Bruit) -> Result<(), bruit_udp::Rejected> {
+    /// let within = Duration::from_secs(60);
+    /// if bruit.give_up_vote(within)? {
+    ///     bruit.leave_permanently(within)?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`leave_permanently`](Self::leave_permanently).
+    pub fn give_up_vote(&self, within: Duration) -> Result<bool, Rejected> {
+        let removal = VoteRemoval::request(&self.shared)?;
+        drop(wait(&self.shared, Topic::Status, within, has_given_up_vote));
+        Ok(removal.finish())
     }
 
     /// The released name of [`leave_permanently`](Self::leave_permanently).

@@ -63,6 +63,9 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
+            # A voter that has lost its volume cannot cause a second leader. If two lose theirs, you must force
+            # the roster: see "Wiped voters" in docs/leader-and-locks.md.
+            - { name: BRUIT_CONFIRM_ROSTER, value: "true" }
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
             - name: BRUIT_NAME
@@ -142,6 +145,7 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
+            - { name: BRUIT_CONFIRM_ROSTER, value: "true" }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
             # The fsGroup, to which all containers of the pod belong.
             - { name: BRUIT_CONTROL_GROUP, value: "7946" }

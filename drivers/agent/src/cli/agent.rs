@@ -67,6 +67,12 @@ pub(crate) struct AgentArgs {
     /// takes precedence over this option.
     #[arg(long, value_name = "NAMES")]
     pub(crate) voters: Vec<String>,
+    /// Keep a voter that has lost its disk from causing a second leader. Pass it to all agents.
+    ///
+    /// Such a voter abstains until a majority of the voters confirms its roster. If half or more of the voters
+    /// lose their disks, you must force the roster. This option sets `election.confirm_roster`.
+    #[arg(long)]
+    pub(crate) confirm_roster: bool,
     /// This member's election priority. The highest priority wins.
     #[arg(long, value_name = "N", value_parser = priority, allow_negative_numbers = true)]
     pub(crate) priority: Option<u32>,

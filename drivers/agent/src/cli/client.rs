@@ -79,6 +79,10 @@ pub(crate) enum ClientCommand {
         /// Also remove this member from the voters. The exit code is 1 if it is still a voter afterwards.
         #[arg(long = "permanent", alias = "for-good")]
         for_good: bool,
+        /// Stay in the cluster, and exit with 1, if the vote is not removed in time. Jobs keep running until
+        /// the vote is gone. A removal that is in flight at the timeout can still take effect.
+        #[arg(long, requires = "for_good")]
+        stay_on_timeout: bool,
         /// How long to wait for other members to acknowledge the leave, such as 5s or 500ms. With
         /// --permanent, this is how long to wait for this member's removal from the voters [default: 5s, or
         /// 1m with --permanent].

@@ -163,10 +163,14 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
             return Ok((Request::RotateKeys { now: *now, within_ms: millis(*within) }, *within));
         }
         ClientCommand::Stats { .. } => Request::Stats {},
-        ClientCommand::Leave { for_good, within } => {
+        ClientCommand::Leave { for_good, stay_on_timeout, within } => {
             let within =
                 within.unwrap_or(if *for_good { VOTE_REMOVAL_TIMEOUT } else { DEFAULT_LEAVE_TIMEOUT });
-            let request = Request::Leave { within_ms: millis(within), for_good: *for_good };
+            let request = Request::Leave {
+                within_ms: millis(within),
+                for_good: *for_good,
+                stay_on_timeout: *stay_on_timeout,
+            };
             return Ok((request, within.saturating_add(DEFAULT_LEAVE_TIMEOUT)));
         }
         ClientCommand::Why { member } => Request::Why { member: member.clone() },

@@ -16,7 +16,8 @@ use super::options::agent_options;
 
 /// Options that are aliases of settings. A file that sets both an option and its setting is rejected as
 /// ambiguous.
-pub(super) const SETTING_ALIASES: [(&str, &str); 3] = [
+pub(super) const SETTING_ALIASES: [(&str, &str); 4] = [
+    ("confirm-roster", "election.confirm_roster"),
     ("elect", "election.mode"),
     ("priority", "election.priority"),
     ("multicast", "broadcast.first.multicast.group"),

@@ -127,6 +127,11 @@ fn flag_values(flags: &ArgMatches, option: &AgentOption) -> Vec<String> {
 }
 
 impl ResolvedOptions {
+    /// Returns whether any source sets an option, even if it turns a switch off.
+    pub(crate) fn is_set(&self, name: &str) -> bool {
+        self.values.contains_key(name)
+    }
+
     /// Prefixes an error about an option, such as `--bind: ..`, with the variable or file line that set the
     /// option.
     pub(crate) fn with_source(&self, failure: Failure) -> Failure {

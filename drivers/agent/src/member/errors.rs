@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use bruit_udp::core::election::Leadership;
 use bruit_udp::core::quorum::{NodeStatus, Roster, RosterChange, Seat};
-use bruit_udp::core::{Node, NodeId, Rejected};
+use bruit_udp::core::{Node, NodeId, Rejected, Time};
 
 use crate::base::label::{harmless, node_label};
 use crate::base::voters::{has_left, is_live, roster_node_label};
 use crate::protocol::probation::PROBATION;
+use crate::protocol::warnings::unconfirmed_warning;
 
 /// Explains why a command was rejected.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other rejections name no member")]
@@ -42,10 +43,15 @@ pub(crate) fn explain_rejection(node: &Node, rejected: &Rejected) -> String {
 }
 
 /// Explains why a roster change was rejected.
-pub(crate) fn explain_roster_rejection(node: &Node, change: &RosterChange, rejected: &Rejected) -> String {
+pub(crate) fn explain_roster_rejection(
+    node: &Node,
+    change: &RosterChange,
+    rejected: &Rejected,
+    now: Time,
+) -> String {
     let new = if let RosterChange::Replace(roster) = change { Some(roster) } else { None };
     match (rejected, new) {
-        (Rejected::NotLeader, _) => not_leader(node),
+        (Rejected::NotLeader, _) => not_leader(node, now),
         (Rejected::TooFewVoters, Some(roster)) => {
             let absent = voters(roster).filter(|(id, _)| !is_live(node, **id));
             let mut absent: Vec<_> = absent.map(|(_, seat)| harmless(&seat.name)).collect();
@@ -91,7 +97,11 @@ pub(crate) fn leader(node: &Node) -> String {
     }
 }
 
-fn not_leader(node: &Node) -> String {
+fn not_leader(node: &Node, now: Time) -> String {
+    if let Some(warning) = unconfirmed_warning(node, now) {
+        return format!("no leader; {warning}");
+    }
+
     match (node.election().leadership(), node.missing_votes()) {
         (Leadership::Vacant | Leadership::NoQuorum, Some(missing)) => format!(
             "no leader: {}. If the missing voters are permanently lost, run `bruit roster set FILE --force`",

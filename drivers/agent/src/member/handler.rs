@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bruit_driver::udp::roster_retry_delays;
 use bruit_udp::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
 use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, Seat};
-use bruit_udp::core::{Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
+use bruit_udp::core::{Answer, Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
 use bruit_udp::{Bruit, ElectionMode, Leadership, RegisterRequest, Retire};
 
 use crate::base::failure::error_chain;
@@ -46,8 +47,15 @@ use crate::protocol::{
 
 /// How long the agent waits for a roster change to reach all members before it responds to the client.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The interval for retrying a roster change, and for polling its replication.
+/// The interval for polling the replication of a roster change.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What a permanent leave does if the vote is not removed in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OnTimeout {
+    Leave,
+    Stay,
+}
 
 /// Handles the requests for one member.
 #[derive(Debug)]
@@ -104,13 +112,13 @@ impl RequestHandler {
                 Ok(Reply::Rotated(rotation::rotate(bruit, retire, Duration::from_millis(within_ms))?))
             }
             Request::Stats {} => Ok(Reply::Stats(self.stats())),
-            Request::Leave { within_ms, for_good } => {
+            Request::Leave { within_ms, for_good, stay_on_timeout } => {
                 let within = Duration::from_millis(within_ms);
-                if for_good {
-                    let left = self.leave_permanently(within);
-                    left.map_err(|rejected| bruit.read(|node| vote::refused(node, &rejected)).into())
-                } else {
-                    self.leave(within).map_err(|rejected| self.refusal_for(&rejected))
+                match (for_good, stay_on_timeout) {
+                    (true, true) => self.leave_permanently(within, OnTimeout::Stay),
+                    (true, false) => self.leave_permanently(within, OnTimeout::Leave),
+                    (false, true) => Err(Refusal::invalid("`stay_on_timeout` requires `for_good`")),
+                    (false, false) => self.leave(within).map_err(|rejected| self.refusal_for(&rejected)),
                 }
             }
             Request::Why { member } => self.why(&member),
@@ -256,11 +264,21 @@ impl RequestHandler {
         Ok(Reply::Left { acknowledged, alone, votes, vote })
     }
 
-    fn leave_permanently(&self, within: Duration) -> Result<Reply, Rejected> {
+    fn leave_permanently(&self, within: Duration, on_timeout: OnTimeout) -> Result<Reply, Refusal> {
+        let refused = |rejected| self.bruit.read(|node| vote::refused(node, &rejected));
         let alone = self.is_alone();
         let was_voter = self.bruit.read(|node| is_voter(node, node.id()));
+
+        // The jobs keep running for as long as the member may stay.
+        let started = Instant::now();
+        if on_timeout == OnTimeout::Stay && !self.bruit.give_up_vote(within).map_err(refused)? {
+            return Err(self.bruit.read(vote::stays_message).into());
+        }
+        let remaining = within.saturating_sub(started.elapsed());
+
         self.locks.stop_jobs();
-        let left = self.bruit.leave_permanently(within).inspect_err(|_| self.locks.resume())?;
+        let left =
+            self.bruit.leave_permanently(remaining).inspect_err(|_| self.locks.resume()).map_err(refused)?;
         let vote = was_voter.then(|| self.bruit.read(|node| vote::describe_removal(node, left)));
         Ok(Reply::Left { acknowledged: left.acknowledged, alone, votes: left.votes, vote })
     }
@@ -273,22 +291,32 @@ impl RequestHandler {
         self.bruit.read(|node| node.config().election.mode == ElectionMode::Off)
     }
 
-    /// Changes the roster. With lease elections, the node rejects a change until the current roster is
-    /// committed, so this method retries. A new leader starts to commit the current roster only when it is
-    /// first asked for a change.
-    fn change_roster(&self, change: RosterChange) -> Result<Reply, Refusal> {
+    /// Repeats a roster change until the current roster is committed and the next voters have responded. A new
+    /// leader starts to commit the current roster only when it is first asked for a change.
+    fn retry_roster_change(&self, change: &RosterChange) -> Result<Answer, Rejected> {
+        let attempt = || self.bruit.command(Command::ChangeRosterChecked(change.clone()));
+        let lease = self.bruit.read(|node| node.config().election.lease);
+
+        // On a starved host the delays take longer, and the change must not outlive the client's timeout.
         let deadline = Instant::now() + ROSTER_COMMIT_TIMEOUT;
-        let version = loop {
-            match self.bruit.change_roster(change.clone()) {
-                Err(Rejected::RosterUnsettled) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
-                Err(rejected) => {
-                    return Err(self
-                        .bruit
-                        .read(|node| errors::explain_roster_rejection(node, &change, &rejected))
-                        .into());
+        for delay in roster_retry_delays(lease, ROSTER_COMMIT_TIMEOUT) {
+            match attempt() {
+                Err(Rejected::RosterUnsettled | Rejected::AwaitingVoters) if Instant::now() < deadline => {
+                    thread::sleep(delay);
                 }
-                Ok(version) => break version,
+                result => return result,
             }
+        }
+        attempt()
+    }
+
+    fn change_roster(&self, change: RosterChange) -> Result<Reply, Refusal> {
+        let answer = self.retry_roster_change(&change).map_err(|rejected| {
+            let now = self.bruit.clock().now();
+            self.bruit.read(|node| errors::explain_roster_rejection(node, &change, &rejected, now))
+        })?;
+        let Answer::Roster(version) = answer else {
+            unreachable!("a change of the roster is answered with a version, not with {answer:?}")
         };
 
         let is_absent = |listed: &Listed<&Seat>| listed.status == NodeStatus::NeverSeen;
@@ -335,8 +363,8 @@ impl RequestHandler {
 
     /// Returns the health warnings: the node's current conditions, and recent non-fatal errors.
     fn health_warnings(&self) -> Vec<WarningView> {
-        let mut health_warnings = self.bruit.read(warnings::of);
         let now = self.bruit.clock().now();
+        let mut health_warnings = self.bruit.read(|node| warnings::of(node, now));
         health_warnings.extend(self.bruit.read(|node| warnings::replication(node, now)));
         health_warnings.extend(self.bruit.read(|node| warnings::congestion(node, now)));
         health_warnings.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));

@@ -7,6 +7,7 @@ use std::{io, thread};
 use bruit_udp::core::{MemberState, Node, Notice, Readiness, Time};
 use bruit_udp::{Leadership, LockState};
 
+use crate::base::duration::millis;
 use crate::member::hub::NoticeHub;
 use crate::protocol::messages::queue_usage;
 use crate::protocol::quorum::StatusView;
@@ -76,7 +77,17 @@ pub(crate) fn gauges(node: &Node, now: Time, warnings: &[WarningView]) -> Vec<Me
         .extend(queue_usage(node).iter().map(|level| MetricView::new(&level.name, level.value, &level.help)));
     gauges.extend(coordination_gauges(node, now, warnings));
     gauges.extend(register_gauges(node));
+    gauges.push(lease_term_gauge(node, now));
     gauges
+}
+
+fn lease_term_gauge(node: &Node, now: Time) -> MetricView {
+    let term = node.election().token(now).and(node.election().lease_term());
+    MetricView::new(
+        "lease_term_ms",
+        term.map_or(0, millis),
+        "Duration of this leader's latest lease renewal in milliseconds, or 0 without a lease.",
+    )
 }
 
 fn register_gauges(node: &Node) -> [MetricView; 4] {

@@ -44,12 +44,15 @@ impl StartupPlan {
 
     fn build(args: &AgentArgs, options: &ResolvedOptions) -> Result<Self, Failure> {
         let dev_args = args.dev.then(|| dev::config_args(args, options)).transpose()?;
-        let (mut config, extended) =
+        let (mut config, mut extended) =
             config::load(dev_args.as_ref().unwrap_or(&args.config), options.file.as_ref())?;
         if args.dev {
             config.election.mode = ElectionMode::Lease;
         }
         apply_election_options(args, &mut config);
+        if options.is_set("confirm-roster") {
+            extended.election.confirm_roster = args.confirm_roster;
+        }
 
         let multicast = multicast(args, &mut config)?;
         if args.dev && multicast.is_some() {

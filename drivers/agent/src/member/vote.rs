@@ -44,6 +44,21 @@ pub(crate) fn describe_removal(node: &Node, left: LeftForGood) -> String {
     }
 }
 
+/// Explains why a member stays after `bruit leave --permanent --stay-on-timeout`.
+pub(crate) fn stays_message(node: &Node) -> String {
+    let name = node_label(node, node.id());
+    let state = if !is_voter(node, node.id()) {
+        "its vote is removed, but the other voters or the registers still depend on it"
+    } else if other_voters(node) == 0 {
+        "it is now the only voter"
+    } else {
+        "its request is withdrawn, but a removal may still be in flight"
+    };
+    format!(
+        "vote removal incomplete, so {name} stays in the cluster: {state}; check `bruit status`, and retry"
+    )
+}
+
 fn other_voters(node: &Node) -> usize {
     node.quorum().nodes().filter(|listed| listed.seat.voter && listed.id != node.id()).count()
 }

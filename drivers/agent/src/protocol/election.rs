@@ -7,7 +7,7 @@ use bruit_udp::core::{Node, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::label::node_label;
-use crate::protocol::warnings::no_candidates_warning;
+use crate::protocol::warnings::blocked_election;
 
 /// The leader, for display.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ impl LeaderView {
         let no_voters = leadership == Leadership::NoQuorum && node.quorum().roster().is_none();
         let hint =
             if no_voters { "; set the voters with `bruit roster set`".to_owned() } else { String::new() };
-        let hint = no_candidates_warning(node).map_or(hint, |warning| format!("; {warning}"));
+        let hint = blocked_election(node, now).map_or(hint, |warning| format!("; {warning}"));
 
         Self {
             leader: leader.map(|(id, ..)| node_label(node, id)),

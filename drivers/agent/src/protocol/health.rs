@@ -6,6 +6,7 @@
 //! - It receives traffic from another member, unless all other known members have left.
 //! - It is in the quorum, if there is a roster.
 //! - It has completed the initial KV sync.
+//! - Its roster is confirmed, if it is a voter.
 //! - It counts towards the majority of the registers, if they are in use and it is a voter.
 //!
 //! [`Node::readiness`] makes the decision. This module only provides the messages.
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};
 use crate::protocol::probation;
-use crate::protocol::warnings::WarningView;
+use crate::protocol::warnings::{UNCONFIRMED_REMEDY, WarningView};
 
 /// Whether a member is healthy, and why. Any health warnings are appended to the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,15 +46,20 @@ impl HealthView {
                     .to_owned()
             }
             Readiness::MetNobody => {
-                "none of the expected members has been reached: see the agent's log".to_owned()
+                "none of the expected members or named voters has been reached: check --join and --voters, and \
+                 see the agent's log".to_owned()
             }
             Readiness::LacksKeys => "initial KV sync in progress".to_owned(),
             Readiness::Abstaining => "this voter abstains for one lease period after its start".to_owned(),
             Readiness::NotAdmitted => {
-                "this voter does not count towards the registers' majority yet: do not stop another voter, and \
-                 see `bruit register status`"
+                "this voter does not count towards the registers' majority yet, or has not caught up: do not \
+                 stop another voter, and see `bruit register status`"
                     .to_owned()
             }
+            Readiness::Unconfirmed => format!(
+                "roster unconfirmed: this voter started without a roster, and abstains until a majority of the \
+                 voters confirms it. If this persists, {UNCONFIRMED_REMEDY}"
+            ),
             Readiness::Unstored(slot) => {
                 format!("{} cannot be written to the state directory: see the agent's log", slot.file_name())
             }

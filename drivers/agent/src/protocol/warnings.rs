@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bruit_udp::ElectionMode;
 use bruit_udp::core::election::Leadership;
 use bruit_udp::core::quorum::FirstRoster;
-use bruit_udp::core::{Member, Node, NodeId, Phase, Time};
+use bruit_udp::core::{Member, Node, NodeId, Phase, Readiness, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};
@@ -21,6 +21,10 @@ const NAMED_PEERS_MAX: usize = 3;
 /// The prefix of the warning that too few of the `--voters` are alive to create the first roster. The text
 /// must not change, because `bruit status --check` matches it, even in responses of older agents.
 pub(crate) const NO_VOTERS_YET: &str = "there are no voters yet";
+
+/// The remedy for voters whose roster no majority confirms.
+pub(crate) const UNCONFIRMED_REMEDY: &str = "start all voters; if half or more of them have lost their disks, run `bruit roster set FILE --force` on \
+     one member";
 
 /// One health warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,12 +43,14 @@ impl WarningView {
     }
 }
 
-/// Returns the warnings about missing election candidates and clock skew.
-pub(crate) fn of(node: &Node) -> Vec<WarningView> {
+/// Returns the warnings about a blocked election and clock skew.
+pub(crate) fn of(node: &Node, now: Time) -> Vec<WarningView> {
     let latest = node.live_members().max_by_key(|member| member.incarnation.epoch).map(|member| member.id);
-    let no_candidates = no_candidates_warning(node).map(|text| WarningView::new("leader", text));
     let clock = latest.and_then(|id| clock_ahead(node, id)).map(|text| WarningView::new("clock", text));
-    no_candidates.into_iter().chain(clock).collect()
+
+    // The health check of an unconfirmed voter already gives the same reason.
+    let election = blocked_election(node, now).filter(|_| node.readiness(now) != Readiness::Unconfirmed);
+    election.map(|text| WarningView::new("leader", text)).into_iter().chain(clock).collect()
 }
 
 /// Returns a warning if this member has accepted writes that are not replicated to any other member.
@@ -119,8 +125,32 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<WarningView> {
     Some(WarningView::new("voters", text))
 }
 
+/// Explains why the running voters elect no leader, if the cause is known.
+pub(crate) fn blocked_election(node: &Node, now: Time) -> Option<String> {
+    unconfirmed_warning(node, now).or_else(|| no_candidates_warning(node))
+}
+
+/// Returns a warning if there is no leader while members wait for the confirmation of their rosters.
+pub(crate) fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
+    if !node.extended_config().election.confirm_roster || node.election().leadership() != Leadership::Vacant {
+        return None;
+    }
+
+    // An unconfirmed member advertises no roster. During the wait after a start, that is no sign of a fault.
+    let (holders, live) = node.quorum().holders();
+    let readiness = node.readiness(now);
+    let is_blocked =
+        readiness == Readiness::Unconfirmed || holders < live && readiness != Readiness::Abstaining;
+    is_blocked.then(|| {
+        format!(
+            "roster unconfirmed: members that started without it do not vote yet. If this persists, \
+             {UNCONFIRMED_REMEDY}"
+        )
+    })
+}
+
 /// Returns a warning if there is no leader because all candidates have resigned.
-pub(crate) fn no_candidates_warning(node: &Node) -> Option<String> {
+fn no_candidates_warning(node: &Node) -> Option<String> {
     let is_vacant = matches!(node.election().leadership(), Leadership::Vacant);
     let has_elections = node.config().election.mode != ElectionMode::Off;
     let is_running = node.phase() == Phase::Running;

@@ -115,3 +115,25 @@ fn resumed_leader_has_no_fencing_token_if_its_lease_has_expired() {
     named(&last).cli_ok(&["roster", "set", file.to_str().expect("a UTF-8 path")]);
     assert!(named(&last).cli_ok(&["status"]).contains("\nd "));
 }
+
+#[test]
+fn a_permanent_leave_can_stay_until_the_vote_is_removed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [a, b, mut c] = start_trio(dir.path(), &["--voters", "a,b,c", "--confirm-roster"], "");
+    assert!(c.cli_ok(&["config"]).contains("confirm_roster = true"));
+    assert_eq!(c.cli(&["leave", "--stay-on-timeout"]).status.code(), Some(3));
+
+    // Without a leader, no member removes the vote.
+    for agent in [&a, &b, &c] {
+        agent.cli_ok(&["resign"]);
+    }
+    wait_until("c has the roster", || c.cli(&["roster", "show"]).status.success().then_some(()));
+    let output = c.cli(&["leave", "--permanent", "--stay-on-timeout", "--within", "100ms"]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(error.contains("c stays in the cluster") && error.contains("in flight"), "{error}");
+
+    a.cli_ok(&["elect"]);
+    assert!(c.cli_ok(&["leave", "--permanent", "--stay-on-timeout"]).contains("c is no longer a voter"));
+    assert_eq!(c.wait_exit(), Some(0));
+}

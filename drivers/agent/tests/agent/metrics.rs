@@ -27,7 +27,7 @@ fn quorum_loss_is_reported_when_a_voter_leaves() {
     let gauges = ["ready", "has_quorum", "has_leader"];
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "a,b", "--priority", "5"]);
-    await_metrics(&a, &["has_quorum", "has_leader", "leader_changes_total"], 0);
+    await_metrics(&a, &["has_quorum", "has_leader", "leader_changes_total", "lease_term_ms"], 0);
 
     let b = Agent::start_with_args(dir.path(), "b", &[&a.addr], &["--voters", "a,b"]);
     b.wait("a leader", |line| line["event"] == "leader" && !line["token"].is_null());
@@ -48,6 +48,8 @@ fn metrics_reflect_leadership_and_held_locks() {
 
     holder.request(LOCK);
     await_metrics(&agent, &["is_leader", "leader_changes_total", "locks_held", "locks_acquired_total"], 1);
+    let lease = bruit_udp::Config::local("any").election.lease;
+    assert_eq!(u128::from(scrape(&agent)["lease_term_ms"]), lease.as_millis());
 
     holder.request(r#"{"do":"release_lock"}"#);
     await_metrics(&agent, &["locks_held", "locks_waiting", "locks_lost_total"], 0);

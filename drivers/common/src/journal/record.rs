@@ -147,10 +147,13 @@ fn addrs(command: &mut Command) -> Vec<&mut SocketAddr> {
             seeds.iter_mut().collect()
         }
         Command::SetAddr(addr) | Command::AddPeer(addr) | Command::Ping { addr, .. } => vec![addr],
-        Command::ChangeRoster(RosterChange::Replace(roster) | RosterChange::Force(roster)) => {
-            roster.nodes.values_mut().filter_map(|seat| seat.addr.as_mut()).collect()
-        }
-        Command::ChangeRoster(RosterChange::Add { seat, .. }) => seat.addr.iter_mut().collect(),
+        Command::ChangeRoster(change) | Command::ChangeRosterChecked(change) => match change {
+            RosterChange::Replace(roster) | RosterChange::Force(roster) => {
+                roster.nodes.values_mut().filter_map(|seat| seat.addr.as_mut()).collect()
+            }
+            RosterChange::Add { seat, .. } => seat.addr.iter_mut().collect(),
+            _ => Vec::new(),
+        },
         _ => Vec::new(),
     }
 }
@@ -211,6 +214,18 @@ impl fmt::Write for ActionHasher {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn link_local_address_in_a_roster_change_keeps_its_scope() {
+        let mut roster = bruit_core::quorum::Roster::of_voters(["a"]);
+        for seat in roster.nodes.values_mut() {
+            seat.addr = Some("[fe80::1%3]:7569".parse().expect("the address is valid"));
+        }
+
+        for command in [Command::ChangeRoster, Command::ChangeRosterChecked] {
+            assert_eq!(scopes(&command(RosterChange::Replace(roster.clone()))), [3]);
+        }
+    }
 
     #[test]
     fn discovered_link_local_address_keeps_its_scope() {

@@ -17,6 +17,7 @@ mod stopping;
 mod support;
 mod tcp;
 mod transport;
+mod voters;
 
 /// Defines one test for each scenario and each combination of drivers. A scenario is a function whose
 /// argument gives the drivers of its three nodes.
@@ -66,6 +67,9 @@ conformance! {
     handle::a_leader_can_be_reelected_after_resigning,
     handle::a_member_that_leaves_permanently_stops_being_a_voter,
     handle::a_member_can_be_vetoed_or_removed_through_the_handle,
+    voters::a_voter_change_needs_no_retry_for_the_responses,
+    voters::a_voter_change_just_after_a_crash_is_refused,
+    voters::a_member_keeps_its_vote_if_the_removal_times_out,
     locks::a_lock_has_only_one_holder_at_a_time,
     stopping::a_stop_or_a_drop_persists_the_delayed_writes,
     stopping::a_voter_with_a_state_directory_stores_its_votes_unless_it_opts_out,

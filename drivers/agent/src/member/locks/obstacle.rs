@@ -72,7 +72,7 @@ impl Obstacle {
         let leader = match node.election().leadership() {
             Leadership::Leading { .. } => node_label(node, node.id()),
             Leadership::Following { leader, .. } => node_label(node, leader),
-            Leadership::Vacant => return Self::no_leader(node, uptime),
+            Leadership::Vacant => return Self::no_leader(node, now, uptime),
             other @ (Leadership::NoQuorum | _) => return Self::new(Kind::Unknown, other.to_string()),
         };
 
@@ -110,9 +110,11 @@ impl Obstacle {
             .with_time(", for at most", remaining)
     }
 
-    fn no_leader(node: &Node, uptime: Duration) -> Self {
+    fn no_leader(node: &Node, now: Time, uptime: Duration) -> Self {
         let lease = node.config().election.lease;
-        if !node.election().has_candidate() {
+        if let Some(warning) = warnings::unconfirmed_warning(node, now) {
+            Self::new(Kind::Unknown, format!("no leader; {warning}"))
+        } else if !node.election().has_candidate() {
             Self::new(Kind::Unknown, "no leader, and no running voter stands for election")
         } else if uptime < lease && is_voter(node, node.id()) {
             Self::new(Kind::Unknown, "no leader yet: voters abstain after their start")

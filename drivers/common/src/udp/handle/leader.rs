@@ -16,6 +16,13 @@ macro_rules! leader_methods {
         ///
         /// The change replicates to all members.
         ///
+        /// With lease elections, a change of the voters blocks until a majority of the next voters has
+        /// responded, so that an undetected crash cannot end the quorum. That takes about one round trip, and
+        /// fails with `AwaitingVoters` after two lease durations.
+        ///
+        /// On Tokio, prefer the async `change_roster_checked`. Unless the node has a dedicated thread, this
+        /// method cannot block there, and relies on the failure detector alone.
+        ///
         /// # Errors
         ///
         /// Fails, without any effect, if the change is not allowed. If only the leader may make the change,
@@ -24,12 +31,7 @@ macro_rules! leader_methods {
             &self,
             change: $crate::core::quorum::RosterChange,
         ) -> Result<$crate::core::quorum::RosterVersion, $crate::core::Rejected> {
-            match self.command($crate::core::Command::ChangeRoster(change))? {
-                $crate::core::Answer::Roster(version) => Ok(version),
-                other => {
-                    unreachable!("a change of the roster is answered with a version, not with {other:?}")
-                }
-            }
+            self.shared.change_roster(change)
         }
 
         /// Explains why a command was rejected, using member names. If only the leader can run the command,

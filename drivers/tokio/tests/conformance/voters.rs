@@ -1,0 +1,97 @@
+//! Voter changes that wait for the other voters.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use bruit_tokio::{Command, Rejected, Roster, RosterChange, RosterVersion};
+
+use crate::support::{DriverKind, Node, Options, TIMEOUT, cluster_of_three_with, on_either, until};
+
+const LEASE: Duration = Duration::from_millis(800);
+
+type Changed = Result<RosterVersion, Rejected>;
+
+/// Starts three voters, of which only `a` stands for election.
+fn three_voters(kinds: [DriverKind; 3]) -> [Node; 3] {
+    let options = Options { voters: Some((vec!["a", "b", "c"], LEASE)), ..Options::default() };
+    let nodes = cluster_of_three_with(kinds, &options);
+    for node in &nodes[1..] {
+        on_either!(node, bruit => bruit.resign()).expect("elections are enabled");
+    }
+
+    until("a leads", || on_either!(&nodes[0], bruit => bruit.token()).is_some());
+    until("all have the roster", || nodes.iter().all(is_voter));
+    nodes
+}
+
+fn is_voter(node: &Node) -> bool {
+    node.read(|node| node.quorum().votes(node.id()))
+}
+
+fn voters(names: &[&str]) -> RosterChange {
+    RosterChange::Replace(Roster::of_voters(names.iter().copied()))
+}
+
+/// Repeats a change until the leader has committed the previous roster.
+fn once_committed(change: impl Fn() -> Changed) -> Changed {
+    let result = RefCell::new(Err(Rejected::RosterUnsettled));
+    until("the roster is committed", || {
+        *result.borrow_mut() = change();
+        !matches!(*result.borrow(), Err(Rejected::RosterUnsettled | Rejected::NotLeader))
+    });
+    result.into_inner()
+}
+
+fn change_checked(node: &Node, change: RosterChange) -> Changed {
+    match node {
+        Node::Udp { bruit, .. } => bruit.change_roster(change),
+        Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.change_roster_checked(change)),
+    }
+}
+
+/// Calls the synchronous method, on Tokio from a task of the application's runtime.
+fn change_synchronously(node: &Node, change: RosterChange) -> Changed {
+    match node {
+        Node::Udp { bruit, .. } => bruit.change_roster(change),
+        Node::Tokio { bruit, host, .. } => {
+            let bruit = bruit.clone();
+            let task = host.handle.spawn(async move { bruit.change_roster(change) });
+            host.handle.block_on(task).expect("the task completes")
+        }
+    }
+}
+
+fn give_up_vote(node: &Node, within: Duration) -> Result<bool, Rejected> {
+    match node {
+        Node::Udp { bruit, .. } => bruit.give_up_vote(within),
+        Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.give_up_vote(within)),
+    }
+}
+
+pub(crate) fn a_voter_change_needs_no_retry_for_the_responses(kinds: [DriverKind; 3]) {
+    let [a, _b, _c] = three_voters(kinds);
+    once_committed(|| change_synchronously(&a, voters(&["a", "b"]))).expect("b responds");
+    once_committed(|| change_checked(&a, voters(&["a", "b", "c"]))).expect("b and c respond");
+}
+
+pub(crate) fn a_voter_change_just_after_a_crash_is_refused(kinds: [DriverKind; 3]) {
+    let [a, b, _c] = three_voters(kinds);
+    // Commit the first roster, so that only the missing response can delay the change.
+    let attempt = || a.command(Command::ChangeRosterChecked(voters(&["a", "c"])));
+    until("the roster is committed", || attempt() == Err(Rejected::AwaitingVoters));
+
+    b.stop();
+    let result = once_committed(|| change_checked(&a, voters(&["a", "b"])));
+    assert!(matches!(result, Err(Rejected::AwaitingVoters | Rejected::TooFewVoters)), "{result:?}");
+}
+
+pub(crate) fn a_member_keeps_its_vote_if_the_removal_times_out(kinds: [DriverKind; 3]) {
+    let [a, _b, c] = three_voters(kinds);
+    on_either!(&a, bruit => bruit.resign()).expect("elections are enabled");
+    assert_eq!(give_up_vote(&c, LEASE / 8), Ok(false), "only a leader removes votes");
+    assert!(is_voter(&c) && !c.read(|node| node.quorum().gives_up_vote()));
+
+    on_either!(&a, bruit => bruit.stand()).expect("elections are enabled");
+    assert_eq!(give_up_vote(&c, TIMEOUT), Ok(true));
+    assert!(!is_voter(&c) && !c.is_stopped());
+}
