@@ -94,7 +94,8 @@ impl Node {
         state.describe(&|id| self.name_of(id))
     }
 
-    /// Describes the conflicting [histories](crate::registers::View::histories) of the registers, if there are any.
+    /// Describes the conflicting [histories](crate::registers::View::histories) of the registers, if there
+    /// are any.
     #[must_use]
     pub fn explain_register_histories(&self) -> Option<String> {
         let describe = |history: &History| {

@@ -50,8 +50,8 @@ pub enum Readiness {
     /// The member is a voter, and abstains for one lease period after its start. Stopping another voter now
     /// could leave the leader without a majority.
     Abstaining,
-    /// The member is a voter, and does not count towards the majority of the [registers](crate::registers) yet,
-    /// or has not caught up since its start. Stopping another voter now could make them unavailable.
+    /// The member is a voter, and does not count towards the majority of the [registers](crate::registers)
+    /// yet, or has not caught up since its start. Stopping another voter now could make them unavailable.
     NotAdmitted,
     /// The member is a voter that has started without a roster, and abstains until a majority of the voters
     /// confirms the roster that it has found. See `election.confirm_roster`.

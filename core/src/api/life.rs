@@ -18,8 +18,8 @@ use crate::wire::{Put as _, Reader};
 /// The number of low bits that hold the force count: how often an operator has forced a roster.
 const FORCE_COUNT_BITS: u32 = 16;
 
-/// The highest of those bits is set once a forced roster has dropped a voter (rule I7). Earlier releases take it
-/// for a part of the count, so they store it, pass it on, and order the generations in the same way.
+/// The highest of those bits is set once a forced roster has dropped a voter (rule I7). Earlier releases take
+/// it for a part of the count, so they store it, pass it on, and order the generations in the same way.
 const DROPPED_VOTERS_BIT: u64 = 1 << (FORCE_COUNT_BITS - 1);
 
 /// The bit that is set if a generation's origin is random rather than derived from a roster. The origin is
@@ -58,7 +58,8 @@ impl Life {
         self.0 & ((1 << FORCE_COUNT_BITS) - 1)
     }
 
-    /// Returns whether a forced roster has dropped a voter, in this generation or an earlier one of its origin.
+    /// Returns whether a forced roster has dropped a voter, in this generation or an earlier one of its
+    /// origin.
     pub(crate) const fn has_dropped_voters(self) -> bool {
         self.0 & DROPPED_VOTERS_BIT != 0
     }

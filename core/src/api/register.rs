@@ -255,8 +255,8 @@ pub enum RegisterState {
     /// These members are needed, but have not responded in time.
     WaitingFor(Vec<NodeId>),
     /// Acknowledged writes may be lost, because these replicas have lost their data or have
-    /// [another history](crate::registers::History), or because the only copies belong to an earlier generation,
-    /// to unreachable members, or to voters that a forced roster has dropped. See
+    /// [another history](crate::registers::History), or because the only copies belong to an earlier
+    /// generation, to unreachable members, or to voters that a forced roster has dropped. See
     /// [`Command::RecoverRegisters`](crate::Command::RecoverRegisters).
     NeedsRecovery(Vec<NodeId>),
     /// The registers cannot be created, because there are more than `limits::REPLICAS_MAX` (15) voters.
@@ -306,7 +306,8 @@ impl fmt::Display for RegisterState {
 pub enum Recovery {
     /// The latest copy of this generation that a running member has.
     Latest,
-    /// The copy of this member, even if it belongs to another generation or [history](crate::registers::History).
+    /// The copy of this member, even if it belongs to another generation or
+    /// [history](crate::registers::History).
     From(NodeId),
     /// No data.
     Empty,

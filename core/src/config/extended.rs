@@ -56,11 +56,12 @@ pub struct ExtendedElectionConfig {
     /// the term after upgrading all voters.
     #[doc(alias = "failover")]
     pub lease_term: Option<Duration>,
-    /// Whether a member that starts without a roster abstains until a majority of the voters has confirmed the
-    /// roster that it finds. A voter that has lost its disk then cannot cause a second leader.
+    /// Whether a member that starts without a roster abstains until a majority of the voters has confirmed
+    /// the roster that it finds. A voter that has lost its disk then cannot cause a second leader.
     ///
-    /// Default `false` in every preset, because it costs availability. With one of three voters wiped and another
-    /// down, there is no leader. If half or more of the voters are wiped, an operator must force the roster.
+    /// Default `false` in every preset, because it costs availability. With one of three voters wiped and
+    /// another down, there is no leader. If half or more of the voters are wiped, an operator must force the
+    /// roster.
     ///
     /// Set it on all members, and give the voters state directories. A majority of the voters must be running
     /// when a roster is created or forced.

@@ -120,8 +120,8 @@ impl Election {
         }
 
         // If the vote that triggered this request came through another member, the direct link is probably
-        // broken, so forward this request too. A roll call needs more votes than the renewal, which is not retried
-        // once it has a majority.
+        // broken, so forward this request too. A roll call needs more votes than the renewal, which is not
+        // retried once it has a majority.
         let is_roll_call = self.roll_call.is_some_and(|(ticket, _)| ticket == vote_request.ticket);
         self.send(vote_request, Attempt::retry_if(cx.forwarded.is_some() || is_roll_call), peers, cx);
     }

@@ -174,8 +174,8 @@ impl Membership {
         };
     }
 
-    /// Lets this process act as a member although it has reached none of its seeds, which it keeps trying. This is
-    /// not stored, because a backup of it could lead beside the regrown cluster (rule E17).
+    /// Lets this process act as a member although it has reached none of its seeds, which it keeps trying.
+    /// This is not stored, because a backup of it could lead beside the regrown cluster (rule E17).
     pub(crate) const fn stand_alone(&mut self) {
         self.join_targets.company = Company::Lost;
     }

@@ -48,8 +48,8 @@ pub(crate) enum Attempt {
     Retry,
     /// A retry near a deadline. It is forwarded even while delayed acks throttle other retries.
     Urgent,
-    /// An urgent retry that also tries a share of all members as forwarders. Consecutive numbers select different
-    /// shares.
+    /// An urgent retry that also tries a share of all members as forwarders. Consecutive numbers select
+    /// different shares.
     Search(u8),
 }
 

@@ -13,12 +13,14 @@ use crate::base::time::Time;
 /// rotate the leadership.
 const SLOWNESS_FACTOR: u32 = 3;
 
-/// The voters that have stored this term's promise, each with the time from which it counts as a better leader.
+/// The voters that have stored this term's promise, each with the time from which it counts as a better
+/// leader.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Successors(Vec<(NodeId, Time)>);
 
 impl Successors {
-    /// Returns the candidate that should lead instead, if this node cannot store its promise of `prepared_at`.
+    /// Returns the candidate that should lead instead, if this node cannot store its promise of
+    /// `prepared_at`.
     pub(super) fn for_slow_disk(
         &mut self,
         rounds: &Rounds,
@@ -40,8 +42,8 @@ impl Successors {
 
 /// Returns the voter with the highest priority among those of `members` that stand for election.
 ///
-/// Returns `None` unless `members` are a majority of the voters. The successor could otherwise neither serve nor
-/// win without this node, and the locks would lose their leader too.
+/// Returns `None` unless `members` are a majority of the voters. The successor could otherwise neither serve
+/// nor win without this node, and the locks would lose their leader too.
 pub(super) fn best_candidate(members: &[NodeId], env: &Env<'_>) -> Option<NodeId> {
     let voters = members.iter().filter(|id| env.voters.contains(id));
     if voters.clone().count() <= env.voters.len() / 2 {

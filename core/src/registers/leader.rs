@@ -57,7 +57,8 @@ impl Leader {
         self.term.is_some()
     }
 
-    /// Returns the latest response of each member of this term, and of the other members with another history.
+    /// Returns the latest response of each member of this term, and of the other members with another
+    /// history.
     pub(super) fn reports(&self) -> Vec<(NodeId, &Ack)> {
         let Some(Term { rounds, survey, .. }) = &self.term else { return Vec::new() };
         let differs =
@@ -339,8 +340,8 @@ impl Leader {
         term.propose_adopted_table(takeover, replica, env);
     }
 
-    /// Asks for a new lease if the table has a token of another lease that reaches this one. That happens after a
-    /// forced roster, or if all voters lose their ballots and the clocks go back (rules E5 and I9).
+    /// Asks for a new lease if the table has a token of another lease that reaches this one. That happens
+    /// after a forced roster, or if all voters lose their ballots and the clocks go back (rules E5 and I9).
     fn exceed_stored_tokens(&self, table: &Table, env: &mut Env<'_>) {
         let stored = table.highest_token();
         if stored > self.highest_token && env.lease().is_some_and(|lease| stored >= lease) {

@@ -1,7 +1,7 @@
 //! The pure rules that tell the histories of tables apart (rule I12).
 //!
-//! A *history* starts with a creation or a recovery. Stamps order only the copies of one history: members that
-//! do not know of each other can start two histories, and both can acknowledge writes.
+//! A *history* starts with a creation or a recovery. Stamps order only the copies of one history: members
+//! that do not know of each other can start two histories, and both can acknowledge writes.
 
 use alloc::vec::Vec;
 
@@ -75,7 +75,8 @@ pub(super) enum Finding {
     NoTable,
     /// This member has the latest copy, and no copy conflicts with it.
     Latest(NodeId),
-    /// There are several histories, but a majority of the voters has the one whose latest copy is on this member.
+    /// There are several histories, but a majority of the voters has the one whose latest copy is on this
+    /// member.
     Prevailing(NodeId),
     /// There are several histories, and none prevails.
     Undecided,

@@ -37,8 +37,8 @@ pub struct ReplicaStatus {
 
 /// The writes since one creation or recovery of the registers.
 ///
-/// Members that do not know of each other can start two histories. bruit never merges them, and keeps both until
-/// an operator chooses one with [`Recovery::From`](super::Recovery::From).
+/// Members that do not know of each other can start two histories. bruit never merges them, and keeps both
+/// until an operator chooses one with [`Recovery::From`](super::Recovery::From).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct History {
@@ -98,7 +98,8 @@ impl View<'_> {
         replicas.collect()
     }
 
-    /// Returns the histories between which an operator must choose. The result is empty if there is no conflict.
+    /// Returns the histories between which an operator must choose. The result is empty if there is no
+    /// conflict.
     ///
     /// The leader knows the copies of all running members. Another member knows only whether its own copy
     /// conflicts with the leader's.

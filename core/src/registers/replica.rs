@@ -157,8 +157,8 @@ impl Replica {
         Lineage { table_id: Some(table.id()), stamp: table.stamp, is_foreign }
     }
 
-    /// Returns the id of the table that a term has proposed, if this replica has refused that table. A member of
-    /// 0.1.3 reveals the id only through a download.
+    /// Returns the id of the table that a term has proposed, if this replica has refused that table. A member
+    /// of 0.1.3 reveals the id only through a download.
     pub(super) fn refused_id(&self, term: Ballot) -> Option<u32> {
         self.refused.filter(|(_, copy)| copy.stamp.ballot == term)?.1.table_id
     }
@@ -385,7 +385,8 @@ impl Replica {
             stamp: self.table.stamp,
         };
 
-        // No response may precede the generation on the disk, or a crash would make the table foreign (rule I4).
+        // No response may precede the generation on the disk, or a crash would make the table foreign (rule
+        // I4).
         if let Some(disk) = &mut self.disk
             && !env.is_origin_unstored
         {

@@ -68,7 +68,8 @@ pub enum LogLoss {
     /// Acknowledged writes may be missing. The voter counts once it is admitted again, or once all replicas
     /// have responded, so a sole voter serves.
     Possible,
-    /// Acknowledged writes are missing. The voter counts as wiped, but a recovery can use the rest of its log.
+    /// Acknowledged writes are missing. The voter counts as wiped, but a recovery can use the rest of its
+    /// log.
     Certain,
 }
 

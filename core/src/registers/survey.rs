@@ -11,7 +11,8 @@ use super::message::{Ack, Ballot, Message};
 use super::rounds::Rounds;
 use crate::base::id::NodeId;
 
-/// A Prepare with this ballot is below every promise. Each release refuses it with its status, and stores nothing.
+/// A Prepare with this ballot is below every promise. Each release refuses it with its status, and stores
+/// nothing.
 pub(super) const SURVEY_BALLOT: Ballot = Ballot { round: 0, boot: 0 };
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -97,8 +97,8 @@ impl Table {
         self.fences.range(..Fence::TABLE_ID).map(|(_, fence)| fence.token).fold(self.evicted_token, u64::max)
     }
 
-    /// Returns whether this copy evidently has changes that `next`, a copy with a later stamp, lacks. They are
-    /// usually uncommitted, but restored voters can also outvote acknowledged writes.
+    /// Returns whether this copy evidently has changes that `next`, a copy with a later stamp, lacks. They
+    /// are usually uncommitted, but restored voters can also outvote acknowledged writes.
     pub(super) fn has_changes_beyond(&self, next: &Self) -> bool {
         let is_set_back = |(key, row): (&String, &Register)| {
             next.rows.get(key).is_some_and(|replacement| replacement.version < row.version)

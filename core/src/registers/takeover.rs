@@ -141,7 +141,8 @@ fn continue_table(
         rounds.add_follower(*id);
     }
 
-    // A member with another history will refuse this table, so it can neither propose it nor help to commit it.
+    // A member with another history will refuse this table, so it can neither propose it nor help to commit
+    // it.
     let conflicting = rounds.latest_acks().filter(|(_, ack)| !latest.lineage().may_replace(ack.lineage()));
     let conflicting: Vec<NodeId> = conflicting.map(|(id, _)| id).collect();
     let conflict = || {
@@ -157,7 +158,8 @@ fn continue_table(
 
     match count_responses(&latest.sets, response) {
         Quorum::Majority => {
-            // Restarted replicas may have been restored from backups, and a slower one may have a newer backup.
+            // Restarted replicas may have been restored from backups, and a slower one may have a newer
+            // backup.
             let distrusted = |id| response(id).map(|status| Status { trusts_disk: false, ..status });
             let relies_on_disks = count_responses(&latest.sets, distrusted) != Quorum::Majority;
             if relies_on_disks && stragglers == Stragglers::Awaited && awaits_live_member(rounds, env) {

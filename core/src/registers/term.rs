@@ -121,8 +121,8 @@ impl Term {
         }
     }
 
-    /// Starts a round for the waiting requests while no table exists. Unfenced reads find nothing if that round
-    /// still finds no table, so they need not create one (rule I7).
+    /// Starts a round for the waiting requests while no table exists. Unfenced reads find nothing if that
+    /// round still finds no table, so they need not create one (rule I7).
     pub(super) fn confirm_absence(&mut self, sessions: &mut Sessions, env: &Env<'_>) {
         while sessions.uncommitted.len() < ROUND_REQUESTS_MAX
             && sessions.next_request().is_some_and(|request| !request.has_effect())

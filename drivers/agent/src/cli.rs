@@ -122,8 +122,8 @@ pub(crate) enum CliCommand {
     /// of voters) is created.
     ///
     /// This command prints each archived roster in the format that `bruit roster set` accepts. It also lists
-    /// the archived keys of the member map and the KV store, and each copy of the registers that was archived,
-    /// replaced or damaged.
+    /// the archived keys of the member map and the KV store, and each copy of the registers that was
+    /// archived, replaced or damaged.
     ///
     /// To restore the state of a different cluster, start an agent with the same state directory, and pass
     /// that cluster's name to `bruit agent --cluster`.

@@ -279,8 +279,8 @@ impl StateDir {
             return Err(StateError::Oversized { slot, len: content.len() });
         }
 
-        // The application's data must leave disk space for the other files, which hold essential state such as
-        // election promises.
+        // The application's data must leave disk space for the other files, which hold essential state such
+        // as election promises.
         let budget = if is_store { SpaceBudget::KeepReserve } else { SpaceBudget::All };
         self.replace(&self.file(slot), &state_file::encode(self.owner, slot, content), budget)
     }

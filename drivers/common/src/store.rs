@@ -222,8 +222,8 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Starts the threads. They call `on_result` after each successful write of a slot, and after the first of
-    /// several failed writes in a row.
+    /// Starts the threads. They call `on_result` after each successful write of a slot, and after the first
+    /// of several failed writes in a row.
     pub(crate) fn start(
         mut dir: StateDir,
         on_result: impl FnMut(Slot, u64, Result<(), StateError>) + Send + 'static,

@@ -149,8 +149,8 @@ impl Bruit {
         Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
     }
 
-    /// Waits up to `within` for this member's removal from the voters, and returns whether it is complete. The
-    /// member keeps running, with its locks and shards.
+    /// Waits up to `within` for this member's removal from the voters, and returns whether it is complete.
+    /// The member keeps running, with its locks and shards.
     ///
     /// The request is withdrawn on timeout, or if the future is dropped.
     /// **A removal may still be in flight then**, so the member can lose its vote afterwards.
@@ -317,8 +317,8 @@ impl Bruit {
     ///
     /// # Errors
     ///
-    /// Fails like [`change_roster`](Self::change_roster), or with [`Rejected::AwaitingVoters`] after two lease
-    /// durations.
+    /// Fails like [`change_roster`](Self::change_roster), or with [`Rejected::AwaitingVoters`] after two
+    /// lease durations.
     pub async fn change_roster_checked(&self, change: RosterChange) -> Result<RosterVersion, Rejected> {
         for delay in self.shared.roster_retry_delays() {
             match self.shared.try_change_roster(change.clone()) {

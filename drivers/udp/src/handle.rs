@@ -138,8 +138,8 @@ impl Bruit {
         Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
     }
 
-    /// Waits up to `within` for this member's removal from the voters, and returns whether it is complete. The
-    /// member keeps running, with its locks and shards.
+    /// Waits up to `within` for this member's removal from the voters, and returns whether it is complete.
+    /// The member keeps running, with its locks and shards.
     ///
     /// The request is withdrawn on timeout.
     /// **A removal may still be in flight then**, so the member can lose its vote afterwards.

@@ -19,7 +19,8 @@ fn forced(ids: impl IntoIterator<Item = u64>) -> Command {
 }
 
 impl Lan {
-    /// Returns four members. Member 1 has founded the cluster, and added voters 2 and 3 while member 4 was off.
+    /// Returns four members. Member 1 has founded the cluster, and added voters 2 and 3 while member 4 was
+    /// off.
     fn grown(configure: fn(&mut Self)) -> Self {
         let mut lan = Self::new(0);
         lan.confirms_all_writes = true;

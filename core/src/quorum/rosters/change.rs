@@ -191,8 +191,8 @@ impl Rosters {
     }
 }
 
-/// Returns the generation that a forced roster starts. It records whether voters were dropped, because they may
-/// have the only copies of the registers (rule I7).
+/// Returns the generation that a forced roster starts. It records whether voters were dropped, because they
+/// may have the only copies of the registers (rule I7).
 fn forced_generation(generation: Life, current: &Roster, next: &Roster) -> Result<Life, Rejected> {
     let forced = generation.forced().ok_or(Rejected::RosterFinal)?;
     let kept: Vec<NodeId> = next.usable_voters().collect();

@@ -1,8 +1,8 @@
 //! Confirmation of a roster that this node has adopted as its first one of a generation (rule E33).
 //!
-//! Such a node may have lost a later roster with its disk. Until the roster is confirmed, the node does not vote,
-//! and neither stores nor advertises the roster. A stored or advertised roster is therefore a confirmed one, also
-//! for members of earlier releases.
+//! Such a node may have lost a later roster with its disk. Until the roster is confirmed, the node does not
+//! vote, and neither stores nor advertises the roster. A stored or advertised roster is therefore a confirmed
+//! one, also for members of earlier releases.
 
 #[cfg(test)]
 mod model;
@@ -38,8 +38,9 @@ const fn is_confirmed_by(holders: usize, voters: usize) -> bool {
 }
 
 impl Rosters {
-    /// Requires a confirmation if `theirs`, which this node is about to adopt, is its first roster of that generation.
-    /// An earlier generation may still have a majority, so its confirmation proves nothing about a later one.
+    /// Requires a confirmation if `theirs`, which this node is about to adopt, is its first roster of that
+    /// generation. An earlier generation may still have a majority, so its confirmation proves nothing about
+    /// a later one.
     pub(super) fn doubt_if_first(&mut self, theirs: RosterRef, cx: &Ctx<'_>) {
         let local = self.local.roster_ref;
         let is_forced = theirs.known_generation().precedence() > local.known_generation().precedence();
@@ -59,8 +60,8 @@ impl Rosters {
         if is_confirmed_by(confirmed, roster.voters().count()) { Ok(()) } else { Err(Rejected::TooFewVoters) }
     }
 
-    /// Confirms a roster that this node has created or forced, also for the voters' processes that it sees. They
-    /// started before the roster existed, so they cannot have lost a successor of it.
+    /// Confirms a roster that this node has created or forced, also for the voters' processes that it sees.
+    /// They started before the roster existed, so they cannot have lost a successor of it.
     pub(super) fn confirm_founders(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         self.local.is_confirmed = true;
         if cx.extended.election.confirm_roster {

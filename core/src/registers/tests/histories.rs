@@ -16,8 +16,8 @@ impl Cluster {
         self.lan.run(15_000);
     }
 
-    /// Returns a cluster in which voters 2 and 3 have the value `majority`. Voter 1 has lost its disk, learned an
-    /// outdated roster from member 4, and written `minority`.
+    /// Returns a cluster in which voters 2 and 3 have the value `majority`. Voter 1 has lost its disk,
+    /// learned an outdated roster from member 4, and written `minority`.
     fn with_two_histories() -> Self {
         let mut cluster = Self::with_partitioned_histories();
         cluster.lan.side.clear();

@@ -1,9 +1,10 @@
-//! An exhaustive model of the life cycle of tables (rules I7 and I12), built on the real rules of `lineage` and
-//! `quorum`.
+//! An exhaustive model of the life cycle of tables (rules I7 and I12), built on the real rules of `lineage`
+//! and `quorum`.
 //!
-//! Any member may lead at any time with any roster, which covers outdated and forced rosters. It knows nothing of
-//! the members that do not respond. Each entry reaches any subset of the replicas, so a creation or a recovery can
-//! be interrupted. Terms run one after another; `random` covers overlapping terms of one history.
+//! Any member may lead at any time with any roster, which covers outdated and forced rosters. It knows
+//! nothing of the members that do not respond. Each entry reaches any subset of the replicas, so a creation
+//! or a recovery can be interrupted. Terms run one after another; `random` covers overlapping terms of one
+//! history.
 
 use std::collections::HashSet;
 use std::vec::Vec;
@@ -270,7 +271,8 @@ fn has_first_set(table: &Table) -> bool {
     table.set.values().all(|process| process.boot == 0)
 }
 
-/// Replaces a member's copy. Only a recovery may drop an acknowledged write, and the replica then makes a backup.
+/// Replaces a member's copy. Only a recovery may drop an acknowledged write, and the replica then makes a
+/// backup.
 fn store(world: &mut World, member: usize, table: &Table) -> Verdict {
     let old = &world.replicas[member].table;
     let drops_write = old.writes & world.acknowledged & !table.writes != 0;

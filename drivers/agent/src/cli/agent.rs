@@ -69,8 +69,8 @@ pub(crate) struct AgentArgs {
     pub(crate) voters: Vec<String>,
     /// Keep a voter that has lost its disk from causing a second leader. Pass it to all agents.
     ///
-    /// Such a voter abstains until a majority of the voters confirms its roster. If half or more of the voters
-    /// lose their disks, you must force the roster. This option sets `election.confirm_roster`.
+    /// Such a voter abstains until a majority of the voters confirms its roster. If half or more of the
+    /// voters lose their disks, you must force the roster. This option sets `election.confirm_roster`.
     #[arg(long)]
     pub(crate) confirm_roster: bool,
     /// This member's election priority. The highest priority wins.

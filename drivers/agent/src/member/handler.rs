@@ -291,8 +291,8 @@ impl RequestHandler {
         self.bruit.read(|node| node.config().election.mode == ElectionMode::Off)
     }
 
-    /// Repeats a roster change until the current roster is committed and the next voters have responded. A new
-    /// leader starts to commit the current roster only when it is first asked for a change.
+    /// Repeats a roster change until the current roster is committed and the next voters have responded. A
+    /// new leader starts to commit the current roster only when it is first asked for a change.
     fn retry_roster_change(&self, change: &RosterChange) -> Result<Answer, Rejected> {
         let attempt = || self.bruit.command(Command::ChangeRosterChecked(change.clone()));
         let lease = self.bruit.read(|node| node.config().election.lease);

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! The file is created at its final size, so a commit flushes no metadata, and a truncation is visible. The
-//! filler is not zero, so a zeroed block does not pass for the end. The random salt keeps a user's value, or a
-//! block of an earlier WAL, from passing for a record.
+//! filler is not zero, so a zeroed block does not pass for the end. The random salt keeps a user's value, or
+//! a block of an earlier WAL, from passing for a record.
 
 use std::hash::{BuildHasher, RandomState};
 

@@ -281,8 +281,8 @@ impl Reboot<'_> {
     }
 }
 
-/// Crashes at each operation. Also fails each operation, and crashes soon afterwards. Combines each crash with
-/// each damage. Only one in `sparseness` of the crashes and of the damages is tried.
+/// Crashes at each operation. Also fails each operation, and crashes soon afterwards. Combines each crash
+/// with each damage. Only one in `sparseness` of the crashes and of the damages is tried.
 fn explore(seed: u64, sparseness: usize) {
     let temp = tempfile::tempdir().expect("a directory for the lock");
     let path = temp.path();
