@@ -95,8 +95,6 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::Write(writes()),
         Command::ChangeRoster(RosterChange::Add { id, seat: Seat::new(name()).domain(name()) }),
         Command::GiveUpVote,
-        Command::KeepVote,
-        Command::ChangeRosterChecked(RosterChange::Add { id, seat: Seat::new(name()).domain(name()) }),
         Command::SetStatus { id, status: NodeStatus::Down },
         Command::SetPriority(int),
         Command::Resign,
@@ -126,6 +124,8 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::Register(RegisterRequest::put(name(), vec![0; sizes.payload]).fenced(Fence::leader(number))),
         Command::RecoverRegisters(Recovery::From(id)),
         Command::PersistBeforeStop,
+        Command::ChangeRosterChecked(RosterChange::Add { id, seat: Seat::new(name()).domain(name()) }),
+        Command::KeepVote,
     ]
 }
 
