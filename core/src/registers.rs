@@ -355,6 +355,7 @@ impl Registers {
             is_origin_unstored: cx.config.election.durable && services.stored_origin != generation.origin(),
             has_dropped_voters: generation.has_dropped_voters(),
             view: peers.version(),
+            is_forwarded: cx.forwarded.is_some(),
             leader: if takes_part { services.election.leader(peers, cx) } else { None },
             voters: &voters,
             is_in_use: services.has_voter_with_table(),

@@ -45,6 +45,8 @@ impl Forwarders {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Attempt {
     First,
+    /// A first transmission, whose predecessor was answered through another member. That member forwards it.
+    Detour,
     Retry,
     /// A retry near a deadline. It is forwarded even while delayed acks throttle other retries.
     Urgent,
@@ -81,6 +83,7 @@ impl Peers<'_> {
         let only = |id: Option<NodeId>| id.filter(|id| self.can_forward(*id, message)).into_iter().collect();
         let forwarders = match attempt {
             Attempt::First => only(self.intermediary_for(to.id)),
+            Attempt::Detour => only(self.membership.forwarders.last_for(to.id)),
             Attempt::Retry if is_throttled => {
                 only(self.intermediary_for(to.id).or_else(|| self.last_forwarder_if_silent(to.id, cx)))
             }

@@ -115,6 +115,8 @@ pub(super) struct Env<'a> {
     pub(super) has_dropped_voters: bool,
     /// A number that changes whenever the members in `directory` do.
     pub(super) view: u64,
+    /// Whether the message that this step handles has come through another member.
+    pub(super) is_forwarded: bool,
     /// The leader and the token of its lease.
     pub(super) leader: Option<(NodeId, u64)>,
     pub(super) voters: &'a [NodeId],

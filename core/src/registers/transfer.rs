@@ -159,6 +159,8 @@ struct PartialBlob {
     path: Path,
     last_tag: u32,
     requested_at: Time,
+    /// Whether the latest echo has come through another member, so that the direct link is probably broken.
+    is_detoured: bool,
 }
 
 impl PartialBlob {
@@ -174,6 +176,7 @@ impl PartialBlob {
             path: Path::default(),
             last_tag: 0,
             requested_at: Time::ZERO,
+            is_detoured: false,
         }
     }
 
@@ -232,7 +235,11 @@ impl PartialBlob {
         self.path.on_marker(self.last_tag, env.now);
         self.requested_at = env.now;
 
-        let attempt = Attempt::retry_if(parts.is_empty());
+        let attempt = if self.is_detoured && !parts.is_empty() {
+            Attempt::Detour
+        } else {
+            Attempt::retry_if(parts.is_empty())
+        };
         let fetch = Transfer::Fetch { handle: self.handle, tag: self.last_tag, parts };
         env.send_attempt(source, Message::Transfer(fetch), attempt);
         env.wake_at(self.timeout_at(env));
@@ -299,6 +306,7 @@ impl Download {
                 }
             }
             (DownloadState::Fetching(blob), Transfer::Echo { handle, tag }) if *handle == blob.handle => {
+                blob.is_detoured = env.is_forwarded;
                 blob.path.on_marker_echo(*tag, 1, env.now);
             }
             (DownloadState::Fetching(blob), Transfer::Close { handle }) if *handle == blob.handle => {

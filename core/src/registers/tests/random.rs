@@ -179,6 +179,7 @@ impl World {
             is_origin_unstored: false,
             has_dropped_voters: false,
             view: 0,
+            is_forwarded: false,
             leader: view.leader,
             voters: &view.voters,
             is_in_use: true,
