@@ -19,6 +19,7 @@ mod kv;
 mod limits;
 mod locks;
 mod mixed;
+mod oracle;
 pub(crate) mod overrides;
 mod preset;
 mod queries;

@@ -188,6 +188,17 @@ impl Network {
         self.config = config;
     }
 
+    /// Heals some links. The settings still describe the other links, from which the checks take their bounds.
+    pub(crate) fn heal_links_between(&mut self, members: &[Index], link: &Link) {
+        for from in members {
+            for to in members {
+                self.links.insert((from.0, to.0), self.profiles.len());
+            }
+        }
+        self.profiles.push(LinkProfile::new(link));
+        self.partitions.exempt(members);
+    }
+
     pub(crate) const fn config(&self) -> &NetworkConfig {
         &self.config
     }

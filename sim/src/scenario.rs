@@ -283,6 +283,9 @@ impl Scenario {
 
         let schedule = self.schedule();
         schedule.validate()?;
+        if self.steps.iter().any(|step| step.op == crate::Op::HealQuorumFirst) {
+            return Err("`heal-quorum-first` applies only to plans; use `expect` steps in a scenario".into());
+        }
         schedule.validate_members("harmed", &self.harmed)?;
 
         let linked: Vec<Index> = self.network.links.iter().flat_map(|pair| [pair.from, pair.to]).collect();

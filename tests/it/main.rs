@@ -38,3 +38,4 @@ mod store;
 mod support;
 mod sweep;
 mod testing;
+mod traffic;

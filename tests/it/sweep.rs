@@ -129,13 +129,23 @@ fn assert_plan_passes(path: &Path) {
 #[test]
 #[ignore = "long"]
 fn regression_scenarios_pass() {
+    assert_scenarios_pass(0..2);
+}
+
+#[test]
+#[ignore = "deep"]
+fn regression_scenarios_pass_with_many_seeds() {
+    assert_scenarios_pass(2..40);
+}
+
+fn assert_scenarios_pass(seeds: core::ops::Range<u64>) {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/it/scenarios");
     for entry in std::fs::read_dir(directory).expect("the directory is part of the repository") {
         let path = entry.expect("an entry").path();
         let text = std::fs::read_to_string(&path).expect("a readable file");
         let scenario = Scenario::parse(&text).expect("a valid scenario");
 
-        for seed in 0..2 {
+        for seed in seeds.clone() {
             let verdict = scenario::run(&scenario, seed, Vec::new()).verdict;
             assert!(!matches!(verdict, Verdict::Violated(_)), "{}, seed {seed}: {verdict:?}", path.display());
         }

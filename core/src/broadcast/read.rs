@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Broadcast;
 use crate::base::id::{MessageId, NodeId};
-use crate::base::limits::REASSEMBLIES_MAX;
+use crate::base::limits::{ERRANDS_MAX, QUEUE_MAX, RANGES_MAX, REASSEMBLIES_MAX};
 use crate::base::time::Time;
 use crate::config::Config;
 
@@ -124,7 +124,11 @@ impl Broadcast {
         self.relay.check();
         self.repair.check(&self.log);
 
-        assert!(self.log.reassembly.len() <= REASSEMBLIES_MAX, "reassemblies are bounded");
+        let usage = self.usage();
+        assert!(usage.queued <= QUEUE_MAX, "queued transmissions are bounded");
+        assert!(usage.errands <= ERRANDS_MAX * 4, "unacknowledged transmissions are bounded");
+        assert!(usage.gaps <= RANGES_MAX * self.log.all().count(), "gaps are bounded");
+        assert!(usage.reassemblies <= REASSEMBLIES_MAX, "reassemblies are bounded");
         let pending = config.broadcast.pending_bytes_max as usize;
         let backlog = self.pending();
         assert!(backlog.bytes <= pending || backlog.messages == 1, "pending bytes are bounded");

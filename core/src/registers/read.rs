@@ -124,6 +124,21 @@ impl View<'_> {
         self.registers.replica_set()
     }
 
+    /// Returns each replica set of the local copy, as member id, disk id and boot number. For the simulator.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn listed_processes(self) -> Vec<Vec<(NodeId, u64, u64)>> {
+        let sets = self.registers.active.iter().flat_map(|active| &active.protocol.replica.table.sets);
+        sets.map(|set| set.iter().map(|(id, process)| (*id, process.disk, process.boot)).collect()).collect()
+    }
+
+    /// Returns the id of the disk that has the local copy. For the simulator.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disk_id(self) -> Option<u64> {
+        self.registers.active.as_ref().map(|active| active.protocol.replica.status().process.disk)
+    }
+
     /// Returns the number of registers in the local copy.
     #[must_use]
     pub fn keys(self) -> usize {

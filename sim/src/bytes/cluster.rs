@@ -4,7 +4,9 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use bruit_core::quorum::{Roster, RosterChange, Seat};
-use bruit_core::{Action, Boot, Broadcast, Command, Config, ElectionMode, Event, Node, NodeId, Outbox, Time};
+use bruit_core::{
+    Action, Boot, Broadcast, Command, Config, ElectionMode, Event, ExtendedConfig, Node, NodeId, Outbox, Time,
+};
 
 use super::choices::Choices;
 use super::keyring;
@@ -101,6 +103,7 @@ struct World {
     now: Time,
     /// Whether the members encrypt their datagrams.
     has_keys: bool,
+    confirms_rosters: bool,
 }
 
 /// The maximum number of datagrams in flight. Beyond this limit, the oldest datagrams are dropped.
@@ -125,13 +128,15 @@ impl World {
         let first = choices.byte();
         let count = 3 + first % 3;
         let has_keys = first >= 128;
+        let confirms_rosters = first & 64 != 0;
         let members = (0..count).map(|_| Member { node: None, epoch: 0, left: false }).collect();
         let checks = Checks::new(&config, ROUND_TRIP, 0).only(checks);
         let datagrams = Vec::new();
         let out = Outbox::new();
         let now = Time::ZERO;
 
-        let mut world = Self { config, checks, members, serial: 0, datagrams, out, now, has_keys };
+        let mut world =
+            Self { config, checks, members, serial: 0, datagrams, out, now, has_keys, confirms_rosters };
         for member in 0..world.members.len() {
             world.start(member);
         }
@@ -149,7 +154,13 @@ impl World {
         seed[1..9].copy_from_slice(&state.epoch.to_le_bytes());
         let id = NodeId(member as u64 + 1);
         let boot = Boot::new(id, id.to_string(), addr(member), Epochs::of_boot(state.epoch), seed);
-        state.node = Some(Node::new(boot, self.config.clone(), self.now).expect("a preset is valid"));
+
+        // The first roster is created before the members have met, so only later boots can require a confirmation.
+        let mut extended = ExtendedConfig::default();
+        extended.election.confirm_roster = self.confirms_rosters && state.epoch > 1;
+        state.node = Some(
+            Node::new_extended(boot, self.config.clone(), extended, self.now).expect("a preset is valid"),
+        );
 
         let node = Index::new(member);
         let first = state.epoch == 1;
@@ -196,7 +207,10 @@ impl World {
                 }
                 Action::Answer(answer) => self.observe(&Happening::Answered { node: index, answer: &answer }),
                 Action::Notify(notice) => self.observe(&Happening::Notice { node: index, notice: &notice }),
-                Action::Store { .. } | Action::Reseed | Action::WakeAt(_) => {}
+                Action::Store { slot, serial, .. } => {
+                    self.observe(&Happening::Storing { node: index, slot, serial })
+                }
+                Action::Reseed | Action::WakeAt(_) => {}
             }
         }
         self.out = out;
@@ -251,6 +265,7 @@ impl World {
             let command = match act % 4 {
                 0 => Command::SetPriority(u32::from(act / 4 % 3)),
                 1 => Command::Resign,
+                2 if act & 4 != 0 => Command::KeepVote,
                 2 => Command::GiveUpVote,
                 _ => Command::Stand,
             };

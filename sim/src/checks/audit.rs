@@ -17,13 +17,24 @@ impl Audit {
 
     /// Returns the id and case count of each check, in execution order.
     pub fn counts(&self) -> impl ExactSizeIterator<Item = (&'static str, u64)> {
-        self.0.iter().map(|(id, count)| (*id, count.get()))
+        self.0.iter().map(|(id, _)| (*id, self.of(id)))
     }
 
     /// Returns the case count of the check with this id, or 0 if there is no such check.
     #[must_use]
     pub fn of(&self, id: &str) -> u64 {
-        self.counts().find(|(check, _)| *check == id).map_or(0, |(_, count)| count)
+        self.counter_of(id).map_or(0, Cell::get)
+    }
+
+    /// Counts a case that the liveness oracle has evaluated for this check.
+    pub(crate) fn count(&self, id: &str) {
+        let counter = self.counter_of(id).expect("the oracle names only existing checks");
+        counter.set(counter.get() + 1);
+    }
+
+    fn counter_of(&self, id: &str) -> Option<&Cell<u64>> {
+        let id = super::REPLACED.iter().find(|(replaced, _)| *replaced == id).map_or(id, |(_, by)| by);
+        self.0.iter().find(|(check, _)| *check == id).map(|(_, counter)| counter)
     }
 
     pub(super) fn counter(&self, check: usize) -> &Cell<u64> {

@@ -1,4 +1,4 @@
-//! The broadcast checks: CB1 to CB4, CB6, CB7, and CB10 to CB12.
+//! The broadcast checks: CB1 to CB4, CB6, and CB10 to CB12.
 //!
 //! CB5 is an experiment of the `bruit-sim` command, CB8 the report of [`costs`](super::costs), and CB9 a test
 //! that compares two runs.
@@ -7,7 +7,6 @@ mod delivery;
 mod gaps;
 mod integrity;
 mod latency;
-mod limits;
 mod once;
 mod queries;
 mod quiet;
@@ -19,10 +18,9 @@ pub(super) use delivery::Delivery;
 pub(super) use gaps::Gaps;
 pub(super) use integrity::Integrity;
 pub(super) use latency::Latency;
-pub(super) use limits::Limits;
 pub(super) use once::Once;
 pub(super) use queries::Queries;
-pub(super) use quiet::Quiet;
+pub(super) use quiet::{Quiet, unexpected_when_idle};
 pub(super) use reports::Reports;
 
 /// Returns whether only broadcasts use this message kind. Pings and anti-entropy messages do not count,

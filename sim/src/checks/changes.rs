@@ -60,7 +60,8 @@ impl Changes {
                     | Command::Stand
                     | Command::GiveUpVote
                     | Command::LeavePermanently { .. }
-                    | Command::ChangeRoster(_),
+                    | Command::ChangeRoster(_)
+                    | Command::ChangeRosterChecked(_),
                 ..
             }
             | Happening::Notice {

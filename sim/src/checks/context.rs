@@ -31,6 +31,8 @@ pub(crate) struct CheckContext<'a> {
     pub(crate) config: &'a Config,
     /// The time and traffic bounds for `config` at the current cluster size.
     pub(crate) bounds: &'a Bounds,
+    /// Whether the liveness oracle requires the final conditions now, whatever their bounds.
+    pub(super) must_agree: bool,
 }
 
 impl CheckContext<'_> {
@@ -61,6 +63,25 @@ impl CheckContext<'_> {
             return self.world.stable_since().map(|stable_since| reachable_since.max(stable_since));
         }
         Some(reachable_since)
+    }
+
+    /// Returns whether final conditions apply: the oracle requires them, or nothing has changed for `bound`.
+    pub(super) fn is_settled(&self, bound: Duration) -> bool {
+        self.must_agree || self.world.stable_since().is_some_and(|since| since + bound <= self.at)
+    }
+
+    /// Returns the groups of members that must agree, or none unless the cluster [is settled](Self::is_settled).
+    pub(super) fn settled_sides(&self, bound: Duration) -> Vec<Vec<Index>> {
+        // A healed plan connects all members, at least through others.
+        let mut sides = match self.must_agree {
+            true => vec![self.world.indices().filter(|index| self.world.joined(*index).is_some()).collect()],
+            false if self.is_settled(bound) => self.world.sides().unwrap_or_default(),
+            false => Vec::new(),
+        };
+        for side in &mut sides {
+            side.retain(|index| self.nodes.is_member(*index));
+        }
+        sides
     }
 
     /// Returns whether `from` knows the current address of `to`. It does if its record of `to` is up to date,

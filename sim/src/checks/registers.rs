@@ -21,3 +21,4 @@ pub(super) use outages::JustifiedOutages;
 pub(super) use progress::RegisterProgress;
 pub(super) use results::OneResult;
 pub(super) use silence::RegisterSilence;
+pub(super) use traffic::has_register_messages;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::TABLE;
+use super::{REPLACED, TABLE};
 use crate::faults::trial::Verdict;
 use crate::scenario::{self, Scenario};
 
@@ -39,6 +39,7 @@ fn every_check_has_a_test_in_which_it_detects_a_violation() {
     let sources = sources();
     let with_history = |id: &str| sources.iter().any(|(_, source)| has_detection_test(source, id));
     let ids = TABLE.iter().map(|(id, ..)| *id).chain(["CS6"]);
+    let ids = ids.filter(|id| REPLACED.iter().all(|(replaced, _)| replaced != id));
     let missing: Vec<&str> = ids.filter(|id| !with_history(id)).collect();
     assert!(missing.is_empty(), "no test feeds these checks a bad history: {missing:?}");
 }

@@ -6,6 +6,7 @@
 
 mod delays;
 mod failovers;
+mod lasting;
 mod outdated_roster;
 mod overload;
 mod registers;
@@ -153,6 +154,7 @@ impl Builder {
             self.await_leaders();
             self.final_phases();
         }
+        self.last_phases(has_faults);
 
         // The load must outlast two waits: four lease durations until a new leader grants locks, and eight
         // for the progress checks.

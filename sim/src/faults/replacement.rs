@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Node, Phase, Readiness, Version};
 
 use crate::base::Index;
-use crate::kernel::{Cluster, Memory, Op, Sim, Violation};
+use crate::kernel::{Cluster, Memory, Op, Sim, Violation, is_old_release};
 
 /// The time limit for all members to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,6 +22,10 @@ pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
     };
     if members.len() < 2 || !self::members(sim.cluster()).all(is_up) {
         // Skip the replacement, as an operator would while the cluster has no quorum.
+        return Ok(());
+    }
+
+    if self::members(sim.cluster()).any(|(_, node)| !can_confirm_wiped_voter(node, sim.cluster())) {
         return Ok(());
     }
 
@@ -59,6 +63,13 @@ fn members(cluster: &Cluster<Node>) -> impl Iterator<Item = (Index, &Node)> {
     cluster.nodes().filter(|(_, node)| !matches!(node.phase(), Phase::Left | Phase::Ended))
 }
 
+/// Returns whether a wiped voter can return without a forced roster (rule E33).
+fn can_confirm_wiped_voter(node: &Node, cluster: &Cluster<Node>) -> bool {
+    let running = members(cluster).filter(|(_, other)| node.quorum().votes(other.id())).count();
+    let listed = node.quorum().nodes().filter(|listed| node.quorum().votes(listed.id)).count();
+    !node.extended_config().election.confirm_roster || running > listed / 2 + 1
+}
+
 /// Returns whether the registers can admit a wiped voter. That may take all voters, and takes a leader.
 fn can_admit_replicas(node: &Node, cluster: &Cluster<Node>) -> bool {
     let voters = || members(cluster).filter(|(_, other)| node.quorum().votes(other.id()));
@@ -81,10 +92,7 @@ fn wait_until_ready(sim: &mut Sim<Node>) -> Result<(), Violation> {
 
     // Readiness does not protect the registers while a voter runs an older release, so they may need a
     // recovery.
-    let cluster = sim.cluster();
-    if members(cluster)
-        .any(|(index, node)| node.readiness(cluster.local_now(index)) == Readiness::NotAdmitted)
-    {
+    if members(sim.cluster()).any(|(_, node)| is_old_release(node)) {
         sim.apply(Op::RecoverRegisters { force: true })?;
         if sim.run_until(READY_TIMEOUT, are_all_ready)?.is_some() {
             return Ok(());

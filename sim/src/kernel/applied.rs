@@ -104,6 +104,17 @@ counters! {
     register_history_restarts
     register_results_unchecked
     limit_register_quota
+    checked_roster_changes
+    votes_kept
+    quorum_stages
+    quorum_stages_with_leases
+    quorum_stages_with_registers
+    quorum_locks
+    quorum_shards
+    quorum_registers
+    quorum_broadcasts
+    quorum_kv_writes
+    quorum_left_members_out
 }
 
 impl Applied {

@@ -159,6 +159,8 @@ impl<P: Process> Sim<P> {
             }
             Op::RecoverRegisters { force } => self.recover_registers(force),
             Op::Upgrade => self.upgrade(),
+            // The trial reads this operation from its plan.
+            Op::HealQuorumFirst => Ok(()),
         }
     }
 

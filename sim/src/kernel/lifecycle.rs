@@ -11,7 +11,7 @@ use super::happening::{Happening, Memory};
 use super::op::Release;
 use super::sim::Sim;
 use crate::base::{Index, Purpose, Random, mix};
-use crate::network::{CutId, DatagramId, DropReason, Flap, Gray, InFlight, NetworkConfig, Partition};
+use crate::network::{CutId, DatagramId, DropReason, Flap, Gray, InFlight, Link, NetworkConfig, Partition};
 use crate::process::clock::Clock;
 use crate::process::foreign;
 use crate::process::host::{Disk, Host, Inbox};
@@ -505,6 +505,13 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn heal_all(&mut self) -> Result<(), Violation> {
         self.cluster.network.partition_ids().into_iter().try_for_each(|id| self.heal(id))
+    }
+
+    /// Exempts the links between these members from the current partitions, and gives them these settings.
+    pub(crate) fn heal_links_between(&mut self, members: &[Index], link: &Link) -> Result<(), Violation> {
+        self.cluster.network.heal_links_between(members, link);
+        self.hash_operation(7, Index::new(members.len()));
+        self.observe(&Happening::NetworkChanged)
     }
 
     /// Adds an operation to the trace hash. The `operation` codes must never change, because every trace

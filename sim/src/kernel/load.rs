@@ -42,6 +42,13 @@ impl<P: Process> Sim<P> {
         self.apply(op)
     }
 
+    /// Cancels the scheduled ends of partitions, and stops all repeating loads. Returns those loads.
+    pub(crate) fn suspend_plan(&mut self) -> Vec<Op> {
+        let is_suspended = |op: &mut Op| matches!(op, Op::Every { .. } | Op::Heal { .. });
+        let suspended = self.plan.iter_mut().filter_map(|op| op.take_if(is_suspended));
+        suspended.filter(|op| matches!(op, Op::Every { .. })).collect()
+    }
+
     pub(super) fn toggle_lock(
         &mut self,
         node: Index,

@@ -675,6 +675,9 @@ pub enum Op {
     /// Ends [`Former`](Self::Former) and [`Downgrades`](Self::Downgrades). Each member that imitates an earlier
     /// release restarts with its disk, and all later boots run the current release.
     Upgrade,
+    /// Makes a plan heal only a quorum at the end of its safety phase. That group must serve fresh requests before
+    /// the other faults end. The operation must be at time zero, and is not available in scenarios.
+    HealQuorumFirst,
 }
 
 const fn first_network() -> u8 {

@@ -43,7 +43,7 @@ pub struct Sim<P> {
     pub(crate) upgraded_factory: Option<Factory<P>>,
     /// Applies the operations of a plan.
     pub(crate) applier: Applier<P>,
-    /// The scheduled operations, by number. An entry is `None` once it has been applied.
+    /// The scheduled operations, by number. An entry is `None` once it has been applied or cancelled.
     pub(super) plan: Vec<Option<Op>>,
     /// The datagrams that a partition holds back until it heals.
     pub(super) held: Vec<(CutId, DatagramId)>,

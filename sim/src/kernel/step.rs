@@ -36,8 +36,9 @@ impl<P: Process> Sim<P> {
             Due::Durable(number) => self.complete_write(number)?,
             Due::File(number) => self.complete_file_write(number)?,
             Due::Op(number) => {
-                let op = self.plan[number as usize].take().expect("an operation is carried out once");
-                (self.applier)(self, op)?;
+                if let Some(op) = self.plan[number as usize].take() {
+                    (self.applier)(self, op)?;
+                }
             }
         }
         Ok(true)

@@ -187,6 +187,8 @@ struct ActivePartition {
     in_flight: InFlight,
     flap: Option<Flap>,
     gray: Option<Gray>,
+    /// The processes whose links to each other have been healed.
+    exempt: Vec<Index>,
 }
 
 /// All active partitions.
@@ -274,8 +276,12 @@ impl ActivePartition {
         (offset < flap.down.as_nanos()).then_some(began)
     }
 
+    fn affects(&self, from: Index, to: Index) -> bool {
+        self.shape.affects(from, to) && !(self.exempt.contains(&from) && self.exempt.contains(&to))
+    }
+
     fn blocks(&self, now: Time, from: Index, to: Index) -> bool {
-        self.blocking_since(now).is_some() && self.shape.affects(from, to)
+        self.blocking_since(now).is_some() && self.affects(from, to)
     }
 }
 
@@ -295,7 +301,15 @@ impl Partitions {
         self.hits.push(0);
         let id = CutId(u32::try_from(self.hits.len()).expect("a run has fewer than 2^32 partitions"));
         let shape = Shape::new(partition, zone, len);
-        self.active.push(ActivePartition { id, shape, since: now, in_flight, flap: None, gray: None });
+        self.active.push(ActivePartition {
+            id,
+            shape,
+            since: now,
+            in_flight,
+            flap: None,
+            gray: None,
+            exempt: Vec::new(),
+        });
         id
     }
 
@@ -308,6 +322,12 @@ impl Partitions {
     pub(super) fn gray(&mut self, id: CutId, gray: Gray) {
         if let Some(partition) = self.active.iter_mut().find(|partition| partition.id == id) {
             partition.gray = Some(gray);
+        }
+    }
+
+    pub(super) fn exempt(&mut self, members: &[Index]) {
+        for partition in &mut self.active {
+            partition.exempt = members.to_vec();
         }
     }
 
@@ -355,7 +375,7 @@ impl Partitions {
         for partition in &self.active {
             let started_in_flight =
                 partition.gray.is_none() && partition.blocking_since(now).is_some_and(|since| sent <= since);
-            if !started_in_flight || !partition.shape.affects(from, to) {
+            if !started_in_flight || !partition.affects(from, to) {
                 continue;
             }
 
@@ -378,7 +398,7 @@ impl Partitions {
     /// Returns whether no partition covers the link from `from` to `to`. A partition counts even if it drops
     /// only some datagrams, or is flapping and currently lets traffic through.
     pub(super) fn untouched(&self, from: Index, to: Index) -> bool {
-        !self.active.iter().any(|partition| partition.shape.affects(from, to))
+        !self.active.iter().any(|partition| partition.affects(from, to))
     }
 
     pub(super) fn connected(&self, now: Time, from: Index, to: Index) -> bool {

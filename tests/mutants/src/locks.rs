@@ -137,7 +137,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-summary-omits-inherited-times",
         checks: &["CE4"],
-        patches: &[(COUNTERS, "(*until <= end)", "(*until <= end || true)")],
+        patches: &[(COUNTERS, "(until <= end)", "(until <= end || true)")],
         by: COUNTS_MODEL,
     },
     Mutant {

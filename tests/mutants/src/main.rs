@@ -101,7 +101,7 @@ const MUTANTS: &[Mutant] = &[
             "} else if state != MemberState::Alive && incarnation == self.incarnation {",
             "} else if state != MemberState::Alive {",
         )],
-        by: By::Sweep,
+        by: By::Unit("membership::tests::suspicion::refuted_accusation_raises_the_incarnation_only_once"),
     },
     Mutant {
         name: "the-last-record-wins",
@@ -161,7 +161,7 @@ const MUTANTS: &[Mutant] = &[
             "PackResult::Packed if transmissions < limit",
             "PackResult::Packed if transmissions < 8 * limit",
         )],
-        by: By::Sweep,
+        by: By::Scenario("traffic::update_is_gossiped_a_limited_number_of_times"),
     },
     Mutant {
         name: "datagrams-above-the-mtu",

@@ -219,4 +219,19 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
         by: RANDOM_RUNS,
     },
+    Mutant {
+        name: "a-leader-with-a-full-disk-stays",
+        checks: &["CR3"],
+        patches: &[
+            ("core/src/registers/handover.rs", "best_candidate(&faster, env)", "best_candidate(&faster[..0], env)"),
+            ("core/src/subsystems.rs", "= self.unconfirmed.has_stalled_registers(", "= false && self.unconfirmed.has_stalled_registers("),
+        ],
+        by: By::SmallSweep,
+    },
+    Mutant {
+        name: "a-wiped-voter-needs-no-confirmation",
+        checks: &["CE1", "CE4", "CE7", "CH1"],
+        patches: &[("core/src/quorum/rosters/confirm.rs", "self.local.is_confirmed = false;", "")],
+        by: By::SmallSweep,
+    },
 ];

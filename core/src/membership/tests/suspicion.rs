@@ -609,3 +609,20 @@ fn ping_tells_a_down_member_that_it_is_marked_down() {
     assert_eq!(kinds_sent_to(2), [Kind::Ping]);
     assert_eq!(kinds_sent_to(3), [Kind::Accused, Kind::Ping]);
 }
+
+#[test]
+fn refuted_accusation_raises_the_incarnation_only_once() {
+    let mut lan = Lan::new(3);
+    lan.run(5_000);
+    let accused = lan.nodes[&3].incarnation();
+    let suspicion = Verdict { incarnation: accused, ..verdict(3, MemberState::Suspect) };
+
+    let [first, second] = [1, 2].map(|sender| {
+        let bytes = datagram(&lan, sender, 3, &[suspicion.into()]);
+        lan.event(3, Event::Datagram { from: addr(sender), bytes: &bytes });
+        lan.run(5_000);
+        lan.nodes[&3].incarnation()
+    });
+    assert!(first > accused);
+    assert_eq!(second, first);
+}

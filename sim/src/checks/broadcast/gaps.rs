@@ -12,10 +12,12 @@ use bruit_core::{
     broadcast::{Mark, Order},
 };
 
-use super::limits::EPOCHS_OPEN;
 use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
+
+/// A member accepts messages from this many epochs of each sender (rule C1).
+const EPOCHS_OPEN: usize = 2;
 
 /// If a message is sent within this time after a member joins, that member may mistake it for a message from
 /// before the join (rule C4).

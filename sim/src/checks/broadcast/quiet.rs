@@ -1,6 +1,7 @@
 //! CB10: broadcast traffic stops when there are no new broadcasts or disturbances. No message triggers an
 //! endless exchange.
 
+use bruit_core::Config;
 use bruit_core::broadcast::Repair;
 use bruit_core::wire::{self, Kind};
 
@@ -13,6 +14,13 @@ use crate::network::BRUIT_PORT;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Quiet;
 
+/// Returns a broadcast message of this datagram, other than the periodic digests of pull repair.
+pub(in crate::checks) fn unexpected_when_idle(bytes: &[u8], config: &Config) -> Option<Kind> {
+    let uses_pull = matches!(config.broadcast.repair, Repair::Ask(_));
+    let must_stop = |kind: &Kind| is_broadcast_traffic(*kind) && !(uses_pull && *kind == Kind::States);
+    wire::describe(bytes).ok()?.kinds().find(must_stop)
+}
+
 impl Check<CheckContext<'_>> for Quiet {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *event else { return Ok(()) };
@@ -24,12 +32,7 @@ impl Check<CheckContext<'_>> for Quiet {
         }
 
         cx.count_evaluation();
-        let Ok(datagram) = wire::describe(bytes) else { return Ok(()) };
-
-        // Pull repair sends its digests periodically. All other broadcast traffic must stop.
-        let uses_pull = matches!(cx.config.broadcast.repair, Repair::Ask(_));
-        let must_stop = |kind: &Kind| is_broadcast_traffic(*kind) && !(uses_pull && *kind == Kind::States);
-        match datagram.kinds().find(must_stop) {
+        match unexpected_when_idle(bytes, cx.config) {
             Some(kind) => {
                 let text = format!(
                     "sent {}, although the last broadcast was {:.0?} ago",

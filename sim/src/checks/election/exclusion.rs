@@ -26,7 +26,11 @@ impl Exclusion {
     fn track_forced_rosters(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) {
         match event {
             Happening::Command { command, .. } => {
-                self.is_forcing = matches!(command, Command::ChangeRoster(RosterChange::Force(_)));
+                self.is_forcing = matches!(
+                    command,
+                    Command::ChangeRoster(RosterChange::Force(_))
+                        | Command::ChangeRosterChecked(RosterChange::Force(_))
+                );
             }
             Happening::Answered { answer: Ok(_), .. } if self.is_forcing => self.diverged = Some(cx.at),
             Happening::Handled { .. } if self.diverged.is_some() && !rosters_agree(cx) => {

@@ -93,7 +93,9 @@ impl Health {
                 self.cluster_disturbed_at = cx.at;
             }
 
-            let has_roster = quorum.version() == latest.version() && !quorum.sleeps();
+            let has_roster = quorum.version() == latest.version()
+                && !quorum.sleeps()
+                && cx.world.voters.is_confirmed(node);
             let has_fault = is_late(index, cx.nodes) || cx.world.changes.failing_disks.contains(&index);
             if !has_roster || has_fault || quorum.quorum_state() != QuorumState::Up {
                 self.members.insert(index, cx.at);

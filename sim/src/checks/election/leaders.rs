@@ -4,10 +4,13 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
+use bruit_core::locks::LockState;
+use bruit_core::shards::ShardChange;
 use bruit_core::{Command, ElectionMode, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
+use crate::checks::world::voters_of;
 use crate::kernel::{Check, Happening, Violation};
 
 /// Checks that a leader is eventually elected (CE3). The check runs at each leadership notice, whenever a
@@ -18,6 +21,8 @@ pub(crate) struct Leaders {
     notified: BTreeMap<Index, Leadership>,
     /// When a candidacy or the roster last changed.
     changed_at: Time,
+    /// The token of the latest grant of a lock or a shard.
+    latest_grant: u64,
 }
 
 /// Returns whether a process may remove relinquished votes from the roster. The leader may do so, and so may
@@ -33,11 +38,16 @@ struct Candidate {
 }
 
 impl Leaders {
+    /// Returns whether the lease with this token has issued the 100 tokens of the tiny limits (rule E21). The last
+    /// grants may not have arrived yet.
+    fn has_used_up_tokens(&self, lease_token: u64) -> bool {
+        (90..=100).contains(&self.latest_grant.wrapping_sub(lease_token))
+    }
+
     /// Returns whether enough time has passed since the last cluster change to require a stable leader.
     fn is_stable(&self, bound: Duration, cx: &CheckContext<'_>) -> bool {
-        let stable_since = cx.world.stable_since().map(|stable_since| stable_since.max(self.changed_at));
-        stable_since
-            .is_some_and(|stable_since| stable_since + bound + cx.config.election.grant() * 3 <= cx.at)
+        let bound = bound + cx.config.election.grant() * 3;
+        cx.is_settled(bound) && (cx.must_agree || self.changed_at + bound <= cx.at)
     }
 
     /// Returns the leader candidates on one side of a partition, highest rank first. In lease mode, a side
@@ -45,9 +55,10 @@ impl Leaders {
     fn candidates(side: &[Index], cx: &CheckContext<'_>) -> Vec<Candidate> {
         let nodes = || side.iter().filter_map(|index| Some((*index, cx.node(*index)?)));
         let is_leased = cx.config.election.mode == ElectionMode::Lease;
-        let votes = |node: &Node, id| {
-            let roster = node.quorum().roster();
-            roster.and_then(|roster| roster.nodes.get(&id)).is_some_and(|seat| seat.voter && !seat.removed)
+        let can_win = |node: &Node| {
+            let voters = voters_of(node);
+            let may_vote = |voter: &Node| voters.contains(&voter.id()) && cx.world.voters.is_confirmed(voter);
+            may_vote(node) && nodes().filter(|(_, voter)| may_vote(voter)).count() > voters.len() / 2
         };
         let is_hidden = |node: &Node| {
             let roster = node.quorum().roster();
@@ -58,7 +69,7 @@ impl Leaders {
         let may_lead = |(index, node): (Index, &Node)| {
             let stands = node.election().stands()
                 && !is_hidden(node)
-                && (!is_leased || votes(node, node.id()))
+                && (!is_leased || can_win(node))
                 && (!needs_quorum || node.quorum().quorum_state() == bruit_core::quorum::QuorumState::Up);
             stands.then(|| Candidate { rank: (node.election().priority(), node.id()), index })
         };
@@ -139,8 +150,10 @@ impl Check<CheckContext<'_>> for Leaders {
                     return Err(cx.violation(node, format!("duplicate notice \"{leadership}\"")));
                 }
 
-                // With tiny limits, a leader runs out of fencing tokens and resigns after 100 grants (rule E21).
-                if matches!(previous, Some(Leadership::Leading { .. })) && super::has_tiny_limits(node, cx) {
+                if let Some(Leadership::Leading { token }) = previous
+                    && self.has_used_up_tokens(token)
+                    && super::has_tiny_limits(node, cx)
+                {
                     self.changed_at = cx.at;
                 }
                 if self.is_stable(cx.bounds.agreement, cx) {
@@ -149,12 +162,23 @@ impl Check<CheckContext<'_>> for Leaders {
                 }
             }
             Happening::Command {
-                command: Command::SetPriority(_) | Command::Resign | Command::Stand | Command::ChangeRoster(_),
+                command:
+                    Command::SetPriority(_)
+                    | Command::Resign
+                    | Command::Stand
+                    | Command::ChangeRoster(_)
+                    | Command::ChangeRosterChecked(_),
                 ..
             } => self.changed_at = cx.at,
             Happening::Notice { node, notice: Notice::Roster { .. } } if may_remove_votes(node, cx) => {
                 self.changed_at = cx.at;
             }
+            Happening::Notice {
+                notice:
+                    Notice::Lock { state: LockState::Held { token }, .. }
+                    | Notice::Shard { change: ShardChange::Gained { token }, .. },
+                ..
+            } => self.latest_grant = *token,
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.notified.remove(&node);
             }
@@ -169,12 +193,7 @@ impl Check<CheckContext<'_>> for Leaders {
             return Ok(());
         }
 
-        let Some(sides) = cx.world.sides() else { return Ok(()) };
-        for side in sides {
-            let members: Vec<Index> = side.into_iter().filter(|node| cx.nodes.is_member(*node)).collect();
-            Self::check_side(&members, cx)?;
-        }
-        Ok(())
+        cx.settled_sides(Duration::ZERO).iter().try_for_each(|members| Self::check_side(members, cx))
     }
 }
 

@@ -46,19 +46,11 @@ impl Agreement {
 
 impl Check<CheckContext<'_>> for Agreement {
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if cx.world.stable_since().is_none_or(|stable_since| stable_since + cx.bounds.agreement > cx.at) {
-            return Ok(());
-        }
-        let Some(sides) = cx.world.sides() else { return Ok(()) };
-
-        for side in sides {
+        for side in cx.settled_sides(cx.bounds.agreement) {
             // Clusters with different names never merge, so each is checked separately.
             let mut clusters: Vec<(String, Vec<Index>)> = Vec::new();
             for index in side {
                 let Some(node) = cx.node(index) else { continue };
-                if !cx.nodes.is_member(index) {
-                    continue;
-                }
                 let cluster = &node.config().cluster;
                 match clusters.iter_mut().find(|(name, _)| name == cluster) {
                     Some((_, members)) => members.push(index),

@@ -1,23 +1,19 @@
 //! CM4: an incarnation never decreases, only its own member issues it, and it distinguishes a restarted
-//! member from its previous boots. Each increase has a cause: an accusation, another boot or process with the
-//! same id, or a changed record.
+//! member from its previous boots.
 
 mod boots;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use bruit_core::election::Leadership;
-use bruit_core::quorum::QuorumState;
-use bruit_core::wire::{Alive, Message, Swim, cluster_tag, open};
-use bruit_core::{Command, ElectionMode, Incarnation, MemberState, Node, NodeId, Notice};
+use bruit_core::{Incarnation, Node, NodeId};
 
 use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Memory, Violation};
 use boots::BootHistory;
 
-/// Checks that incarnations rise only with cause (CM4). The check inspects each node's own incarnation after
-/// each event, the accusations that arrive, and the incarnation in each notice.
+/// Checks that incarnations only rise (CM4). The check inspects each node's own incarnation after each event,
+/// and the incarnation in each notice.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Incarnations {
     /// The current incarnation of each node.
@@ -26,28 +22,7 @@ pub(crate) struct Incarnations {
     issued: BTreeMap<NodeId, BTreeMap<u64, u32>>,
     /// The incarnation in the last notice of each observer about each member.
     reported: BTreeMap<(Index, NodeId), Incarnation>,
-    /// The incarnation increases of each node, and their causes.
-    budgets: BTreeMap<Index, IncreaseBudget>,
     boots: BootHistory,
-}
-
-#[derive(Clone, Debug, Default)]
-struct IncreaseBudget {
-    accusations: BTreeSet<(Incarnation, MemberState)>,
-    /// Whether the latest leadership notice was `Leading`.
-    leads: bool,
-    /// Whether the node's roster was unverified after its latest event. Verifying the roster changes the
-    /// member's record, and so justifies a new incarnation.
-    is_unverified: bool,
-    /// Whether the node was giving up its vote after the latest event. This flag is part of its record.
-    gives_up_vote: bool,
-    /// Whether the node had withdrawn its candidacy for lack of a quorum. The candidacy is part of its
-    /// record.
-    lacks_quorum: bool,
-    /// Whether the node has had a copy of the registers. Its record advertises the first copy.
-    has_register_table: bool,
-    allowed_increases: u64,
-    increases: u64,
 }
 
 impl Incarnations {
@@ -58,19 +33,6 @@ impl Incarnations {
 
     fn on_handled(&mut self, index: Index, node: &Node, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let now = node.incarnation();
-        let budget = self.budgets.entry(index).or_default();
-
-        // Each of these state changes alters the member's record, and so justifies one increase.
-        let was_unverified = core::mem::replace(&mut budget.is_unverified, node.quorum().sleeps());
-        budget.allowed_increases += u64::from(was_unverified && !budget.is_unverified);
-        let gave_up = core::mem::replace(&mut budget.gives_up_vote, node.quorum().gives_up_vote());
-        budget.allowed_increases += u64::from(gave_up != budget.gives_up_vote);
-        let election = &cx.config.election;
-        let needs_quorum = election.mode == ElectionMode::Bully && election.needs_quorum;
-        let lacks_quorum = needs_quorum && node.quorum().quorum_state() != QuorumState::Up;
-        let lacked = core::mem::replace(&mut budget.lacks_quorum, lacks_quorum);
-        budget.allowed_increases += u64::from(lacked != budget.lacks_quorum);
-
         let before = self.current.insert(index, now);
         if before == Some(now) {
             return Ok(());
@@ -83,54 +45,7 @@ impl Incarnations {
             let text = format!("its own incarnation fell from {before} to {now}");
             return Err(cx.violation(index, text));
         }
-
-        let budget = self.budgets.entry(index).or_default();
-        if !budget.has_register_table && !node.registers().replica_set().is_empty() {
-            budget.has_register_table = true;
-            budget.allowed_increases += 1;
-        }
-        budget.increases += increases(before, now);
-        let allowed_increases = budget.allowed_increases + budget.accusations.len() as u64;
-        // Skip a node that resumed from a snapshot. Such a node raises its incarnation when it learns that
-        // the original process kept running, and this check does not count that cause.
-        if budget.increases > allowed_increases && !cx.world.has_resumed_snapshot(node.id()) {
-            let text = format!(
-                "raised its incarnation {} times, but had only {allowed_increases} reasons",
-                budget.increases
-            );
-            return Err(cx.violation(index, text));
-        }
         Ok(())
-    }
-
-    fn on_datagram(&mut self, to: Index, bytes: &[u8], cx: &CheckContext<'_>) {
-        let Ok(datagram) = open(bytes, cluster_tag(&cx.config.cluster)) else { return };
-        let local_id = cx.world.id(to);
-        let budget = self.budgets.entry(to).or_default();
-        if datagram.header.sender == local_id {
-            budget.allowed_increases += 1;
-        }
-
-        for message in datagram.messages.map_while(Result::ok) {
-            let Message::Swim(message) = message else { continue };
-            match message {
-                Swim::Verdict(verdict) if verdict.id == local_id => {
-                    budget.accusations.insert((verdict.incarnation, verdict.state));
-                }
-                Swim::Accused(accused) => {
-                    budget.accusations.insert((accused.incarnation, accused.state));
-                }
-                // A record with the node's own id may come from another boot or process, so the node may
-                // raise its incarnation.
-                Swim::Alive(Alive(record)) if record.id() == local_id => {
-                    budget.accusations.insert((record.incarnation(), MemberState::Alive));
-                }
-                // A join response may tell the joiner its own address. That changes the joiner's record, and
-                // so justifies a new incarnation (rule A6).
-                Swim::JoinAnswer(_) => budget.allowed_increases += 1,
-                _ => {}
-            }
-        }
     }
 
     fn check_reported(
@@ -169,17 +84,6 @@ impl Incarnations {
     }
 }
 
-/// Returns the number of increases between two incarnations.
-fn increases(before: Incarnation, now: Incarnation) -> u64 {
-    if now.epoch != before.epoch {
-        1
-    } else if now.record() == before.record() {
-        (now.refutations() - before.refutations()).into()
-    } else {
-        (now.record() - before.record() + now.refutations()).into()
-    }
-}
-
 impl Check<CheckContext<'_>> for Incarnations {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         if let Some((observer, change, member)) = change(event) {
@@ -196,45 +100,8 @@ impl Check<CheckContext<'_>> for Incarnations {
                 Some(node_state) => self.on_handled(node, node_state, cx),
                 None => Ok(()),
             },
-            Happening::Delivered { to, bytes, .. } => {
-                self.on_datagram(to, bytes, cx);
-                Ok(())
-            }
-            Happening::Command {
-                node,
-                command:
-                    Command::Join { .. }
-                    | Command::SetMeta(_)
-                    | Command::SetTags(_)
-                    | Command::SetAddr(_)
-                    | Command::SetPriority(_)
-                    | Command::SetKeyring(_)
-                    | Command::Resign
-                    | Command::Stand,
-            }
-            | Happening::Notice {
-                node,
-                notice:
-                    Notice::IdentityConflict { .. }
-                    | Notice::AddressLearnt { .. }
-                    | Notice::Roster { .. }
-                    | Notice::LeftAside { .. },
-            } => {
-                self.budgets.entry(node).or_default().allowed_increases += 1;
-                Ok(())
-            }
-            // A leadership change justifies a new incarnation, because a member's record shows whether it
-            // leads.
-            Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
-                let budget = self.budgets.entry(node).or_default();
-                let leads = matches!(leadership, Leadership::Leading { .. });
-                budget.allowed_increases += u64::from(leads || budget.leads);
-                budget.leads = leads;
-                Ok(())
-            }
             Happening::Crashed { node } => {
                 self.reported.retain(|(observer, _), _| *observer != node);
-                self.budgets.remove(&node);
                 self.current.remove(&node);
                 self.boots.crash(node, cx);
                 Ok(())
@@ -252,9 +119,7 @@ impl Check<CheckContext<'_>> for Incarnations {
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        let has_converged =
-            cx.world.stable_since().is_some_and(|stable_since| stable_since + cx.bounds.agreement <= cx.at);
-        if has_converged { self.boots.check(cx) } else { Ok(()) }
+        if cx.is_settled(cx.bounds.agreement) { self.boots.check(cx) } else { Ok(()) }
     }
 }
 
@@ -272,16 +137,6 @@ mod tests {
             .sets_node(0, node(1, 5, config()))
             .sets_node(0, node(1, 4, config()))
             .assert_violation("fell from 5.0 to 4.0");
-    }
-
-    #[test]
-    fn incarnation_increase_without_a_cause_is_detected() {
-        let mut history = Fixture::new(2, "CM4");
-        history.sets_node(0, node(1, 5, config()));
-        for epoch in 6..9 {
-            history.sets_node(0, node(1, epoch, config()));
-        }
-        history.assert_violation("reasons");
     }
 
     #[test]

@@ -5,7 +5,6 @@
 
 use core::time::Duration;
 
-use bruit_core::wire::{Kind, describe};
 use bruit_core::{MemberChange, Notice, Time};
 
 use super::Budget;
@@ -90,14 +89,6 @@ impl Check<CheckContext<'_>> for Recovery {
 
         let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *event else { return Ok(()) };
         if !self.advance(cx) || self.budget.is_repeated(from, bytes) {
-            return Ok(());
-        }
-
-        // The traffic budget excludes lock and register messages, and periodic broadcast digests.
-        let is_extra = |kind| {
-            matches!(kind, Kind::Lock | Kind::RegisterBatch | Kind::Forward | Kind::Forwarded | Kind::States)
-        };
-        if describe(bytes).is_ok_and(|datagram| datagram.kinds().any(is_extra)) {
             return Ok(());
         }
 

@@ -127,7 +127,10 @@ fn is_recent(at: Option<&Time>, cx: &CheckContext<'_>) -> bool {
 impl Check<CheckContext<'_>> for Lives {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
-            Happening::Command { node, command: Command::ChangeRoster(_) }
+            Happening::Command {
+                node,
+                command: Command::ChangeRoster(_) | Command::ChangeRosterChecked(_),
+            }
             | Happening::Cloned { node, .. }
             | Happening::Restarted { node, memory: Memory::Snapshot } => _ = self.authorized.insert(node),
             Happening::Command { node, command: Command::NameVoters(_) } => _ = self.may_create.insert(node),
@@ -143,17 +146,10 @@ impl Check<CheckContext<'_>> for Lives {
 
     /// Checks that connected members have the same generation, if any of them follows a roster.
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some(stable_since) = cx.world.stable_since() else { return Ok(()) };
-        if stable_since + cx.bounds.agreement > cx.at {
-            return Ok(());
-        }
-        let Some(sides) = cx.world.sides() else { return Ok(()) };
-
         let supports_generations =
             |index: &Index| cx.node(*index).is_none_or(|node| !predates_generations(node));
-        for side in sides {
-            let members = side.into_iter().filter(|node| cx.nodes.is_member(*node));
-            let members: Vec<Index> = members.filter(supports_generations).collect();
+        for side in cx.settled_sides(cx.bounds.agreement) {
+            let members: Vec<Index> = side.into_iter().filter(supports_generations).collect();
             // Unverified rosters may differ, because they have no effect until voters or an operator confirm
             // them.
             let Some(first) = members.iter().find(|member| self.followed.contains_key(member)) else {

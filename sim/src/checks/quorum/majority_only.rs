@@ -22,16 +22,9 @@ pub(crate) struct MajorityOnly {
 
 impl MajorityOnly {
     fn check_sides(cx: &CheckContext<'_>, is_end_of_run: bool) -> Result<(), Violation> {
-        let Some(stable_since) = cx.world.stable_since() else { return Ok(()) };
         let bound =
             if is_end_of_run { cx.bounds.agreement } else { cx.bounds.completeness + cx.bounds.freeze };
-        if stable_since + bound > cx.at {
-            return Ok(());
-        }
-        let Some(sides) = cx.world.sides() else { return Ok(()) };
-
-        for side in sides {
-            let members: Vec<Index> = side.into_iter().filter(|node| cx.nodes.is_member(*node)).collect();
+        for members in cx.settled_sides(bound) {
             for node in &members {
                 Self::check_member(*node, &members, cx, is_end_of_run)?;
             }

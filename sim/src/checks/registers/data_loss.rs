@@ -72,7 +72,11 @@ impl DataLoss {
             }
             Happening::Command { command, .. } => {
                 self.is_submitting_recovery = matches!(command, Command::RecoverRegisters(_));
-                self.is_forcing_roster = matches!(command, Command::ChangeRoster(RosterChange::Force(_)));
+                self.is_forcing_roster = matches!(
+                    command,
+                    Command::ChangeRoster(RosterChange::Force(_))
+                        | Command::ChangeRosterChecked(RosterChange::Force(_))
+                );
             }
             Happening::Answered { answer: Ok(_), .. } if self.is_forcing_roster => {
                 self.has_forced_roster = true

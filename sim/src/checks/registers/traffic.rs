@@ -3,7 +3,7 @@
 use bruit_core::wire::{Forwarding, Kind, Message, cluster_tag, open};
 
 /// Returns whether a datagram contains register messages, directly or in a forwarding envelope.
-pub(super) fn has_register_messages(bytes: &[u8], cluster: &str) -> bool {
+pub(in crate::checks) fn has_register_messages(bytes: &[u8], cluster: &str) -> bool {
     // Searching for the tag is much faster than decoding, and rules out most datagrams.
     let Some(tag) = Kind::RegisterBatch.tag().filter(|tag| bytes.contains(tag)) else { return false };
     let Ok(datagram) = open(bytes, cluster_tag(cluster)) else { return false };

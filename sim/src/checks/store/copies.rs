@@ -59,13 +59,7 @@ impl Check<CheckContext<'_>> for Copies {
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if cx.world.stable_since().is_none_or(|stable_since| stable_since + cx.bounds.agreement > cx.at) {
-            return Ok(());
-        }
-        let Some(sides) = cx.world.sides() else { return Ok(()) };
-
-        for side in sides {
-            let members: Vec<Index> = side.into_iter().filter(|node| cx.nodes.is_member(*node)).collect();
+        for members in cx.settled_sides(cx.bounds.agreement) {
             for owner in &members {
                 let id = cx.world.id(*owner);
                 let original = read(*owner, id, cx);

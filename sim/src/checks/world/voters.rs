@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::election::Leadership;
 use bruit_core::quorum::RosterVersion;
-use bruit_core::{Config, Life, Node, NodeId, Notice};
+use bruit_core::{Config, Life, Node, NodeId, Notice, Slot};
 
 use crate::checks::nodes::Nodes;
 use crate::kernel::{Happening, Memory};
@@ -42,12 +42,17 @@ pub(crate) struct VoterHistory {
     latest_rosters: BTreeMap<NodeId, KnownRoster>,
     /// The rosters that voters have lost with their disks.
     lost_rosters: Vec<(NodeId, KnownRoster)>,
+    /// The generation of the roster that each member has restored, or has begun to store.
+    stored_generations: BTreeMap<NodeId, Life>,
+    /// Whether a process has run without `election.confirm_roster`, or with a disk from a backup.
+    may_skip_confirmation: bool,
     /// Whether a member has led under a roster whose successor one of its voters had lost.
     pub(super) has_outdated_leader: bool,
 }
 
 impl VoterHistory {
     pub(super) fn observe(&mut self, event: &Happening<'_>, nodes: &dyn Nodes) {
+        self.track_confirmations(event, nodes);
         self.track_lost_rosters(event, nodes);
 
         match *event {
@@ -66,6 +71,24 @@ impl VoterHistory {
         }
     }
 
+    fn track_confirmations(&mut self, event: &Happening<'_>, nodes: &dyn Nodes) {
+        if let Happening::Restarted { node, .. }
+        | Happening::Storing { node, slot: Slot::Roster | Slot::Life, .. } = *event
+            && let Some(node) = nodes.node(node)
+        {
+            let is_backup =
+                matches!(event, Happening::Restarted { memory: Memory::StaleDisk | Memory::SavedDisk, .. });
+            self.may_skip_confirmation |= is_backup || !node.extended_config().election.confirm_roster;
+            self.stored_generations.insert(node.id(), node.quorum().life());
+        }
+    }
+
+    /// Returns whether a node needs no confirmation of its roster. It stores only confirmed rosters (rule E33).
+    pub(crate) fn is_confirmed(&self, node: &Node) -> bool {
+        !node.extended_config().election.confirm_roster
+            || self.stored_generations.get(&node.id()) == Some(&node.quorum().life())
+    }
+
     fn track_lost_rosters(&mut self, event: &Happening<'_>, nodes: &dyn Nodes) {
         match *event {
             Happening::Notice { node, notice: Notice::Roster { .. } } => {
@@ -78,7 +101,8 @@ impl VoterHistory {
             Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { .. }) } => {
                 let Some(roster) = nodes.node(node).map(KnownRoster::of) else { return };
                 let mut lost = self.lost_rosters.iter().filter(|(id, _)| roster.voters.contains(id));
-                self.has_outdated_leader |= lost.any(|(_, lost)| lost.changes_voters_of(&roster));
+                self.has_outdated_leader |=
+                    self.may_skip_confirmation && lost.any(|(_, lost)| lost.changes_voters_of(&roster));
             }
             _ => {}
         }

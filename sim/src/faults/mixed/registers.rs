@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use serde_json::json;
 
+use super::lasting::LASTING_LEASES;
 use super::{Builder, WARM_UP};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::{FenceSource, Memory, Op, RegisterAction};
@@ -56,7 +57,7 @@ impl Builder {
 
         // A voter of an earlier release could block the registers for the rest of the run.
         if self.plan.acts.iter().any(|act| matches!(act.op, Op::Former { .. } | Op::Downgrades)) {
-            self.act(healing, Op::Upgrade);
+            self.act(self.plan.safety - self.lease() * LASTING_LEASES, Op::Upgrade);
         }
     }
 

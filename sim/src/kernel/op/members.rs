@@ -99,6 +99,7 @@ impl Op {
             | Self::CrashLoop { node: None, .. }
             | Self::Downgrades
             | Self::Upgrade
+            | Self::HealQuorumFirst
             | Self::RecoverRegisters { .. }
             | Self::OpenShards { .. }
             | Self::NameVoters { .. }

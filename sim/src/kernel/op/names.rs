@@ -98,4 +98,5 @@ names! {
     Register => "register",
     RecoverRegisters => "recover-registers",
     Upgrade => "upgrade",
+    HealQuorumFirst => "heal-quorum-first",
 }

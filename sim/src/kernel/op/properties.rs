@@ -21,7 +21,12 @@ impl Op {
     pub(crate) const fn applies_to_whole_run(&self) -> bool {
         matches!(
             self,
-            Self::Set { .. } | Self::SetFor { .. } | Self::TinyLimits | Self::Downgrades | Self::NewCluster
+            Self::Set { .. }
+                | Self::SetFor { .. }
+                | Self::TinyLimits
+                | Self::Downgrades
+                | Self::HealQuorumFirst
+                | Self::NewCluster
         )
     }
 

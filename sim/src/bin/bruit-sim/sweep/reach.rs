@@ -10,6 +10,18 @@ use serde_json::{Value, json};
 const MAIN_CHECKS: [(&str, &[&str]); 2] =
     [("locks", &["CE4", "CE7", "CE8", "CE10"]), ("kv_writes", &["CK4", "CK5", "CK7", "CK8"])];
 
+/// The parts of the liveness oracle. Each has the counter or check that shows that a run has judged it, and the
+/// counter of the runs that use its feature.
+const ORACLE_PARTS: [(&str, &str, Option<&str>); 7] = [
+    ("lock", "quorum_locks", Some("quorum_stages_with_leases")),
+    ("shards", "quorum_shards", Some("quorum_stages_with_leases")),
+    ("register", "quorum_registers", Some("quorum_stages_with_registers")),
+    ("broadcast", "quorum_broadcasts", Some("quorum_stages")),
+    ("KV", "quorum_kv_writes", Some("quorum_stages")),
+    ("agreement", "CM7", None),
+    ("idle traffic", "CB10", None),
+];
+
 /// The name prefix of the counters that record how often a limit was reached.
 const LIMIT_PREFIX: &str = "limit_";
 
@@ -64,10 +76,19 @@ impl Reach {
         })
     }
 
+    /// Returns each part of the liveness oracle, with the runs that judged it and the runs that use its feature.
+    fn oracle_parts(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
+        ORACLE_PARTS.into_iter().map(|(part, judged, feature)| match feature {
+            Some(feature) => (part, count(&self.counters, judged), count(&self.counters, feature)),
+            None => (part, count(&self.checks, judged), self.runs),
+        })
+    }
+
     /// Returns the coverage gaps that make `--require-coverage` fail.
     pub(super) fn gaps(&self) -> Vec<String> {
         let rare = self.main_checks().filter(|(_, applied, used)| *used == 0 || applied * 2 < *used);
-        let rare = rare.map(|(id, applied, used)| {
+        let rare_parts = self.oracle_parts().filter(|(_, judged, used)| judged * 10 < used * 9);
+        let rare = rare.chain(rare_parts).map(|(id, applied, used)| {
             format!("{id} applied in {applied} of {used} runs that use its feature")
         });
         let unreached = self.limits().filter(|(_, runs)| *runs == 0);
@@ -82,6 +103,13 @@ impl Reach {
             let main: Vec<String> =
                 self.main_checks().map(|(id, applied, used)| format!("{id} {applied}/{used}")).collect();
             writeln!(out, "of the runs that use the feature: {}", main.join(", "))?;
+
+            let parts: Vec<String> =
+                self.oracle_parts().map(|(part, judged, used)| format!("{part} {judged}/{used}")).collect();
+            writeln!(out, "liveness judged: {}", parts.join(", "))?;
+            let partial = count(&self.counters, "quorum_left_members_out");
+            writeln!(out, "runs in which a quorum served without the other members: {partial}")?;
+
             let limits: Vec<String> = self.limits().map(|(name, runs)| format!("{name} {runs}")).collect();
             writeln!(out, "runs that reached a limit: {}", limits.join(", "))?;
         }
@@ -91,6 +119,8 @@ impl Reach {
     pub(super) fn extend_json(&self, totals: &mut Value) {
         totals["runs_checked"] = json!(self.checks);
         totals["runs_at_limit"] = json!(self.limits().collect::<BTreeMap<_, _>>());
+        let parts = self.oracle_parts().map(|(part, judged, used)| (part, [judged, used]));
+        totals["liveness_judged"] = json!(parts.collect::<BTreeMap<_, _>>());
         totals["coverage_gaps"] = json!(self.gaps());
     }
 }
@@ -107,14 +137,20 @@ mod tests {
     fn coverage_gaps_include_rarely_evaluated_checks_and_unreached_limits() {
         let mut reach = Reach::default();
         for (locks, ce8) in [(3, 9), (1, 0), (2, 0), (0, 4)] {
-            let judged =
-                json!({ "CE4": 1, "CE7": 1, "CE8": ce8, "CE10": 1, "CK4": 1, "CK5": 1, "CK7": 1, "CK8": 1 });
+            let judged = json!({
+                "CM7": 1, "CB10": locks, "CE4": 1, "CE7": 1, "CE8": ce8, "CE10": 1,
+                "CK4": 1, "CK5": 1, "CK7": 1, "CK8": 1
+            });
             let applied = json!({ "locks": locks, "kv_writes": 5, "limit_quota": 0, "limit_queries": ce8 });
             reach.add(&Reach::from_json(&json!({ "judged": judged, "applied": applied })));
         }
         assert_eq!(
             reach.gaps(),
-            ["CE8 applied in 1 of 3 runs that use its feature", "no run reached the limit quota"]
+            [
+                "CE8 applied in 1 of 3 runs that use its feature",
+                "idle traffic applied in 3 of 4 runs that use its feature",
+                "no run reached the limit quota"
+            ]
         );
     }
 }

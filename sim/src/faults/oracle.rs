@@ -1,0 +1,226 @@
+//! The liveness oracle, which has two stages.
+//!
+//! 1. Only a quorum is healed, and every other fault stays. That group must serve fresh requests.
+//! 2. Everything is healed. The run continues until the members agree and their traffic is idle.
+//!
+//! Each stage ends as soon as its conditions hold, so a bound is only a timeout. The oracle has no exemptions.
+//! If the faults have left no intact quorum, it heals all members and does what an operator would have to do.
+
+mod disks;
+mod group;
+mod operator;
+mod requests;
+#[cfg(test)]
+mod tests;
+
+use core::cell::RefCell;
+use core::time::Duration;
+use std::rc::Rc;
+
+use bruit_core::{Config, ElectionMode, Node, Time};
+
+use super::Plan;
+use crate::base::{Index, names::print_group, span};
+use crate::checks::{Audit, Checks, is_quiescent, must_stop_when_idle};
+use crate::kernel::{Applied, Check, Cluster, Happening, Op, Sim, Violation};
+use crate::network::BRUIT_PORT;
+use disks::Disks;
+use group::Group;
+use operator::Operator;
+use requests::{Part, Requests, Results};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often the oracle reads the disks again, and repeats unanswered requests.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Traffic counts as idle after this time without a broadcast or register message.
+pub(super) const IDLE_TIME: Duration = Duration::from_secs(10);
+/// The grants in a deadline: two elections, a handover, the wait for unknown locks, and as much for retries.
+const DEADLINE_GRANTS: u32 = 16;
+
+/// Runs the checks of a trial, and judges its liveness. Clones share their state.
+#[derive(Clone)]
+pub(super) struct Oracle {
+    config: Config,
+    audit: Audit,
+    state: Rc<RefCell<State>>,
+}
+
+struct State {
+    checks: Checks,
+    results: Results,
+    /// The time of the latest message that an idle cluster does not send. `None` while that is not tracked.
+    busy_at: Option<Time>,
+    /// The check that covers that message, and its sender.
+    busy_with: Option<(&'static str, Index)>,
+    required: Vec<Part>,
+    served: Vec<Part>,
+    has_left_members_out: bool,
+}
+
+impl Oracle {
+    pub(super) fn new(checks: Checks, config: &Config) -> Self {
+        let audit = checks.audit();
+        let state = State {
+            checks,
+            results: Results::default(),
+            busy_at: None,
+            busy_with: None,
+            required: Vec::new(),
+            served: Vec::new(),
+            has_left_members_out: false,
+        };
+        Self { config: config.clone(), audit, state: Rc::new(RefCell::new(state)) }
+    }
+
+    fn timeout(&self) -> Duration {
+        let has_election = self.config.election.mode != ElectionMode::Off;
+        let grants = if has_election { DEADLINE_GRANTS } else { 0 };
+        self.state.borrow().checks.bounds().agreement + self.config.election.grant() * grants
+    }
+
+    /// Runs the first stage if the plan has one, and then heals all faults.
+    pub(super) fn heal(&self, sim: &mut Sim<Node>, plan: &Plan) -> Result<(), Violation> {
+        if plan.acts.iter().all(|act| act.op != Op::HealQuorumFirst) {
+            return plan.healing().into_iter().try_for_each(|op| sim.apply(op));
+        }
+
+        // The remaining load belongs to the healed cluster, where the progress checks apply.
+        let start = sim.now();
+        let loads = sim.suspend_plan();
+        self.serve_with_quorum(sim, plan)?;
+        let delay = sim.now().since(start);
+
+        for mut op in plan.healing().into_iter().chain(loads) {
+            if let Op::Every { until, .. } | Op::BreakLink { until, .. } = &mut op {
+                *until += delay;
+            }
+            sim.apply(op)?;
+        }
+        Ok(())
+    }
+
+    fn serve_with_quorum(&self, sim: &mut Sim<Node>, plan: &Plan) -> Result<(), Violation> {
+        let parts = Part::required_by(plan, &self.config);
+        self.state.borrow_mut().required.clone_from(&parts);
+        let mut group = Group::new(plan, &parts);
+        let mut operator = Operator::new(&self.config);
+        let mut requests = Requests::new(parts);
+        let mut deadline = Time::MAX;
+        let mut next_retry = sim.now();
+
+        while let Some(part) = requests.first_unserved() {
+            if sim.now() >= next_retry {
+                next_retry = sim.now() + RETRY_INTERVAL;
+
+                // A change of the voters that was under way can make further members necessary.
+                let disks = Disks::read(sim.cluster(), plan, &self.config)?;
+                if group.extend_to_quorum(sim, &disks)? {
+                    deadline = sim.now() + self.timeout();
+                }
+                if group.members.is_empty() {
+                    return Ok(());
+                }
+                operator.repair(sim, &group, &disks)?;
+                requests.submit(sim, &group.members)?;
+            }
+
+            if sim.now() > deadline {
+                let members = print_group(&group.members);
+                let timeout = span::print(self.timeout());
+                let text = format!("the healed quorum {members} did not {} within {timeout}", part.task());
+                return Err(Violation::new(part.check(), sim.now(), text));
+            }
+
+            self.run_applications(sim)?;
+            let state = &mut *self.state.borrow_mut();
+            for part in requests.take_served(sim.cluster(), &group.members, &state.results) {
+                self.audit.count(part.check());
+                state.served.push(part);
+            }
+        }
+
+        self.state.borrow_mut().has_left_members_out = !group.has_all_members;
+        requests.withdraw(sim)?;
+        self.run_applications(sim)
+    }
+
+    /// Runs for one interval, and releases the shards that the nodes have asked back.
+    fn run_applications(&self, sim: &mut Sim<Node>) -> Result<(), Violation> {
+        sim.run_for(POLL_INTERVAL)?;
+        let releases = core::mem::take(&mut self.state.borrow_mut().results.shard_releases);
+        releases.into_iter().try_for_each(|op| sim.apply(op))
+    }
+
+    /// Runs until no member waits for data, and the broadcast and register traffic has ended.
+    pub(super) fn await_idle_traffic(&self, sim: &mut Sim<Node>, within: Duration) -> Result<(), Violation> {
+        let deadline = sim.now() + within.max(self.timeout()) + IDLE_TIME;
+        sim.run_until(within, |cluster| is_quiescent(cluster))?;
+        self.state.borrow_mut().busy_at = Some(sim.now());
+
+        while self.state.borrow().busy_at.is_some_and(|at| sim.now() < at + IDLE_TIME) {
+            if sim.now() > deadline
+                && let Some((check, node)) = self.state.borrow().busy_with
+            {
+                let text = "still sends broadcast or register messages long after the last request";
+                return Err(Violation::new(check, sim.now(), text).at_node(node));
+            }
+            sim.run_for(POLL_INTERVAL)?;
+        }
+
+        self.state.borrow_mut().busy_at = None;
+        self.audit.count("CB10");
+        self.audit.count("CR4");
+        Ok(())
+    }
+
+    /// Runs until all final conditions hold at the same time.
+    pub(super) fn await_agreement(&self, sim: &mut Sim<Node>) -> Result<(), Violation> {
+        let deadline = sim.now() + self.timeout();
+        loop {
+            let result = self.state.borrow_mut().checks.require_agreement(sim.cluster());
+            if result.is_ok() || sim.now() > deadline {
+                return result;
+            }
+            sim.run_for(POLL_INTERVAL)?;
+        }
+    }
+
+    /// Adds what the first stage has required and judged to the simulator's counts in `applied`.
+    pub(super) fn add_to(&self, applied: Applied) -> Applied {
+        let State { required, served, has_left_members_out, .. } = &*self.state.borrow();
+        Applied {
+            quorum_stages: u64::from(!required.is_empty()),
+            quorum_stages_with_leases: required.contains(&Part::Lock).into(),
+            quorum_stages_with_registers: required.contains(&Part::Register).into(),
+            quorum_locks: served.contains(&Part::Lock).into(),
+            quorum_shards: served.contains(&Part::Shards).into(),
+            quorum_registers: served.contains(&Part::Register).into(),
+            quorum_broadcasts: served.contains(&Part::Broadcast).into(),
+            quorum_kv_writes: served.contains(&Part::Kv).into(),
+            quorum_left_members_out: u64::from(*has_left_members_out),
+            ..applied
+        }
+    }
+}
+
+impl Check<Cluster<Node>> for Oracle {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
+        let state = &mut *self.state.borrow_mut();
+        if !state.required.is_empty() {
+            state.results.observe(happening);
+        }
+
+        if state.busy_at.is_some()
+            && let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *happening
+            && let Some(check) = must_stop_when_idle(bytes, &self.config)
+        {
+            state.busy_at = Some(cluster.now());
+            state.busy_with = Some((check, from));
+        }
+        state.checks.observe(happening, cluster)
+    }
+
+    fn conclude(&mut self, cluster: &Cluster<Node>) -> Result<(), Violation> {
+        self.state.borrow_mut().checks.conclude(cluster)
+    }
+}

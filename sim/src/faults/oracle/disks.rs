@@ -1,0 +1,146 @@
+//! Reads the rosters and replica sets from the simulated disks, and decides which members form a quorum.
+
+use bruit_core::quorum::RosterVersion;
+use bruit_core::{Boot, Config, Life, Node, NodeId, Phase, Slot, Time, Version};
+
+use crate::base::Index;
+use crate::faults::Plan;
+use crate::kernel::{Cluster, Op, Violation};
+
+/// The slots that decide whether a member counts towards a quorum.
+const SLOTS: [Slot; 4] = [Slot::Life, Slot::Roster, Slot::Registers, Slot::RegistersLog];
+
+/// The stored state of one process.
+pub(super) struct Disk {
+    pub(super) index: Index,
+    pub(super) id: NodeId,
+    /// A node that is restored from the disk, and never runs. It only decodes the slots.
+    stored: Node,
+    /// The boot number of the process, unless it has crashed.
+    boot: Option<u64>,
+}
+
+/// The disks of all processes that the plan has not stopped for good.
+pub(super) struct Disks(pub(super) Vec<Disk>);
+
+impl Disk {
+    fn read(index: Index, cluster: &Cluster<Node>, plan: &Plan, config: &Config) -> Result<Self, Violation> {
+        let id = cluster.id(index);
+        let mut slots = cluster.entries[index.get()].host.disk.latest();
+        slots.retain(|(slot, _)| SLOTS.contains(slot));
+
+        let mut boot = Boot::new(id, cluster.name(index), cluster.addr(index), 1, [0; 32]);
+        boot.restore(|slot| slots.iter().find(|(stored, _)| *stored == slot).map(|(_, bytes)| bytes.clone()));
+        let stored = Node::new_extended(boot, config.clone(), plan.extended_config(id), Time::ZERO).map_err(
+            |error| {
+                Violation::new("CK7", cluster.now(), format!("disk cannot be restored: {error}"))
+                    .at_node(index)
+            },
+        )?;
+        Ok(Self { index, id, stored, boot: cluster.node(index).map(Node::boot) })
+    }
+
+    fn roster_version(&self) -> RosterVersion {
+        self.stored.quorum().version()
+    }
+
+    fn generation(&self) -> Option<Life> {
+        self.stored.quorum().roster().map(|_| self.stored.quorum().life())
+    }
+
+    fn table_version(&self) -> Option<Version> {
+        self.stored.registers().replicas().first()?.version
+    }
+
+    /// Returns whether this is the replica that a set has admitted with this disk id and boot (rule I1).
+    fn is_replica(&self, (id, disk_id, boot): (NodeId, u64, u64)) -> bool {
+        let is_trusted = boot != 0 && self.stored.extended_config().registers.trust_disk;
+        self.id == id
+            && self.stored.registers().disk_id() == Some(disk_id)
+            && (is_trusted || self.boot == Some(boot))
+    }
+}
+
+impl Disks {
+    pub(super) fn read(cluster: &Cluster<Node>, plan: &Plan, config: &Config) -> Result<Self, Violation> {
+        let healing = plan.healing();
+        let is_available = |index: &Index| match cluster.node(*index) {
+            // Check CM14 fails the run if a node stops without a cause.
+            Some(node) => matches!(node.phase(), Phase::Waiting | Phase::Running),
+            None => healing.iter().any(|op| matches!(op, Op::Restart { node, .. } if node == index)),
+        };
+
+        let available = cluster.indices().filter(is_available);
+        available.map(|index| Disk::read(index, cluster, plan, config)).collect::<Result<_, _>>().map(Self)
+    }
+
+    pub(super) fn indices(&self) -> Vec<Index> {
+        self.0.iter().map(|disk| disk.index).collect()
+    }
+
+    fn of<'a>(&'a self, members: &'a [Index]) -> impl Iterator<Item = &'a Disk> {
+        self.0.iter().filter(|disk| members.contains(&disk.index))
+    }
+
+    fn with_latest_roster(&self) -> Option<&Disk> {
+        self.0.iter().filter(|disk| disk.generation().is_some()).max_by_key(|disk| disk.roster_version())
+    }
+
+    pub(super) fn is_voter(&self, id: NodeId) -> bool {
+        self.with_latest_roster().is_some_and(|latest| latest.stored.quorum().votes(id))
+    }
+
+    /// Returns whether a majority of the latest roster's voters has a disk that satisfies `counts`.
+    fn has_voter_majority(&self, counts: impl Fn(&Disk, &Disk) -> bool) -> bool {
+        let Some(latest) = self.with_latest_roster() else { return false };
+        let seats = latest.stored.quorum().roster().into_iter().flat_map(|roster| &roster.nodes);
+        let voters = seats.filter(|(_, seat)| seat.voter);
+
+        let has_disk = |id: NodeId| self.0.iter().any(|disk| disk.id == id && counts(disk, latest));
+        voters.clone().filter(|(id, seat)| !seat.removed && has_disk(**id)).count() > voters.count() / 2
+    }
+
+    /// Returns whether `members` have the latest roster, and are a majority of its voters.
+    pub(super) fn is_voter_quorum(&self, members: &[Index]) -> bool {
+        self.has_voter_majority(|disk, latest| {
+            members.contains(&disk.index)
+                && disk.generation() == latest.generation()
+                && self.of(members).any(|member| member.roster_version() == latest.roster_version())
+        })
+    }
+
+    /// Returns whether too few voters are left, even if all members run. A wiped voter counts unless its roster
+    /// needs a confirmation (rule E33), or rosters of two origins compete (rule E17).
+    pub(super) fn needs_forced_roster(&self) -> bool {
+        let origin = |disk: &Disk| disk.generation().map(Life::origin);
+        !self.has_voter_majority(|disk, latest| {
+            if disk.stored.extended_config().election.confirm_roster {
+                return disk.generation() == latest.generation();
+            }
+            let is_undisputed =
+                self.0.iter().all(|other| origin(other).is_none() || origin(other) == origin(latest));
+            origin(disk) == origin(latest) || is_undisputed
+        })
+    }
+
+    /// Returns whether all stored tables have one history, and the intact replicas among `members` are a majority
+    /// of each active replica set.
+    pub(super) fn is_replica_quorum(&self, members: &[Index]) -> bool {
+        let mut copies = self.0.iter().flat_map(|disk| disk.stored.registers().replicas());
+        let Some(first) = copies.clone().next() else { return false };
+        if !copies.all(|copy| copy.history == first.history && !copy.is_foreign) {
+            return false;
+        }
+
+        let is_majority = |set: &Vec<(NodeId, u64, u64)>| {
+            let intact = set.iter().filter(|listed| self.of(members).any(|disk| disk.is_replica(**listed)));
+            intact.count() > set.len() / 2
+        };
+
+        // A takeover finds one of these tables, depending on which other members respond.
+        let oldest = self.of(members).map(Disk::table_version).max().flatten();
+        let mut tables = self.0.iter().filter(|disk| disk.table_version() >= oldest);
+        oldest.is_some()
+            && tables.all(|disk| disk.stored.registers().listed_processes().iter().all(is_majority))
+    }
+}

@@ -1,0 +1,91 @@
+//! The documented repairs without which a healed group cannot serve.
+
+use core::time::Duration;
+
+use bruit_core::quorum::{Roster, RosterChange, Seat};
+use bruit_core::{Command, Config, Node, Time};
+
+use super::disks::Disks;
+use super::group::Group;
+use crate::base::Index;
+use crate::kernel::{Op, Sim, Violation};
+
+/// The operator forces a roster once the disks have lacked a majority for this many leases. Until then, the members
+/// may still be exchanging and storing rosters.
+const PATIENCE_LEASES: u32 = 4;
+
+pub(super) struct Operator {
+    patience: Duration,
+    lacks_majority_since: Option<Time>,
+    has_forced_roster: bool,
+}
+
+impl Operator {
+    pub(super) fn new(config: &Config) -> Self {
+        let patience = config.election.lease * PATIENCE_LEASES;
+        Self { patience, lacks_majority_since: None, has_forced_roster: false }
+    }
+
+    pub(super) fn repair(
+        &mut self,
+        sim: &mut Sim<Node>,
+        group: &Group<'_>,
+        disks: &Disks,
+    ) -> Result<(), Violation> {
+        introduce_strangers(sim, &group.members)?;
+        if !group.needs_voters {
+            return Ok(());
+        }
+
+        // The plan may have told all voters of the group to resign.
+        let cluster = sim.cluster();
+        let mut voters = group.members.iter().copied().filter(|member| disks.is_voter(cluster.id(*member)));
+        let stands = |voter| cluster.node(voter).is_some_and(|node| node.election().stands());
+        if !voters.clone().any(stands)
+            && let Some(voter) = voters.next()
+        {
+            sim.command(voter, Command::Stand)?;
+        }
+
+        if group.has_all_members {
+            self.force_roster_if_needed(sim, disks)?;
+            if group.needs_replicas && !disks.is_replica_quorum(&group.members) {
+                sim.apply(Op::RecoverRegisters { force: true })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Forces at most one roster, because the first one must already work.
+    fn force_roster_if_needed(&mut self, sim: &mut Sim<Node>, disks: &Disks) -> Result<(), Violation> {
+        if self.has_forced_roster || !disks.needs_forced_roster() || !sim.cluster().all_know_all() {
+            self.lacks_majority_since = None;
+            return Ok(());
+        }
+        if sim.now() < *self.lacks_majority_since.get_or_insert(sim.now()) + self.patience {
+            return Ok(());
+        }
+
+        let nodes = disks.0.iter().take(3).map(|disk| (disk.id, Seat::voter(disk.id.to_string()))).collect();
+        let change = RosterChange::Force(Roster { nodes, ..Roster::default() });
+        let forced_before = sim.applied().forced_rosters;
+        sim.command(disks.0[0].index, Command::ChangeRoster(change))?;
+        self.has_forced_roster = sim.applied().forced_rosters > forced_before;
+        Ok(())
+    }
+}
+
+/// Gives the first member's address to each member that lacks it, because all its seeds may be outside the group.
+fn introduce_strangers(sim: &mut Sim<Node>, members: &[Index]) -> Result<(), Violation> {
+    let Some((&peer, others)) = members.split_first() else { return Ok(()) };
+
+    for &node in others {
+        let cluster = sim.cluster();
+        let record = cluster.node(node).and_then(|node| node.member(cluster.id(peer)));
+        if record.is_none_or(|record| !record.state.is_live() && record.addr != cluster.addr_for(node, peer))
+        {
+            sim.apply(Op::AddPeer { node, peer })?;
+        }
+    }
+    Ok(())
+}
