@@ -199,6 +199,9 @@ impl Election {
         if cx.now >= self.ignores_leaves_until && self.acceptor.on_left(Owner { id, boot }, cx.now) {
             self.schedule.on_handover(id);
             self.defer_until(cx.now, peers, cx);
+        } else if self.proposer.stage == Stage::PreVote && self.electorate.has(id) {
+            // A voter without a link to the leader has no grant to end, but the others no longer refuse it.
+            self.deadlines.arm_by(super::Timer::Send, cx.now, cx.now);
         }
     }
 }

@@ -20,7 +20,7 @@ use std::rc::Rc;
 use bruit_core::{Config, ElectionMode, Node, Time};
 
 use super::Plan;
-use crate::base::{Index, names::print_group, span};
+use crate::base::{Index, names::print_group};
 use crate::checks::{Audit, Checks, is_quiescent, must_stop_when_idle};
 use crate::kernel::{Applied, Check, Cluster, Happening, Op, Sim, Violation};
 use crate::network::BRUIT_PORT;
@@ -126,8 +126,9 @@ impl Oracle {
 
             if sim.now() > deadline {
                 let members = print_group(&group.members);
-                let timeout = span::print(self.timeout());
-                let text = format!("the healed quorum {members} did not {} within {timeout}", part.task());
+                let timeout = self.timeout();
+                let text =
+                    format!("the healed quorum {members} did not {} within {timeout:.0?}", part.task());
                 return Err(Violation::new(part.check(), sim.now(), text));
             }
 

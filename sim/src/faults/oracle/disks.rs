@@ -90,6 +90,13 @@ impl Disks {
         self.with_latest_roster().is_some_and(|latest| latest.stored.quorum().votes(id))
     }
 
+    /// Returns whether a voter of the latest roster has stopped for good.
+    pub(super) fn has_lost_voter(&self) -> bool {
+        let roster = self.with_latest_roster().and_then(|latest| latest.stored.quorum().roster());
+        let mut seats = roster.into_iter().flat_map(|roster| &roster.nodes);
+        seats.any(|(id, seat)| seat.voter && self.0.iter().all(|disk| disk.id != *id))
+    }
+
     /// Returns whether a majority of the latest roster's voters has a disk that satisfies `counts`.
     fn has_voter_majority(&self, counts: impl Fn(&Disk, &Disk) -> bool) -> bool {
         let Some(latest) = self.with_latest_roster() else { return false };

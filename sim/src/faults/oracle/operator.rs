@@ -17,6 +17,7 @@ const PATIENCE_LEASES: u32 = 4;
 pub(super) struct Operator {
     patience: Duration,
     lacks_majority_since: Option<Time>,
+    /// The operator forces at most one roster, because that one must already work.
     has_forced_roster: bool,
 }
 
@@ -48,20 +49,23 @@ impl Operator {
         }
 
         if group.has_all_members {
-            self.force_roster_if_needed(sim, disks)?;
-            if group.needs_replicas && !disks.is_replica_quorum(&group.members) {
+            // Without a quorum of replicas, a creation or a recovery needs all voters (rule I7).
+            let lacks_replicas = group.needs_replicas && !disks.is_replica_quorum(&group.members);
+            let is_stuck = disks.needs_forced_roster() || lacks_replicas && disks.has_lost_voter();
+            if is_stuck && !self.has_forced_roster && sim.cluster().all_know_all() {
+                self.force_roster_when_due(sim, disks)?;
+            } else {
+                self.lacks_majority_since = None;
+            }
+
+            if lacks_replicas {
                 sim.apply(Op::RecoverRegisters { force: true })?;
             }
         }
         Ok(())
     }
 
-    /// Forces at most one roster, because the first one must already work.
-    fn force_roster_if_needed(&mut self, sim: &mut Sim<Node>, disks: &Disks) -> Result<(), Violation> {
-        if self.has_forced_roster || !disks.needs_forced_roster() || !sim.cluster().all_know_all() {
-            self.lacks_majority_since = None;
-            return Ok(());
-        }
+    fn force_roster_when_due(&mut self, sim: &mut Sim<Node>, disks: &Disks) -> Result<(), Violation> {
         if sim.now() < *self.lacks_majority_since.get_or_insert(sim.now()) + self.patience {
             return Ok(());
         }
