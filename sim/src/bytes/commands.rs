@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use bruit_core::quorum::{self, NodeStatus, Roster, RosterChange, Seat};
+use bruit_core::quorum::{self, NodeStatus};
 use bruit_core::registers::{Fence, Recovery, RegisterRequest};
 use bruit_core::{Admission, Command, Expect, MessageId, Node, Version};
 
@@ -95,14 +95,8 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         41 => Command::PersistBeforeStop,
         42 => Command::ChangeRosterChecked(arguments.roster_change()),
         43 => Command::KeepVote,
-        44 => force_sole_voter(node),
         _ => return None,
     })
-}
-
-fn force_sole_voter(node: &Node) -> Command {
-    let nodes = [(node.id(), Seat::voter(node.id().to_string()))].into();
-    Command::ChangeRoster(RosterChange::Force(Roster { nodes, ..Roster::default() }))
 }
 
 /// Chooses a query id that can match a real query of any voter. It uses this node's epoch, because all voters

@@ -18,6 +18,9 @@ pub(super) struct Disk {
     stored: Node,
     /// The boot number of the process, unless it has crashed.
     boot: Option<u64>,
+    /// The disk id of the running process. It differs from the stored id if the table belongs to another generation,
+    /// which counts as a wiped disk (rule I7). Check CR6 verifies the recovery that follows.
+    current_disk_id: Option<u64>,
 }
 
 /// The disks of all processes that the plan has not stopped for good.
@@ -37,7 +40,8 @@ impl Disk {
                     .at_node(index)
             },
         )?;
-        Ok(Self { index, id, stored, boot: cluster.node(index).map(Node::boot) })
+        let current_disk_id = cluster.node(index).and_then(|node| node.registers().disk_id());
+        Ok(Self { index, id, stored, current_disk_id, boot: cluster.node(index).map(Node::boot) })
     }
 
     fn roster_version(&self) -> RosterVersion {
@@ -57,6 +61,7 @@ impl Disk {
         let is_trusted = boot != 0 && self.stored.extended_config().registers.trust_disk;
         self.id == id
             && self.stored.registers().disk_id() == Some(disk_id)
+            && self.current_disk_id.is_none_or(|current| current == disk_id)
             && (is_trusted || self.boot == Some(boot))
     }
 }
