@@ -102,7 +102,7 @@ impl Builder {
         self.act(self.plan.safety, Op::Command { node, command: Command::KeepVote });
     }
 
-    /// Stops all members for good, except one. That one restarts, and all its seeds stay silent.
+    /// Stops all members permanently, except one. That one restarts, and all its seeds stay silent.
     fn sole_survivor(&mut self, at: Duration) {
         let survivor = Index(self.number(1, self.plan.nodes - 1));
         for node in (0..self.plan.nodes).map(Index) {

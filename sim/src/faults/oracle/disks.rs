@@ -23,7 +23,7 @@ pub(super) struct Disk {
     current_disk_id: Option<u64>,
 }
 
-/// The disks of all processes that the plan has not stopped for good.
+/// The disks of all processes that the plan has not stopped permanently.
 pub(super) struct Disks(pub(super) Vec<Disk>);
 
 impl Disk {
@@ -95,7 +95,7 @@ impl Disks {
         self.with_latest_roster().is_some_and(|latest| latest.stored.quorum().votes(id))
     }
 
-    /// Returns whether a voter of the latest roster has stopped for good.
+    /// Returns whether a voter of the latest roster has stopped permanently.
     pub(super) fn has_lost_voter(&self) -> bool {
         let roster = self.with_latest_roster().and_then(|latest| latest.stored.quorum().roster());
         let mut seats = roster.into_iter().flat_map(|roster| &roster.nodes);
