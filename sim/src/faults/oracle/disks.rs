@@ -5,7 +5,7 @@ use bruit_core::{Boot, Config, Life, Node, NodeId, Phase, Slot, Time, Version};
 
 use crate::base::Index;
 use crate::faults::Plan;
-use crate::kernel::{Cluster, Op, Violation};
+use crate::kernel::{Cluster, Memory, Op, Violation};
 
 /// The slots that decide whether a member counts towards a quorum.
 const SLOTS: [Slot; 4] = [Slot::Life, Slot::Roster, Slot::Registers, Slot::RegistersLog];
@@ -14,6 +14,8 @@ const SLOTS: [Slot; 4] = [Slot::Life, Slot::Roster, Slot::Registers, Slot::Regis
 pub(super) struct Disk {
     pub(super) index: Index,
     pub(super) id: NodeId,
+    /// Whether the plan has given this process the disk of another cluster.
+    pub(super) was_foreign: bool,
     /// A node that is restored from the disk, and never runs. It only decodes the slots.
     stored: Node,
     /// The boot number of the process, unless it has crashed.
@@ -41,7 +43,16 @@ impl Disk {
             },
         )?;
         let current_disk_id = cluster.node(index).and_then(|node| node.registers().disk_id());
-        Ok(Self { index, id, stored, current_disk_id, boot: cluster.node(index).map(Node::boot) })
+        let foreign_restart = Op::Restart { node: index, memory: Memory::ForeignDisk };
+        let was_foreign = plan.acts.iter().any(|act| act.op == foreign_restart);
+        Ok(Self {
+            index,
+            id,
+            was_foreign,
+            stored,
+            current_disk_id,
+            boot: cluster.node(index).map(Node::boot),
+        })
     }
 
     fn roster_version(&self) -> RosterVersion {

@@ -72,8 +72,11 @@ impl Operator {
 
         let nodes = disks.0.iter().take(3).map(|disk| (disk.id, Seat::voter(disk.id.to_string()))).collect();
         let change = RosterChange::Force(Roster { nodes, ..Roster::default() });
+
+        // A forced roster declares its author's disk valid (rule E17).
+        let author = disks.0.iter().find(|disk| !disk.was_foreign).unwrap_or(&disks.0[0]).index;
         let forced_before = sim.applied().forced_rosters;
-        sim.command(disks.0[0].index, Command::ChangeRoster(change))?;
+        sim.command(author, Command::ChangeRoster(change))?;
         self.has_forced_roster = sim.applied().forced_rosters > forced_before;
         Ok(())
     }
