@@ -19,7 +19,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a-silent-member-is-not-probed-at-its-path",
-        checks: &["CM6", "CM7", "CM16"],
+        checks: &["CM6", "CM7", "CM16", "CB12"],
         patches: &[
             (
                 PROBE,
