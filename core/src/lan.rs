@@ -75,6 +75,8 @@ pub(crate) struct Lan {
     pub(crate) confirms_ballots: bool,
     /// Whether the writes to all slots are confirmed automatically.
     pub(crate) confirms_all_writes: bool,
+    /// The slot whose writes the test must confirm in any case.
+    pub(crate) stalled_slot: Option<Slot>,
     /// The nodes whose writes to the register slots are never confirmed.
     pub(crate) stalled_register_disks: Vec<u64>,
     /// The latency of a ballot write.
@@ -128,6 +130,7 @@ impl Lan {
             stored: Vec::new(),
             confirms_ballots: false,
             confirms_all_writes: false,
+            stalled_slot: None,
             stalled_register_disks: Vec::new(),
             ballot_delay: Duration::ZERO,
             ballot_writes: BTreeSet::new(),
@@ -263,6 +266,7 @@ impl Lan {
             }
         }
 
+        durable.retain(|(slot, _)| Some(*slot) != self.stalled_slot);
         for (slot, serial) in durable {
             self.event(id, Event::Stored { slot, serial });
         }

@@ -262,4 +262,15 @@ mod tests {
         assert_eq!(Message::decode(bytes[0], &bytes[MESSAGE_BYTES..]), Ok(Message::Election(vote)));
         assert_eq!(forwardable(&bytes), Some(with_summary));
     }
+
+    #[test]
+    fn saturated_summary_is_short_and_keeps_longer_reservations() {
+        let mut summary = LockSummary::default();
+        summary.add(7, 1, 4);
+        summary.add(8, 1, 1);
+        summary.saturate(LockSummary::COUNTERS, 2);
+
+        assert_eq!(summary.encode(), [SATURATED_FORMAT, 0x7f, 7, 0, 0xff]);
+        assert_eq!(LockSummary::decode(&summary.encode()), Some(summary));
+    }
 }

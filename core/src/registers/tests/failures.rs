@@ -3,12 +3,12 @@
 use core::time::Duration;
 
 use super::{Cluster, RegisterResult, config, node_ids, roster_of, unavailable};
-use crate::lan::boot;
+use crate::lan::{Lan, boot};
 use crate::quorum::RosterChange;
 use crate::registers::RegisterState::{NeedsRecovery, OldRelease, WaitingFor};
 use crate::registers::{Recovery, RegisterError, RegisterRequest, RegisterResponse};
 use crate::wire::Kind;
-use crate::{Command, Node, NodeId, Notice, Readiness, Rejected, Slot};
+use crate::{Command, Event, Node, NodeId, Notice, Readiness, Rejected, Slot};
 
 impl Cluster {
     pub(super) fn recover(&mut self, source: Recovery) -> RegisterResult {
@@ -155,6 +155,25 @@ fn write_needs_the_disks_of_a_majority() {
     assert_eq!(queued, unavailable(WaitingFor(node_ids(&[2, 3]))));
     assert_eq!(cluster.await_result(4, executed), Err(RegisterError::Unknown));
     assert!(cluster.lan.notices.contains(&(3, Notice::Unstored { slot: Slot::RegistersLog, messages: 0 })));
+}
+
+// Rule I4.
+#[test]
+fn write_waits_until_the_generation_is_stored() {
+    let mut durable = config();
+    durable.election.durable = true;
+    let mut cluster = Cluster { lan: Lan::with(1, &durable) };
+    cluster.lan.confirms_ballots = true;
+    cluster.lan.stalled_slot = Some(Slot::Roster);
+    cluster.force(1, &[1]);
+
+    let result = cluster.execute(1, Command::Register(RegisterRequest::put("key", "early")));
+    assert_eq!(result, unavailable(WaitingFor(node_ids(&[1]))));
+
+    let write = cluster.lan.stored.iter().rfind(|(_, slot, ..)| *slot == Slot::Roster);
+    let serial = write.expect("the roster was written").2;
+    cluster.lan.event(1, Event::Stored { slot: Slot::Roster, serial });
+    cluster.put_on(1, "first");
 }
 
 // Rule I7.

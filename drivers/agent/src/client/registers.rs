@@ -77,7 +77,8 @@ fn print_reply(command: &RegisterCommand, reply: &Reply, json: bool) -> Result<(
     if let RegisterCommand::Recover { yes: false, .. } = command {
         warn(
             "nothing was changed; if the registers cannot serve, repeat this on the leader with --yes; a recovery \
-             can lose acknowledged writes",
+             can lose acknowledged writes; `bruit archived --state DIR` lists damaged and replaced copies, which \
+             may have more",
         );
     }
     Ok(())

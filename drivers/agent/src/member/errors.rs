@@ -49,7 +49,11 @@ pub(crate) fn explain_roster_rejection(
     rejected: &Rejected,
     now: Time,
 ) -> String {
-    let new = if let RosterChange::Replace(roster) = change { Some(roster) } else { None };
+    let new = if let RosterChange::Replace(roster) | RosterChange::Force(roster) = change {
+        Some(roster)
+    } else {
+        None
+    };
     match (rejected, new) {
         (Rejected::NotLeader, _) => not_leader(node, now),
         (Rejected::TooFewVoters, Some(roster)) => {
@@ -57,8 +61,7 @@ pub(crate) fn explain_roster_rejection(
             let mut absent: Vec<_> = absent.map(|(_, seat)| harmless(&seat.name)).collect();
             absent.sort();
             format!(
-                "no majority of the new voters is running, so no leader could be elected; start {}, or add \
-                 --force",
+                "no majority of the new voters is running, so no leader could be elected; start {} first",
                 absent.join(", ")
             )
         }

@@ -129,7 +129,7 @@ impl RequestHandler {
             RegisterErrorKind::Conflict { .. } => Refusal::new(Code::Conflict, error.to_string()),
             RegisterErrorKind::Fenced { .. } => Refusal::new(Code::Fenced, error.to_string()),
             RegisterErrorKind::Rejected(Rejected::NothingToRecover | Rejected::RecoveryAmbiguous) => {
-                format!("{error} (--from MEMBER, or --empty)").into()
+                format!("{error} (--from MEMBER, or --empty); `bruit archived` exports damaged copies").into()
             }
             RegisterErrorKind::Rejected(Rejected::NoRoster | Rejected::NoLeases | Rejected::NoElection) => {
                 Refusal::new(

@@ -13,6 +13,7 @@
 
 use std::time::Duration;
 
+use bruit_udp::core::quorum::Reason;
 use bruit_udp::core::{MemberState, Node, Readiness, Time};
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,10 @@ impl HealthView {
             Readiness::NotStarted => {
                 "not joined yet: the agent's log lists the seeds being contacted".to_owned()
             }
+            Readiness::NotUp(reason @ Reason::NotJoined) if is_sole_voter(node) => format!(
+                "{reason}; if all other members are permanently lost, run `bruit roster set FILE --force` after \
+                 each start"
+            ),
             Readiness::NotUp(reason) => format!("{reason}{on_probation}"),
             Readiness::Isolated { silence } => isolated_reason(node, silence),
             Readiness::Unanswered => {
@@ -80,6 +85,10 @@ impl HealthView {
     pub(crate) fn text(&self) -> String {
         format!("{}: {}\n", if self.healthy { "healthy" } else { "not healthy" }, self.reason)
     }
+}
+
+fn is_sole_voter(node: &Node) -> bool {
+    node.quorum().nodes().filter(|listed| listed.seat.voter).map(|listed| listed.id).eq([node.id()])
 }
 
 /// Summarises a healthy member's view of the cluster.
