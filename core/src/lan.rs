@@ -48,6 +48,8 @@ pub(crate) struct Lan {
     pub(crate) broken: Vec<(u64, u64)>,
     /// Datagrams that contain a message of one of these kinds are dropped.
     pub(crate) dropped_kinds: Vec<Kind>,
+    /// The nodes whose links drop datagrams above 600 bytes.
+    pub(crate) small_mtu: Vec<u64>,
     /// The packet loss in percent.
     pub(crate) loss: usize,
     /// The partition side of each process. Unlisted processes are on side 0.
@@ -131,6 +133,7 @@ impl Lan {
             confirms_ballots: false,
             confirms_all_writes: false,
             stalled_slot: None,
+            small_mtu: Vec::new(),
             stalled_register_disks: Vec::new(),
             ballot_delay: Duration::ZERO,
             ballot_writes: BTreeSet::new(),
@@ -306,7 +309,11 @@ impl Lan {
         let (from, to) = self.route(sender, to);
         let receiver = self.nodes.keys().copied().find(|key| self.is_at(*key, to));
         match receiver {
-            Some(receiver) => is_dropped |= self.link_drops(sender, receiver),
+            Some(receiver) => {
+                is_dropped |= self.link_drops(sender, receiver);
+                is_dropped |=
+                    bytes.len() > 600 && [sender, receiver].iter().any(|id| self.small_mtu.contains(id));
+            }
             None => self.undeliverable.push((sender, to, bytes.clone())),
         }
 

@@ -188,7 +188,8 @@ impl Network {
         self.config = config;
     }
 
-    /// Heals some links. The settings still describe the other links, from which the checks take their bounds.
+    /// Heals some links. The settings still describe the other links, from which the checks take their
+    /// bounds.
     pub(crate) fn heal_links_between(&mut self, members: &[Index], link: &Link) {
         for from in members {
             for to in members {

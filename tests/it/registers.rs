@@ -42,7 +42,8 @@ fn await_results(lan: &mut Lan, node: Index) -> Result<Duration, Violation> {
     lan.until(secs(120), |cluster| cluster.node(node).is_some_and(|node| node.registers().pending() == 0))
 }
 
-/// Makes the client write 900 bytes in each period, to `keys` keys in turn. Its writes to one key do not overlap.
+/// Makes the client write 900 bytes in each period, to `keys` keys in turn. Its writes to one key do not
+/// overlap.
 fn start_writes(lan: &mut Lan, keys: u32, period: Duration, lasts: Duration) -> Checked {
     let action = RegisterAction::Put;
     let put = |key| Op::Register {

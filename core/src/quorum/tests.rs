@@ -66,6 +66,23 @@ impl Lan {
     }
 }
 
+// Rule E9.
+#[test]
+fn quorum_state_follows_the_live_voters_in_the_view() {
+    let mut lan = lan(5);
+    lan.set_roster(1, voters(1..=5));
+    lan.run(1_000);
+
+    for (crashed, up) in [(5, 4), (4, 3), (3, 2)] {
+        lan.nodes.remove(&crashed);
+        lan.run(40_000);
+
+        let quorum = lan.nodes[&1].quorum();
+        assert_eq!(quorum.reason(), Reason::Votes(Tally { up, voters: 5 }));
+        assert_eq!(quorum.quorum_state() == Up, up >= 3);
+    }
+}
+
 #[test]
 fn all_members_have_a_quorum_once_the_roster_has_spread() {
     let mut lan = lan(5);

@@ -1,4 +1,4 @@
-//! Finds a successor for a leader whose own replica keeps it from serving (rule I13).
+//! Finds a successor for a leader whose own replica or link keeps it from serving (rule I13).
 
 use alloc::vec::Vec;
 
@@ -12,6 +12,30 @@ use crate::base::time::Time;
 /// The leader waits this many times as long as another voter has needed, so that equally slow disks do not
 /// rotate the leadership.
 const SLOWNESS_FACTOR: u32 = 3;
+
+/// The minimum time between a node's handovers after failed transfers, in leases. The other links may be no
+/// better.
+const TRANSFER_HANDOVER_LEASES: u32 = 24;
+
+/// Limits the handovers of a leader whose link passes votes, but not the data of the table.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct FailedTransfers {
+    next_handover_at: Time,
+}
+
+impl FailedTransfers {
+    /// Returns the candidate that should lead instead, because a transfer that the term needs has failed.
+    pub(super) fn successor(&mut self, rounds: &Rounds, env: &Env<'_>) -> Option<NodeId> {
+        if env.now < self.next_handover_at {
+            return None;
+        }
+
+        let others = rounds.responsive().filter(|id| *id != env.me && env.reachable_boot(*id).is_some());
+        let successor = best_candidate(&others.collect::<Vec<_>>(), env)?;
+        self.next_handover_at = env.now + env.lease_duration * TRANSFER_HANDOVER_LEASES;
+        Some(successor)
+    }
+}
 
 /// The voters that have stored this term's promise, each with the time from which it counts as a better
 /// leader.

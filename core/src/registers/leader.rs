@@ -9,7 +9,7 @@ use core::task::Poll;
 use serde::{Deserialize, Serialize};
 
 use super::env::{Env, RetryTimer};
-use super::handover::best_candidate;
+use super::handover::{FailedTransfers, best_candidate};
 use super::message::{Ack, Ballot, ReplicaSet, Reply};
 use super::replica::{Replica, Source};
 use super::sessions::{ClientId, Sessions};
@@ -47,6 +47,11 @@ pub(super) struct Leader {
     highest_token: u64,
     /// Delays the next term after a term has failed.
     restart: RetryTimer,
+    failed_transfers: FailedTransfers,
+    /// The member whose table the last term could not download.
+    failed_source: Option<NodeId>,
+    /// Whether a download has failed since this node last took over.
+    has_failed_download: bool,
     recovery: Option<PendingRecovery>,
     /// The state as of the last step, if this node has a term and the lease.
     pub(super) state: Option<RegisterState>,
@@ -179,6 +184,7 @@ impl Leader {
         self.expire_recovery(env);
         self.prepare(replica, env);
         self.continue_download(replica, env);
+        self.hand_over_if_replicas_cannot_download(env);
         self.end_term_if_over(env);
         self.start_term_if_needed(replica, env);
 
@@ -233,6 +239,18 @@ impl Leader {
         }
     }
 
+    fn hand_over_if_replicas_cannot_download(&mut self, env: &mut Env<'_>) {
+        let Some(term @ Term { stage: Stage::Committing, is_ending: false, .. }) = &self.term else { return };
+
+        let failed = env.voters.iter().filter(|id| term.rounds.has_failed_download(**id)).count();
+        if failed * 2 >= env.voters.len()
+            && env.is_due(term.waiting_since + env.request_timeout / 2)
+            && let Some(successor) = self.failed_transfers.successor(&term.rounds, env)
+        {
+            env.out.successor = Some(successor);
+        }
+    }
+
     /// Ends a term that may not continue. After a handover, it first finishes its round, so that the clients
     /// learn their results.
     fn end_term_if_over(&mut self, env: &mut Env<'_>) {
@@ -258,7 +276,11 @@ impl Leader {
         let round = token.max(self.highest_round.max(replica.promised.round).saturating_add(1));
         let ballot = Ballot { round, boot: env.boot };
         replica.promise(ballot);
-        self.term = Some(Term::new(ballot, env.now));
+        let mut term = Term::new(ballot, env.now);
+
+        // Any quorum will do, so the others get a head start on a member that could not deliver its table.
+        term.rounds.postponed = self.failed_source.take().map(|id| (id, env.now + env.request_timeout / 3));
+        self.term = Some(term);
     }
 
     /// Chooses the table to continue, once enough members have responded to the Prepare.
@@ -323,6 +345,14 @@ impl Leader {
 
         if replica.table.stamp != takeover.stamp {
             let Poll::Ready(update) = download.poll(env) else { return };
+            if update.is_none() && !takeover.is_recovery() {
+                // The first failure may be the source's fault.
+                self.failed_source = Some(takeover.source);
+                if core::mem::replace(&mut self.has_failed_download, true) {
+                    env.out.successor = self.failed_transfers.successor(&term.rounds, env);
+                }
+            }
+
             let source =
                 if takeover.is_recovery() { Source::Operator } else { Source::Member(takeover.source) };
             replica.install(&update.unwrap_or_default(), source, &|stamp| stamp == takeover.stamp, env);
@@ -336,6 +366,7 @@ impl Leader {
         {
             recovery.proposed_era = Some(takeover.era);
         }
+        self.has_failed_download = false;
         let takeover = takeover.clone();
         term.propose_adopted_table(takeover, replica, env);
     }

@@ -357,7 +357,10 @@ impl Replica {
             return;
         };
         self.download = None;
-        let (Some(update), Some(latest)) = (result, self.latest_accept) else { return };
+        let Some(latest) = self.latest_accept else { return };
+
+        // The response shows the leader that its link is at fault, and not this replica (rule I13).
+        let Some(update) = result else { return self.acknowledge(latest, env) };
 
         let before = self.status().current_stamp();
         let promised = self.promised;

@@ -14,6 +14,7 @@ use super::env::{Env, RetryTimer, WINDOW_BYTES};
 use super::lineage::Lineage;
 use super::message::{Accept, Ack, Ballot, Entry, Message, Process, Stamp, Status};
 use crate::base::id::NodeId;
+use crate::base::time::Time;
 
 /// The space for entries in one `Accept`. The largest write with its fence changes just fits.
 const ACCEPT_ENTRY_BYTES: usize = 1_000;
@@ -47,6 +48,8 @@ pub(super) struct Rounds {
     unsent: Vec<(Entry, usize)>,
     pub(super) unsent_bytes: usize,
     followers: BTreeMap<NodeId, Follower>,
+    /// A member that gets no Prepare before this time.
+    pub(super) postponed: Option<(NodeId, Time)>,
 }
 
 impl Rounds {
@@ -146,6 +149,18 @@ impl Rounds {
         (ack.ticket == self.ticket && has_head).then_some(ack.status)
     }
 
+    /// Returns the members that have responded to the current request, even if they could not complete it.
+    pub(super) fn responsive(&self) -> impl Iterator<Item = NodeId> {
+        self.latest_acks().filter(|(_, ack)| ack.ticket == self.ticket).map(|(id, _)| id)
+    }
+
+    /// Returns whether a member has responded to the current request, but could not get the table.
+    pub(super) fn has_failed_download(&self, id: NodeId) -> bool {
+        self.latest_ack(id)
+            .zip(self.proposal())
+            .is_some_and(|(ack, proposal)| ack.ticket == self.ticket && proposal.supersedes(ack.lineage()))
+    }
+
     /// Returns the members that have not completed the current request.
     pub(super) fn missing(&self) -> Vec<NodeId> {
         self.followers.keys().copied().filter(|id| self.response(*id).is_none()).collect()
@@ -190,7 +205,12 @@ impl Rounds {
             None => Message::Prepare { ballot: self.ballot, ticket },
         };
 
+        self.postponed.take_if(|(_, until)| self.head.is_some() || env.is_due(*until));
         for (id, boot) in self.awaited_processes(env) {
+            if self.postponed.is_some_and(|(postponed, _)| postponed == id) {
+                continue;
+            }
+
             let follower = self.followers.entry(id).or_default();
             if core::mem::replace(&mut follower.boot, boot) != boot {
                 follower.in_flight.clear();

@@ -155,7 +155,8 @@ impl World {
         let id = NodeId(member as u64 + 1);
         let boot = Boot::new(id, id.to_string(), addr(member), Epochs::of_boot(state.epoch), seed);
 
-        // The first roster is created before the members have met, so only later boots can require a confirmation.
+        // The first roster is created before the members have met, so only later boots can require a
+        // confirmation.
         let mut extended = ExtendedConfig::default();
         extended.election.confirm_roster = self.confirms_rosters && state.epoch > 1;
         state.node = Some(

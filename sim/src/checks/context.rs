@@ -70,7 +70,8 @@ impl CheckContext<'_> {
         self.must_agree || self.world.stable_since().is_some_and(|since| since + bound <= self.at)
     }
 
-    /// Returns the groups of members that must agree, or none unless the cluster [is settled](Self::is_settled).
+    /// Returns the groups of members that must agree, or none unless the cluster [is
+    /// settled](Self::is_settled).
     pub(super) fn settled_sides(&self, bound: Duration) -> Vec<Vec<Index>> {
         // A healed plan connects all members, at least through others.
         let mut sides = match self.must_agree {

@@ -575,8 +575,8 @@ impl World {
         has_duplicates && self.voters.ids.iter().any(|id| self.has_duplicate(*id))
     }
 
-    /// Returns whether a fault has voided the guarantee of a single leader: a voter has a duplicate, or has lost
-    /// its disk and returned to an outdated roster.
+    /// Returns whether a fault has voided the guarantee of a single leader: a voter has a duplicate, or has
+    /// lost its disk and returned to an outdated roster.
     pub(crate) fn may_have_two_leaders(&self) -> bool {
         self.voters.has_outdated_leader || self.has_duplicate_voter()
     }

@@ -672,11 +672,11 @@ pub enum Op {
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         force: bool,
     },
-    /// Ends [`Former`](Self::Former) and [`Downgrades`](Self::Downgrades). Each member that imitates an earlier
-    /// release restarts with its disk, and all later boots run the current release.
+    /// Ends [`Former`](Self::Former) and [`Downgrades`](Self::Downgrades). Each member that imitates an
+    /// earlier release restarts with its disk, and all later boots run the current release.
     Upgrade,
-    /// Makes a plan heal only a quorum at the end of its safety phase. That group must serve fresh requests before
-    /// the other faults end. The operation must be at time zero, and is not available in scenarios.
+    /// Makes a plan heal only a quorum at the end of its safety phase. That group must serve fresh requests
+    /// before the other faults end. The operation must be at time zero, and is not available in scenarios.
     HealQuorumFirst,
 }
 

@@ -223,8 +223,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-leader-with-a-full-disk-stays",
         checks: &["CR3"],
         patches: &[
-            ("core/src/registers/handover.rs", "best_candidate(&faster, env)", "best_candidate(&faster[..0], env)"),
-            ("core/src/subsystems.rs", "= self.unconfirmed.has_stalled_registers(", "= false && self.unconfirmed.has_stalled_registers("),
+            (
+                "core/src/registers/handover.rs",
+                "best_candidate(&faster, env)",
+                "best_candidate(&faster[..0], env)",
+            ),
+            (
+                "core/src/subsystems.rs",
+                "= self.unconfirmed.has_stalled_registers(",
+                "= false && self.unconfirmed.has_stalled_registers(",
+            ),
         ],
         by: By::SmallSweep,
     },

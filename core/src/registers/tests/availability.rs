@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use super::Cluster;
+use crate::registers::RegisterRequest;
 use crate::wire::Kind;
 use crate::{Command, NodeId, Readiness};
 
@@ -43,6 +44,30 @@ fn leader_stays_unless_a_majority_has_better_disks() {
     let lease = cluster.lease();
     cluster.lan.run(30_000);
     assert_eq!(cluster.lease(), lease);
+}
+
+// Rule I13.
+#[test]
+fn leader_that_cannot_download_the_table_hands_over() {
+    let mut cluster = Cluster::new();
+    cluster.lan.small_mtu = vec![2];
+    cluster.put(&"v".repeat(900));
+    cluster.lan.command(3, Command::Resign);
+    cluster.lan.run(15_000);
+
+    cluster.put("second");
+    assert_eq!(cluster.leader(), 1);
+}
+
+// Rule I13.
+#[test]
+fn leader_whose_entries_reach_no_replica_hands_over() {
+    let mut cluster = Cluster::new();
+    cluster.lan.small_mtu = vec![3];
+    cluster.submit(3, Command::Register(RegisterRequest::put("large", [7; 900])));
+    cluster.lan.run(30_000);
+
+    cluster.put("second");
 }
 
 // Rule I6.

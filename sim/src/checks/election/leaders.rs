@@ -38,8 +38,8 @@ struct Candidate {
 }
 
 impl Leaders {
-    /// Returns whether the lease with this token has issued the 100 tokens of the tiny limits (rule E21). The last
-    /// grants may not have arrived yet.
+    /// Returns whether the lease with this token has issued the 100 tokens of the tiny limits (rule E21). The
+    /// last grants may not have arrived yet.
     fn has_used_up_tokens(&self, lease_token: u64) -> bool {
         (90..=100).contains(&self.latest_grant.wrapping_sub(lease_token))
     }

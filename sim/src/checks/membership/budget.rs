@@ -1,6 +1,6 @@
 //! CM9: no datagram exceeds the MTU. In the steady state, each node stays within the byte rate that the
-//! configuration implies. That rate excludes lock and register messages, and two datagrams per healing round to
-//! silent addresses.
+//! configuration implies. That rate excludes lock and register messages, and two datagrams per healing round
+//! to silent addresses.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, HashMap};
@@ -163,8 +163,8 @@ fn is_contact_attempt(bytes: &[u8], cluster: &str) -> bool {
     }
 }
 
-/// Returns the length of a datagram without the messages that the estimate excludes: locks and registers, which
-/// depend on the application, and the digests of pull repair. The header counts if any message does.
+/// Returns the length of a datagram without the messages that the estimate excludes: locks and registers,
+/// which depend on the application, and the digests of pull repair. The header counts if any message does.
 fn budgeted_bytes(bytes: &[u8], cx: &CheckContext<'_>) -> usize {
     let Ok(mut datagram) = open(bytes, cluster_tag(&cx.config.cluster)) else { return bytes.len() };
     let mut excluded = Vec::new();

@@ -1,5 +1,5 @@
-//! CR5: a member keeps its copy of an acknowledged write, unless it announces the replacement of its table after
-//! an operator's recovery (rule I7). This also holds while CR1 excuses a second table.
+//! CR5: a member keeps its copy of an acknowledged write, unless it announces the replacement of its table
+//! after an operator's recovery (rule I7). This also holds while CR1 excuses a second table.
 //!
 //! The check searches the simulated disks for the values of keys that were written only once. It therefore
 //! depends neither on the format of the slots, nor on how the core tells tables apart.

@@ -171,8 +171,8 @@ impl DataLoss {
         }
     }
 
-    /// Excuses a leader to which the cluster looks new, because faults have destroyed every copy that it could
-    /// know of: those of its voters, and those of the members that it has met.
+    /// Excuses a leader to which the cluster looks new, because faults have destroyed every copy that it
+    /// could know of: those of its voters, and those of the members that it has met.
     fn excuse_uninformed_leader(&mut self, index: Index, nodes: &dyn Nodes) -> Option<Exemption> {
         if self.destroyed.is_empty() || self.may_have_two_tables {
             return None;

@@ -1,7 +1,7 @@
 //! CR6: the registers ask for an operator only after an injected fault that explains it (rules I2 and I7).
 //!
-//! Such a request suspends CR3, and the recovery that follows starts a new history for CR1. Without this check,
-//! a false request would hide both an outage and lost writes.
+//! Such a request suspends CR3, and the recovery that follows starts a new history for CR1. Without this
+//! check, a false request would hide both an outage and lost writes.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,8 @@ use crate::checks::context::CheckContext;
 use crate::checks::world::voters_of;
 use crate::kernel::{Check, Happening, Violation, is_old_release};
 
-/// Checks that only a fault makes the registers need an operator (CR6). The check runs at each reported state.
+/// Checks that only a fault makes the registers need an operator (CR6). The check runs at each reported
+/// state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JustifiedOutages {
     data_loss: DataLoss,

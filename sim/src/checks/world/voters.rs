@@ -83,7 +83,8 @@ impl VoterHistory {
         }
     }
 
-    /// Returns whether a node needs no confirmation of its roster. It stores only confirmed rosters (rule E33).
+    /// Returns whether a node needs no confirmation of its roster. It stores only confirmed rosters (rule
+    /// E33).
     pub(crate) fn is_confirmed(&self, node: &Node) -> bool {
         !node.extended_config().election.confirm_roster
             || self.stored_generations.get(&node.id()) == Some(&node.quorum().life())

@@ -1,4 +1,5 @@
-//! The last phases of a mixed plan: changes of the voters, and the faults that stay while only a quorum is healed.
+//! The last phases of a mixed plan: changes of the voters, and the faults that stay while only a quorum is
+//! healed.
 
 use core::time::Duration;
 

@@ -20,8 +20,8 @@ pub(super) struct Disk {
     stored: Node,
     /// The boot number of the process, unless it has crashed.
     boot: Option<u64>,
-    /// The disk id of the running process. It differs from the stored id if the table belongs to another generation,
-    /// which counts as a wiped disk (rule I7). Check CR6 verifies the recovery that follows.
+    /// The disk id of the running process. It differs from the stored id if the table belongs to another
+    /// generation, which counts as a wiped disk (rule I7). Check CR6 verifies the recovery that follows.
     current_disk_id: Option<u64>,
 }
 
@@ -132,8 +132,8 @@ impl Disks {
         })
     }
 
-    /// Returns whether too few voters are left, even if all members run. A wiped voter counts unless its roster
-    /// needs a confirmation (rule E33), or rosters of two origins compete (rule E17).
+    /// Returns whether too few voters are left, even if all members run. A wiped voter counts unless its
+    /// roster needs a confirmation (rule E33), or rosters of two origins compete (rule E17).
     pub(super) fn needs_forced_roster(&self) -> bool {
         let origin = |disk: &Disk| disk.generation().map(Life::origin);
         !self.has_voter_majority(|disk, latest| {
@@ -146,8 +146,8 @@ impl Disks {
         })
     }
 
-    /// Returns whether all stored tables have one history, and the intact replicas among `members` are a majority
-    /// of each active replica set.
+    /// Returns whether all stored tables have one history, and the intact replicas among `members` are a
+    /// majority of each active replica set.
     pub(super) fn is_replica_quorum(&self, members: &[Index]) -> bool {
         let mut copies = self.0.iter().flat_map(|disk| disk.stored.registers().replicas());
         let Some(first) = copies.clone().next() else { return false };

@@ -30,8 +30,8 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Heals as few further members as a quorum needs, or all members if there is no intact quorum. Returns whether
-    /// the group has grown.
+    /// Heals as few further members as a quorum needs, or all members if there is no intact quorum. Returns
+    /// whether the group has grown.
     pub(super) fn extend_to_quorum(&mut self, sim: &mut Sim<Node>, disks: &Disks) -> Result<bool, Violation> {
         let cluster = sim.cluster();
         let mut added = disks.indices();
@@ -65,7 +65,8 @@ impl<'a> Group<'a> {
     }
 
     fn is_quorum(&self, members: &[Index], cluster: &Cluster<Node>, disks: &Disks) -> bool {
-        // Healing creates no route between two networks, and a duplicate outside could stop its twin at any time.
+        // Healing creates no route between two networks, and a duplicate outside could stop its twin at any
+        // time.
         let has_route = |from: Index, to: Index| {
             cluster.network.topology().is_none_or(|topology| topology.link(from, to))
         };

@@ -10,8 +10,8 @@ use super::group::Group;
 use crate::base::Index;
 use crate::kernel::{Op, Sim, Violation};
 
-/// The operator forces a roster once the disks have lacked a majority for this many leases. Until then, the members
-/// may still be exchanging and storing rosters.
+/// The operator forces a roster once the disks have lacked a majority for this many leases. Until then, the
+/// members may still be exchanging and storing rosters.
 const PATIENCE_LEASES: u32 = 4;
 
 pub(super) struct Operator {
@@ -82,7 +82,8 @@ impl Operator {
     }
 }
 
-/// Gives the first member's address to each member that lacks it, because all its seeds may be outside the group.
+/// Gives the first member's address to each member that lacks it, because all its seeds may be outside the
+/// group.
 fn introduce_strangers(sim: &mut Sim<Node>, members: &[Index]) -> Result<(), Violation> {
     let Some((&peer, others)) = members.split_first() else { return Ok(()) };
 

@@ -94,8 +94,8 @@ impl ExtraFaultsBuilder {
         }
     }
 
-    /// Lets another member imitate an earlier release in place of the gateway. That release has no KV store, so
-    /// no KV data would pass between members that only the gateway connects.
+    /// Lets another member imitate an earlier release in place of the gateway. That release has no KV store,
+    /// so no KV data would pass between members that only the gateway connects.
     pub(super) fn keep_gateway_current(&mut self) {
         if !self.plan.kinds.iter().any(|kind| matches!(kind, Kind::Faces | Kind::Translators)) {
             return;

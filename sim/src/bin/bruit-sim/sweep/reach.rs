@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 const MAIN_CHECKS: [(&str, &[&str]); 2] =
     [("locks", &["CE4", "CE7", "CE8", "CE10"]), ("kv_writes", &["CK4", "CK5", "CK7", "CK8"])];
 
-/// The parts of the liveness oracle. Each has the counter or check that shows that a run has judged it, and the
-/// counter of the runs that use its feature.
+/// The parts of the liveness oracle. Each has the counter or check that shows that a run has judged it, and
+/// the counter of the runs that use its feature.
 const ORACLE_PARTS: [(&str, &str, Option<&str>); 7] = [
     ("lock", "quorum_locks", Some("quorum_stages_with_leases")),
     ("shards", "quorum_shards", Some("quorum_stages_with_leases")),
@@ -76,7 +76,8 @@ impl Reach {
         })
     }
 
-    /// Returns each part of the liveness oracle, with the runs that judged it and the runs that use its feature.
+    /// Returns each part of the liveness oracle, with the runs that judged it and the runs that use its
+    /// feature.
     fn oracle_parts(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
         ORACLE_PARTS.into_iter().map(|(part, judged, feature)| match feature {
             Some(feature) => (part, count(&self.counters, judged), count(&self.counters, feature)),
