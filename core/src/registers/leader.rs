@@ -305,7 +305,8 @@ impl Leader {
             }
             Ok(takeover) => self.adopt(takeover, replica, env),
             Err(Obstacle::Waiting) if term.rounds.latest_ack(env.me).is_none() => {
-                env.out.successor = term.successors.for_slow_disk(&term.rounds, term.waiting_since, env);
+                let successor = term.successors.for_slow_disk(&term.rounds, term.waiting_since, env);
+                env.out.successor = env.out.successor.or(successor);
             }
             Err(Obstacle::Waiting) => {}
             Err(Obstacle::LocalConflict(others)) => {

@@ -162,7 +162,8 @@ fn write_needs_the_disks_of_a_majority() {
 fn write_waits_until_the_generation_is_stored() {
     let mut durable = config();
     durable.election.durable = true;
-    let mut cluster = Cluster { lan: Lan::with(1, &durable) };
+    let mut cluster = Cluster { lan: Lan::new(0) };
+    cluster.lan.start(cluster.lan.boot_from_disk(1), &durable);
     cluster.lan.confirms_ballots = true;
     cluster.lan.stalled_slot = Some(Slot::Roster);
     cluster.force(1, &[1]);
