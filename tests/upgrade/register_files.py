@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Upgrades from 0.1.3 and back under register writes. Usage: registers.py OLD_BINARY NEW_BINARY."""
+"""Upgrades from 0.1.3 and back under register writes. Usage: register_files.py OLD_BINARY NEW_BINARY."""
 
 import itertools
 import sys
