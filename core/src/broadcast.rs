@@ -337,7 +337,7 @@ impl Broadcast {
     fn on_heard(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.links.on_heard(id) {
             let (parts, bcx) = &mut self.parts(peers, cx);
-            parts.repair.on_member_heard(id, bcx);
+            parts.repair.send_recent_digest(id, bcx);
         }
     }
 

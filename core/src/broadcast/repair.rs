@@ -11,9 +11,10 @@
 //! then reported that they do not have it.
 //!
 //! Files: [`marks`] (anti-entropy, which finds the last message of an idle origin), [`rounds`] (periodic
-//! gossip of digests), [`serve`] (responses to requests).
+//! gossip of digests), [`serve`] (responses to requests), [`poll`] (the final search).
 
 mod marks;
+mod poll;
 mod rounds;
 pub(super) mod serve;
 
@@ -27,7 +28,6 @@ use smallvec::SmallVec;
 use super::log::Epoch;
 use super::log::seen::Ranges;
 use super::{BroadcastCtx, Timer};
-use crate::base::collections::collect_by_insertion;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 use crate::config::{History, Order};
@@ -35,6 +35,7 @@ use crate::reconcile::{Comparison, MARKS};
 use crate::wire::{
     ForwardTask, Purpose, REQUEST_BYTES, RUN_BYTES, Request, Run, Runs, State, States, put_run,
 };
+use poll::{Patience, Poll};
 
 /// The maximum number of messages in one request.
 const REQUEST_MESSAGES_MAX: u64 = 256;
@@ -43,8 +44,6 @@ const EPOCH_TAIL_PEERS: usize = 8;
 /// The number of peers from which a new member requests the history: at a time, and in total.
 const HISTORY_PEERS: usize = 3;
 const HISTORY_PEERS_MAX: usize = 12;
-/// The number of unanswered polls after which a silent member counts as unreachable.
-const POLL_ATTEMPTS: u8 = 12;
 /// The number of members to poll, if available, before concluding that no member knows a message.
 const UNKNOWN_POLL_PEERS: usize = 64;
 /// The maximum number of known sources for the missing messages of an epoch.
@@ -65,6 +64,8 @@ pub(super) struct Repairs {
     history_requests_max: usize,
     /// The times of the last [`Rounds::rounds`](crate::config::Rounds::rounds) rounds, oldest first.
     last_rounds: VecDeque<Time>,
+    /// The earliest time of the next digest about origins that never pause.
+    next_busy_digest_at: Time,
 }
 
 /// The request schedule for the missing messages of an epoch.
@@ -86,20 +87,7 @@ struct RequestSchedule {
     /// The number of requests since the last progress.
     attempts: u8,
     poll: Option<Poll>,
-}
-
-/// The last attempt to find messages that have been missing for `lost_after`: members are asked one by one
-/// before the messages are declared lost.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Poll {
-    started_at: Time,
-    /// The messages that none of the polled members has.
-    unavailable: Ranges,
-    responded: Vec<NodeId>,
-    /// How often each member was asked.
-    attempts: BTreeMap<NodeId, u8>,
-    /// The highest sequence number that a polled member knows. Higher ones may never have been sent.
-    known: u64,
+    patience: Patience,
 }
 
 impl RequestSchedule {
@@ -120,51 +108,6 @@ impl RequestSchedule {
     }
 }
 
-impl Poll {
-    /// Starts a poll for these messages. Members that were `silent` in the previous poll get one more
-    /// attempt.
-    fn new(unavailable: Ranges, silent: impl Iterator<Item = NodeId>, now: Time) -> Self {
-        let attempts = collect_by_insertion(silent.map(|id| (id, POLL_ATTEMPTS - 1)));
-        Self { started_at: now, unavailable, responded: Vec::new(), attempts, known: 0 }
-    }
-
-    /// Whether a member may still report that it has some of the messages.
-    fn may_have_messages(&self, id: NodeId, bcx: &BroadcastCtx<'_, '_>) -> bool {
-        let cutoff = bcx.cx.now - bcx.settings().lost_after;
-        let is_exhausted = self.attempts.get(&id).is_some_and(|times| *times >= POLL_ATTEMPTS);
-        !self.responded.contains(&id) && (!is_exhausted || bcx.peers.is_heard_since(id, cutoff))
-    }
-
-    /// The members that were asked and have not answered.
-    fn silent(&self) -> impl Iterator<Item = NodeId> {
-        self.attempts.keys().copied().filter(|id| !self.responded.contains(id))
-    }
-
-    /// Records the response of a polled member.
-    fn on_response(&mut self, by: NodeId, state: &State) {
-        if !self.responded.contains(&by) {
-            self.responded.push(by);
-        }
-        self.known = self.known.max(state.top);
-
-        self.unavailable.remove(0, state.from.saturating_sub(1));
-        let mut held = Ranges::default();
-        if state.low > 0 && state.low <= state.highest_covered() {
-            held.add(state.low, state.highest_covered());
-        }
-        for (first, last) in &state.gaps {
-            held.remove(*first, *last);
-        }
-        for (first, last) in held.as_slice() {
-            self.unavailable.remove(*first, *last);
-        }
-
-        if state.more {
-            self.unavailable.remove(state.highest_covered() + 1, state.top);
-        }
-    }
-}
-
 impl Repairs {
     pub(super) fn new() -> Self {
         Self {
@@ -173,6 +116,7 @@ impl Repairs {
             history_requests: 0,
             history_requests_max: HISTORY_PEERS,
             last_rounds: VecDeque::new(),
+            next_busy_digest_at: Time::ZERO,
         }
     }
 
@@ -253,6 +197,10 @@ impl Repairs {
     ) {
         let Some(schedule) = self.schedules.get_mut(&(id.origin, id.epoch)) else { return };
         let now = bcx.cx.now;
+        if matches!(task, ForwardTask::Keep { .. }) {
+            schedule.patience.on_progress(from);
+        }
+
         match task {
             ForwardTask::Keep { age } if age > 0 && schedule.requested_from == Some(from) => {
                 schedule.due = schedule.due.max(now + response_timeout(bcx));
@@ -347,15 +295,18 @@ impl Repairs {
             let poll = schedule.poll.as_mut()?;
             // First ask the members that are known to have the messages. Otherwise the responses of other
             // members could get the messages declared lost.
-            let source = schedule.sources.iter().rev().copied().find(|id| poll.may_have_messages(*id, bcx));
-            let to = source.or_else(|| {
-                let remaining: Vec<NodeId> =
-                    bcx.peers.receivers().filter(|id| poll.may_have_messages(*id, bcx)).collect();
-                remaining.get(bcx.rng.below(remaining.len())).copied()
-            });
+            let is_open = |id: &NodeId| poll.may_have_messages(*id, &schedule.patience, bcx);
+            let to = match schedule.sources.iter().rev().copied().find(is_open) {
+                Some(source) => Some(source),
+                None => {
+                    let remaining: Vec<NodeId> = bcx.peers.receivers().filter(is_open).collect();
+                    remaining.get(bcx.rng.below(remaining.len())).copied()
+                }
+            };
             if let Some(to) = to {
                 let times = poll.attempts.entry(to).or_insert(0);
                 *times = times.saturating_add(1);
+                schedule.patience.on_polled(to, now);
             }
             to
         } else if core::mem::take(&mut schedule.is_queued)
@@ -382,7 +333,7 @@ impl Repairs {
         schedule.attempts = schedule.attempts.saturating_add(1);
         schedule.requested_from = to;
         schedule.expected = runs.iter().map(|run| run.last - run.first + 1).sum();
-        schedule.due = now + retry_delay(response_timeout(bcx), schedule.attempts);
+        schedule.due = now + retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);
         to.map(|to| (to, runs))
     }
 
@@ -403,7 +354,8 @@ impl Repairs {
         let is_unknown = poll.unavailable.first().is_some_and(|first| poll.known < first);
         let peers_min = if is_unknown { UNKNOWN_POLL_PEERS } else { 0 };
         let needs_more = poll.responded.len() < peers_min.max(bcx.settings().lost_peers.into());
-        let remaining = || bcx.peers.receivers().any(|id| poll.may_have_messages(id, bcx));
+        let remaining =
+            || bcx.peers.receivers().any(|id| poll.may_have_messages(id, &schedule.patience, bcx));
         if needs_more && !poll.unavailable.is_empty() && remaining() {
             return true;
         }
@@ -436,6 +388,7 @@ impl Repairs {
         };
 
         for range in lost {
+            schedule.patience = Patience::default();
             bcx.log.give_up(origin, epoch, range, bcx.cx);
         }
         false
@@ -512,7 +465,16 @@ impl Repairs {
                 || bcx.log.get(*origin, *epoch).into_iter().flat_map(|known| known.seen.missing().as_slice());
             let has_missing =
                 |state: &State| missing().any(|(first, last)| state.holds(*first) || state.holds(*last));
-            if schedule.poll.is_none() && has_missing(state) {
+            if !has_missing(state) {
+                schedule.patience.on_progress(from);
+            } else if let Some(poll) = &mut schedule.poll {
+                // The offer of a member that never delivers counts as no response.
+                if schedule.patience.has_ended(from, bcx.cx.config.broadcast.lost_after, now) {
+                    poll.known = poll.known.max(state.top);
+                    schedule.attempts = 0;
+                    continue;
+                }
+            } else {
                 schedule.is_queued = true;
                 continue;
             }
@@ -535,7 +497,7 @@ impl Repairs {
             let wait = if is_immediate {
                 Duration::ZERO
             } else {
-                retry_delay(bcx.settings().request_timeout, schedule.attempts)
+                retry_delay(bcx.settings().request_timeout, schedule.attempts, bcx.settings().lost_after)
             };
             schedule.due = schedule.due.min(now + wait);
             bcx.deadlines.arm_by(Timer::Request, schedule.due, now);
@@ -559,8 +521,8 @@ impl Repairs {
         }
     }
 
-    /// Sends a digest of recent messages to a member that responds again after a silence.
-    pub(super) fn on_member_heard(&self, id: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
+    /// Sends a member a digest of the recent messages, if there are any.
+    pub(super) fn send_recent_digest(&self, id: NodeId, bcx: &mut BroadcastCtx<'_, '_>) {
         let states = self.recent(Duration::MAX, Purpose::Tell, bcx);
         if !states.is_empty() {
             send_states(id, Purpose::Tell, &states, bcx);
@@ -609,12 +571,14 @@ pub(super) fn on_order_due(bcx: &mut BroadcastCtx<'_, '_>) {
 
 /// Returns the timeout of a request: `request_timeout`, but at least the round trip measured by probes.
 fn response_timeout(bcx: &BroadcastCtx<'_, '_>) -> Duration {
-    bcx.settings().request_timeout.max(bcx.peers.timeout().unwrap_or_default()) * bcx.cx.backoff
+    let settings = bcx.settings();
+    let measured = settings.request_timeout.max(bcx.peers.timeout().unwrap_or_default()) * bcx.cx.backoff;
+    measured.min(settings.lost_after).max(settings.request_timeout)
 }
 
 /// Returns the delay before the next request after `attempts` consecutive failures.
-fn retry_delay(timeout: Duration, attempts: u8) -> Duration {
-    timeout * (1 << (attempts / 4).min(4))
+fn retry_delay(timeout: Duration, attempts: u8, lost_after: Duration) -> Duration {
+    (timeout * (1 << (attempts / 4).min(4))).min(lost_after.max(timeout))
 }
 
 /// Selects the ranges to request, after `attempts` requests without a complete message.
@@ -721,35 +685,4 @@ fn send_states(to: NodeId, purpose: Purpose, states: &[State], bcx: &mut Broadca
 /// Returns the digest entry of an epoch.
 fn state_of(origin: NodeId, epoch: &Epoch, purpose: Purpose, now: Time) -> State {
     if purpose == Purpose::Ask { epoch.received(origin, now) } else { epoch.state(origin, 0, now) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn message_is_unavailable_only_if_no_polled_member_has_it() {
-        let state = |low, top, gaps: &[(u64, u64)], more| State {
-            origin: NodeId(1),
-            epoch: 1,
-            before: 0,
-            low,
-            top,
-            idle: 0,
-            from: 0,
-            more,
-            gaps: gaps.iter().copied().collect(),
-        };
-
-        let mut poll = Poll::new(Ranges::of(vec![(1, 9), (20, 29)]), core::iter::empty(), Time::ZERO);
-        poll.on_response(NodeId(3), &state(5, 22, &[(8, 8)], false));
-        assert_eq!((poll.unavailable.as_slice(), poll.known), (&[(1, 4), (8, 8), (23, 29)][..], 22));
-
-        poll.on_response(NodeId(3), &state(0, 25, &[], false));
-        poll.on_response(NodeId(4), &state(8, 26, &[(8, 8)], true));
-        assert_eq!((poll.unavailable.as_slice(), poll.responded.len()), (&[(1, 4), (8, 8), (27, 29)][..], 2));
-
-        poll.on_response(NodeId(5), &State { from: 3, ..state(0, 29, &[], false) });
-        assert_eq!(poll.unavailable.as_slice(), [(3, 4), (8, 8), (27, 29)], "the response omits 1 and 2");
-    }
 }

@@ -11,6 +11,7 @@ use super::super::{BroadcastCtx, Timer};
 use super::{Repairs, state_of};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::config::{FirstPhase, Repair};
 use crate::link::DatagramWriter;
 use crate::reconcile::{PushResult, Table};
 use crate::wire::{Purpose, State, States};
@@ -34,7 +35,24 @@ impl Repairs {
         while let Some(origin) = self.marks.pop_quiet(bcx.cx) {
             self.update_fingerprint(origin, bcx.log);
         }
+        self.announce_busy_origins(bcx);
         self.arm_debounce_timer(bcx);
+    }
+
+    /// Sends a digest of the origins that keep sending to one member, if nothing else would mention them to a
+    /// member that misses all their messages. Anti-entropy cannot compare marks that keep changing.
+    fn announce_busy_origins(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
+        let settings = bcx.settings();
+        let reaches_all =
+            matches!(settings.first, FirstPhase::Relay { .. }) || settings.repair != Repair::None;
+        if reaches_all || self.marks.recent_changes().is_empty() || bcx.cx.now < self.next_busy_digest_at {
+            return;
+        }
+
+        self.next_busy_digest_at = bcx.cx.now + settings.quiet_after;
+        if let Some(peer) = bcx.peers.random_peer(bcx.rng, |_| true) {
+            self.send_recent_digest(peer.id, bcx);
+        }
     }
 
     /// Includes an origin in anti-entropy, because it is a member again.

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::lan;
-use crate::config::BroadcastConfig;
+use crate::config::{BroadcastConfig, Order};
 use crate::lan::Lan;
 use crate::wire::Kind;
 
@@ -58,4 +58,19 @@ fn repair_requests_stay_rate_limited_after_an_overdue_message_arrives() {
     let requests = u128::from(lan.sent_count(Kind::Request) - before);
     let per_member = u128::from(millis).div_ceil(BroadcastConfig::bimodal().request_timeout.as_millis());
     assert!((1..=7 * per_member).contains(&requests), "{requests} requests");
+}
+
+// Rule C1.
+#[test]
+fn member_behind_a_one_way_link_does_not_block_ordered_delivery() {
+    let lost_after = Duration::from_millis(LOST_AFTER_MILLIS);
+    let mut lan = lan(3, BroadcastConfig { lost_after, order: Order::Origin, ..BroadcastConfig::relay() });
+    lan.broken.insert((2, 3));
+    lan.send_text(1, "blocked");
+    run_without(&mut lan, "blocked", 100);
+    lan.send_text(1, "later");
+
+    // Node 1 offers the first message, but its datagrams are lost. Node 3 gets no request from node 2.
+    run_without(&mut lan, "blocked", LOST_AFTER_MILLIS * 8);
+    assert_eq!(lan.delivered(2), ["lost 1-1", "later"]);
 }

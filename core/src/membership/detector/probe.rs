@@ -210,9 +210,14 @@ impl Prober {
     fn measure(&mut self, author: NodeId, seq: u32, cx: &Ctx<'_>) {
         let probe = self.probe_of(seq).filter(|probe| probe.target == author && !probe.is_acked());
         if let Some(sent) = probe.and_then(|probe| probe.sent) {
-            self.round_trip.measure(cx.now.since(sent));
-            self.recent_round_trips.measure(author, cx.now.since(sent));
-            self.backoff.measure(sent, &cx.config.membership, cx.now);
+            // A ping is retried long before this limit, so a longer sample measures a pause of this node.
+            let settings = &cx.config.membership;
+            let sample = cx.now.since(sent);
+            if sample <= settings.probe_interval * settings.health_max.into() {
+                self.round_trip.measure(sample);
+                self.recent_round_trips.measure(author, sample);
+            }
+            self.backoff.measure(sent, settings, cx.now);
         } else {
             self.backoff.on_overdue_ack(author, seq, &cx.config.membership, cx.now);
         }

@@ -1,0 +1,147 @@
+//! The final search for missing messages, which precedes their report as lost (rule C1).
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::collections::collect_by_insertion;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::broadcast::BroadcastCtx;
+use crate::broadcast::log::seen::Ranges;
+use crate::wire::State;
+
+/// The number of unanswered polls after which a silent member counts as unreachable.
+const POLL_ATTEMPTS: u8 = 12;
+
+/// The last attempt to find messages that have been missing for `lost_after`: members are asked one by one
+/// before the messages are declared lost.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Poll {
+    pub(super) started_at: Time,
+    /// The messages that none of the polled members has.
+    pub(super) unavailable: Ranges,
+    pub(super) responded: Vec<NodeId>,
+    /// How often each member was asked.
+    pub(super) attempts: BTreeMap<NodeId, u8>,
+    /// The highest sequence number that a polled member knows. Higher ones may never have been sent.
+    pub(super) known: u64,
+}
+
+impl Poll {
+    /// Starts a poll for these messages. Members that were `silent` in the previous poll get one more
+    /// attempt.
+    pub(super) fn new(unavailable: Ranges, silent: impl Iterator<Item = NodeId>, now: Time) -> Self {
+        let attempts = collect_by_insertion(silent.map(|id| (id, POLL_ATTEMPTS - 1)));
+        Self { started_at: now, unavailable, responded: Vec::new(), attempts, known: 0 }
+    }
+
+    /// Whether a member may still report that it has some of the messages.
+    pub(super) fn may_have_messages(
+        &self,
+        id: NodeId,
+        patience: &Patience,
+        bcx: &BroadcastCtx<'_, '_>,
+    ) -> bool {
+        let now = bcx.cx.now;
+        let lost_after = bcx.settings().lost_after;
+        let is_exhausted = self.attempts.get(&id).is_some_and(|times| *times >= POLL_ATTEMPTS);
+        let may_recover =
+            || bcx.peers.is_heard_since(id, now - lost_after) && !patience.has_ended(id, lost_after, now);
+        !self.responded.contains(&id) && (!is_exhausted || may_recover())
+    }
+
+    /// The members that were asked and have not answered.
+    pub(super) fn silent(&self) -> impl Iterator<Item = NodeId> {
+        self.attempts.keys().copied().filter(|id| !self.responded.contains(id))
+    }
+
+    /// Records the response of a polled member.
+    pub(super) fn on_response(&mut self, by: NodeId, state: &State) {
+        if !self.responded.contains(&by) {
+            self.responded.push(by);
+        }
+        self.known = self.known.max(state.top);
+
+        self.unavailable.remove(0, state.from.saturating_sub(1));
+        let mut held = Ranges::default();
+        if state.low > 0 && state.low <= state.highest_covered() {
+            held.add(state.low, state.highest_covered());
+        }
+        for (first, last) in &state.gaps {
+            held.remove(*first, *last);
+        }
+        for (first, last) in held.as_slice() {
+            self.unavailable.remove(*first, *last);
+        }
+
+        if state.more {
+            self.unavailable.remove(state.highest_covered() + 1, state.top);
+        }
+    }
+}
+
+/// Limits the wait for members that keep sending, but never deliver what they are polled for.
+///
+/// Such a member may be behind a one-way link, or behind a link that drops long datagrams. With per-origin
+/// order, an endless wait would also hold back all later messages.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Patience(BTreeMap<NodeId, FruitlessPolls>);
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct FruitlessPolls {
+    since: Time,
+    count: u8,
+}
+
+impl Patience {
+    pub(super) fn on_polled(&mut self, id: NodeId, now: Time) {
+        let polls = self.0.entry(id).or_insert(FruitlessPolls { since: now, count: 0 });
+        polls.count = polls.count.saturating_add(1);
+    }
+
+    /// Records that a member has sent some of the messages, or has confirmed that it has none.
+    pub(super) fn on_progress(&mut self, id: NodeId) {
+        self.0.remove(&id);
+    }
+
+    /// Whether a member has been polled in vain for so long that it counts as unreachable.
+    pub(super) fn has_ended(&self, id: NodeId, lost_after: Duration, now: Time) -> bool {
+        self.0
+            .get(&id)
+            .is_some_and(|polls| polls.count >= POLL_ATTEMPTS && now.since(polls.since) >= lost_after)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn message_is_unavailable_only_if_no_polled_member_has_it() {
+        let state = |low, top, gaps: &[(u64, u64)], more| State {
+            origin: NodeId(1),
+            epoch: 1,
+            before: 0,
+            low,
+            top,
+            idle: 0,
+            from: 0,
+            more,
+            gaps: gaps.iter().copied().collect(),
+        };
+
+        let mut poll = Poll::new(Ranges::of(vec![(1, 9), (20, 29)]), core::iter::empty(), Time::ZERO);
+        poll.on_response(NodeId(3), &state(5, 22, &[(8, 8)], false));
+        assert_eq!((poll.unavailable.as_slice(), poll.known), (&[(1, 4), (8, 8), (23, 29)][..], 22));
+
+        poll.on_response(NodeId(3), &state(0, 25, &[], false));
+        poll.on_response(NodeId(4), &state(8, 26, &[(8, 8)], true));
+        assert_eq!((poll.unavailable.as_slice(), poll.responded.len()), (&[(1, 4), (8, 8), (27, 29)][..], 2));
+
+        poll.on_response(NodeId(5), &State { from: 3, ..state(0, 29, &[], false) });
+        assert_eq!(poll.unavailable.as_slice(), [(3, 4), (8, 8), (27, 29)], "the response omits 1 and 2");
+    }
+}
