@@ -193,7 +193,9 @@ impl Membership {
 
         let Some(entry) = self.members.table.get(source.sender) else { return };
         if entry.is_live() && matches_record(entry) {
-            if from != join.record.addr() {
+            // A routine Join may come from a temporary port, which must not replace a path that works.
+            let has_working_path = was_live && !entry.reach().accepts_new_path();
+            if from != join.record.addr() && !has_working_path {
                 self.use_join_path(source.sender, from);
             }
             self.answer_join(&source, was_live, cx);
@@ -356,6 +358,17 @@ impl Membership {
         }
         if seen != self.members.local.addr {
             self.challenge_self(cx);
+        }
+
+        // A member that knows this process would store the temporary port as its path, and lose it when the
+        // port closes. The next Join uses the main port.
+        let is_known_as_live =
+            |holder: Holder| holder.state.is_live() && holder.boot == self.members.local.boot();
+        if was_asked
+            && self.join_targets.uses_new_port(from)
+            && matches!(name, NameState::Held(holder) if is_known_as_live(holder))
+        {
+            return self.join_targets.update(from, |join_target| join_target.cookie = 0);
         }
 
         // Respond to a member at its validated address, which differs from its advertised address behind a
