@@ -24,6 +24,9 @@ use crate::placement::mix;
 const CRASH_INHERITANCE_LEASES: u32 = 4;
 /// If a shard has no owner for more than this many lease durations, the cause is not a leader failover.
 const FAILOVER_LEASES: u64 = 6;
+/// How many lease durations a member postpones its start while it is missing a member map. The only holder of
+/// that map may be unreachable, and locks keep the shards exclusive in any case.
+const MISSING_MAPS_LEASES: u32 = 4;
 
 impl OpenSet {
     pub(super) fn review(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
@@ -207,7 +210,8 @@ impl OpenSet {
         }
 
         let ready_at = *self.leader_since.get_or_insert(cx.now) + cx.config.election.lease / 2;
-        if cx.now < ready_at || services.store.is_missing_maps() {
+        let may_wait_for_maps = cx.now < ready_at + cx.config.election.lease * MISSING_MAPS_LEASES;
+        if cx.now < ready_at || may_wait_for_maps && services.store.is_missing_maps() {
             return Some(ShardsState::Starting);
         }
 
