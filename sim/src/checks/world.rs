@@ -3,11 +3,13 @@
 
 mod admissions;
 mod delays;
+mod foreign_disks;
 mod voters;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use bruit_core::wire::{cluster_tag, open};
 use bruit_core::{Admission, Command, Node, NodeId, Notice, Phase, Time};
 
 use super::changes::Changes;
@@ -16,10 +18,17 @@ use crate::base::{Index, MILLION};
 use crate::kernel::{Happening, Memory};
 use admissions::Admissions;
 use delays::DelayHistory;
+use foreign_disks::ForeignDisks;
 use voters::VoterHistory;
 pub(super) use voters::voters_of;
 
 pub(super) use delays::Delays;
+
+/// Returns whether a datagram names this receiver. A multicast does not, and arrives at any address.
+fn is_addressed_to(node: &Node, bytes: &[u8]) -> bool {
+    open(bytes, cluster_tag(&node.config().cluster))
+        .is_ok_and(|datagram| datagram.header.receiver == node.id())
+}
 
 /// The history of one process.
 #[derive(Clone, Debug)]
@@ -105,9 +114,12 @@ pub(crate) struct World {
     /// For each process that has changed its address, the senders that have reached it since then. A sender
     /// is removed when its own address changes.
     reached: BTreeMap<Index, BTreeSet<Index>>,
+    /// When each of those processes last changed its address.
+    moved_at: BTreeMap<Index, Time>,
     pub(super) changes: Changes,
     pub(super) delays: DelayHistory,
     pub(super) voters: VoterHistory,
+    pub(super) foreign_disks: ForeignDisks,
     /// The history of packet loss at any rate. Long delays do not count as loss here.
     any_loss: LossHistory,
     /// The processes with a bandwidth limit or a simulated processing time per event.
@@ -133,9 +145,11 @@ impl World {
             above_tolerated_loss: loss(declared_loss_ppm.max(TOLERATED_LOSS_PPM)),
             removals: BTreeMap::new(),
             reached: BTreeMap::new(),
+            moved_at: BTreeMap::new(),
             changes: Changes::default(),
             delays: DelayHistory::default(),
             voters: VoterHistory::default(),
+            foreign_disks: ForeignDisks::default(),
             any_loss: loss(0),
             limited: BTreeSet::new(),
             round_trip,
@@ -147,6 +161,7 @@ impl World {
         self.changes.observe(at, event, nodes);
         self.delays.observe(at, event, nodes);
         self.voters.observe(event, nodes);
+        self.foreign_disks.observe(event, &self.voters, nodes);
 
         match *event {
             Happening::Started { node } => {
@@ -210,9 +225,14 @@ impl World {
                     senders.remove(&node);
                 }
                 self.reached.insert(node, BTreeSet::new());
+                self.moved_at.insert(node, at);
             }
-            Happening::Delivered { from, to, .. } => {
-                if let Some(senders) = self.reached.get_mut(&to) {
+            Happening::Delivered { from, to, sent, bytes, .. } => {
+                if let Some(senders) = self.reached.get_mut(&to)
+                    && !senders.contains(&from)
+                    && self.moved_at.get(&from).is_none_or(|moved_at| sent >= *moved_at)
+                    && nodes.node(to).is_some_and(|node| is_addressed_to(node, bytes))
+                {
                     senders.insert(from);
                 }
             }

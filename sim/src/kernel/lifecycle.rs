@@ -271,7 +271,8 @@ impl<P: Process> Sim<P> {
             Memory::Disk => self.applied.restarts_with_disk += 1,
             Memory::StaleDisk => {
                 // The node continues the log of the restored snapshot, so the newer snapshot must not return.
-                host.disk.roll_back(&[Slot::Registers, Slot::RegistersLog]);
+                // Nor must the roster, because an unconfirmed one is not stored again.
+                host.disk.roll_back(&[Slot::Registers, Slot::RegistersLog, Slot::Roster, Slot::Life]);
                 self.applied.restarts_with_stale_disk += 1;
             }
             Memory::Amnesia | Memory::AmnesiaClockBack => {

@@ -52,7 +52,12 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn set_disk_fails(&mut self, index: Index, fails: bool) -> Result<(), Violation> {
-        let retries = self.cluster.entries[index.get()].host.disk.set_fails(fails);
+        let host = &mut self.cluster.entries[index.get()].host;
+        let mut retries = host.disk.set_fails(fails);
+
+        // As in the drivers, a newer write of the same slot replaces the retry.
+        retries
+            .retain(|(slot, ..)| self.engine.writes.of(index, host.boots).all(|write| write.slot != *slot));
         self.hash_operation(16, index);
         self.write_all(index, retries);
         self.observe(&Happening::DiskChanged { node: index, fails })

@@ -12,6 +12,9 @@ use bruit_core::{
 /// cluster under test never reaches the same roster version.
 const ROSTER_CHANGES: u64 = 40;
 
+/// The value of the keys on the disk.
+pub(crate) const VALUE: &str = "of another cluster";
+
 /// Builds the disk that member `id` would have in another cluster. It contains a member map, a KV key, and a
 /// roster with a high version and unknown voters. `seed` also determines whether the roster is closed, and
 /// whether the member's domain is inactive.
@@ -23,7 +26,7 @@ pub(crate) fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
     let mut disk = BTreeMap::new();
 
     drive(&mut node, Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO, &mut disk);
-    let write = |key| vec![Write::put(key, "of another cluster")];
+    let write = |key| vec![Write::put(key, VALUE)];
     for command in [Command::Write(write("k0")), Command::Kv(write("c0"))] {
         drive(&mut node, Event::Command(command), Time::ZERO, &mut disk);
     }

@@ -69,7 +69,9 @@ impl MapValidity {
             };
 
             cx.count_evaluation();
-            if !self.written.contains(&(owner, key.clone().into_owned(), hash_bytes(&value.bytes))) {
+            if !self.written.contains(&(owner, key.clone().into_owned(), hash_bytes(&value.bytes)))
+                && !cx.world.foreign_disks.explains(&value.bytes)
+            {
                 return Err(cx.violation(node, format!("{owner} never wrote the value of {key}")));
             }
             if value.version < *seen {

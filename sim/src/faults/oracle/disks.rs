@@ -16,6 +16,8 @@ pub(super) struct Disk {
     pub(super) id: NodeId,
     /// Whether the plan has given this process the disk of another cluster.
     pub(super) was_foreign: bool,
+    /// Whether the plan has resumed this process from a memory snapshot, after which it needs a new admission.
+    was_resumed: bool,
     /// A node that is restored from the disk, and never runs. It only decodes the slots.
     stored: Node,
     /// The boot number of the process, unless it has crashed.
@@ -43,12 +45,13 @@ impl Disk {
             },
         )?;
         let current_disk_id = cluster.node(index).and_then(|node| node.registers().disk_id());
-        let foreign_restart = Op::Restart { node: index, memory: Memory::ForeignDisk };
-        let was_foreign = plan.acts.iter().any(|act| act.op == foreign_restart);
+        let restarts_with =
+            |memory| plan.acts.iter().any(|act| act.op == Op::Restart { node: index, memory });
         Ok(Self {
             index,
             id,
-            was_foreign,
+            was_foreign: restarts_with(Memory::ForeignDisk),
+            was_resumed: restarts_with(Memory::Snapshot),
             stored,
             current_disk_id,
             boot: cluster.node(index).map(Node::boot),
@@ -69,7 +72,7 @@ impl Disk {
 
     /// Returns whether this is the replica that a set has admitted with this disk id and boot (rule I1).
     fn is_replica(&self, (id, disk_id, boot): (NodeId, u64, u64)) -> bool {
-        let is_trusted = boot != 0 && self.stored.extended_config().registers.trust_disk;
+        let is_trusted = boot != 0 && !self.was_resumed && self.stored.extended_config().registers.trust_disk;
         self.id == id
             && self.stored.registers().disk_id() == Some(disk_id)
             && self.current_disk_id.is_none_or(|current| current == disk_id)

@@ -1,0 +1,48 @@
+//! Whether a member with another cluster's disk could recognise that disk as foreign (rule E17).
+
+use std::collections::BTreeSet;
+
+use bruit_core::Notice;
+
+use super::voters::VoterHistory;
+use crate::base::Index;
+use crate::checks::nodes::Nodes;
+use crate::kernel::{Happening, Memory};
+use crate::process::foreign;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ForeignDisks {
+    /// The processes that have a foreign disk, and have not archived its state.
+    holders: BTreeSet<Index>,
+    /// Whether such a process has run while the members that it could reach showed no other roster.
+    was_unopposed: bool,
+}
+
+impl ForeignDisks {
+    pub(super) fn observe(&mut self, event: &Happening<'_>, voters: &VoterHistory, nodes: &dyn Nodes) {
+        match *event {
+            Happening::Restarted { node, memory: Memory::ForeignDisk } => {
+                self.holders.insert(node);
+            }
+            Happening::Notice { node, notice: Notice::LeftAside { .. } } => {
+                self.holders.remove(&node);
+            }
+            Happening::Handled { node } if self.holders.contains(&node) => {
+                let shows_roster = |other: &Index| {
+                    let has_roster = nodes
+                        .node(*other)
+                        .is_some_and(|other| other.quorum().roster().is_some() && voters.is_confirmed(other));
+                    has_roster && !self.holders.contains(other) && nodes.connected(*other, node)
+                };
+                let mut others = (0..).take(nodes.len()).map(Index);
+                self.was_unopposed |= !others.any(|other| shows_roster(&other));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether a value may have come from a foreign disk that nothing contradicted.
+    pub(crate) fn explains(&self, value: &[u8]) -> bool {
+        self.was_unopposed && value == foreign::VALUE.as_bytes()
+    }
+}
