@@ -38,6 +38,26 @@ fn serving_cluster() -> Result<Lan, Violation> {
     Ok(lan)
 }
 
+// Rule I13.
+#[test]
+#[ignore = "long"]
+fn equally_slow_disks_do_not_rotate_the_leader() -> Checked {
+    for delay in [millis(500), secs(2), secs(4)] {
+        let mut lan = serving_cluster()?;
+        for voter in (0..3).map(Index) {
+            lan.sim.set_disk_delay_of(voter, delay)?;
+        }
+        lan.sim.command(LEADER, Command::Resign)?;
+        lan.until(secs(30), |cluster| cluster.leads(FOLLOWER))?;
+
+        for _ in 0..60 {
+            lan.sim.run_for(secs(1))?;
+            assert!(lan.sim.cluster().leads(FOLLOWER), "writes take {delay:?}");
+        }
+    }
+    Ok(())
+}
+
 fn await_results(lan: &mut Lan, node: Index) -> Result<Duration, Violation> {
     lan.until(secs(120), |cluster| cluster.node(node).is_some_and(|node| node.registers().pending() == 0))
 }

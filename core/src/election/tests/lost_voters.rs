@@ -131,6 +131,21 @@ fn wiped_founder_does_not_lead_with_an_outdated_roster() {
 
 // Rule E33.
 #[test]
+fn roster_from_before_the_leases_needs_a_confirmation_too() {
+    let mut lan = Lan::with(2, &config(ElectionMode::Off));
+    lan.run(1_000);
+    lan.command(1, Command::ChangeRoster(voters([1])));
+    lan.run(3_000);
+
+    lan.confirms_all_writes = true;
+    lan.extended.election.confirm_roster = true;
+    lan.stored.retain(|(id, ..)| *id != 1);
+    lan.restart_durably(&[1, 2]);
+    assert_eq!(lan.leaders(), []);
+}
+
+// Rule E33.
+#[test]
 fn wiped_majority_needs_a_forced_roster() {
     let mut lan = Lan::grown_with_confirmation();
     lan.stored.retain(|(id, ..)| *id == 3);

@@ -15,6 +15,7 @@ use super::{RosterEvent, Rosters, Timer};
 use crate::api::roster::Roster;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
+use crate::config::ElectionMode;
 use crate::context::{Ctx, Signal};
 use crate::error::Rejected;
 use crate::membership::Peers;
@@ -86,7 +87,9 @@ impl Rosters {
         let is_fresh = |id: &NodeId| self.confirmation.answered.contains(id) && peers.has_current_record(*id);
         let (fresh, silent): (Vec<NodeId>, Vec<NodeId>) = holders.partition(is_fresh);
 
-        let has_leases = self.local.roster.as_ref().is_some_and(|roster| roster.leased);
+        // The voters also grant leases under a roster from before the cluster had any.
+        let has_leases = cx.config.election.mode == ElectionMode::Lease
+            || self.local.roster.as_ref().is_some_and(|roster| roster.leased);
         if !has_leases || is_founder || is_confirmed_by(fresh.len(), self.local.voters().count()) {
             self.local.is_confirmed = true;
             self.confirmation = Confirmation::default();

@@ -113,6 +113,18 @@ fn recovery_chooses_either_history_and_backs_up_the_other() {
 }
 
 #[test]
+fn explanation_names_the_holders_of_both_histories() {
+    let mut cluster = Cluster::with_two_histories();
+    cluster.elect(2);
+
+    let text = cluster.lan.nodes[&2].explain_register_histories().expect("the leader knows both");
+    assert!(
+        ["on node-1 (", "node-2", "node-3", "recover --from"].iter().all(|part| text.contains(part)),
+        "{text}"
+    );
+}
+
+#[test]
 fn former_voter_with_another_history_is_reported() {
     let mut cluster = Cluster::with_two_histories();
     cluster.force(2, &[2, 3]);

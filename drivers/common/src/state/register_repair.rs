@@ -94,13 +94,16 @@ impl Repair {
         }
     }
 
-    /// Records a fault if one of the restored register slots is missing the other. The node detects that
-    /// loss too, but overwrites the remaining slot.
+    /// Records a fault if one of the restored register slots is missing the other, or does not continue it. The
+    /// node detects that loss too, but overwrites the remaining data.
     pub(super) fn check_pair(&mut self, slots: &[(Slot, Vec<u8>)]) {
         let fault = match REGISTER_SLOTS.map(|wanted| slots.iter().find(|(slot, _)| *slot == wanted)) {
             [Some(_), None] => Fault::certain(SNAPSHOT_FILE, "registers-log.slot is missing"),
             [None, Some((_, log))] if Salvage::read(&[], log).has_gaps => {
                 Fault::certain(LOG_FILE, "registers.slot is missing")
+            }
+            [Some((_, snapshot)), Some((_, log))] if Salvage::read(snapshot, log).has_gaps => {
+                Fault::possible(SNAPSHOT_FILE, "it is older than registers-log.slot")
             }
             _ => return,
         };
