@@ -135,6 +135,8 @@ pub(crate) enum Signal {
     RollCall,
     /// A voter has granted a renewal that was sent during the roll call.
     VoterPresent(NodeId),
+    /// A member has answered a probe through another member.
+    AckRelayed(NodeId),
     /// An operator has forced a roster in which this node is the only voter.
     SoleVoterForced,
 }

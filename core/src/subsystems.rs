@@ -718,6 +718,7 @@ impl Subsystems {
                 Signal::HandOver(successor) => upper.hand_over(successor, membership.peers(), cx),
                 Signal::RollCall => election.call_roll(membership.peers(), cx),
                 Signal::VoterPresent(id) => quorum.rosters.on_present(id),
+                Signal::AckRelayed(id) => quorum.rosters.on_probe_answered(id),
                 Signal::SoleVoterForced => membership.stand_alone(),
                 Signal::Stopped => {
                     broadcast.on_stopped(membership.peers(), cx);

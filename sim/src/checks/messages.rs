@@ -181,7 +181,7 @@ impl Messages {
         &self.receivers[node.get()]
     }
 
-    /// Returns when a message was last accepted, or a member map was last written.
+    /// Returns when a message was last accepted, or the store was last written.
     pub(crate) const fn last_activity(&self) -> Option<Time> {
         self.last_activity
     }
@@ -254,6 +254,7 @@ impl Messages {
                 self.pending_broadcast.insert(node, (broadcast.clone(), None));
             }
             Happening::Answered { node, answer: Ok(Answer::Sent(id)) } => self.accept(at, node, *id, nodes),
+            Happening::Answered { answer: Ok(Answer::Kv { .. }), .. } => self.last_activity = Some(at),
             Happening::Answered { node, answer: Ok(Answer::Querying(id)) } if !id.is_direct() => {
                 self.last_activity = Some(at);
                 self.queries.insert(*id, self.receivers[node.get()].boot);

@@ -24,7 +24,7 @@ use super::relay::Relays;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::round_trip::{RecentRoundTrips, RoundTrip};
 use crate::base::time::Time;
-use crate::context::Ctx;
+use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
 use crate::membership::rules::{Claim, Timeout};
 use crate::membership::table::{Entry, ProbeAcks, Reachability, Update};
@@ -560,6 +560,9 @@ impl Detector {
             return cx.stats.count_misbehavior(Misbehavior::Incarnation);
         }
 
+        if self.prober.probe_of(seq).is_some_and(|probe| probe.target == author) {
+            cx.signals.push(Signal::AckRelayed(author));
+        }
         self.on_probe_ack(members, author, seq, Some(helper));
         // The relayed ack may arrive after the probe has ended.
         self.remember_intermediary(members, helper, author);

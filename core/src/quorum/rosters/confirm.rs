@@ -52,6 +52,15 @@ impl Rosters {
         }
     }
 
+    /// Returns the local roster as it ranks against those of other members. No member would ever adopt an
+    /// unconfirmed roster that nobody else advertises, so it gives way to another cluster's roster.
+    pub(super) fn roster_to_compare(&self, peers: Peers<'_>) -> RosterRef {
+        let local = self.local.roster_ref;
+        let is_shared =
+            || peers.live_roster_refs().any(|(_, theirs)| theirs.is_some() && theirs.has_same_origin(local));
+        RosterRef { is_verified: local.is_verified && (self.local.is_confirmed || is_shared()), ..local }
+    }
+
     /// Rejects a first or forced roster whose voters could never be confirmed, because too few are running.
     pub(super) fn require_founders(&self, roster: &Roster, peers: Peers<'_>) -> Result<(), Rejected> {
         let me = self.local.me;
@@ -116,6 +125,11 @@ impl Rosters {
     /// Handles the ack for one of this node's pings.
     pub(in crate::quorum) fn on_ping_answered(&mut self, id: NodeId) {
         self.on_present(id);
+        self.on_probe_answered(id);
+    }
+
+    /// Handles an ack for this process, which another member may have relayed.
+    pub(crate) fn on_probe_answered(&mut self, id: NodeId) {
         if !self.local.is_confirmed && !self.confirmation.answered.contains(&id) {
             self.confirmation.answered.push(id);
             self.has_changed = true;

@@ -105,7 +105,7 @@ impl ResponseLimiter {
 impl Rosters {
     /// Handles a change of the roster that a member advertises.
     pub(crate) fn on_roster_seen(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let local = self.local.roster_ref;
+        let local = self.roster_to_compare(peers);
         let theirs = peers.roster_ref(id);
         // Re-evaluate the quorum, because a roster restored from disk may be waiting for this voter to
         // return.
@@ -121,7 +121,7 @@ impl Rosters {
             self.archive_if_foreign(theirs, id, cx);
             self.doubt_if_first(theirs, cx);
             self.founders = Founders::default();
-            self.local.roster_ref = local.replaced_by(theirs, &self.local.bytes);
+            self.local.roster_ref = self.local.roster_ref.replaced_by(theirs, &self.local.bytes);
             self.pending_event.get_or_insert(RosterEvent::External);
         } else if self.fetch.as_ref().is_none_or(|fetch| theirs.supersedes(fetch.roster_ref)) {
             let failures = self.fetch.as_ref().map_or(0, |fetch| fetch.failures);
@@ -142,8 +142,8 @@ impl Rosters {
     /// live, the fetch starts when one returns (rule E12).
     pub(super) fn fetch_newer(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let before = self.fetch.take();
-        let holders =
-            peers.live_roster_refs().filter(|(_, theirs)| self.local.roster_ref.should_adopt(*theirs));
+        let local = self.roster_to_compare(peers);
+        let holders = peers.live_roster_refs().filter(|(_, theirs)| local.should_adopt(*theirs));
         let mut holders: Vec<(NodeId, RosterRef)> = holders.collect();
         if holders.iter().any(|(id, _)| peers.is_responsive(*id)) {
             holders.retain(|(id, _)| peers.is_responsive(*id));
@@ -242,7 +242,7 @@ impl Rosters {
         self.fetch = None;
         self.deadlines.cancel(Timer::Fetch);
 
-        if local.should_adopt(theirs) {
+        if self.roster_to_compare(peers).should_adopt(theirs) {
             self.archive_if_foreign(theirs, from, cx);
             self.doubt_if_first(theirs, cx);
             let roster_ref = local.replaced_by(theirs, &bytes);

@@ -126,27 +126,39 @@ impl Disks {
         voters.clone().filter(|(id, seat)| !seat.removed && has_disk(**id)).count() > voters.count() / 2
     }
 
+    /// Returns whether rosters of two origins compete, and need confirmations. The losers' voters then count as
+    /// wiped (rule E33).
+    fn has_unconfirmable_rival(&self) -> bool {
+        let native = self.0.iter().filter(|disk| !disk.was_foreign);
+        let mut origins = native.filter_map(|disk| disk.generation().map(Life::origin));
+        let first = origins.next();
+        self.0.iter().any(|disk| disk.stored.extended_config().election.confirm_roster)
+            && origins.any(|origin| Some(origin) != first)
+    }
+
     /// Returns whether `members` have the latest roster, and are a majority of its voters.
     pub(super) fn is_voter_quorum(&self, members: &[Index]) -> bool {
-        self.has_voter_majority(|disk, latest| {
-            members.contains(&disk.index)
-                && disk.generation() == latest.generation()
-                && self.of(members).any(|member| member.roster_version() == latest.roster_version())
-        })
+        !self.has_unconfirmable_rival()
+            && self.has_voter_majority(|disk, latest| {
+                members.contains(&disk.index)
+                    && disk.generation() == latest.generation()
+                    && self.of(members).any(|member| member.roster_version() == latest.roster_version())
+            })
     }
 
     /// Returns whether too few voters are left, even if all members run. A wiped voter counts unless its
     /// roster needs a confirmation (rule E33), or rosters of two origins compete (rule E17).
     pub(super) fn needs_forced_roster(&self) -> bool {
         let origin = |disk: &Disk| disk.generation().map(Life::origin);
-        !self.has_voter_majority(|disk, latest| {
-            if disk.stored.extended_config().election.confirm_roster {
-                return disk.generation() == latest.generation();
-            }
-            let is_undisputed =
-                self.0.iter().all(|other| origin(other).is_none() || origin(other) == origin(latest));
-            origin(disk) == origin(latest) || is_undisputed
-        })
+        self.has_unconfirmable_rival()
+            || !self.has_voter_majority(|disk, latest| {
+                if disk.stored.extended_config().election.confirm_roster {
+                    return disk.generation() == latest.generation();
+                }
+                let is_undisputed =
+                    self.0.iter().all(|other| origin(other).is_none() || origin(other) == origin(latest));
+                origin(disk) == origin(latest) || is_undisputed
+            })
     }
 
     /// Returns whether all stored tables have one history, and the intact replicas among `members` are a
