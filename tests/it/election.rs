@@ -249,7 +249,10 @@ fn failover_takes_at_most_detection_time_plus_lease() -> Checked {
         lan.sim.crash(Index(leader))?;
         let detection = lan.until(DETECTION_TIME, |cluster| {
             let mut leaderships = cluster.nodes().map(|(_, node)| node.election().leadership());
-            leaderships.all(|leadership| !matches!(leadership, Leadership::Following { .. }))
+            let crashed = cluster.id(Index(leader));
+            leaderships.all(
+                |leadership| !matches!(leadership, Leadership::Following { leader, .. } if leader == crashed),
+            )
         })?;
         let elapsed = lan.until(DETECTION_TIME, |cluster| cluster.leaders().next().is_some())?;
 

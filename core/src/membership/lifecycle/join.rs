@@ -104,6 +104,10 @@ impl Membership {
         self.join_targets.update(to, JoinTarget::note_join_sent);
         self.join_targets.last_join_to = Some(to);
 
+        // An address can be both a seed and a hint, and the hint may be dropped before the echo arrives.
+        let uses_new_port = self.join_targets.uses_new_port(to);
+        self.join_targets.update(to, |join_target| join_target.uses_new_port = uses_new_port);
+
         // Drop a cookie that gets no response. It is bound to an address, and this node may have moved since.
         let is_unanswered = self
             .join_targets
@@ -114,7 +118,7 @@ impl Membership {
             self.join_targets.update(to, |join_target| join_target.cookie = 0);
         }
 
-        let cookie = if is_unanswered || self.join_targets.uses_new_port(to) { 0 } else { cookie };
+        let cookie = if is_unanswered || uses_new_port { 0 } else { cookie };
         if is_multicast_or_broadcast(to.ip()) {
             self.send_multicast_join(to, cx)
         } else {
