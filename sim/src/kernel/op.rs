@@ -1,5 +1,6 @@
 //! Operations on a cluster as data, so that scenarios and fault plans can be printed and replayed.
 
+mod command;
 mod members;
 mod names;
 mod properties;
@@ -377,6 +378,7 @@ pub enum Op {
         /// The process.
         node: Index,
         /// The command.
+        #[serde(deserialize_with = "command::deserialize")]
         command: Command,
     },
     /// Adds a network interface to processes, with an address in another network. If the operation is at time
