@@ -18,17 +18,17 @@
 //! # Source layout
 //!
 //! - Shared state, indexed through `by_member`: `log` (messages seen and cached payloads; it sends nothing),
-//!   `queue` (outgoing messages), `congestion` (per-member windows) and `relay/links` (link statistics).
+//!   `queue` (outgoing messages, under congestion control) and `relay/links` (link statistics).
 //! - First phases: `relay`, `push` and `collect`.
 //! - `repair` fetches missed messages, `reports` tracks delivery, and `unknown_origins` buffers messages from
 //!   unknown origins.
 //! - Coordination: `submit` (the command), `delivery` (receiving and delivering), `store_payload` (store
-//!   payloads), `queries` (queries) and `read` (public views).
+//!   payloads), `incoming_repair` (their arrival), `queries` (queries) and `read` (public views).
 
 mod by_member;
 mod collect;
-mod congestion;
 mod delivery;
+mod incoming_repair;
 mod log;
 mod push;
 mod queries;
@@ -68,6 +68,7 @@ use crate::wire::{
     ForwardTask, Gossip, Item, Message, Payload, Progress, PublishAck, Reconcile, State, States,
 };
 use collect::Collector;
+use incoming_repair::IncomingRepair;
 use log::Log;
 use log::cache::Handle;
 use push::Pushes;
@@ -79,7 +80,8 @@ use repair::Repairs;
 use reports::Reports;
 use unknown_origins::UnknownOriginBuffer;
 
-pub(crate) use congestion::Path;
+pub(crate) use incoming_repair::RepairSource;
+pub(crate) use queue::TransferBatch;
 pub use read::{Mark, Pending, Report, Usage};
 pub(crate) use store_payload::{DeliveryProgress, StorePayload, WritePacer};
 
@@ -123,8 +125,7 @@ pub(crate) struct Broadcast {
     unknown_origins: UnknownOriginBuffer,
     /// The store payloads (batches of KV or member map entries) received in this call, with their senders.
     arrived: VecDeque<(NodeId, Handle)>,
-    /// Until this time, this node expects more fragments of the store entries that it has requested.
-    repair_expected_until: Time,
+    incoming_repair: IncomingRepair,
     queries: DeliveredQueries,
     deadlines: Deadlines<Timer>,
     rng: Rng,
@@ -164,9 +165,16 @@ impl<'c> BroadcastCtx<'_, 'c> {
     /// Returns how long to wait for an acknowledgement from this member.
     fn timeout(&mut self, id: NodeId) -> Duration {
         // Without a round-trip sample, use a tenth of the probe timeout, which exceeds most round trips.
-        let fallback =
-            || self.peers.timeout().unwrap_or_else(|| self.cx.config.membership.probe_timeout / 10);
+        let fallback = || {
+            let usual = self.peers.timeout().unwrap_or_else(|| self.cx.config.membership.probe_timeout / 10);
+            usual.max(self.peers.unloaded_round_trip(id).unwrap_or_default() * 3 / 2)
+        };
         self.links.timeout(id, fallback) * self.cx.backoff
+    }
+
+    /// Returns the round trip to a member without queueing, or zero if it is unknown.
+    fn distance(&mut self, id: NodeId) -> Duration {
+        self.queue.unloaded_round_trip(id, self.peers).unwrap_or_default()
     }
 
     /// Sends a message to a member; does nothing if the member is not live, or is hidden.
@@ -221,7 +229,7 @@ impl Broadcast {
             reports: Reports::default(),
             unknown_origins: UnknownOriginBuffer::default(),
             arrived: VecDeque::new(),
-            repair_expected_until: Time::ZERO,
+            incoming_repair: IncomingRepair::default(),
             queries: DeliveredQueries::default(),
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Broadcast),
@@ -525,6 +533,22 @@ impl Broadcast {
         self.queue.blocked(now)
     }
 
+    /// Returns the members whose paths deliver short datagrams, but no long ones.
+    pub(crate) fn small_mtu_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.queue.small_mtu_peers()
+    }
+
+    /// Returns for how long this node has been missing broadcasts, or fetching store entries.
+    pub(crate) fn lag(&self, now: Time) -> Duration {
+        self.repair.longest_wait(&self.log, now).max(self.incoming_repair.duration(now))
+    }
+
+    /// Sends a part of a register transfer under the member's congestion window.
+    pub(crate) fn send_transfer(&mut self, to: NodeId, batch: TransferBatch, cx: &mut Ctx<'_>) {
+        // The receiver requests a dropped part again.
+        cx.stats.requests_ignored += u64::from(!self.queue.add_transfer(to, batch, cx.now));
+    }
+
     /// Charges the bytes that were added to a datagram for `receiver` to the rate limit.
     pub(crate) fn on_packed(&mut self, receiver: NodeId, bytes: usize) {
         self.queue.charge(receiver, bytes);
@@ -532,6 +556,9 @@ impl Broadcast {
 
     /// Adds the messages queued for `receiver` to a datagram. `push` returns whether a message fitted.
     pub(crate) fn pack(&mut self, receiver: NodeId, now: Time, push: impl FnMut(&Message<'_>) -> bool) {
-        self.queue.pack(receiver, &mut self.log.cache, now, push);
+        // A longer datagram might be lost, together with the messages that it already has.
+        if !self.queue.needs_short_datagrams(receiver, now) {
+            self.queue.pack(receiver, &mut self.log.cache, now, push);
+        }
     }
 }

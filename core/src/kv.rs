@@ -54,7 +54,7 @@ use crate::base::key::Key;
 use crate::base::limits::KV_RETURNS_TOLD_MAX;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::{Time, nanos};
-use crate::broadcast::{DeliveryProgress, StorePayload};
+use crate::broadcast::{DeliveryProgress, RepairSource, StorePayload};
 use crate::config::Config;
 use crate::context::Ctx;
 use crate::error::{ConfigError, Misbehavior};
@@ -140,6 +140,9 @@ pub(crate) struct Kv {
     /// Anti-entropy is suspended until this time, because the table was full.
     table_full_until: Time,
     postponement: postpone::Postponement,
+    /// The member whose entries are arriving, and when a payload last announced the end of its response.
+    repair_source: Option<NodeId>,
+    response_ended_at: Time,
     /// Whether peers run an older release, which retains fewer tombstones (rule D10). Updated only while this
     /// node has more tombstones than such a release retains.
     has_legacy_peers: bool,
@@ -177,6 +180,8 @@ impl Kv {
             continuation: None,
             table_full_until: Time::ZERO,
             postponement: postpone::Postponement::default(),
+            repair_source: None,
+            response_ended_at: Time::ZERO,
             has_legacy_peers: false,
             retention_notice_at: None,
             resurrections: (Time::ZERO, 0),
@@ -337,13 +342,27 @@ impl Kv {
 
     /// Decides whether anti-entropy must wait for arriving repairs or queued writes. Call it before each
     /// event that can start an exchange.
-    pub(crate) fn update_postponement(&mut self, is_being_repaired: bool, flow: DeliveryProgress, now: Time) {
-        let reason = if is_being_repaired {
+    pub(crate) fn update_postponement(
+        &mut self,
+        source: Option<RepairSource>,
+        flow: DeliveryProgress,
+        now: Time,
+    ) {
+        let source = source.filter(|source| source.last_fragment_at > self.response_ended_at);
+        self.repair_source = source.map(|source| source.id);
+
+        let reason = if source.is_some() {
             Some(postpone::Reason::Repair)
         } else {
             self.is_backlogged(flow).then_some(postpone::Reason::Backlog)
         };
         self.postponement.update(reason, now);
+    }
+
+    /// Whether the entries of a member other than `id` are arriving. An exchange with `id` would make it send
+    /// them too (rule C17).
+    pub(crate) fn is_repaired_by_another(&self, id: NodeId, now: Time) -> bool {
+        self.postponement.is_for_repair(now) && self.repair_source != Some(id)
     }
 
     fn is_postponed(&self, now: Time) -> bool {
@@ -469,6 +488,9 @@ impl Kv {
         }
 
         if let KvPurpose::Repair { has_more } = entries.purpose {
+            if has_more {
+                self.response_ended_at = cx.now;
+            }
             if is_new {
                 self.reset_matched_ranges();
                 // Schedule another exchange, because other members may have missed the same entries.

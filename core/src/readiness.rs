@@ -14,6 +14,8 @@ use crate::status::{QuorumState, Reason};
 /// The number of probe intervals without traffic that count as isolation if `isolation_periods` is 0.
 const DEFAULT_ISOLATION_PERIODS: u8 = 4;
 
+/// A member counts as lagging once it has been catching up for this long.
+const LAGGING_AFTER: Duration = Duration::from_secs(10);
 /// A peer counts as congested once data has waited this long for its congestion window.
 const CONGESTED_AFTER: Duration = Duration::from_secs(5);
 
@@ -79,6 +81,24 @@ impl Node {
     pub fn congested_peers(&self, now: Time) -> impl Iterator<Item = (NodeId, Duration)> {
         let blocked = self.subsystems.upper.get().broadcast.blocked_peers(now);
         blocked.filter(|(_, duration)| *duration >= CONGESTED_AFTER)
+    }
+
+    /// Returns for how long this member has been catching up on broadcasts or store entries that other
+    /// members have. Returns `None` unless that has lasted ten seconds.
+    ///
+    /// Local reads may be outdated meanwhile. Lag does not affect [`readiness`](Self::readiness).
+    #[must_use]
+    pub fn replication_lag(&self, now: Time) -> Option<Duration> {
+        Some(self.subsystems.upper.get().broadcast.lag(now)).filter(|lag| *lag >= LAGGING_AFTER)
+    }
+
+    /// Returns the members whose paths drop this member's long datagrams, but deliver those of 1,200 bytes.
+    ///
+    /// The node shortens its broadcasts and writes to them, but other traffic can still be lost. Lower
+    /// [`Config::mtu`] on all members. A small MTU does not affect [`readiness`](Self::readiness).
+    #[doc(alias("black hole", "PMTUD"))]
+    pub fn small_mtu_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.subsystems.upper.get().broadcast.small_mtu_peers()
     }
 
     /// Returns whether this member is ready at `now`. Use it to serve a readiness probe.

@@ -39,6 +39,7 @@ mod tests;
 mod transfer;
 
 use alloc::boxed::Box;
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -51,6 +52,7 @@ use crate::base::id::{NodeId, Slot};
 use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
+use crate::broadcast::TransferBatch;
 use crate::context::{Ctx, Signal};
 use crate::error::{ConfigError, Field, Rejected};
 use crate::quorum::RegisterReplicas;
@@ -100,11 +102,20 @@ struct ActiveState {
     inputs: Option<Inputs>,
     next_wake: Option<Time>,
     leave: Option<LeaveStage>,
+    /// The parts of transfers that this event has produced, for the send queues.
+    transfers: VecDeque<(NodeId, TransferBatch)>,
 }
 
 impl ActiveState {
     fn new(replica: Replica, rng: Rng) -> Self {
-        Self { protocol: Protocol::new(replica), rng, inputs: None, next_wake: None, leave: None }
+        Self {
+            protocol: Protocol::new(replica),
+            rng,
+            inputs: None,
+            next_wake: None,
+            leave: None,
+            transfers: VecDeque::new(),
+        }
     }
 }
 
@@ -158,6 +169,11 @@ impl Registers {
 
     pub(crate) fn next_wake(&self) -> Option<Time> {
         self.active.as_ref()?.next_wake
+    }
+
+    /// Removes and returns the next part of a transfer, with its receiver.
+    pub(crate) fn pop_transfer(&mut self) -> Option<(NodeId, TransferBatch)> {
+        self.active.as_mut()?.transfers.pop_front()
     }
 
     /// Returns the members of all replica sets in the local table of the current generation.
@@ -337,7 +353,7 @@ impl Registers {
     ) {
         let limits = if self.has_tiny_limits { &Limits::TINY } else { &Limits::DEFAULT };
         let had_table = self.has_table();
-        let ActiveState { protocol, rng, inputs, next_wake, leave } = self.activate();
+        let ActiveState { protocol, rng, inputs, next_wake, leave, transfers } = self.activate();
         let peers = services.peers;
 
         let generation = services.roster.roster_ref.known_generation();
@@ -379,7 +395,7 @@ impl Registers {
         let out = env.out;
         *inputs = Some(Inputs::new(services, cx));
         *next_wake = out.next_wake;
-        services.perform(out, rng, cx);
+        services.perform(out, transfers, rng, cx);
         if !had_table && self.has_table() {
             cx.signals.push(Signal::RegisterTableCreated);
         }

@@ -537,6 +537,11 @@ impl Subsystems {
         let (registers, services) = self.upper.get_mut().register_services(self.membership.peers());
         registers.follow(services, cx);
 
+        let UpperLayers { registers, broadcast, .. } = self.upper.get_mut();
+        while let Some((to, batch)) = registers.pop_transfer() {
+            broadcast.send_transfer(to, batch, cx);
+        }
+
         // The registers can make the leader step down, which the application must learn in the same event.
         if !cx.signals.is_empty() && cx.config.election.mode == ElectionMode::Lease {
             self.drain_signals(cx);

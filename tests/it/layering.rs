@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The modules of `core/src`, the lowest first.
-const CORE_LAYERS: [&str; 21] = [
+const CORE_LAYERS: [&str; 22] = [
     "base",
     "status",
     "wire",
@@ -17,6 +17,7 @@ const CORE_LAYERS: [&str; 21] = [
     "api",
     "state_file",
     "link",
+    "congestion",
     "context",
     "reconcile",
     "membership",

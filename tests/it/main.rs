@@ -39,3 +39,4 @@ mod support;
 mod sweep;
 mod testing;
 mod traffic;
+mod wide_area;

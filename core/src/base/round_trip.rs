@@ -47,23 +47,25 @@ impl RoundTrip {
     }
 }
 
-/// The most recent round-trip samples, each with the member that responded.
+/// The round trips without queueing to the members that have most recently answered a probe, in nanoseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RecentRoundTrips(VecDeque<(NodeId, u64)>);
 
 impl RecentRoundTrips {
-    const SAMPLES: usize = 16;
+    const MEMBERS: usize = 32;
 
+    /// Adds a sample. The estimate falls immediately, but at most doubles, because the ping may have queued.
     pub(crate) fn measure(&mut self, member: NodeId, sample: Duration) {
-        self.0.truncate(Self::SAMPLES - 1);
-        self.0.push_front((member, nanos(sample)));
+        let known = self.0.iter().position(|(id, _)| *id == member).and_then(|index| self.0.remove(index));
+        let longest = known.map_or(u64::MAX, |(_, estimate)| estimate.saturating_mul(2).max(1));
+
+        self.0.truncate(Self::MEMBERS - 1);
+        self.0.push_front((member, nanos(sample).min(longest)));
     }
 
-    /// Estimates the round-trip time to a member without queueing delay. For a member without samples, the
-    /// estimate is the longest sample of any member.
+    /// Returns the estimate for a member. That of another member would say nothing about its distance.
     pub(crate) fn unloaded(&self, member: NodeId) -> Option<Duration> {
-        let shortest = self.0.iter().filter(|(id, _)| *id == member).map(|(_, sample)| *sample).min();
-        shortest.or_else(|| self.0.iter().map(|(_, sample)| *sample).max()).map(Duration::from_nanos)
+        self.0.iter().find(|(id, _)| *id == member).map(|(_, estimate)| Duration::from_nanos(*estimate))
     }
 }
 
@@ -72,14 +74,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn member_without_samples_is_assumed_to_have_the_longest_round_trip() {
+    fn estimate_for_a_member_comes_only_from_its_own_samples() {
         let mut recent = RecentRoundTrips::default();
         for (member, millis) in [(1, 2), (2, 80), (1, 30)] {
             recent.measure(NodeId(member), Duration::from_millis(millis));
         }
 
-        assert_eq!(recent.unloaded(NodeId(1)), Some(Duration::from_millis(2)));
-        assert_eq!(recent.unloaded(NodeId(3)), Some(Duration::from_millis(80)));
+        assert_eq!(recent.unloaded(NodeId(1)), Some(Duration::from_millis(4)));
+        assert_eq!(recent.unloaded(NodeId(3)), None);
     }
 
     #[test]

@@ -68,8 +68,12 @@ impl Broadcast {
                 let has_selected_receivers =
                     matches!(task, ForwardTask::Relay { arc, .. } if arc.first == arc.last);
                 if has_selected_receivers && !id.is_broadcast() {
-                    let timeout = cx.config.broadcast.request_timeout * 2;
-                    self.repair_expected_until = if whole.is_some() { cx.now } else { cx.now + timeout };
+                    let round_trip = peers.unloaded_round_trip(from.id).unwrap_or_default();
+                    let timeout = (cx.config.broadcast.request_timeout * 2).max(round_trip * 3);
+                    match whole {
+                        Some(_) => self.incoming_repair.on_payload(from.id, fragment.count, cx.now),
+                        None => self.incoming_repair.on_fragment(from.id, timeout, cx.now),
+                    }
                 }
 
                 match whole.as_deref().map(Item::read) {
@@ -148,7 +152,7 @@ impl Broadcast {
                 }
 
                 self.run_forward_task(from, id, task, Some(handle), peers, cx);
-                self.log.evict(&cx.config.broadcast);
+                self.log.evict(cx);
             }
             InsertResult::Known => {
                 cx.stats.broadcasts_duplicate += 1;
@@ -316,6 +320,6 @@ impl Broadcast {
     pub(crate) fn on_stored(&mut self, serial: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.log.on_stored(serial, cx);
         self.process_events(peers, cx);
-        self.log.evict(&cx.config.broadcast);
+        self.log.evict(cx);
     }
 }

@@ -9,18 +9,19 @@
 //! The log sends nothing and uses no randomness. Changes produce [`Event`]s, which the caller pops in order.
 //!
 //! Files: [`epoch`] (one epoch), [`seen`] (sequence numbers), [`ages`] (times), [`cache`] (payloads),
-//! [`reassembly`] (fragmented items), [`disk`] (the persisted seen set), [`store_payloads`] (data relayed for
+//! [`eviction`], [`reassembly`] (fragmented items), [`disk`] (the persisted seen set), [`store_payloads`] (data relayed for
 //! other subsystems).
 
 mod ages;
 pub(super) mod cache;
 mod disk;
 mod epoch;
+mod eviction;
 mod reassembly;
 pub(super) mod seen;
 mod store_payloads;
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -66,6 +67,8 @@ pub(super) struct Log {
     absent: VecDeque<NodeId>,
     /// The origin with the most cached bytes, and an upper bound on the bytes of any other origin.
     largest: (NodeId, usize),
+    /// The epochs and numbers of the local messages that a member may be missing, and until when that matters.
+    needed: BTreeMap<(u64, u64), Time>,
     pub(super) cache: Cache,
     pub(super) reassembly: Reassembly,
     pub(super) store_payloads: StorePayloads,
@@ -124,6 +127,7 @@ impl Log {
             origins: ByMember::default(),
             absent: VecDeque::new(),
             largest: (me, 0),
+            needed: BTreeMap::new(),
             cache: Cache::default(),
             reassembly: Reassembly::new(),
             store_payloads: StorePayloads::default(),
@@ -562,57 +566,6 @@ impl Log {
         self.disk.mark_dirty();
         self.release(origin, cx);
         self.write_ahead(cx);
-    }
-
-    /// Evicts broadcasts until they fit in the cache (rule C5).
-    pub(super) fn evict(&mut self, settings: &BroadcastConfig) {
-        let bytes_max = settings.cache_bytes_max as usize;
-        // A small cache may hold fewer messages than there are origins. Equal shares per origin would then
-        // evict the newest messages, so evict by age.
-        while settings.is_compact()
-            && self.cache.bytes() > bytes_max
-            && self.cache.oldest_evictable_origin().is_some_and(|origin| self.evict_oldest(origin))
-        {}
-        self.shrink(bytes_max);
-    }
-
-    /// Evicts broadcasts until they take at most `bytes_max` bytes. Keeps undelivered messages, and local
-    /// messages whose initial dissemination is still running.
-    fn shrink(&mut self, bytes_max: usize) {
-        while self.cache.bytes() > bytes_max {
-            let (largest, others) = self.largest;
-            let bytes = self.origins.get(largest).map_or(0, |known| known.bytes);
-            if (bytes == 0 || bytes < others || !self.evict_oldest(largest)) && !self.evict_from_largest() {
-                return;
-            }
-        }
-    }
-
-    /// Evicts one payload: the oldest of the origin with the most cached bytes. Skips origins that have
-    /// nothing evictable.
-    fn evict_from_largest(&mut self) -> bool {
-        let mut by_bytes: Vec<(usize, NodeId)> =
-            self.origins.iter().map(|(origin, known)| (known.bytes, origin)).collect();
-        by_bytes.sort_unstable_by(|one, other| other.cmp(one));
-        let second = by_bytes.get(1).map_or(0, |(bytes, _)| *bytes);
-        self.largest = by_bytes.first().map_or((self.me, 0), |(_, origin)| (*origin, second));
-        by_bytes.into_iter().take_while(|(bytes, _)| *bytes > 0).any(|(_, origin)| self.evict_oldest(origin))
-    }
-
-    /// Evicts the oldest evictable payload of an origin. Returns false if there is none.
-    fn evict_oldest(&mut self, origin: NodeId) -> bool {
-        let Some(known) = self.origins.get_mut(origin) else { return false };
-        for epoch in &mut known.epochs {
-            let evictable = epoch.cached.iter().position(|(_, handle)| self.cache.is_evictable(*handle));
-            let Some((seq, handle)) = evictable.and_then(|index| epoch.cached.remove(index)) else {
-                continue;
-            };
-            epoch.uncached.add(seq, seq);
-            epoch.trim_uncached();
-            self.drop_payload(origin, handle);
-            return true;
-        }
-        false
     }
 
     /// Removes a payload that its epoch does not list any more.

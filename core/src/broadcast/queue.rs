@@ -4,7 +4,7 @@
 //! too. A message that closely follows another one waits a moment, so that a flood shares datagrams.
 //!
 //! Each member's congestion window limits its payloads. A token bucket limits their sum to `rate_bytes_max`,
-//! and the members take turns when it is empty.
+//! and the members take turns when it is empty. Register transfers share the window, but not the bucket.
 
 mod peer;
 
@@ -24,9 +24,10 @@ use crate::base::time::{Time, nanos};
 use crate::config::BroadcastConfig;
 use crate::context::Ctx;
 use crate::membership::Peers;
-use crate::wire::{ForwardTask, Message, Progress, PublishAck, put_progress};
+use crate::wire::{ForwardTask, Message, Progress, PublishAck, SHORT_DATAGRAM_BYTES, put_progress};
 use peer::{MarkerTags, PeerQueue, UNBLOCKED_AFTER};
 
+pub(crate) use peer::TransferBatch;
 pub(super) use peer::{Transmission, TransmissionStatus};
 
 /// The queues of all members.
@@ -69,6 +70,10 @@ const BURST_DIVISOR: i64 = 8;
 /// How long datagrams to a member are not batched after that member has missed data.
 const BATCHING_PAUSE: Duration = Duration::from_secs(10);
 
+/// The number of datagrams of register transfers that may wait for one member. It covers the largest
+/// window of the receiver's requests.
+const TRANSFER_BATCHES_MAX: usize = 2_560;
+
 /// The time to wait for tokens when there are none.
 const REFILL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -83,6 +88,8 @@ const HIGH_LOAD_COALESCE_INTERVAL: Duration = Duration::from_micros(2_500);
 /// The maximum number of acknowledgements in one message. If a member falls silent during a flood, so many
 /// can accumulate that they would overflow the message's length field.
 const ACKS_MAX: usize = 256;
+/// This many markers fill a long datagram up to the default MTU.
+const PADDING_MARKERS_MAX: usize = 12;
 
 /// The search for a duplicate covers this many transmissions at the end of a queue.
 const DUPLICATE_SEARCH_DEPTH: usize = 64;
@@ -208,6 +215,16 @@ impl Queue {
         at
     }
 
+    /// Queues a datagram of a register transfer. Returns false if too many are waiting.
+    pub(super) fn add_transfer(&mut self, to: NodeId, batch: TransferBatch, now: Time) -> bool {
+        let transfers = &mut self.wake(to, now).transfers;
+        let has_room = transfers.len() < TRANSFER_BATCHES_MAX;
+        if has_room {
+            transfers.push_back(batch);
+        }
+        has_room
+    }
+
     /// Makes the queue of a member due at this time, at the latest.
     fn wake(&mut self, to: NodeId, at: Time) -> &mut PeerQueue {
         self.peer(to, at, |_| (Time::ZERO, Duration::ZERO))
@@ -216,6 +233,22 @@ impl Queue {
     /// Returns the number of transmissions that wait for a member.
     pub(super) fn backlog(&self, to: NodeId) -> usize {
         self.peers.get(to).map_or(0, |peer| peer.transmissions.len())
+    }
+
+    /// Returns the round trip to a member without queueing, if its path or a probe has measured it.
+    pub(super) fn unloaded_round_trip(&mut self, to: NodeId, peers: Peers<'_>) -> Option<Duration> {
+        let measured = self.peers.get_mut(to).and_then(|peer| peer.path.unloaded_round_trip());
+        measured.or_else(|| peers.unloaded_round_trip(to))
+    }
+
+    /// Whether the transmission with this number is still in the queue.
+    pub(super) fn is_queued(&self, to: NodeId, number: u64) -> bool {
+        self.peers.get(to).is_some_and(|peer| (peer.path.transmissions() + 1..=peer.last()).contains(&number))
+    }
+
+    /// Whether the path to a member has not found its capacity yet.
+    pub(super) fn is_ramping_up(&self, to: NodeId) -> bool {
+        self.peers.get(to).is_some_and(|peer| peer.path.is_ramping_up())
     }
 
     /// Returns the number of the last transmission that was queued for a member.
@@ -274,7 +307,7 @@ impl Queue {
         index > 0 && peer.transmissions.get_mut(index).and_then(|slot| slot.take_if(has_tag)).is_some()
     }
 
-    /// Returns the round trip if this acknowledgement echoes a marker (a congestion control probe).
+    /// Returns the round trip if this acknowledgement echoes a marker.
     pub(super) fn on_marker_echo(
         &mut self,
         from: NodeId,
@@ -286,10 +319,10 @@ impl Queue {
         peer.path.seed_round_trip(|| peers.unloaded_round_trip(from));
 
         let was_blocked = !peer.path.is_open(now);
-        let round_trip = peer.path.on_marker_echo(tag, self.due.len(), now)?;
+        let round_trip = peer.on_marker_echo(tag, self.due.len(), now)?;
 
         // Data that is only delayed for coalescing keeps its send time.
-        if was_blocked && !peer.transmissions.is_empty() {
+        if was_blocked && peer.has_data() {
             let at = peer.path.next_wake(true);
             self.wake(from, at.max(now));
         }
@@ -398,6 +431,25 @@ impl Queue {
         self.peers.get_or_default(to).unbatched_until = now + BATCHING_PAUSE;
     }
 
+    /// Handles a message that was lost repeatedly, perhaps because its datagrams were too long.
+    pub(super) fn on_repeated_loss(&mut self, to: NodeId, now: Time) {
+        self.suspend_batching(to, now);
+
+        // The markers of a busy path show whether the size matters.
+        let peer = self.peers.get_or_default(to);
+        if !peer.path.is_busy() {
+            peer.try_short_datagrams(now);
+        }
+    }
+
+    pub(super) fn needs_short_datagrams(&self, to: NodeId, now: Time) -> bool {
+        self.peers.get(to).is_some_and(|peer| now < peer.short_until)
+    }
+
+    pub(super) fn small_mtu_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.iter().filter(|(_, peer)| peer.path.drops_long_datagrams()).map(|(id, _)| id)
+    }
+
     /// Returns the addresses for which a driver may batch the datagrams that were produced at `now`.
     pub(super) fn batch_receivers(&self, now: Time) -> &[SocketAddr] {
         if self.batchable.1 == now { &self.batchable.0 } else { &[] }
@@ -434,20 +486,12 @@ impl Queue {
                 self.batchable.0.push(addr);
             }
 
-            while self.may_send(to, cx.now) {
-                let now = cx.now;
-                let mut datagram = cx.datagram(addr, to);
-                self.pack(to, cache, now, |message| datagram.push(message));
-                if datagram.is_empty() {
-                    break;
-                }
-                let len = datagram.len();
-                datagram.send();
-                self.charge(to, len);
-            }
+            while self.may_send(to, cx.now) && self.send_datagram(to, addr, cache, cx) {}
 
             let Some(peer) = self.peers.get(to) else { continue };
-            let is_idle = peer.due.is_none() && peer.unbatched_until <= cx.now && peer.path.is_unused();
+            let is_idle = peer.due.is_none()
+                && peer.unbatched_until.max(peer.short_until) <= cx.now
+                && peer.path.is_unused();
             if peer.due.is_some_and(|due| due <= cx.now) {
                 next_receiver = next_receiver.or(Some(to));
             } else if is_idle && cx.config.broadcast.is_compact() {
@@ -458,11 +502,51 @@ impl Queue {
         self.next_receiver = next_receiver.unwrap_or(self.next_receiver);
     }
 
+    /// Sends one datagram to a member. Returns false if nothing may be sent.
+    fn send_datagram(&mut self, to: NodeId, addr: SocketAddr, cache: &mut Cache, cx: &mut Ctx<'_>) -> bool {
+        let now = cx.now;
+        let mut datagram = cx.datagram(addr, to);
+        if self.needs_short_datagrams(to, now) {
+            datagram.limit(SHORT_DATAGRAM_BYTES);
+        }
+
+        let mut is_transfer = false;
+        self.pack(to, cache, now, |message| {
+            let fits = datagram.push(message);
+            is_transfer |= fits && matches!(message, Message::Registers(_));
+            fits
+        });
+        if datagram.is_empty() {
+            return false;
+        }
+
+        // A marker can displace a message, and then only the datagrams without one would be too long. Pad a
+        // test of the MTU with copies of its marker.
+        if datagram.len() > SHORT_DATAGRAM_BYTES
+            && let Some(tag) = self.peers.get(to).and_then(|peer| peer.path.test_marker(now))
+        {
+            for _ in 0..PADDING_MARKERS_MAX {
+                datagram.push(&peer::marker(to, tag));
+            }
+        }
+
+        let len = datagram.len();
+        datagram.send();
+        if let Some(peer) = self.peers.get_mut(to) {
+            peer.path.on_datagram(len, now);
+        }
+        if !is_transfer {
+            self.charge(to, len);
+        }
+        true
+    }
+
     /// Whether a member's queue may send now. Acknowledgements bypass the rate limit, because delaying them
     /// causes retransmissions.
     fn may_send(&self, to: NodeId, now: Time) -> bool {
         self.peers.get(to).is_some_and(|peer| {
-            peer.due.is_some_and(|due| due <= now) && (self.tokens > 0 || !peer.acks.is_empty())
+            let bypasses_limit = !peer.acks.is_empty() || !peer.transfers.is_empty();
+            peer.due.is_some_and(|due| due <= now) && (self.tokens > 0 || bypasses_limit)
         })
     }
 
@@ -497,16 +581,18 @@ impl Queue {
             peer.path.on_unreachable(now);
         }
 
-        // A congestion control probe that did not fit into the previous datagram goes first.
+        // A marker that did not fit into the previous datagram goes first.
         peer.pack_marker(to, &mut self.tags, now, &mut push);
-        if self.tokens > 0 {
+        let has_tokens = self.tokens > 0;
+        peer.pack_transfer(has_tokens, now, &mut push);
+        if has_tokens {
             peer.pack_payloads(to, cache, now, &mut push);
         }
         peer.pack_marker(to, &mut self.tags, now, &mut push);
         self.transmissions -= queued - peer.transmissions.len();
 
-        // The queue stays due while it can send more. Otherwise it waits until a congestion control probe is
-        // answered or the next probe is due.
+        // The queue stays due while it can send more. Otherwise it waits for an echo, or until the next marker
+        // is due.
         let next = peer.next_wake();
         if peer.acks.is_empty() && next.is_none_or(|next| next > now) && next != peer.due {
             if let Some(due) = core::mem::replace(&mut peer.due, next) {

@@ -401,7 +401,10 @@ impl Relay {
         if !child.has_message
             && let Some(task) = self.tasks.get_mut(child.task)
         {
-            task.slowest_ack = task.slowest_ack.max(bcx.cx.now.since(child.sent));
+            let distance = bcx.distance(from);
+            task.longest_delay =
+                task.longest_delay.max(bcx.cx.now.since(child.sent).saturating_sub(distance));
+            self.window.on_distance(distance);
         }
 
         let awaits_only_delegate = child.awaits_only_delegate;
@@ -515,13 +518,19 @@ impl Relay {
         self.latency = sent.map_or(self.latency, |sent| bcx.cx.now.since(sent));
         bcx.log.cache.release(task.handle);
 
+        if let Payload::Broadcast(id) = task.id
+            && task.open > 0
+        {
+            bcx.log.mark_needed(id, bcx.cx);
+        }
+
         if let Some((len, since)) = window_entry {
             if task.open > 0 && task.id.is_broadcast() {
                 self.window.on_late(task.offset, bcx.cx.now);
             }
 
             // A relay tree is up to three round trips deep.
-            let in_transit = bcx.peers.timeout().unwrap_or_default() * 3;
+            let in_transit = bcx.peers.timeout().unwrap_or_default().max(self.window.longest_distance()) * 3;
             let waited = bcx.cx.now.since(since).saturating_sub(in_transit);
             self.window.close(len, waited, bcx.settings().pending_bytes_max as usize);
         }
@@ -548,6 +557,11 @@ impl Relay {
         if let Some(task) = self.tasks.remove(index) {
             if let Some(outcome) = task.outcome() {
                 self.stall.record(outcome, bcx.cx.now);
+            }
+            match task.id {
+                Payload::Broadcast(id) if task.ack_count.missing.is_empty() => bcx.log.mark_received(id),
+                Payload::Broadcast(id) => bcx.log.mark_needed(id, bcx.cx),
+                Payload::StoreWrite(_) => {}
             }
             self.events.push_back(Event::Ended { id: task.id });
             self.window.on_ended(task.offset);

@@ -25,8 +25,8 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::log::Epoch;
 use super::log::seen::Ranges;
+use super::log::{Epoch, Log};
 use super::{BroadcastCtx, Timer};
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
@@ -533,6 +533,14 @@ impl Repairs {
     pub(super) fn forget(&mut self, origin: NodeId) {
         self.marks.set(origin, None);
         self.schedules.retain(|(of, _), _| *of != origin);
+    }
+
+    /// Returns for how long the oldest message that is being requested has been missing.
+    pub(super) fn longest_wait(&self, log: &Log, now: Time) -> Duration {
+        let requested = self.schedules.iter().filter(|(_, schedule)| schedule.due < Time::MAX);
+        let epochs = requested.filter_map(|((origin, epoch), _)| log.get(*origin, *epoch));
+        let ages = epochs.filter_map(|known| Some(known.ages.age_of(known.seen.missing().first()?, now)));
+        ages.max().unwrap_or_default().min(log.time_since_join(now))
     }
 
     /// Returns the number of epochs whose missing messages are being requested.

@@ -5,8 +5,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Broadcast;
 use super::log::cache::NewMessage;
+use super::{Broadcast, RepairSource};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
@@ -45,6 +45,11 @@ const BACKLOG_LATENCY: Duration = Duration::from_millis(500);
 impl DeliveryProgress {
     pub(crate) fn is_backlogged(self) -> bool {
         self.in_flight > 1 && self.latency >= BACKLOG_LATENCY
+    }
+
+    /// Returns the progress as it applies to a full payload, which gains nothing from waiting for more writes.
+    pub(crate) const fn for_full_payload(self) -> Self {
+        Self { in_flight: 0, ..self }
     }
 
     /// Returns the interval between payloads, which keeps about four in flight in a slow cluster.
@@ -128,10 +133,9 @@ impl Broadcast {
         self.queue.repair_delay(to, cx.now) > cx.config.broadcast.request_timeout / 2
     }
 
-    /// Whether requested store entries are still arriving. Another request would fetch the same entries
-    /// again.
-    pub(crate) fn is_being_repaired(&self, now: Time) -> bool {
-        now < self.repair_expected_until
+    /// Returns the member whose store entries are still arriving. Another request would fetch them again.
+    pub(crate) fn repair_source(&self, now: Time) -> Option<RepairSource> {
+        self.incoming_repair.source(now)
     }
 
     /// Evicts store payloads that exceed their cache budget. The store must first read all received payloads.

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::entry::Entry;
+use super::table::{Table, id_of};
 use super::{Kv, Timer};
 use crate::base::id::NodeId;
 use crate::base::key::Key;
@@ -24,24 +25,85 @@ pub(super) const RESPONSE_BYTES_MAX: usize = 256 * 1_024;
 /// A requested entry, with the id that anti-entropy uses for its key.
 pub(super) type RequestedEntry<'a> = (NodeId, (&'a Key, &'a Entry));
 
+/// An entry up to this size counts as small.
+const SMALL_ENTRY_BYTES: usize = 512;
+
+/// The queues of unsent keys, which take turns. An import in one of them therefore does not
+/// delay the renewal of a TTL, nor a small write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lane {
+    Expiring,
+    Small,
+    Bulk,
+}
+
+const LANES: usize = 3;
+
+impl Lane {
+    fn of(key: &Key, entry: &Entry) -> Self {
+        if entry.is_value() && entry.until < Time::MAX {
+            Self::Expiring
+        } else if entry.bytes(key) <= SMALL_ENTRY_BYTES {
+            Self::Small
+        } else {
+            Self::Bulk
+        }
+    }
+}
+
 /// Keys that were written locally and have not been sent. Only the last write of each key is sent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct UnsentWrites {
     keys: BTreeSet<Key>,
-    /// The unsent keys, ordered by their first unsent write, so that a busy key cannot starve other keys.
-    order: VecDeque<Key>,
+    /// The unsent keys of each lane, ordered by their first unsent write, so that a busy key cannot starve
+    /// other keys. Each has the size of that write.
+    lanes: [VecDeque<(Key, usize)>; LANES],
+    bytes: usize,
+    /// The lane that is served next.
+    turn: usize,
     pace: WritePacer,
 }
 
 impl UnsentWrites {
-    pub(super) fn push(&mut self, key: Key) {
-        if self.keys.insert(key.clone()) {
-            self.order.push_back(key);
+    pub(super) fn push(&mut self, key: Key, table: &Table) {
+        if let Some(entry) = table.get(key.as_str())
+            && self.keys.insert(key.clone())
+        {
+            let bytes = entry.bytes(&key);
+            self.bytes += bytes;
+            self.lanes[Lane::of(&key, entry) as usize].push_back((key, bytes));
         }
     }
 
+    /// Returns the lane whose turn it is, unless all are empty.
+    fn next_lane(&self) -> Option<usize> {
+        (0..LANES).map(|offset| (self.turn + offset) % LANES).find(|lane| !self.lanes[*lane].is_empty())
+    }
+
+    fn peek(&self) -> Option<&Key> {
+        self.lanes[self.next_lane()?].front().map(|(key, _)| key)
+    }
+
     fn pop(&mut self) -> Option<Key> {
-        self.order.pop_front().inspect(|key| _ = self.keys.remove(key))
+        let lane = self.next_lane()?;
+        let (key, bytes) = self.lanes[lane].pop_front()?;
+        self.turn = lane + 1;
+        self.bytes -= bytes;
+        self.keys.remove(&key);
+        Some(key)
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(&Key) -> bool) {
+        self.keys.retain(&is_kept);
+        for lane in &mut self.lanes {
+            lane.retain(|(key, _)| is_kept(key));
+        }
+        self.bytes = self.lanes.iter().flatten().map(|(_, bytes)| bytes).sum();
+    }
+
+    /// Adapts the pacing to the backlog. Only a payload that is not full can gain from waiting.
+    const fn progress(&self, flow: DeliveryProgress) -> DeliveryProgress {
+        if self.bytes >= WRITE_PAYLOAD_BYTES { flow.for_full_payload() } else { flow }
     }
 }
 
@@ -54,8 +116,8 @@ impl Kv {
     /// Whether local writes are waiting so long to be sent that anti-entropy would transfer them a second
     /// time.
     pub(super) fn is_backlogged(&self, flow: DeliveryProgress) -> bool {
-        let is_compared = |key| !self.comparison.recent_changes().has(super::table::id_of(key));
-        self.unsent.order.front().is_some_and(is_compared) || flow.is_backlogged()
+        let mut oldest = self.unsent.lanes.iter().filter_map(VecDeque::front);
+        oldest.any(|(key, _)| !self.comparison.recent_changes().has(id_of(key))) || flow.is_backlogged()
     }
 
     /// Removes and returns the next payload for the relay.
@@ -68,9 +130,8 @@ impl Kv {
     pub(crate) fn flush(&mut self, flow: DeliveryProgress, peers: Peers<'_>, cx: &Ctx<'_>) {
         // Drop the unsent keys whose tombstones were evicted. Otherwise the queue could grow beyond the
         // table's quota.
-        if self.unsent.order.len() > 2 * (self.table.len() + self.table.tombstone_count()) {
-            self.unsent.keys.retain(|key| self.table.get(key.as_str()).is_some());
-            self.unsent.order.retain(|key| self.unsent.keys.contains(key));
+        if self.unsent.keys.len() > 2 * (self.table.len() + self.table.tombstone_count()) {
+            self.unsent.retain(|key| self.table.get(key.as_str()).is_some());
         }
 
         if self.unsent.keys.is_empty() || peers.may_publish().is_err() {
@@ -78,16 +139,19 @@ impl Kv {
         }
         if peers.receivers().next().is_none() {
             // A member that joins later gets the entries through anti-entropy.
-            self.unsent.order.clear();
-            return self.unsent.keys.clear();
+            return self.unsent.retain(|_| false);
         }
 
-        if self.unsent.pace.allows(flow, cx.now) {
+        if self.unsent.pace.allows(self.unsent.progress(flow), cx.now) {
             let writer = self.pack_unsent(cx.now);
             self.enqueue(writer, None);
         }
         if !self.unsent.keys.is_empty() {
-            self.deadlines.arm_by(Timer::Flush, self.unsent.pace.next(flow, cx.now), cx.now);
+            self.deadlines.arm_by(
+                Timer::Flush,
+                self.unsent.pace.next(self.unsent.progress(flow), cx.now),
+                cx.now,
+            );
         }
     }
 
@@ -99,7 +163,7 @@ impl Kv {
                 writer.push(&entry.item(&key, now));
             }
 
-            let next = self.unsent.order.front().and_then(|key| Some((key, self.table.get(key.as_str())?)));
+            let next = self.unsent.peek().and_then(|key| Some((key, self.table.get(key.as_str())?)));
             if next.is_some_and(|(key, entry)| writer.len() + entry.bytes(key) > WRITE_PAYLOAD_BYTES) {
                 break;
             }

@@ -108,7 +108,7 @@ impl Kv {
             self.table.set(&key, entry);
             self.changes.push(key.clone());
             self.on_changed(&key, KvPurpose::Fresh, cx);
-            self.unsent.push(key);
+            self.unsent.push(key, &self.table);
         }
 
         self.has_written = true;

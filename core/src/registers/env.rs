@@ -17,11 +17,13 @@ use crate::base::limits::FENCES_MAX;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::config::RegistersConfig;
+use crate::congestion;
 use crate::membership::Attempt;
 
-/// The bytes of requests or entries that may be in flight to one member. It equals the initial congestion
-/// window. Anything larger is downloaded under congestion control.
-pub(super) const WINDOW_BYTES: usize = 16 * 1_024;
+/// The bytes of requests or entries that may be in flight to one member. Anything larger is downloaded under
+/// congestion control.
+#[expect(clippy::cast_possible_truncation, reason = "the window is small")]
+pub(super) const WINDOW_BYTES: usize = congestion::WINDOW_INITIAL as usize;
 
 /// The local view of the other members and their locks.
 pub(super) trait Directory {
@@ -30,6 +32,9 @@ pub(super) trait Directory {
 
     /// Returns whether a member is known to run a release without registers.
     fn has_old_release(&self, id: NodeId) -> bool;
+
+    /// Returns the round trip to a member without queueing, if a probe has measured it.
+    fn unloaded_round_trip(&self, id: NodeId) -> Option<Duration>;
 
     /// Returns the known members that advertise a table, in any state and of any generation.
     fn table_holders(&self) -> Vec<NodeId>;
@@ -88,6 +93,8 @@ impl Limits {
 #[derive(Debug, Default)]
 pub(super) struct Output {
     pub(super) messages: Vec<(NodeId, Message, Attempt)>,
+    /// The messages of transfers, which wait for the congestion window.
+    pub(super) bulk: Vec<(NodeId, Message, Attempt)>,
     /// The messages from this node to itself.
     pub(super) loopback: VecDeque<Message>,
     pub(super) notices: Vec<Notice<'static>>,
@@ -149,6 +156,15 @@ impl Env<'_> {
 
     pub(super) fn send(&mut self, to: NodeId, message: Message) {
         self.send_attempt(to, message, Attempt::First);
+    }
+
+    /// Sends a response under the congestion window, unless it must return through a forwarder.
+    pub(super) fn send_bulk(&mut self, to: NodeId, message: Message) {
+        if to == self.me || self.is_forwarded {
+            self.send(to, message);
+        } else {
+            self.out.bulk.push((to, message, Attempt::First));
+        }
     }
 
     pub(super) fn send_attempt(&mut self, to: NodeId, message: Message, attempt: Attempt) {

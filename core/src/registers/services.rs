@@ -1,7 +1,8 @@
 //! The other subsystems, as the registers use them.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::codec::Codec as _;
 use super::env::{Directory, Output};
@@ -11,6 +12,7 @@ use crate::api::roster::Roster;
 use crate::base::id::NodeId;
 use crate::base::limits::REPLICAS_MAX;
 use crate::base::rng::Rng;
+use crate::broadcast::TransferBatch;
 use crate::context::{Ctx, Signal};
 use crate::election::Election;
 use crate::locks::Locks;
@@ -67,9 +69,25 @@ impl<'a> Services<'a> {
     }
 
     /// Turns the effects of a step into actions and signals.
-    pub(super) fn perform(self, out: Output, rng: &mut Rng, cx: &mut Ctx<'_>) {
+    pub(super) fn perform(
+        self,
+        out: Output,
+        transfers: &mut VecDeque<(NodeId, TransferBatch)>,
+        rng: &mut Rng,
+        cx: &mut Ctx<'_>,
+    ) {
         if self.peers.is_running() {
-            self.send(&out.messages, rng, cx);
+            for (id, attempt, bytes) in batches(&out.messages) {
+                self.send(id, &bytes, attempt, rng, cx);
+            }
+            for (id, attempt, bytes) in batches(&out.bulk) {
+                // The send queue reaches only visible members, and only directly.
+                if self.peers.receiver(id).is_some() && self.peers.intermediary_for(id).is_none() {
+                    transfers.push_back((id, TransferBatch { origin: self.origin(), bytes }));
+                } else {
+                    self.send(id, &bytes, attempt, rng, cx);
+                }
+            }
         }
 
         // Notices precede the write, so that a driver can back up a table before it is replaced.
@@ -90,28 +108,29 @@ impl<'a> Services<'a> {
         }
     }
 
-    /// Sends messages. Those for the same member share datagrams, and keep their order.
-    fn send(self, messages: &[(NodeId, Message, Attempt)], rng: &mut Rng, cx: &mut Ctx<'_>) {
-        let mut batches: Vec<(NodeId, Attempt, Vec<u8>)> = Vec::new();
-        for (to, message, attempt) in messages {
-            let framed = message.encode().encode();
-            match batches.iter_mut().rfind(|(receiver, ..)| receiver == to) {
-                Some((_, other, bytes))
-                    if other == attempt && bytes.len() + framed.len() <= REGISTER_BATCH_BYTES =>
-                {
-                    bytes.extend(framed);
-                }
-                Some(_) | None => batches.push((*to, *attempt, framed)),
-            }
-        }
-
-        for (id, attempt, bytes) in batches {
-            if let Some(addr) = self.peers.live_addr(id) {
-                let batch = RegisterBatch { origin: self.origin(), bytes: &bytes };
-                self.peers.send(Peer { id, addr }, &batch.into(), attempt, rng, cx);
-            }
+    fn send(self, id: NodeId, bytes: &[u8], attempt: Attempt, rng: &mut Rng, cx: &mut Ctx<'_>) {
+        if let Some(addr) = self.peers.live_addr(id) {
+            let batch = RegisterBatch { origin: self.origin(), bytes };
+            self.peers.send(Peer { id, addr }, &batch.into(), attempt, rng, cx);
         }
     }
+}
+
+/// Encodes messages. Those for the same member share datagrams, and keep their order.
+fn batches(messages: &[(NodeId, Message, Attempt)]) -> Vec<(NodeId, Attempt, Vec<u8>)> {
+    let mut batches: Vec<(NodeId, Attempt, Vec<u8>)> = Vec::new();
+    for (to, message, attempt) in messages {
+        let framed = message.encode().encode();
+        match batches.iter_mut().rfind(|(receiver, ..)| receiver == to) {
+            Some((_, other, bytes))
+                if other == attempt && bytes.len() + framed.len() <= REGISTER_BATCH_BYTES =>
+            {
+                bytes.extend(framed);
+            }
+            Some(_) | None => batches.push((*to, *attempt, framed)),
+        }
+    }
+    batches
 }
 
 impl Directory for Services<'_> {
@@ -121,6 +140,10 @@ impl Directory for Services<'_> {
 
     fn has_old_release(&self, id: NodeId) -> bool {
         !self.peers.supports(id, Capability::Registers) && self.peers.has_record(id)
+    }
+
+    fn unloaded_round_trip(&self, id: NodeId) -> Option<Duration> {
+        self.peers.unloaded_round_trip(id)
     }
 
     fn table_holders(&self) -> Vec<NodeId> {

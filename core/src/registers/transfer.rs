@@ -1,7 +1,8 @@
 //! Bulk transfers of snapshots, log entries and lists.
 //!
-//! The source keeps an immutable copy of the bytes. The receiver requests the parts as fast as a congestion
-//! window allows (rule C16), and requests a part again once a later request has been answered.
+//! The source keeps an immutable copy of the bytes, and sends the parts under the congestion window that all
+//! its data for the receiver shares (rule C16). The receiver requests a part again once a later request has
+//! been answered. It paces its requests too, because forwarders and earlier releases respond immediately.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -17,7 +18,7 @@ use super::message::{Blob, FETCH_PARTS_MAX, Message, Stamp, Transfer};
 use crate::base::id::NodeId;
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
-use crate::broadcast::Path;
+use crate::congestion::Path;
 use crate::membership::Attempt;
 
 /// The maximum size of a transfer. It exceeds a snapshot with the largest quota and all fences.
@@ -130,10 +131,13 @@ impl Uploads {
 
         for &index in parts {
             if let Some(bytes) = upload.bytes.chunks(FRAGMENT_BYTES).nth(index) {
-                env.send(from, Message::Transfer(Transfer::Part { handle, index, bytes: bytes.to_vec() }));
+                env.send_bulk(
+                    from,
+                    Message::Transfer(Transfer::Part { handle, index, bytes: bytes.to_vec() }),
+                );
             }
         }
-        env.send(from, Message::Transfer(Transfer::Echo { handle, tag }));
+        env.send_bulk(from, Message::Transfer(Transfer::Echo { handle, tag }));
     }
 
     pub(super) fn on_close(&mut self, handle: u64) {
@@ -220,8 +224,12 @@ impl PartialBlob {
             }
         }
 
+        if !self.unrequested.is_empty() && !self.path.is_full() {
+            env.wake_at(self.path.next_wake(true));
+        }
+
         // After a timeout, an empty request finds out whether the parts are lost or only delayed.
-        if !parts.is_empty() || env.is_due(self.timeout_at(env)) {
+        if !parts.is_empty() || !self.requested.is_empty() && env.is_due(self.timeout_at(env)) {
             self.send_fetch(source, parts, env);
         }
     }
@@ -307,6 +315,7 @@ impl Download {
             }
             (DownloadState::Fetching(blob), Transfer::Echo { handle, tag }) if *handle == blob.handle => {
                 blob.is_detoured = env.is_forwarded;
+                blob.path.seed_round_trip(|| env.directory.unloaded_round_trip(self.source));
                 blob.path.on_marker_echo(*tag, 1, env.now);
             }
             (DownloadState::Fetching(blob), Transfer::Close { handle }) if *handle == blob.handle => {

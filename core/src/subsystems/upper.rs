@@ -195,8 +195,15 @@ impl UpperLayers {
             Message::Reconcile(message) => match message.table() {
                 FRONTIERS => self.store.on_reconcile(from, message, cx),
                 MARKS => self.broadcast.on_reconcile(from, message, cx),
-                KV if self.broadcast.is_repairing(from.id, cx.now) => cx.stats.requests_ignored += 1,
-                KV => self.kv_mut(cx.now).on_reconcile(from, message, cx),
+                KV => {
+                    let is_busy = self.broadcast.is_repairing(from.id, cx.now)
+                        || self.kv_mut(cx.now).is_repaired_by_another(from.id, cx.now);
+                    if is_busy {
+                        cx.stats.requests_ignored += 1;
+                    } else {
+                        self.kv.on_reconcile(from, message, cx);
+                    }
+                }
                 KV_RECENT => {
                     self.kv.on_sync_message(from, message, self.broadcast.is_repairing(from.id, cx.now), cx)
                 }
@@ -242,7 +249,7 @@ impl UpperLayers {
     /// Returns the KV store for an event that can start a reconciliation. The store is first informed of
     /// running transfers, which postpone reconciliation (rule C17).
     fn kv_mut(&mut self, now: Time) -> &mut Kv {
-        self.kv.update_postponement(self.broadcast.is_being_repaired(now), self.broadcast.flow(now), now);
+        self.kv.update_postponement(self.broadcast.repair_source(now), self.broadcast.flow(now), now);
         &mut self.kv
     }
 

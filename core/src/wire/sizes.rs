@@ -26,6 +26,11 @@ const _: () = assert!(HEADER_BYTES + ENCRYPTION_BYTES <= ENVELOPE_BYTES_MAX);
 pub(crate) const MESSAGE_BYTES: usize = 1 + 2;
 /// The space for messages in a datagram at the minimum MTU.
 const MESSAGE_SPACE_MIN: usize = MTU_MIN as usize - ENVELOPE_BYTES_MAX;
+/// The most message bytes in a datagram that every path is assumed to carry: a fragment and a marker.
+pub(crate) const SHORT_DATAGRAM_BYTES: usize = FRAGMENT_BYTES + 2 * PUBLISH_BYTES;
+/// The UDP payload that fits the minimum MTU of IPv6.
+const IPV6_PAYLOAD_MIN: usize = 1_232;
+const _: () = assert!(SHORT_DATAGRAM_BYTES + ENVELOPE_BYTES_MAX <= IPV6_PAYLOAD_MIN);
 
 /// The longest address: family, port, an IPv6 address.
 const ADDR_BYTES_MAX: usize = 1 + 2 + 16;

@@ -328,7 +328,9 @@ fn a_message_is_not_reported_lost_while_a_peer_caches_it() -> Checked {
 
             group.lan.sim.crash(Index(2))?;
             group.lan.sim.crash(Index(3))?;
-            group.lan.sim.run_for(secs(60))?;
+
+            // The filter also drops the repairs of n2, so it counts as unreachable after twice `lost_after`.
+            group.lan.sim.run_for(broadcast.lost_after * 2 - secs(4))?;
 
             let is_reported = |index: &u32| group.deliveries.is_lost(*index, kept);
             let is_cached = group.lan.node(1).cached(kept).is_some();

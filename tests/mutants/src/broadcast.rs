@@ -4,9 +4,11 @@ use super::{By, Mutant};
 
 const DELIVERY: &str = "core/src/broadcast/delivery.rs";
 const LINKS: &str = "core/src/broadcast/relay/links.rs";
+const EVICTION: &str = "core/src/broadcast/log/eviction.rs";
 const LOG: &str = "core/src/broadcast/log.rs";
 const RELAY: &str = "core/src/broadcast/relay.rs";
 const RETRY: &str = "core/src/broadcast/relay/retry.rs";
+const POLL: &str = "core/src/broadcast/repair/poll.rs";
 const REPAIR: &str = "core/src/broadcast/repair.rs";
 const SEEN: &str = "core/src/broadcast/log/seen.rs";
 
@@ -16,7 +18,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["C13"],
         patches: &[
             (RETRY, "if is_catching_up &&", "if false && is_catching_up &&"),
-            (RETRY, "self.window.prolong(offset, now);", "let _ = offset;"),
+            (RETRY, "catching up.\n            self.window.prolong(offset, now);", "\nlet _ = offset;"),
+            (RETRY, "if was_recently_heard(child, bcx) {", "if false {"),
         ],
         by: By::Scenario("broadcast::floods::frequently_paused_member_loses_nothing_in_flood"),
     },
@@ -146,8 +149,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB4", "CB6", "CB10"],
         patches: &[(
             REPAIR,
-            "        schedule.due = now + retry_delay(response_timeout(bcx), schedule.attempts);\n",
-            "        schedule.due = now + retry_delay(response_timeout(bcx), schedule.attempts) * 1_000;\n",
+            "retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);",
+            "retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after) * 1_000;",
         )],
         by: By::Sweep,
     },
@@ -165,9 +168,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-cache-without-end",
         checks: &["CB7"],
         patches: &[(
-            LOG,
-            "        while self.cache.bytes() > bytes_max {\n",
-            "        while self.cache.bytes() > bytes_max * 4 {\n",
+            EVICTION,
+            "let bytes_max = settings.cache_bytes_max as usize;",
+            "let bytes_max = settings.cache_bytes_max as usize * 4;",
         )],
         by: By::Scenario(
             "broadcast::losses::oldest_messages_are_reported_as_lost_when_the_cache_is_too_small",
@@ -177,7 +180,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "the-latest-is-dropped-first",
         checks: &["CB4"],
         patches: &[(
-            LOG,
+            EVICTION,
             "epoch.cached.iter().position(|(_, handle)| self.cache.is_evictable(*handle))",
             "epoch.cached.iter().rposition(|(_, handle)| self.cache.is_evictable(*handle))",
         )],
@@ -240,7 +243,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "who-never-answers-is-waited-for-for-ever",
         checks: &["CB3"],
-        patches: &[(REPAIR, "(!is_exhausted || ", "(true || !is_exhausted || ")],
+        patches: &[(POLL, "(!is_exhausted || ", "(true || !is_exhausted || ")],
         by: By::Scenario("broadcast::reach::missed_broadcast_is_reported_lost_even_if_one_link_is_broken"),
     },
     Mutant {

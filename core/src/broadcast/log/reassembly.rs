@@ -34,6 +34,9 @@ struct PartialItem {
     last_fragment_at: Time,
 }
 
+/// The maximum total size of the unfinished items, in fragments.
+const TOTAL_FRAGMENTS_MAX: usize = 2_048;
+
 /// An item may be evicted after this long without a fragment.
 const STALE_AFTER: Duration = Duration::from_secs(1);
 
@@ -55,7 +58,7 @@ impl Reassembly {
         now: Time,
     ) -> Option<Vec<u8>> {
         let known = |partial: &PartialItem| partial.id == id && partial.count == fragment.count;
-        let index = match self.oldest_first.iter().position(known) {
+        let index = match self.oldest_first.iter().rposition(known) {
             Some(index) => index,
             None => self.begin(id, fragment, now)?,
         };
@@ -115,9 +118,14 @@ impl Reassembly {
         self.oldest_first.len()
     }
 
+    fn has_room(&self, count: u8) -> bool {
+        let fragments: usize = self.oldest_first.iter().map(|partial| usize::from(partial.count)).sum();
+        self.oldest_first.len() < REASSEMBLIES_MAX && fragments + usize::from(count) <= TOTAL_FRAGMENTS_MAX
+    }
+
     fn begin(&mut self, id: Payload, fragment: &Fragment<'_>, now: Time) -> Option<usize> {
         self.remove(id);
-        if self.oldest_first.len() == REASSEMBLIES_MAX {
+        while !self.has_room(fragment.count) {
             let stale = self
                 .oldest_first
                 .iter()

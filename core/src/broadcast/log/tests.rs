@@ -50,6 +50,11 @@ impl Harness {
         call(&mut self.log, &cx)
     }
 
+    fn evict_half(&mut self) {
+        self.config.broadcast.cache_bytes_max = u32::try_from(self.log.cache.bytes() / 2).unwrap();
+        self.with(Log::evict);
+    }
+
     /// Inserts a message that was sent `age` seconds ago.
     fn insert_aged(&mut self, epoch: u64, seq: u64, age: u64) -> InsertResult {
         let id = id(epoch, seq).into();
@@ -300,14 +305,42 @@ fn missing_and_evicted_messages_are_listed_in_the_digest() {
     harness.give_up(1, (4, 4));
     assert_eq!(harness.state(1), (2, 7, vec![(4, 4), (5, 5)]));
 
-    let half = harness.log.cache.bytes() / 2;
-    harness.log.shrink(half);
+    harness.evict_half();
     harness.events();
     assert_eq!(harness.state(1), (6, 7, vec![]), "the oldest are evicted first");
 
     harness.insert(1, 1);
     harness.events();
     assert_eq!(harness.state(1), (1, 7, vec![(2, 4), (5, 5)]), "gaps above message 1 reappear");
+}
+
+// Rule C5.
+#[test]
+fn local_message_that_a_member_needs_is_evicted_last() {
+    let local = MessageId { origin: ME, epoch: 7, seq: 1 };
+    let is_kept = |is_needed: bool| {
+        let mut harness = Harness::new(Order::Arrival);
+        harness.config.broadcast.cache_bytes_max = 256 << 10;
+
+        // The local origin takes the most space, so it would lose its message first.
+        let senders = (2..12).map(|origin| MessageId { origin: NodeId(origin), ..local });
+        for id in core::iter::once(local).chain(senders) {
+            let item = encode_item("t", &vec![0; if id == local { 60_000 } else { 30_000 }]);
+            let message =
+                NewMessage { id: id.into(), item: &item, age: Duration::ZERO, hops: 1, hidden: false };
+            harness.with(|log, cx| log.insert(&message, cx));
+            harness.events();
+        }
+
+        if is_needed {
+            harness.with(|log, cx| log.mark_needed(local, cx));
+        }
+        harness.with(Log::evict);
+        harness.log.find(local.into()).is_some()
+    };
+
+    assert!(is_kept(true));
+    assert!(!is_kept(false));
 }
 
 #[test]

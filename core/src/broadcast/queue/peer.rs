@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::{NodeId, hash64};
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
-use crate::broadcast::congestion::Path;
 use crate::broadcast::log::cache::{Cache, Cached, Handle};
+use crate::congestion::Path;
 use crate::wire::{
-    Content, ForwardTask, Message, PUBLISH_BYTES, Progress, Publish, RingArc, StoreWrite, fragments,
+    Content, ForwardTask, Message, PUBLISH_BYTES, Progress, Publish, RegisterBatch, RingArc, StoreWrite,
+    fragments,
 };
 
 /// A message that waits to be sent to one member.
@@ -25,12 +26,20 @@ pub(in crate::broadcast) struct Transmission {
     pub(in crate::broadcast) fragment_mask: u128,
 }
 
+/// The register messages of one datagram of a transfer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TransferBatch {
+    /// The origin of the sender's generation.
+    pub(crate) origin: u64,
+    pub(crate) bytes: Vec<u8>,
+}
+
 /// The status of an unacknowledged transmission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::broadcast) enum TransmissionStatus {
     /// The transmission is queued here or in the network, so a retransmission would only queue behind it.
     Delayed {
-        /// How long the member has not responded to congestion control probes.
+        /// How long the member has not echoed a marker.
         silence: Duration,
     },
     /// The transmission or its acknowledgement is probably lost.
@@ -39,8 +48,7 @@ pub(in crate::broadcast) enum TransmissionStatus {
     Abandoned,
 }
 
-/// Generates the tags of markers (congestion control probes). An off-path attacker cannot guess the tags
-/// (rule C12).
+/// Generates the tags of markers. An off-path attacker cannot guess the tags (rule C12).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct MarkerTags(pub(super) u64);
 
@@ -61,9 +69,14 @@ pub(super) struct PeerQueue {
     pub(super) payload_sent_at: Time,
     /// Datagrams to this member are not batched until this time.
     pub(super) unbatched_until: Time,
+    /// Datagrams to this member have the minimum MTU until this time.
+    pub(super) short_until: Time,
     pub(super) acks: Vec<(u32, Progress)>,
     /// The queued transmissions. A cancelled one becomes `None`, so that later ones keep their numbers.
     pub(super) transmissions: VecDeque<Option<Transmission>>,
+    pub(super) transfers: VecDeque<TransferBatch>,
+    /// Whether a transfer has used the previous datagram, so that the next one is for the transmissions.
+    has_served_transfer: bool,
     pub(super) path: Path,
     /// The number of the last transmission for which the relay needs to know whether it has arrived.
     pub(super) awaited: u64,
@@ -81,15 +94,40 @@ pub(super) struct PeerQueue {
 /// A member no longer counts as blocked once no data has waited for its congestion window for this long.
 pub(super) const UNBLOCKED_AFTER: Duration = Duration::from_secs(2);
 
+/// How long only short datagrams are sent while a small MTU is suspected, and once it is confirmed.
+const SHORT_TRIAL: Duration = Duration::from_secs(1);
+const SHORT_PERIOD: Duration = Duration::from_secs(30);
+
 impl PeerQueue {
+    pub(super) fn has_data(&self) -> bool {
+        !self.transmissions.is_empty() || !self.transfers.is_empty()
+    }
+
+    /// Handles an echo, and returns its round trip. Returns `None` if no marker has this tag.
+    pub(super) fn on_marker_echo(&mut self, tag: u32, paths: usize, now: Time) -> Option<Duration> {
+        let long_losses = self.path.long_losses();
+        let round_trip = self.path.on_marker_echo(tag, paths, now)?;
+        if self.path.may_drop_long_datagrams() && self.path.long_losses() != long_losses {
+            self.try_short_datagrams(now);
+        }
+        Some(round_trip)
+    }
+
+    /// Sends only short datagrams for a while. Long ones are then tried again, because the route may change.
+    pub(super) fn try_short_datagrams(&mut self, now: Time) {
+        let period = if self.path.drops_long_datagrams() { SHORT_PERIOD } else { SHORT_TRIAL };
+        self.short_until = self.short_until.max(now + period);
+        self.path.test_long_datagrams();
+    }
+
     /// Returns the number of the last transmission that was queued.
     pub(super) fn last(&self) -> u64 {
         self.path.transmissions() + self.transmissions.len() as u64
     }
 
-    /// Returns the next send time, assuming that the member answers no congestion control probe before then.
+    /// Returns the next send time, assuming that the member echoes no marker before then.
     pub(super) fn next_wake(&self) -> Option<Time> {
-        let has_data = !self.transmissions.is_empty();
+        let has_data = self.has_data();
         let needs_echo = self.path.is_full() || !self.path.has_passed(self.awaited);
 
         // Never wake at `Time::MAX`. Time cannot advance from there, so the queue would probe endlessly (rule
@@ -97,15 +135,12 @@ impl PeerQueue {
         (has_data || needs_echo).then(|| self.path.next_wake(has_data)).filter(|at| *at < Time::MAX)
     }
 
-    /// Whether this queue is waiting for a member that has stopped answering congestion control probes.
+    /// Whether this queue is waiting for a member that has stopped echoing markers.
     pub(super) fn is_unreachable(&self, now: Time) -> bool {
         self.path.is_unreachable(now) && (!self.path.is_open(now) || !self.path.has_passed(self.awaited))
     }
 
-    /// Adds a marker (a congestion control probe) if one is due.
-    ///
-    /// On the wire, a marker announces the id of a store payload that the receiver itself owns. Every release
-    /// acknowledges such an announcement without keeping state, so markers also work with older releases.
+    /// Adds a marker if one is due.
     pub(super) fn pack_marker(
         &mut self,
         to: NodeId,
@@ -113,18 +148,38 @@ impl PeerQueue {
         now: Time,
         push: &mut impl FnMut(&Message<'_>) -> bool,
     ) {
-        let is_waiting = self.transmissions.is_empty() || !self.path.is_open(now);
+        let is_waiting = !self.has_data() || !self.path.is_open(now);
         let is_poll_due = is_waiting && self.next_wake().is_some_and(|at| at <= now);
         if !is_poll_due && !self.path.needs_marker() {
             return;
         }
 
         let tag = tags.next();
-        let task = ForwardTask::Relay { tag, arc: RingArc::RING };
-        let marker =
-            Publish { id: StoreWrite::new(to, 1, 0).into(), hops: 1, errand: task, content: Content::Offer };
-        if push(&marker.into()) {
+        if push(&marker(to, tag)) {
             self.path.on_marker(tag, now);
+        }
+    }
+
+    /// Adds the next part of a register transfer, if the window is open. A transfer gets every second
+    /// datagram while `may_send_payloads` and payloads are waiting.
+    pub(super) fn pack_transfer(
+        &mut self,
+        may_send_payloads: bool,
+        now: Time,
+        push: &mut impl FnMut(&Message<'_>) -> bool,
+    ) {
+        let Some(batch) = self.transfers.front().filter(|_| self.path.is_open(now)) else { return };
+        if core::mem::take(&mut self.has_served_transfer)
+            && may_send_payloads
+            && !self.transmissions.is_empty()
+        {
+            return;
+        }
+
+        if push(&RegisterBatch { origin: batch.origin, bytes: &batch.bytes }.into()) {
+            self.path.on_sent(batch.bytes.len(), now);
+            self.transfers.pop_front();
+            self.has_served_transfer = true;
         }
     }
 
@@ -170,6 +225,7 @@ impl PeerQueue {
 
     /// Drops all queued transmissions. Repair delivers their messages if the member returns.
     pub(super) fn abandon(&mut self, cache: &mut Cache) {
+        self.transfers.clear();
         self.abandoned = self.last();
         for transmission in self.transmissions.drain(..) {
             if let Some(transmission) = transmission {
@@ -178,6 +234,13 @@ impl PeerQueue {
             self.path.on_transmitted();
         }
     }
+}
+
+/// Returns a marker. On the wire, it announces the id of a store payload that the receiver itself owns. Every
+/// release acknowledges such an announcement without keeping state.
+pub(super) fn marker(to: NodeId, tag: u32) -> Message<'static> {
+    let task = ForwardTask::Relay { tag, arc: RingArc::RING };
+    Publish { id: StoreWrite::new(to, 1, 0).into(), hops: 1, errand: task, content: Content::Offer }.into()
 }
 
 fn publish_bytes(publish: &Publish<'_>) -> usize {

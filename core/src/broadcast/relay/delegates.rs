@@ -46,7 +46,8 @@ pub(super) fn delegate(ring: &Ring, part: &Part, id: Payload, bcx: &BroadcastCtx
     let mixed = series.wrapping_mul(MULTIPLIER);
     let random = (mixed ^ mixed >> 32).wrapping_mul(MULTIPLIER);
 
-    let is_eligible = |id| bcx.peers.is_responsive(id) && !bcx.links.is_silent(id);
+    let is_eligible =
+        |id| bcx.peers.is_responsive(id) && !bcx.links.is_silent(id) && !bcx.links.is_lagging(id, bcx.cx.now);
     ring.delegate(part, random, |id| is_eligible(id) && bcx.peers.intermediary_for(id).is_none())
 }
 

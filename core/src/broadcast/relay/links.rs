@@ -19,12 +19,17 @@ const LOSSY_THRESHOLD: u16 = 1_310;
 /// The number of transmissions over which the retransmission rate is averaged.
 const LOSS_WINDOW: u16 = 64;
 
+/// How long a member that has lagged behind the others is avoided as a delegate.
+const LAGGING_FOR: Duration = Duration::from_secs(10);
+
 /// The links to all members that this node has sent to.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::broadcast) struct Links {
     links: ByMember<Link>,
     /// The members that failed to acknowledge and have sent nothing since.
     silent: BTreeSet<NodeId>,
+    /// No member is lagging after this time, which saves lookups.
+    lagging_until: Time,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -35,6 +40,7 @@ struct Link {
     /// The time at which the member first answered a probe after its latest silence. [`Time::MAX`] until it
     /// answers.
     resumed: Time,
+    lagging_until: Time,
     /// The bytes that the member may still request, and the time of the last refill.
     credit: i64,
     refilled_at: Option<Time>,
@@ -60,7 +66,7 @@ impl Links {
         }
     }
 
-    /// Records the round trip of a congestion control probe. Probes sent while the member was silent probably
+    /// Records the round trip of a marker. Markers sent while the member was silent probably
     /// measure its pause. Only the first such sample is used, capped at twice `timeout`.
     pub(in crate::broadcast) fn on_marker_echo(
         &mut self,
@@ -87,6 +93,16 @@ impl Links {
 
     pub(in crate::broadcast) fn is_lossy(&mut self, id: NodeId) -> bool {
         self.links.get_mut(id).is_some_and(|link| link.loss_rate > LOSSY_THRESHOLD)
+    }
+
+    /// Records that a member receives much later than the others, so that it would delay those behind it.
+    pub(in crate::broadcast) fn mark_lagging(&mut self, id: NodeId, now: Time) {
+        self.links.get_or_default(id).lagging_until = now + LAGGING_FOR;
+        self.lagging_until = now + LAGGING_FOR;
+    }
+
+    pub(in crate::broadcast) fn is_lagging(&self, id: NodeId, now: Time) -> bool {
+        now < self.lagging_until && self.links.get(id).is_some_and(|link| now < link.lagging_until)
     }
 
     /// Marks a member as unresponsive (rule C11).

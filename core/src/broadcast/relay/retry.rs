@@ -50,8 +50,7 @@ impl Relay {
         if bytes > LIGHT_LOAD_MAX { Load::Heavy } else { Load::Light }
     }
 
-    /// Bypasses a lagging delegate before its timeout, because an earlier pause may have made that timeout
-    /// too long.
+    /// Bypasses a lagging delegate before its timeout, because a pause or a backlog makes that timeout long.
     fn bypass_if_lagging(
         &mut self,
         tag: u32,
@@ -63,12 +62,20 @@ impl Relay {
         let waited = now.since(child.sent);
         self.set_due(tag, overdue_at.min(now + LATE_GRACE), bcx);
 
-        if waited >= LATE_GRACE
-            && !was_recently_heard(child, bcx)
-            && self.tasks.get(child.task).is_some_and(|task| task.is_outlier(waited))
-        {
-            self.mark_late(tag, bcx);
-            self.split_around(tag, bcx);
+        // A copy that has not left yet is late whatever the distance.
+        let is_queued = bcx.queue.is_queued(child.to, child.transmission);
+        let delay = if is_queued { waited } else { waited.saturating_sub(bcx.distance(child.to)) };
+        let Some(task) = self.tasks.get(child.task) else { return };
+        if delay < LATE_GRACE || !task.is_outlier(delay) {
+            return;
+        }
+
+        let offset = task.offset;
+        self.mark_late(tag, bcx);
+        self.split_around(tag, bcx);
+        bcx.links.mark_lagging(child.to, now);
+        if was_recently_heard(child, bcx) {
+            self.window.prolong(offset, now);
         }
     }
 
@@ -90,13 +97,16 @@ impl Relay {
             return self.give_up(tag, child, bcx);
         }
 
-        let is_straggler = child.late || task.is_outlier(waited) || is_silent && has_reached_others;
+        let is_outlier = task.is_outlier(waited.saturating_sub(bcx.distance(child.to)));
+        let is_straggler = child.late || is_outlier || is_silent && has_reached_others;
 
         // Limit how long a message stays queued for a slow member. The member can request dropped messages
-        // later, at its own pace.
+        // later, at its own pace. A fragmented message that has partly arrived is worth completing.
+        let is_fragmented = bcx.log.cache.get(task.handle).is_some_and(|cached| cached.fragment_mask() > 1);
+        let is_partly_sent = is_fragmented && child.sends > 1;
         let limit = if self.len() >= OPEN_MAX * 3 / 4 {
             LATE_GRACE
-        } else if task.parent.is_none() {
+        } else if task.parent.is_none() && !is_partly_sent && !bcx.queue.is_ramping_up(child.to) {
             LATE_GRACE_MAX
         } else {
             TASK_RETENTION
@@ -107,7 +117,7 @@ impl Relay {
         // If the local link is saturated, all delegates appear silent, and bypassing them would only add
         // load.
         let may_bypass = child.has_message
-            || task.is_outlier(waited)
+            || is_outlier
             || waited >= POLL_INTERVAL_MAX
             || self.load(child, bcx) == Load::Light;
 
@@ -116,6 +126,9 @@ impl Relay {
         self.set_due(tag, now + timeout.max(waited / 4), bcx);
         if is_straggler {
             self.mark_late(tag, bcx);
+        }
+        if is_outlier && bcx.queue.is_queued(child.to, child.transmission) {
+            bcx.links.mark_lagging(child.to, now);
         }
         if silence >= LATE_GRACE.max(timeout * SPLIT_AFTER_SENDS.into()) {
             // Suspend batching only after a long silence. A short one is usually a scheduling delay on a busy
@@ -160,7 +173,7 @@ impl Relay {
             bcx.links.on_retransmit(to);
             bcx.queue.on_lost(to, child.transmission);
             if sends > 1 {
-                bcx.queue.suspend_batching(to, now);
+                bcx.queue.on_repeated_loss(to, now);
             }
         }
         self.retransmit(tag, None, bcx);

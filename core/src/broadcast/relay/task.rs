@@ -10,7 +10,7 @@ use crate::base::time::Time;
 use crate::broadcast::log::cache::Handle;
 use crate::wire::{AckCount, Payload, Progress};
 
-/// A member counts as slow if it takes this many times as long to acknowledge as the other members.
+/// A member counts as slow if it is delayed this many times as long as the other members.
 const STRAGGLER_FACTOR: u32 = 8;
 
 /// The task of forwarding one message to all members in a range of the member ring.
@@ -25,8 +25,8 @@ pub(super) struct Task {
     pub(super) on_time: u32,
     /// The total number of children, including closed ones.
     pub(super) parts: u32,
-    /// The longest time that a child has taken for its first acknowledgement.
-    pub(super) slowest_ack: Duration,
+    /// The longest time that a child has taken for its first acknowledgement, beyond its round trip.
+    pub(super) longest_delay: Duration,
     /// Whether the message must be durable here before the task can end.
     pub(super) awaits_disk: bool,
     pub(super) completed: bool,
@@ -56,7 +56,7 @@ impl Task {
             open: 0,
             on_time: 0,
             parts: 0,
-            slowest_ack: Duration::ZERO,
+            longest_delay: Duration::ZERO,
             awaits_disk: false,
             completed: false,
             was_polled: false,
@@ -80,9 +80,10 @@ impl Task {
 
     /// Whether a delegate is so far behind the other delegates that later messages need not wait for it (rule
     /// C13). Being last is not enough: if the local link is the bottleneck, all are delayed and one is last.
-    pub(super) fn is_outlier(&self, waited: Duration) -> bool {
+    /// `delay` excludes the delegate's round trip, because distance alone is no reason to leave it behind.
+    pub(super) fn is_outlier(&self, delay: Duration) -> bool {
         let is_among_last = self.on_time < self.parts && self.on_time <= (self.parts / 3).max(1);
-        is_among_last && waited >= self.slowest_ack * STRAGGLER_FACTOR
+        is_among_last && delay >= self.longest_delay * STRAGGLER_FACTOR
     }
 
     pub(super) fn progress(&self) -> Progress {

@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::time::Time;
+use crate::base::time::{Time, nanos};
 
 const SIZE_INITIAL: usize = 64 << 10;
 /// The minimum window. Below it, the send queues would run empty while waiting for the slowest path.
@@ -33,11 +33,19 @@ pub(in crate::broadcast) struct Window {
     /// For each message that a slow member still lacks, the period in which it must stay cached. Keyed by the
     /// message's byte offset.
     late: BTreeMap<u64, Range<Time>>,
+    /// The longest recent round trip to a delegate, without queueing.
+    longest_distance: Duration,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { size: SIZE_INITIAL, used: 0, offset: 0, late: BTreeMap::new() }
+        Self {
+            size: SIZE_INITIAL,
+            used: 0,
+            offset: 0,
+            late: BTreeMap::new(),
+            longest_distance: Duration::ZERO,
+        }
     }
 }
 
@@ -55,6 +63,16 @@ impl Window {
     pub(in crate::broadcast) const fn open(&mut self, len: usize) {
         self.used += cost(len);
         self.offset += cost(len) as u64;
+    }
+
+    /// Records the round trip to a delegate. An earlier maximum decays over some thousand acknowledgements.
+    pub(in crate::broadcast) fn on_distance(&mut self, distance: Duration) {
+        let longest = nanos(self.longest_distance);
+        self.longest_distance = distance.max(Duration::from_nanos(longest - longest / 4_096));
+    }
+
+    pub(in crate::broadcast) const fn longest_distance(&self) -> Duration {
+        self.longest_distance
     }
 
     /// The offset of the last message.

@@ -45,6 +45,10 @@ impl Directory for ClusterView {
         false
     }
 
+    fn unloaded_round_trip(&self, _: NodeId) -> Option<Duration> {
+        None
+    }
+
     fn table_holders(&self) -> Vec<NodeId> {
         Vec::new()
     }
@@ -206,7 +210,7 @@ impl World {
 
     fn perform(&mut self, from: NodeId, out: Output) {
         let boot = self.current_view.boots[&from];
-        for (to, message, _) in out.messages {
+        for (to, message, _) in out.messages.into_iter().chain(out.bulk) {
             for _ in 0..=usize::from(self.is_faulty()) {
                 if !self.is_faulty() && self.host(from).is_partitioned == self.host(to).is_partitioned {
                     self.schedule_with_delay(5, 2_000, to, Event::Message { from, bytes: message.encode() });

@@ -367,6 +367,8 @@ impl RequestHandler {
         let mut health_warnings = self.bruit.read(|node| warnings::of(node, now));
         health_warnings.extend(self.bruit.read(|node| warnings::replication(node, now)));
         health_warnings.extend(self.bruit.read(|node| warnings::congestion(node, now)));
+        health_warnings.extend(self.bruit.read(|node| warnings::lag(node, now)));
+        health_warnings.extend(self.bruit.read(warnings::small_mtu));
         health_warnings.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
         health_warnings.extend(self.bruit.read(registers::warnings));
 

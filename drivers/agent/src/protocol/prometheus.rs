@@ -44,7 +44,8 @@ pub(crate) fn render(stats: &StatsView, label_source: Labels) -> String {
     let series = |label: &str, values: BTreeSet<&String>| -> Vec<_> {
         values.iter().map(|value| (format!("{labels}{separator}{label}=\"{}\"", escaped(value)), 1)).collect()
     };
-    let peers = series("peer", stats.concerns.iter().flat_map(|concern| &concern.peers).collect());
+    let congestion = stats.concerns.iter().filter(|concern| concern.kind == "congestion");
+    let peers = series("peer", congestion.flat_map(|concern| &concern.peers).collect());
     push("peer_congested", "gauge", "Peers for which data has been backlogged for at least 5 s.", &peers);
     let concerns = series("kind", stats.concerns.iter().map(|concern| &concern.kind).collect());
     push("concern", "gauge", "Active health warnings, by kind; `bruit health` shows the details.", &concerns);

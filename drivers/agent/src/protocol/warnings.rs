@@ -15,7 +15,7 @@ use crate::base::label::{harmless, node_label};
 
 /// The agent warns if another member's wall clock is ahead of the local clock by more than this.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
-/// The maximum number of congested peers that a warning's message names.
+/// The maximum number of peers that a warning's message names.
 const NAMED_PEERS_MAX: usize = 3;
 
 /// The prefix of the warning that too few of the `--voters` are alive to create the first roster. The text
@@ -32,7 +32,7 @@ pub(crate) struct WarningView {
     /// The category, such as `disk`. Alert rules may depend on it.
     pub(crate) kind: String,
     pub(crate) text: String,
-    /// The names of all congested peers, in a warning of the kind `congestion`.
+    /// The names of all affected peers, in a warning of the kind `congestion` or `mtu`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) peers: Vec<String>,
 }
@@ -73,14 +73,44 @@ pub(super) fn congestion_of(mut peers: Vec<(String, Duration)>) -> Option<Warnin
     let longest = format_ms(millis(peers.first()?.1));
     let peers: Vec<String> = peers.into_iter().map(|(name, _)| name).collect();
 
-    let (named, others) = peers.split_at(peers.len().min(NAMED_PEERS_MAX));
-    let named = named.join(", ");
-    let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     let text = format!(
-        "congestion: broadcasts and writes to {named}{others} have been backlogged for {longest}; send less, \
-         or check the link and the receiver's CPU"
+        "congestion: broadcasts and writes to {} have been backlogged for {longest}; send less, or check the \
+         link and the receiver's CPU",
+        list_peers(&peers)
     );
     Some(WarningView { peers, ..WarningView::new("congestion", text) })
+}
+
+/// Returns a warning if this member has been behind the others for a long time.
+pub(crate) fn lag(node: &Node, now: Time) -> Option<WarningView> {
+    let lag = format_ms(millis(node.replication_lag(now)?));
+    let text = format!(
+        "lag: this member has been catching up on broadcasts or writes for {lag}, so its reads may be \
+         outdated; check its link and CPU, or send less"
+    );
+    Some(WarningView::new("lag", text))
+}
+
+/// Returns a warning if the paths to some peers drop long datagrams.
+pub(crate) fn small_mtu(node: &Node) -> Option<WarningView> {
+    let peers: Vec<String> = node.small_mtu_peers().map(|id| node_label(node, id)).collect();
+    if peers.is_empty() {
+        return None;
+    }
+
+    let text = format!(
+        "small MTU: the network drops long datagrams to {}, but delivers short ones; set `mtu` to 1200 on all \
+         members",
+        list_peers(&peers)
+    );
+    Some(WarningView { peers, ..WarningView::new("mtu", text) })
+}
+
+/// Names the first peers, and counts the others.
+fn list_peers(peers: &[String]) -> String {
+    let (named, others) = peers.split_at(peers.len().min(NAMED_PEERS_MAX));
+    let named = named.join(", ");
+    if others.is_empty() { named } else { format!("{named} and {} more", others.len()) }
 }
 
 /// Returns a warning if `--voters` cannot create the roster yet, or differs from the existing roster.

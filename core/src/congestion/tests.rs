@@ -13,6 +13,9 @@ struct Bottleneck {
     service: Duration,
     queue: Duration,
     round_trip: Duration,
+    /// Every datagram with a multiple of this number is lost after the link has carried it.
+    loses_every: u32,
+    datagrams: u32,
     now: Time,
     free_at: Time,
     echoes: VecDeque<(Time, usize, u32)>,
@@ -33,6 +36,8 @@ impl Bottleneck {
             service: Duration::from_secs(1) * DATAGRAM / bytes_per_second,
             queue: Duration::from_millis(queue_millis),
             round_trip: Duration::from_millis(2),
+            loses_every: u32::MAX,
+            datagrams: 0,
             now: Time::ZERO,
             free_at: Time::ZERO,
             echoes: VecDeque::new(),
@@ -65,6 +70,7 @@ impl Bottleneck {
             let fits = wait <= self.queue;
             let has_data = path.is_open(now);
             if has_data {
+                self.datagrams += 1;
                 path.on_sent(DATAGRAM as usize, now);
                 self.free_at = now + wait + self.service * u32::from(fits);
                 outcome.delivered += u32::from(fits);
@@ -75,7 +81,8 @@ impl Bottleneck {
             if path.needs_marker() || !has_data {
                 self.tags += 1;
                 path.on_marker(self.tags, now);
-                self.echoes.extend(fits.then_some((
+                let arrives = fits && !(has_data && self.datagrams.is_multiple_of(self.loses_every));
+                self.echoes.extend(arrives.then_some((
                     self.free_at.max(now) + self.round_trip,
                     index,
                     self.tags,
@@ -133,4 +140,44 @@ fn traffic_to_a_silent_member_is_bounded() {
     assert_eq!(u64::from(outcome.delivered), WINDOW_INITIAL.div_ceil(DATAGRAM.into()));
     assert!(link.tags < 40, "{} markers", link.tags);
     assert!(link.paths[0].is_unreachable(link.now));
+}
+
+// Rule C16.
+#[test]
+fn random_loss_does_not_limit_a_long_path() {
+    let mut link = Bottleneck::new(1, 1_250_000, 200);
+    link.round_trip = Duration::from_millis(150);
+    link.loses_every = 37;
+    link.run(5);
+    link.assert_efficient();
+}
+
+// Rule C16.
+#[test]
+fn policer_drops_less_than_a_third() {
+    let mut link = Bottleneck::new(1, 500_000, 3);
+    link.round_trip = Duration::from_millis(80);
+    link.run(5);
+
+    let outcome = link.run(20);
+    assert!(link.service * outcome.delivered >= Duration::from_secs(10), "{outcome:?}");
+    assert!(outcome.dropped * 2 < outcome.delivered, "{outcome:?}");
+}
+
+#[test]
+fn small_mtu_is_confirmed_only_while_short_datagrams_arrive_and_long_ones_do_not() {
+    let mut detector = BlackHoleDetector::default();
+    for _ in 0..6 {
+        assert!(!detector.is_confirmed());
+        detector.on_lost(DatagramSize::Long);
+        detector.on_echoed(DatagramSize::Short);
+    }
+    assert!(detector.is_confirmed());
+
+    let mut lossy = detector;
+    lossy.on_lost(DatagramSize::Short);
+    assert!(!lossy.is_confirmed());
+
+    detector.on_echoed(DatagramSize::Long);
+    assert!(!detector.is_suspected());
 }
