@@ -703,7 +703,7 @@ impl Subsystems {
                             quorum.rosters.disk.await_map(write);
                         }
                     }
-                    upper.locks_mut(cx).lose_all(cx);
+                    upper.locks_mut(cx).on_generation_replaced(cx);
                 }
                 Signal::Candidacy(candidacy) => membership.members.set_candidacy(candidacy, cx),
                 Signal::GivesUpVote(gives_up) => membership.members.set_gives_up_vote(gives_up, cx),

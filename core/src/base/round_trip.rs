@@ -43,7 +43,8 @@ impl RoundTrip {
 
     /// Returns the response timeout, or `None` before the first sample.
     pub(crate) fn timeout(self) -> Option<Duration> {
-        (self != Self::default()).then(|| Duration::from_nanos(self.mean.saturating_add(4 * self.deviation)))
+        (self != Self::default())
+            .then(|| Duration::from_nanos(self.mean.saturating_add(self.deviation.saturating_mul(4))))
     }
 }
 

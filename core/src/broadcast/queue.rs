@@ -588,6 +588,10 @@ impl Queue {
         if has_tokens {
             peer.pack_payloads(to, cache, now, &mut push);
         }
+        if queued > 0 && peer.transmissions.is_empty() {
+            // The payloads may have been evicted, and left their turn unused.
+            peer.pack_transfer(has_tokens, now, &mut push);
+        }
         peer.pack_marker(to, &mut self.tags, now, &mut push);
         self.transmissions -= queued - peer.transmissions.len();
 

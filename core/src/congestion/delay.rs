@@ -1,5 +1,6 @@
 //! Estimates the queueing delay of a path, and tells a queue from jitter and from a longer route.
 
+use alloc::boxed::Box;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,10 @@ const JITTER_MAX: Duration = Duration::from_millis(90);
 /// If the delay stays high for this long although the window is at its minimum, this path's traffic is not
 /// the cause. A TCP flow may be filling the queue, for example.
 const EXTERNAL_DELAY_AFTER: Duration = Duration::from_secs(5);
+/// A shorter level delay is not taken for a longer route, because a short queue that is full looks the same.
+const DETOUR_MIN: Duration = Duration::from_millis(30);
+/// The number of level round trips that shows a longer route. Other flows can keep a queue level for fewer.
+const PLATEAU_SAMPLES_MIN: u64 = 12;
 
 /// What the delay means for the window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +34,7 @@ pub(super) enum Verdict {
     },
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Delay {
     smoothed: RoundTrip,
     /// The round trip without queueing.
@@ -38,7 +43,7 @@ pub(super) struct Delay {
     longest_unloaded: Duration,
     /// The latest samples. Their minimum filters out some jitter.
     recent: [Duration; 3],
-    episode: Option<Episode>,
+    episode: Option<Box<Episode>>,
 }
 
 /// A period in which there seems to be a queue.
@@ -88,6 +93,7 @@ impl Plateau {
     fn is_longer_route(&self, now: Time) -> bool {
         now.since(self.since) >= self.round_trips.1 * 2
             && self.in_flight.1 >= self.in_flight.0 * 2
+            && self.echoed >= PLATEAU_SAMPLES_MIN
             && self.lost * 4 <= self.echoed
     }
 }
@@ -173,14 +179,16 @@ impl Delay {
 
         let current = self.current();
         let plateau = Plateau::new(current, in_flight, now);
-        let episode =
-            self.episode.get_or_insert(Episode { window_before: window, minimal_since: None, plateau });
+        let episode = self
+            .episode
+            .get_or_insert_with(|| Box::new(Episode { window_before: window, minimal_since: None, plateau }));
         episode.plateau.extend(current, in_flight, lost, queueing / 4, now);
         episode.minimal_since = (is_minimal && is_delayed).then(|| episode.minimal_since.unwrap_or(now));
 
         // Stop backing off eventually, or a competing flow would starve this path.
         let is_external = episode.minimal_since.is_some_and(|since| now.since(since) >= EXTERNAL_DELAY_AFTER);
-        let (base, window) = if episode.window_before >= window * 2 && episode.plateau.is_longer_route(now) {
+        let is_held_back = queueing >= DETOUR_MIN && episode.window_before >= window * 2;
+        let (base, window) = if is_held_back && episode.plateau.is_longer_route(now) {
             (episode.plateau.round_trips.0, episode.window_before)
         } else if is_external {
             (current, window)

@@ -5,6 +5,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::counters::Reservation;
 use super::{LockState, Locks, Timer, stop_grace};
@@ -55,10 +56,16 @@ impl Locks {
         self.send_now(&names, peers, cx);
     }
 
-    /// Reports all held locks as lost, and stops renewing them. This is also needed when the node switches to
-    /// a different cluster of the same name, because that cluster's lock summary omits this node's locks
-    /// (rule E24).
-    pub(crate) fn lose_all(&mut self, cx: &mut Ctx<'_>) {
+    /// Handles the switch to a different cluster of the same name, whose lock summary omits this node's locks
+    /// and the grants that are on their way to it (rule E24).
+    pub(crate) fn on_generation_replaced(&mut self, cx: &mut Ctx<'_>) {
+        // The former leader stays known until the end of this event, and may get one more request.
+        self.valid_from = cx.now + Duration::from_nanos(1);
+        self.lose_all(cx);
+    }
+
+    /// Reports all held locks as lost, and stops renewing them.
+    fn lose_all(&mut self, cx: &mut Ctx<'_>) {
         for request in self.requests.values_mut() {
             request.released = None;
         }

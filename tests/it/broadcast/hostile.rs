@@ -203,7 +203,7 @@ fn repair_responses_use_at_most_quarter_of_rate_limit() {
     let body = request(&encode_run(1, epoch(1), 1, 50));
     let bytes = forge::raw(&header(bench.node(2)), &body);
     for _ in 0..100 {
-        bench.handle(1, Event::Datagram { from: virtual_addr(2), bytes: &bytes });
+        bench.datagram(1, virtual_addr(2), &bytes);
         bench.run_for(millis(20));
     }
 

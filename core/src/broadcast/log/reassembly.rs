@@ -195,17 +195,18 @@ mod tests {
     #[test]
     fn stale_item_is_evicted_when_buffer_is_full() {
         let mut reassembly = Reassembly::new();
-        for seq in 0..=16 {
+        let excess = REASSEMBLIES_MAX as u64;
+        for seq in 0..=excess {
             assert_eq!(reassembly.add(id(seq), &first_of(2), NOW), None);
         }
         assert_eq!(
-            (reassembly.missing(id(0)), reassembly.missing(id(16))),
+            (reassembly.missing(id(0)), reassembly.missing(id(excess))),
             (Some(2), None),
             "the item above the limit is dropped"
         );
 
-        reassembly.add(id(16), &first_of(2), NOW + STALE_AFTER);
-        assert_eq!((reassembly.missing(id(0)), reassembly.missing(id(16))), (None, Some(2)));
+        reassembly.add(id(excess), &first_of(2), NOW + STALE_AFTER);
+        assert_eq!((reassembly.missing(id(0)), reassembly.missing(id(excess))), (None, Some(2)));
     }
 
     // Rule C8.

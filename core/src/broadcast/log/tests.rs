@@ -328,7 +328,11 @@ fn local_message_that_a_member_needs_is_evicted_last() {
             let item = encode_item("t", &vec![0; if id == local { 60_000 } else { 30_000 }]);
             let message =
                 NewMessage { id: id.into(), item: &item, age: Duration::ZERO, hops: 1, hidden: false };
-            harness.with(|log, cx| log.insert(&message, cx));
+            if id == local {
+                harness.with(|log, cx| log.insert_local(id, &item, cx));
+            } else {
+                harness.with(|log, cx| log.insert(&message, cx));
+            }
             harness.events();
         }
 

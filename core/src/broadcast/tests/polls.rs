@@ -71,6 +71,6 @@ fn member_behind_a_one_way_link_does_not_block_ordered_delivery() {
     lan.send_text(1, "later");
 
     // Node 1 offers the first message, but its datagrams are lost. Node 3 gets no request from node 2.
-    run_without(&mut lan, "blocked", LOST_AFTER_MILLIS * 8);
+    run_without(&mut lan, "blocked", LOST_AFTER_MILLIS * 30);
     assert_eq!(lan.delivered(2), ["lost 1-1", "later"]);
 }

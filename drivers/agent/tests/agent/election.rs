@@ -128,7 +128,10 @@ fn a_permanent_leave_can_stay_until_the_vote_is_removed() {
         agent.cli_ok(&["resign"]);
     }
     wait_until("c has the roster", || c.cli(&["roster", "show"]).status.success().then_some(()));
-    let output = c.cli(&["leave", "--permanent", "--stay-on-timeout", "--within", "100ms"]);
+    let output = wait_until("the other voters advertise the roster", || {
+        let output = c.cli(&["leave", "--permanent", "--stay-on-timeout", "--within", "100ms"]);
+        (!String::from_utf8_lossy(&output.stderr).contains("different roster")).then_some(output)
+    });
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1));
     assert!(error.contains("c stays in the cluster") && error.contains("in flight"), "{error}");

@@ -99,8 +99,10 @@ impl Check<CheckContext<'_>> for Refutation {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::Fixture;
-    use bruit_core::{Config, Hearsay, MemberChange};
+    use crate::checks::fixture::{Fixture, incarnation};
+    use crate::network::forge;
+    use bruit_core::wire::{Alive, Record};
+    use bruit_core::{Config, Hearsay, MemberChange, NodeId};
     use core::time::Duration;
 
     #[test]
@@ -136,15 +138,21 @@ mod tests {
             .assert_violation("n2 was not refuted");
     }
 
+    fn datagram_to_n2() -> Vec<u8> {
+        let record = forge::record(1, incarnation(1, 0)).encode();
+        let alive = Alive(Record::read(&record).expect("the record was just encoded"));
+        forge::datagram(&forge::header("fixture", NodeId(1), NodeId(2)), &[alive.into()])
+    }
+
     #[test]
     fn refutation_is_required_once_the_observer_reaches_the_new_address() {
         let marked_down = |found: bool| {
             let mut history = Fixture::new(3, "CM6");
             history.after(Duration::from_secs(1)).moves_silently(1);
             if found {
-                history.delivers(0, 1, b"?");
+                history.delivers(0, 1, &datagram_to_n2());
             }
-            history.delivers(2, 1, b"?").after(Duration::from_secs(1)).reports_member(
+            history.delivers(2, 1, &datagram_to_n2()).after(Duration::from_secs(1)).reports_member(
                 0,
                 MemberChange::Suspected,
                 2,
@@ -161,7 +169,11 @@ mod tests {
     #[test]
     fn no_refutation_is_required_after_both_members_change_address() {
         let mut history = Fixture::new(3, "CM6");
-        history.after(Duration::from_secs(1)).moves_silently(1).delivers(0, 1, b"?").moves_silently(0);
+        history
+            .after(Duration::from_secs(1))
+            .moves_silently(1)
+            .delivers(0, 1, &datagram_to_n2())
+            .moves_silently(0);
         history.after(Duration::from_secs(1)).reports_member(0, MemberChange::Suspected, 2, 0);
         history.after(Duration::from_secs(9)).reports_member(0, MemberChange::Down, 2, 0).assert_passes();
     }
