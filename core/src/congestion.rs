@@ -159,8 +159,10 @@ impl Path {
     }
 
     /// Whether the path has carried so little that its state may be dropped.
-    pub(crate) const fn is_unused(&self) -> bool {
-        self.marked == 0
+    pub(crate) fn is_disposable(&self) -> bool {
+        let is_unrestricted =
+            self.window == WINDOW_INITIAL && !self.limit.is_active() && self.long_losses() == 0;
+        self.marked == 0 || is_unrestricted && !self.awaits_marker_echo()
     }
 
     /// Whether the path has not found its capacity yet, so that a backlog is probably temporary.
@@ -312,7 +314,7 @@ impl Path {
         }
         if self.marked == self.sent.bytes {
             self.polls = self.polls.saturating_add(1);
-        } else if self.is_unused() && self.delay.base().is_none() {
+        } else if self.marked == 0 && self.delay.base().is_none() {
             self.resumes_at = now + FIRST_MARKER_PAUSE;
         }
 

@@ -8,6 +8,7 @@
 
 mod peer;
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -35,7 +36,8 @@ pub(super) use peer::{Transmission, TransmissionStatus};
 pub(super) struct Queue {
     /// The hash of this node's id, which identifies it in acknowledgements.
     local_hash: u64,
-    peers: ByMember<PeerQueue>,
+    /// Boxed, so that the spare capacity of the table costs a small device little.
+    peers: ByMember<Box<PeerQueue>>,
     due: BTreeSet<(Time, NodeId)>,
     /// The number of queued transmissions.
     transmissions: usize,
@@ -491,7 +493,7 @@ impl Queue {
             let Some(peer) = self.peers.get(to) else { continue };
             let is_idle = peer.due.is_none()
                 && peer.unbatched_until.max(peer.short_until) <= cx.now
-                && peer.path.is_unused();
+                && peer.path.is_disposable();
             if peer.due.is_some_and(|due| due <= cx.now) {
                 next_receiver = next_receiver.or(Some(to));
             } else if is_idle && cx.config.broadcast.is_compact() {

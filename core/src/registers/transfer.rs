@@ -21,9 +21,6 @@ use crate::base::time::Time;
 use crate::congestion::Path;
 use crate::membership::Attempt;
 
-/// A direct link counts as broken once no part has arrived over it for this long.
-const DIRECT_SILENCE_MAX: Duration = Duration::from_secs(2);
-
 /// The maximum size of a transfer. It exceeds a snapshot with the largest quota and all fences.
 const BLOB_BYTES_MAX: usize = 5 << 20;
 /// After a member has opened a transfer, it must wait this long per byte before it may replace the transfer.
@@ -168,8 +165,6 @@ struct PartialBlob {
     requested_at: Time,
     /// Whether the latest echo has come through another member, so that the direct link is probably broken.
     is_detoured: bool,
-    /// Until this time, the direct link counts as working, because a part has arrived over it.
-    is_direct_until: Time,
 }
 
 impl PartialBlob {
@@ -186,7 +181,6 @@ impl PartialBlob {
             last_tag: 0,
             requested_at: Time::ZERO,
             is_detoured: false,
-            is_direct_until: Time::ZERO,
         }
     }
 
@@ -314,19 +308,12 @@ impl Download {
                 if blob.insert(*index, bytes) {
                     self.progress_at = env.now;
                 }
-                if !env.is_forwarded {
-                    blob.is_direct_until = env.now + DIRECT_SILENCE_MAX;
-                }
                 if blob.missing_count == 0 {
                     env.send(self.source, Message::Transfer(Transfer::Close { handle: *handle }));
                     self.state = DownloadState::Complete(core::mem::take(&mut blob.bytes));
                 }
             }
             (DownloadState::Fetching(blob), Transfer::Echo { handle, tag }) if *handle == blob.handle => {
-                // A forwarded echo overtakes the parts in the source's queue, which would then count as lost.
-                if env.is_forwarded && env.now < blob.is_direct_until {
-                    return;
-                }
                 blob.is_detoured = env.is_forwarded;
                 blob.path.seed_round_trip(|| env.directory.unloaded_round_trip(self.source));
                 blob.path.on_marker_echo(*tag, 1, env.now);

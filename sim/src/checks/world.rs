@@ -228,9 +228,15 @@ impl World {
                 self.moved_at.insert(node, at);
             }
             Happening::Delivered { from, to, sent, bytes, .. } => {
+                // Two members with outdated addresses can reply to each other, but learn no address from it.
+                let advertises_own_addr =
+                    || nodes.node(from).is_some_and(|node| nodes.owner(node.addr()) == Some(from));
                 if let Some(senders) = self.reached.get_mut(&to)
                     && !senders.contains(&from)
-                    && self.moved_at.get(&from).is_none_or(|moved_at| sent >= *moved_at)
+                    && self
+                        .moved_at
+                        .get(&from)
+                        .is_none_or(|moved_at| sent >= *moved_at && advertises_own_addr())
                     && nodes.node(to).is_some_and(|node| is_addressed_to(node, bytes))
                 {
                     senders.insert(from);
