@@ -361,6 +361,8 @@ impl Path {
     pub(crate) fn on_unreachable(&mut self, now: Time) {
         self.threshold = None;
         self.window = WINDOW_MIN;
+        // The outage may have been taken for a policer.
+        self.limit = RateLimit::default();
         self.clear_in_flight(now);
     }
 

@@ -363,7 +363,7 @@ impl Repairs {
         // If unresponsive members have made the poll take too long, restart it. Members that responded early
         // may have received the messages since.
         let duration_max = response_timeout(bcx) * u32::try_from(poll.attempts.len() + 1).unwrap_or(u32::MAX);
-        if !poll.responded.is_empty() && now.since(poll.started_at) > duration_max {
+        if now.since(poll.started_at) > duration_max {
             *poll = Poll::new(overdue(), poll.silent(), now);
             schedule.due = now;
             bcx.arm_by(Timer::Request, now);
@@ -372,7 +372,7 @@ impl Repairs {
 
         let others = bcx.peers.receivers().count();
         let received = bcx.log.get(origin, epoch).map_or(0, |known| known.received);
-        let known = if poll.responded.is_empty() { poll.known.max(received) } else { poll.known };
+        let known = if others == 0 { received } else { poll.known };
         let lost: Vec<(u64, u64)> = poll.unavailable.within(1, known).collect();
 
         // Messages that no member knows are requested again only after an update about their origin.

@@ -73,7 +73,9 @@ struct Interval {
     /// Earlier data was sent under an earlier limit, and is ignored.
     start: u64,
     bytes: u64,
+    /// The time in which the path was sending, and the time with the pauses.
     duration: Duration,
+    elapsed: Duration,
     echoed: u32,
     lost: u32,
     /// The lost markers, without the tails of long runs.
@@ -160,13 +162,14 @@ impl RateLimit {
         let interval = &mut self.interval;
         interval.bytes += feedback.bytes;
         interval.duration += waited.min(feedback.sample + PAUSE_MAX);
+        interval.elapsed = interval.elapsed.saturating_add(waited);
         interval.echoed += feedback.echoed;
         interval.lost += feedback.lost;
         interval.counted += feedback.lost.min(RUN_MAX);
 
-        let Interval { duration, echoed, counted, .. } = *interval;
+        let Interval { duration, elapsed, echoed, counted, .. } = *interval;
         let is_clean = !self.exceeds(Threshold { markers: 2, ..LIMITED }, counted);
-        let is_overdue = self.is_active() && duration >= INTERVAL_MAX && is_clean;
+        let is_overdue = self.is_active() && elapsed >= INTERVAL_MAX && is_clean;
         if duration < INTERVAL_MIN.max(feedback.sample) && echoed < u32::from(u16::MAX) {
             return None;
         }

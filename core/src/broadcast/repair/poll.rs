@@ -15,6 +15,8 @@ use crate::wire::State;
 
 /// The number of unanswered polls after which a silent member counts as unreachable.
 const POLL_ATTEMPTS: u8 = 12;
+/// The shortest wait for a member that keeps sending. Its response may be queued behind a rate limit.
+const PATIENCE_MIN: Duration = Duration::from_secs(30);
 
 /// The last attempt to find messages that have been missing for `lost_after`: members are asked one by one
 /// before the messages are declared lost.
@@ -109,9 +111,9 @@ impl Patience {
 
     /// Whether a member has been polled in vain for so long that it counts as unreachable.
     pub(super) fn has_ended(&self, id: NodeId, lost_after: Duration, now: Time) -> bool {
-        self.0
-            .get(&id)
-            .is_some_and(|polls| polls.count >= POLL_ATTEMPTS && now.since(polls.since) >= lost_after)
+        self.0.get(&id).is_some_and(|polls| {
+            polls.count >= POLL_ATTEMPTS && now.since(polls.since) >= lost_after.max(PATIENCE_MIN)
+        })
     }
 }
 

@@ -64,7 +64,7 @@ fn repair_requests_stay_rate_limited_after_an_overdue_message_arrives() {
 #[test]
 fn member_behind_a_one_way_link_does_not_block_ordered_delivery() {
     let lost_after = Duration::from_millis(LOST_AFTER_MILLIS);
-    let mut lan = lan(3, BroadcastConfig { lost_after, order: Order::Origin, ..BroadcastConfig::relay() });
+    let mut lan = lan(4, BroadcastConfig { lost_after, order: Order::Origin, ..BroadcastConfig::relay() });
     lan.broken.push((2, 3));
     lan.send_text(1, "blocked");
     run_without(&mut lan, "blocked", 100);

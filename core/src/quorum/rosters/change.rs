@@ -58,8 +58,10 @@ impl Rosters {
             }
         }
 
-        // Wiped voters need a new roster for their confirmation, even if its content is the same (rule E33).
-        if self.local.roster.as_ref() != Some(&roster) || is_forced && cx.extended.election.confirm_roster {
+        // Even with the same content, wiped voters need a new roster for their confirmation (rule E33), and an
+        // unverified roster must outrank those of other origins (rule E17).
+        let needs_renewal = cx.extended.election.confirm_roster || self.local.roster_ref.is_unverified();
+        if self.local.roster.as_ref() != Some(&roster) || is_forced && needs_renewal {
             let generation = match &self.local.roster {
                 None => Life::from_random(self.rng.next_u64()),
                 Some(current) if is_forced => forced_generation(self.local.generation(), current, &roster)?,

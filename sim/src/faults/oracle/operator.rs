@@ -73,8 +73,13 @@ impl Operator {
         let nodes = disks.0.iter().take(3).map(|disk| (disk.id, Seat::voter(disk.id.to_string()))).collect();
         let change = RosterChange::Force(Roster { nodes, ..Roster::default() });
 
-        // A forced roster declares its author's disk valid (rule E17).
-        let author = disks.0.iter().find(|disk| !disk.was_foreign).unwrap_or(&disks.0[0]).index;
+        // A forced roster declares its author's disk valid (rule E17). An earlier release cannot confirm it
+        // for the other voters (rule E33).
+        let confirms = |index| {
+            sim.cluster().node(index).is_some_and(|node| node.extended_config().election.confirm_roster)
+        };
+        let best = disks.0.iter().min_by_key(|disk| (disk.was_foreign, !confirms(disk.index)));
+        let author = best.unwrap_or(&disks.0[0]).index;
         let forced_before = sim.applied().forced_rosters;
         sim.command(author, Command::ChangeRoster(change))?;
         self.has_forced_roster = sim.applied().forced_rosters > forced_before;
