@@ -44,8 +44,8 @@ const SHARED_RATE_MIN: u64 = 16 << 10;
 const RATE_MIN: u64 = 1 << 10;
 
 /// The share by which the limit rises after each interval without heavy loss, in sixteenths. The limit is
-/// lifted after the last one.
-const INCREASES: [u64; 7] = [1, 2, 4, 8, 16, 16, 16];
+/// lifted after the last one. It stays low at first, which leaves room for other flows at the same policer.
+const INCREASES: [u64; 8] = [0, 1, 2, 4, 8, 16, 16, 16];
 
 /// The loss counts as random if this many reductions have not halved it, unless it exceeds the maximum.
 const REDUCTIONS_MAX: u8 = 3;
@@ -208,7 +208,7 @@ impl RateLimit {
             self.interval.delivery_rate().saturating_mul(100) / u64::from(100 - self.random_percent).max(1);
         let rate = self.rate().map_or(delivered, |rate| delivered.clamp(rate / 3, rate));
         self.limit = Some(Limit {
-            rate: (rate - rate / 10).max(floor),
+            rate: (rate - rate / 5).max(floor),
             reductions: earlier.map_or(1, |limit| limit.reductions.saturating_add(1)),
             first_percent: earlier.map_or(percent, |limit| limit.first_percent),
             increases: 0,
