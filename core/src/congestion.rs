@@ -250,6 +250,12 @@ impl Path {
         self.delay.seed(unloaded);
     }
 
+    /// Initialises the jitter from the longest round trip before the load. A busy path has too few samples
+    /// without a queue, and would take its jitter for one.
+    pub(crate) fn seed_jitter(&mut self, longest: Duration) {
+        self.delay.seed_jitter(longest);
+    }
+
     /// Counts bytes of a transmission.
     pub(crate) fn on_sent(&mut self, bytes: usize, now: Time) {
         if self.window == 0

@@ -48,25 +48,48 @@ impl RoundTrip {
     }
 }
 
-/// The round trips without queueing to the members that have most recently answered a probe, in nanoseconds.
+/// The round trips to the members that have most recently answered a probe.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RecentRoundTrips(VecDeque<(NodeId, u64)>);
+pub(crate) struct RecentRoundTrips(VecDeque<MemberRoundTrips>);
+
+/// The round trip without queueing and the longest recent one, in microseconds.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct MemberRoundTrips {
+    id: NodeId,
+    unloaded: u32,
+    longest: u32,
+}
 
 impl RecentRoundTrips {
     const MEMBERS: usize = 32;
 
     /// Adds a sample. The estimate falls immediately, but at most doubles, because the ping may have queued.
     pub(crate) fn measure(&mut self, member: NodeId, sample: Duration) {
-        let known = self.0.iter().position(|(id, _)| *id == member).and_then(|index| self.0.remove(index));
-        let longest = known.map_or(u64::MAX, |(_, estimate)| estimate.saturating_mul(2).max(1));
+        let sample = u32::try_from(sample.as_micros()).unwrap_or(u32::MAX);
+        let mut updated = MemberRoundTrips { id: member, unloaded: sample, longest: sample };
+        if let Some(known) =
+            self.0.iter().position(|known| known.id == member).and_then(|index| self.0.remove(index))
+        {
+            updated.unloaded = sample.min(known.unloaded.saturating_mul(2).max(1));
+            updated.longest += known.longest.saturating_sub(sample) / 8 * 7;
+        }
 
         self.0.truncate(Self::MEMBERS - 1);
-        self.0.push_front((member, nanos(sample).min(longest)));
+        self.0.push_front(updated);
     }
 
     /// Returns the estimate for a member. That of another member would say nothing about its distance.
     pub(crate) fn unloaded(&self, member: NodeId) -> Option<Duration> {
-        self.0.iter().find(|(id, _)| *id == member).map(|(_, estimate)| Duration::from_nanos(*estimate))
+        self.get(member).map(|known| Duration::from_micros(known.unloaded.into()))
+    }
+
+    /// Returns the longest recent round trip to a member, which shows the jitter of its path.
+    pub(crate) fn longest(&self, member: NodeId) -> Option<Duration> {
+        self.get(member).map(|known| Duration::from_micros(known.longest.into()))
+    }
+
+    fn get(&self, member: NodeId) -> Option<&MemberRoundTrips> {
+        self.0.iter().find(|known| known.id == member)
     }
 }
 

@@ -318,7 +318,10 @@ impl Queue {
         now: Time,
     ) -> Option<Duration> {
         let peer = self.peers.get_mut(from)?;
-        peer.path.seed_round_trip(|| peers.unloaded_round_trip(from));
+        if peer.path.unloaded_round_trip().is_none() {
+            peer.path.seed_round_trip(|| peers.unloaded_round_trip(from));
+            peer.path.seed_jitter(peers.longest_round_trip(from).unwrap_or_default());
+        }
 
         let was_blocked = !peer.path.is_open(now);
         let round_trip = peer.on_marker_echo(tag, self.due.len(), now)?;

@@ -107,6 +107,12 @@ impl Delay {
         self.base = self.base.or_else(unloaded);
     }
 
+    pub(super) fn seed_jitter(&mut self, longest: Duration) {
+        if self.base.is_some_and(|base| longest <= base + JITTER_MAX) {
+            self.longest_unloaded = self.longest_unloaded.max(longest);
+        }
+    }
+
     pub(super) fn measure(&mut self, sample: Duration, is_unloaded: bool) {
         self.smoothed.measure_path(sample);
         let base = self.base.map_or(sample, |base| base.min(sample));
@@ -144,7 +150,8 @@ impl Delay {
     /// Whether there is a queue that jitter does not explain.
     pub(super) fn has_queue(&self) -> bool {
         let spread = self.recent.into_iter().fold(Duration::ZERO, Duration::max) - self.current();
-        let noise = (self.jitter() * 3 / 2).max(spread).max(self.base.unwrap_or_default() / 16);
+        // A few samples understate the jitter, and a stream that stays in order always meets its maximum.
+        let noise = (self.jitter() * 5 / 2).max(spread).max(self.base.unwrap_or_default() / 16);
         self.queueing() > DELAY_MIN.max(noise)
     }
 

@@ -51,7 +51,8 @@ impl Harness {
     }
 
     fn evict_half(&mut self) {
-        self.config.broadcast.cache_bytes_max = u32::try_from(self.log.cache.bytes() / 2).unwrap();
+        self.config.broadcast.cache_bytes_max =
+            u32::try_from(self.log.cache.bytes() / 2).expect("it is small");
         self.with(Log::evict);
     }
 
