@@ -150,8 +150,10 @@ impl Delay {
     /// Whether there is a queue that jitter does not explain.
     pub(super) fn has_queue(&self) -> bool {
         let spread = self.recent.into_iter().fold(Duration::ZERO, Duration::max) - self.current();
-        // A few samples understate the jitter, and a stream that stays in order always meets its maximum.
-        let noise = (self.jitter() * 5 / 2).max(spread).max(self.base.unwrap_or_default() / 16);
+        // A few samples understate the jitter, and a stream that stays in order always meets its maximum. A
+        // long jitter gets a smaller margin, because it may be the queue of other senders.
+        let jitter = (self.jitter() * 5 / 2).min(JITTER_MAX).max(self.jitter() * 3 / 2);
+        let noise = jitter.max(spread).max(self.base.unwrap_or_default() / 16);
         self.queueing() > DELAY_MIN.max(noise)
     }
 
