@@ -12,7 +12,7 @@ use crate::wire::{Purpose, Request, State};
 
 /// The maximum number of messages in one response.
 const RESPONSE_MESSAGES_MAX: usize = 1_024;
-/// The maximum number of fragmented messages in one response. The receiver reassembles only a few at a time.
+/// The maximum number of fragmented messages in one response. Older releases reassemble only 16 at a time.
 const RESPONSE_FRAGMENTED_MAX: u32 = 12;
 
 /// Sends the requested messages within the requester's rate limit, and reports those that are not cached.
