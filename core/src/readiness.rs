@@ -60,6 +60,14 @@ pub enum Readiness {
     Unconfirmed,
 }
 
+impl Readiness {
+    /// Returns whether the member is [`Ready`](Self::Ready).
+    #[must_use]
+    pub const fn is_ready(self) -> bool {
+        matches!(self, Self::Ready)
+    }
+}
+
 impl Node {
     /// Returns how long this member has been unable to replicate its KV store or member map writes, although
     /// it has live peers. Returns `None` if replication works or has been stalled for less than ten seconds.

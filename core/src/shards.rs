@@ -45,6 +45,8 @@ use crate::store::Store;
 use set::OpenSet;
 
 pub use crate::api::shard_set::{ShardChange, ShardSet, ShardsState};
+#[doc(hidden)]
+pub use backoff::retry_delay;
 pub use read::View;
 pub use record::Participant;
 pub(crate) use record::{participants, set_names};
@@ -124,6 +126,14 @@ impl Shards {
             set.next_review = Some(cx.now);
         }
         self.on_tick(services, cx);
+    }
+
+    /// Asks the application to release all shards at `at`, even those that have no successor yet.
+    pub(crate) fn release_all_at(&mut self, at: Time, now: Time) {
+        for set in self.sets.values_mut() {
+            set.release_all_at = set.release_all_at.min(at);
+            set.review_by(at, now);
+        }
     }
 
     /// Whether all sets are drained, so that a leave causes no gap in ownership.

@@ -31,10 +31,12 @@
 //! ```
 
 mod app;
-mod failure;
+pub(crate) mod failure;
 mod final_states;
+mod hints;
 mod hosted;
 pub(crate) mod options;
+mod progress;
 mod properties;
 pub(crate) mod run;
 mod target;
@@ -53,7 +55,7 @@ pub use app::{App, Context};
 pub use failure::Failure;
 pub use hosted::Hosted;
 use hosted::Workload;
-use options::Options;
+use options::{Options, intern};
 use run::Runner;
 
 /// The default kinds of fault, which every distributed application encounters.
@@ -285,10 +287,10 @@ impl<A: App> Test<A> {
     /// Adds a safety property, which must be true after every trace event.
     pub fn always(
         mut self,
-        name: &'static str,
+        name: impl AsRef<str>,
         holds: impl Fn(&Cluster<Hosted<A>>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.options.add_always(name, Arc::new(holds));
+        self.options.add_always(intern(name.as_ref()), Arc::new(holds));
         self
     }
 
@@ -298,12 +300,12 @@ impl<A: App> Test<A> {
     /// then tests the condition for that value. The time limit is suspended while faults are active.
     pub fn whenever<W: 'static>(
         mut self,
-        name: &'static str,
+        name: impl AsRef<str>,
         within: Duration,
         event: impl Fn(&Happening<'_>, &Cluster<Hosted<A>>) -> Option<W> + Send + Sync + 'static,
         holds: impl Fn(&W, &Cluster<Hosted<A>>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.options.add_whenever(name, within, event, holds);
+        self.options.add_whenever(intern(name.as_ref()), within, event, holds);
         self
     }
 
@@ -320,20 +322,20 @@ impl<A: App> Test<A> {
     /// [`within`](Self::within) sets the time limit.
     pub fn finally(
         mut self,
-        name: &'static str,
+        name: impl AsRef<str>,
         holds: impl Fn(&Cluster<Hosted<A>>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.options.add_finally(name, Arc::new(holds));
+        self.options.add_finally(intern(name.as_ref()), Arc::new(holds));
         self
     }
 
     /// Adds a liveness property: a count of completed work must increase after all faults have healed.
     pub fn progress(
         mut self,
-        name: &'static str,
+        name: impl AsRef<str>,
         count: impl Fn(&Cluster<Hosted<A>>) -> u64 + Send + Sync + 'static,
     ) -> Self {
-        self.options.add_progress(name, count);
+        self.options.add_progress(intern(name.as_ref()), count);
         self
     }
 
@@ -349,7 +351,14 @@ impl<A: App> Test<A> {
         self
     }
 
-    /// Runs the test with all its seeds, on all cores.
+    /// Starts no further seed after this much real time, and reports how many have run. The first seed always
+    /// runs. `BRUIT_SEED` lifts the budget.
+    pub const fn budget(mut self, budget: Duration) -> Self {
+        self.options.budget = budget;
+        self
+    }
+
+    /// Runs the test with all its seeds, on all cores. A slow test prints its progress.
     ///
     /// # Panics
     /// Panics if a seed fails. The message describes the smallest failing run, and gives the command that

@@ -5,29 +5,40 @@
 //! use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 //! use std::{error::Error, time::Duration};
 //!
-//! use bruit_sim::tokio::{Host, check};
-//! use bruit_tokio::{Bruit, Config};
+//! use bruit_tokio::Builder;
 //!
-//! async fn service(host: Host, jobs: Arc<AtomicU64>) -> Result<(), Box<dyn Error>> {
-//!     let builder = Bruit::builder(host.name(), Config::local("jobs")).voters(["n1", "n2", "n3"]);
-//!     let (bruit, _) = builder.start(host.addr()).await?;
-//!     bruit.join(host.seeds())?;
-//!     loop {
-//!         let _lock = bruit.acquire("job", Duration::MAX).await?;
-//!         tokio::time::sleep(Duration::from_secs(1)).await;
-//!         jobs.fetch_add(1, Relaxed);
-//!     }
+//! async fn service(jobs: Arc<AtomicU64>, shutdown: impl Future) -> Result<(), Box<dyn Error>> {
+//!     let bruit = Builder::from_env()?.connect().await?;
+//!     bruit.spawn_singleton("job", move |lock| {
+//!         let jobs = Arc::clone(&jobs);
+//!         async move {
+//!             while tokio::time::timeout(Duration::from_secs(1), lock.ended()).await.is_err() {
+//!                 jobs.fetch_add(1, Relaxed);
+//!             }
+//!             Ok(())
+//!         }
+//!     })?;
+//!     shutdown.await;
+//!     bruit.leave(Duration::from_secs(5)).await?;
+//!     Ok(())
 //! }
 //!
-//! check(Arc::default, service).progress("jobs run", |run| run.state().load(Relaxed)).run();
+//! bruit_sim::tokio::check(Arc::default, |host, jobs| service(jobs, host.shutdown()))
+//!     .progress("jobs run", |run| run.state().load(Relaxed))
+//!     .run();
 //! ```
+//!
+//! `Builder::from_env` reads the variables of the simulated host: see [`Test::env`].
 //!
 //! Each process has a paused, single-threaded runtime, whose timers fire up to 10 ms late. Its node uses the
 //! simulator's clocks, network, DNS, randomness and disk. The service's own sockets, files and threads are
 //! **not simulated**: replace them with fakes in the shared state.
 
+mod environment;
 mod executor;
+mod hand_overs;
 mod host;
+mod logs;
 mod machine;
 mod process;
 mod target;
@@ -42,6 +53,7 @@ use std::sync::Arc;
 use crate::faults::Kind;
 use crate::kernel::{Check, Cluster, Happening, SharedState};
 use crate::testing::Failure;
+use crate::testing::options::intern;
 
 pub use host::Host;
 pub use process::Service;
@@ -189,20 +201,24 @@ impl<S: 'static> Test<S> {
     /// Adds a safety property, which must be true whenever the tasks of a process have become idle.
     pub fn always(
         mut self,
-        name: &'static str,
+        name: impl AsRef<str>,
         holds: impl Fn(&Run<'_, S>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.inner.options.add_always(name, Arc::new(move |cluster| holds(&Run::new(cluster))));
+        self.inner
+            .options
+            .add_always(intern(name.as_ref()), Arc::new(move |cluster| holds(&Run::new(cluster))));
         self
     }
 
     /// Adds a liveness property, which must become true and stay true after all faults have healed.
     pub fn finally(
         mut self,
-        name: &'static str,
+        name: impl AsRef<str>,
         holds: impl Fn(&Run<'_, S>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.inner.options.add_finally(name, Arc::new(move |cluster| holds(&Run::new(cluster))));
+        self.inner
+            .options
+            .add_finally(intern(name.as_ref()), Arc::new(move |cluster| holds(&Run::new(cluster))));
         self
     }
 
@@ -211,23 +227,23 @@ impl<S: 'static> Test<S> {
     /// Most tests need one, because a service that does nothing satisfies every safety property.
     pub fn progress(
         mut self,
-        name: &'static str,
+        name: impl AsRef<str>,
         count: impl Fn(&Run<'_, S>) -> u64 + Send + Sync + 'static,
     ) -> Self {
-        self.inner.options.add_progress(name, move |cluster| count(&Run::new(cluster)));
+        self.inner.options.add_progress(intern(name.as_ref()), move |cluster| count(&Run::new(cluster)));
         self
     }
 
     /// Adds a response property, like [`whenever`](crate::testing::Test::whenever) for an `App`.
     pub fn whenever<W: 'static>(
         mut self,
-        name: &'static str,
+        name: impl AsRef<str>,
         within: Duration,
         event: impl Fn(&Happening<'_>, &Run<'_, S>) -> Option<W> + Send + Sync + 'static,
         holds: impl Fn(&W, &Run<'_, S>) -> bool + Send + Sync + 'static,
     ) -> Self {
         self.inner.options.add_whenever(
-            name,
+            intern(name.as_ref()),
             within,
             move |happening, cluster| event(happening, &Run::new(cluster)),
             move |awaited, cluster| holds(awaited, &Run::new(cluster)),
@@ -256,6 +272,34 @@ impl<S: 'static> Test<S> {
         self
     }
 
+    /// Sets a variable that `Builder::from_env` reads on all hosts. An empty value unsets it.
+    ///
+    /// By default, the cluster is named `test`, and each host has its `BRUIT_NAME`, `BRUIT_BIND` and
+    /// `BRUIT_JOIN`. The first three hosts are the `BRUIT_VOTERS`, and only they have a `BRUIT_STATE`. The
+    /// environment of the test's own process is never read.
+    pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.inner.settings.variables.insert(name.into(), value.into());
+        self
+    }
+
+    /// Adds a fault: each register request waits up to `max` before the node gets it, as if its thread were not
+    /// scheduled.
+    ///
+    /// Otherwise a process is paused only at an `await`, never between its check of a token and its write. With
+    /// this fault, a pause can begin there, which exposes a write that is not fenced. Half a second suits most
+    /// services.
+    pub const fn delay_requests(mut self, max: Duration) -> Self {
+        self.inner.settings.request_delay_max = max;
+        self
+    }
+
+    /// Sets how late a timer of the service may fire; 10 ms by default. The minimum of 1 ms matches Tokio, and
+    /// makes a run several times as slow.
+    pub fn timer_resolution(mut self, resolution: Duration) -> Self {
+        self.inner.settings.timer_resolution = resolution;
+        self
+    }
+
     /// Sets the real time for which the tasks of a process may run without becoming idle; 10 s by default.
     ///
     /// After that time the test fails. The task cannot be stopped, and keeps its thread until all tests end.
@@ -264,7 +308,14 @@ impl<S: 'static> Test<S> {
         self
     }
 
-    /// Runs the test with all its seeds, on all cores.
+    /// Starts no further seed after this much real time, and reports how many have run. The first seed always
+    /// runs. `BRUIT_SEED` lifts the budget.
+    pub const fn budget(mut self, budget: Duration) -> Self {
+        self.inner.options.budget = budget;
+        self
+    }
+
+    /// Runs the test with all its seeds, on all cores. A slow test prints its progress.
     ///
     /// # Panics
     /// Panics if a seed fails. The message describes the smallest failing run, and how to reproduce it.

@@ -29,18 +29,6 @@ fn blocks<'a>(text: &'a str, opening: &str) -> Vec<&'a str> {
     text.split(opening.as_str()).skip(1).map(|rest| rest.split("\n```").next().unwrap_or(rest)).collect()
 }
 
-#[test]
-fn readme_program_matches_example() {
-    let example = read(&root().join("drivers/bruit/examples/first.rs"));
-    let readme = read(&root().join("README.md"));
-    let program = blocks(&readme, "rust,no_run");
-    assert_eq!(program.len(), 1, "one program");
-    assert!(
-        example.contains(program[0]),
-        "README.md shows another program than drivers/bruit/examples/first.rs"
-    );
-}
-
 /// Each driver has its own copy of the flag service, because a published example cannot include a file from
 /// another package.
 #[test]
@@ -68,34 +56,20 @@ fn code_fragments_in_the_docs_appear_in_the_sources() {
     }
 }
 
-/// Each tutorial step ends with a link to its complete program. The code blocks before that link must contain
-/// every line of the program, and no other code.
+/// A reader who copies the code blocks of either page gets the complete program and its test.
 #[test]
-fn tutorial_steps_match_their_programs() {
+fn readme_and_tutorial_show_the_whole_service() {
     let service = root().join("docs/examples/service");
-    let page = read(&root().join("docs/tutorial.md"));
-    let library = read(&service.join("src/lib.rs"));
+    let source = read(&service.join("src/main.rs"));
+    let lines = |text: &str| -> Vec<String> {
+        text.lines().filter(|line| !line.is_empty()).map(String::from).collect()
+    };
 
-    let mut shown = String::new();
-    let mut rest = page.as_str();
-    for program in ["examples/member.rs", "examples/flag.rs", "examples/lock.rs", "src/main.rs"] {
-        let (step, later) = rest.split_once(&format!("](examples/service/{program})")).expect("a link");
-        let source = read(&service.join(program));
-        for block in blocks(step, "rust,ignore") {
-            assert!(source.contains(block) || library.contains(block), "{program} lacks this:\n{block}");
-            shown += block;
-            shown.push('\n');
-        }
-
-        for line in source.lines().filter(|line| !line.starts_with("//!")) {
-            assert!(
-                shown.lines().any(|known| known == line),
-                "the page does not show this line of {program}:\n{line}"
-            );
-        }
-        rest = later;
+    for page in ["README.md", "docs/tutorial.md"] {
+        let shown = blocks(&read(&root().join(page)), "rust,ignore").join("\n");
+        assert_eq!(lines(&shown), lines(&source), "{page}");
     }
 
-    assert!(library.lines().all(|line| shown.lines().any(|known| known == line)), "src/lib.rs");
-    assert_eq!(blocks(&page, "ini"), [read(&service.join("orders@.service")).trim_end()]);
+    let tutorial = read(&root().join("docs/tutorial.md"));
+    assert_eq!(blocks(&tutorial, "ini"), [read(&service.join("orders@.service")).trim_end()]);
 }

@@ -79,3 +79,13 @@ fn per_member_setting_overrides_cluster_wide_setting() {
     assert_eq!(outcome.verdict, Verdict::Passed);
     assert_eq!(terms.take(), [Some(LEASE_TERM), Some(LEASE_TERM * 2), None]);
 }
+
+#[test]
+fn a_config_needs_only_its_cluster_name_to_be_deserialised() {
+    let parse = serde_json::from_str::<Config>;
+    let mut expected = Config::lan("shop");
+    expected.election.priority = 7;
+
+    assert_eq!(parse(r#"{"cluster":"shop","election":{"priority":7}}"#).expect("complete enough"), expected);
+    assert!(parse("{}").is_err() && parse(r#"{"cluster":"shop","election":{"priorty":7}}"#).is_err());
+}

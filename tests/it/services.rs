@@ -2,11 +2,13 @@
 
 #![expect(clippy::std_instead_of_core, clippy::unwrap_used, reason = "these are written like applications")]
 
+mod diagnostics;
 mod hosts;
 mod invoices;
 mod planted_bugs;
 #[expect(unreachable_pub, reason = "the file is a library that knows nothing of the simulator")]
 mod scheduler;
+mod tasks;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::process::Command;

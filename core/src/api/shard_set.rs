@@ -173,9 +173,10 @@ impl fmt::Display for ShardsState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoLeader => f.write_str("no leader; shards need a majority of the voters"),
-            Self::Starting => {
-                f.write_str("starting; a new cluster grants its first shards after five lease periods")
-            }
+            Self::Starting => f.write_str(
+                "starting; the first shards arrive within seconds, or after five lease periods if all voters \
+                 have just started",
+            ),
             Self::TooFewMembers { have, need } => write!(
                 f,
                 "waiting for members: {have} of {need}; no shard is served until more members open the set, \

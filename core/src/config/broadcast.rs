@@ -44,7 +44,7 @@ use crate::error::ConfigError;
 /// Durations other than `batch` must be between 1 ms and one day. Where a field names only one default, that
 /// default applies to all presets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default = "BroadcastConfig::relay", deny_unknown_fields)]
 pub struct BroadcastConfig {
     /// How this node first sends its broadcasts. [`Broadcast::first`](crate::Broadcast) overrides it for one
     /// message.

@@ -10,7 +10,7 @@ use crate::error::ConfigError;
 /// Settings for the quorum. The voters are listed in the [`Roster`](crate::quorum::Roster), which all members
 /// share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default = "QuorumConfig::standard", deny_unknown_fields)]
 pub struct QuorumConfig {
     /// The grace period after a node loses its quorum, before its state becomes `NotInQuorum`. Above zero, at
     /// most one day.

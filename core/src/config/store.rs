@@ -12,7 +12,7 @@ const SECONDS_PER_DAY: u64 = 24 * 3_600;
 /// Settings for the KV store and the member maps. Replication speed depends on the broadcast and membership
 /// settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default = "StoreConfig::standard", deny_unknown_fields)]
 pub struct StoreConfig {
     /// The size limit in bytes for each member map, and separately for the KV store. 1 KiB to 1 GiB.
     /// **Shared.**

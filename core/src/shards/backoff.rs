@@ -79,13 +79,11 @@ impl Backoff {
 
     pub(super) fn on_drop(&mut self, shard: u16, lease: Duration, now: Time) -> DropAction {
         let attempts = self.attempts.entry(shard).or_default();
-        let has_worked = now.since(attempts.gained_at) >= lease * DROP_COUNT_RESET_LEASES;
-        if has_worked || now >= attempts.retry_at + lease * FAILURE_RETENTION_LEASES {
+        if now >= attempts.retry_at + lease * FAILURE_RETENTION_LEASES {
             attempts.drops = 0;
         }
+        attempts.retry_at = now + retry_delay(&mut attempts.drops, now.since(attempts.gained_at), lease);
 
-        attempts.drops = attempts.drops.saturating_add(1);
-        attempts.retry_at = now + doubled(first_retry(lease), attempts.drops).min(lease * RETRY_LEASES_MAX);
         if attempts.drops < DROPS_MAX {
             return DropAction::RetryAt(attempts.retry_at);
         }
@@ -98,6 +96,14 @@ impl Backoff {
         }
         DropAction::GiveUp
     }
+}
+
+/// Counts a failure of work that has run for `worked`, and returns the delay before the next attempt.
+#[doc(hidden)]
+pub fn retry_delay(failures: &mut u8, worked: Duration, lease: Duration) -> Duration {
+    let was_stable = worked >= lease * DROP_COUNT_RESET_LEASES;
+    *failures = if was_stable { 1 } else { failures.saturating_add(1) };
+    doubled(first_retry(lease), *failures).min(lease * RETRY_LEASES_MAX)
 }
 
 /// Returns the retry delay after the application has dropped a shard for the first time.

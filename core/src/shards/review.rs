@@ -224,7 +224,12 @@ impl OpenSet {
     /// Asks the application to release the shards that must move, and enforces the deadlines.
     fn hand_over(&mut self, census: &Census, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
         let release_within = self.options.release_within.unwrap_or(cx.config.election.lease * 2);
-        let must_release_all = census.conflicting_shard_count.is_some() || self.is_drain_overdue(cx);
+        let must_release_all = census.conflicting_shard_count.is_some()
+            || self.is_drain_overdue(cx)
+            || self.release_all_at <= cx.now;
+        if !must_release_all {
+            self.review_by(self.release_all_at, cx.now);
+        }
         let mut stopped = Vec::new();
 
         for (number, shard) in self.shards.clone() {

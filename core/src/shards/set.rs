@@ -71,6 +71,8 @@ pub(super) struct OpenSet {
     /// When the set was opened or a lock was lost. `rebalance_after` counts from then.
     pub(super) last_disruption: Time,
     pub(super) draining_since: Option<Time>,
+    /// When a leave can wait no longer for successors, or [`Time::MAX`].
+    pub(super) release_all_at: Time,
     pub(super) is_closing: bool,
     /// The longest TTL with which a lock of the set was requested.
     pub(super) longest_ttl: Duration,
@@ -93,6 +95,7 @@ impl OpenSet {
             has_started: false,
             last_disruption: cx.now,
             draining_since: None,
+            release_all_at: Time::MAX,
             is_closing: false,
             longest_ttl: Duration::ZERO,
             last_review: Time::ZERO,
@@ -111,6 +114,7 @@ impl OpenSet {
         // assignment is recomputed, and callers could meanwhile mistake the old state for the result.
         if options.weight > 0 {
             self.draining_since = None;
+            self.release_all_at = Time::MAX;
             self.state =
                 self.state.filter(|state| !matches!(state, ShardsState::Draining | ShardsState::Drained));
         }

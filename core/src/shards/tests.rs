@@ -250,6 +250,20 @@ fn leaving_member_hands_over_all_its_shards() {
 
 // Rule B28.
 #[test]
+fn leave_asks_for_the_release_of_a_shard_without_a_successor_before_the_shard_is_lost() {
+    let mut lan = cluster(&set());
+    lan.nodes.retain(|id, _| *id == 4);
+    lan.command(4, Command::Leave { within: Duration::from_secs(2) });
+
+    lan.run(1_100);
+    let is_release =
+        |notice: &Notice<'_>| matches!(notice, Notice::Shard { change: ShardChange::Release { .. }, .. });
+    assert_eq!(lan.notices.iter().filter(|(_, notice)| is_release(notice)).count(), 3);
+    assert_eq!(lan.shares(), [(4, 3)], "the tokens are still valid for the last writes");
+}
+
+// Rule B28.
+#[test]
 fn leave_meets_its_deadline_if_no_shard_is_released() {
     let mut lan = cluster(&set());
     lan.command(4, Command::Leave { within: Duration::from_secs(60) });

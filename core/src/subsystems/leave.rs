@@ -105,6 +105,9 @@ impl Subsystems {
         if self.upper.get().shards.are_drained() {
             return self.release_locks(within, cx);
         }
+
+        // A shard without a successor must still get time for its last writes before the stage ends.
+        self.upper.get_mut().shards.release_all_at(cx.now + within / 2, cx.now);
         self.enter(Stage::DrainingShards, within, cx)
     }
 

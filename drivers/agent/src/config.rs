@@ -29,6 +29,7 @@ mod sources;
 
 use bruit_driver::overlay;
 use bruit_udp::core::{BroadcastConfig, Config, ExtendedConfig};
+use clap::ValueEnum as _;
 use toml::{Table, Value};
 
 use crate::base::failure::Failure;
@@ -67,17 +68,8 @@ pub(crate) fn load(
     Ok((config, extended))
 }
 
-/// Returns the `BRUIT_*` variables that match no option, and are probably mistyped. Skips the address and
-/// port variables that Kubernetes sets for each service.
-pub(crate) fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<String> {
-    let known = variables();
-    let is_from_kubernetes = |name: &str| name.contains("_SERVICE_") || name.contains("_PORT");
-    let is_unknown =
-        |name: &String| name.starts_with("BRUIT_") && !is_from_kubernetes(name) && !known.contains(name);
-    names.filter(is_unknown).collect()
-}
-
 /// The variables that an agent reads.
+#[cfg(test)]
 pub(crate) fn variables() -> Vec<String> {
     let options = options::options_of("agent");
     options.iter().map(options::AgentOption::variable).chain(["BRUIT_KEYRING_TEXT".to_owned()]).collect()
@@ -90,13 +82,8 @@ pub(crate) fn print_example() {
 
 /// The settings of a preset.
 pub(crate) fn preset(preset: Preset, cluster: &str) -> Config {
-    match preset {
-        Preset::Lan => Config::lan(cluster),
-        Preset::Wan => Config::wan(cluster),
-        Preset::Local => Config::local(cluster),
-        Preset::MemberlistLan => Config::memberlist_lan(cluster),
-        Preset::MemberlistWan => Config::memberlist_wan(cluster),
-    }
+    let name = preset.to_possible_value().expect("no preset is hidden");
+    bruit_driver::options::preset(name.get_name(), cluster).expect("the library has every preset")
 }
 
 /// Returns the broadcast preset with this name.
@@ -170,7 +157,20 @@ mod tests {
     fn only_mistyped_environment_variables_are_reported_as_unknown() {
         let names =
             ["PATH", "BRUIT_BIND", "BRUIT_BNID", "BRUIT_PORT", "BRUIT_PORT_7946_UDP", "BRUIT_SERVICE_HOST"];
-        assert_eq!(unknown_variables(names.map(str::to_owned).into_iter()), ["BRUIT_BNID"]);
+        let unknown: Vec<_> =
+            names.into_iter().filter(|name| bruit_driver::options::is_unknown_variable(name)).collect();
+        assert_eq!(unknown, ["BRUIT_BNID"]);
+    }
+
+    #[test]
+    fn library_honours_or_refuses_exactly_the_variables_of_the_agent() {
+        use bruit_driver::options::{AGENT_VARIABLES, CLIENT_VARIABLES, MEMBER_VARIABLES};
+
+        let mut library = [&MEMBER_VARIABLES[..], &AGENT_VARIABLES, &CLIENT_VARIABLES].concat();
+        let mut agent = variables();
+        library.sort_unstable();
+        agent.sort_unstable();
+        assert_eq!(library, agent);
     }
 
     #[test]

@@ -18,7 +18,6 @@ pub(crate) mod locks;
 pub(crate) mod log;
 pub(crate) mod log_format;
 pub(crate) mod log_line;
-mod metrics;
 pub(crate) mod plan;
 pub(crate) mod queries;
 pub(crate) mod recent;

@@ -15,7 +15,6 @@ pub(crate) mod maps;
 pub(crate) mod member;
 pub(crate) mod messages;
 pub(crate) mod probation;
-pub(crate) mod prometheus;
 pub(crate) mod queries;
 pub(crate) mod quorum;
 pub(crate) mod refusal;
@@ -26,12 +25,14 @@ pub(crate) mod shards;
 pub(crate) mod tags;
 pub(crate) mod top;
 pub(crate) mod unknown_senders;
-pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+pub(crate) use bruit_driver::health as warnings;
+use bruit_driver::metrics::gauges::QueueUsage;
+pub(crate) use bruit_driver::metrics::{Metric, Metrics, prometheus};
 use bruit_udp::core::{Node, NodeId, Obituary, Time};
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +48,7 @@ use crate::protocol::keyring::KeyView;
 use crate::protocol::line::LineView;
 use crate::protocol::locks::{LockRequest, LockView, LockedView};
 use crate::protocol::maps::{KvView, SnapshotView, ValueView, WriteView};
-use crate::protocol::messages::{LostView, MessageView, QueueUsageView};
+use crate::protocol::messages::{LostView, MessageView};
 use crate::protocol::probation::MemberEntryView;
 use crate::protocol::queries::{IncomingQueryView, QuerySummaryView, QueryView, ReplyView, ResponseView};
 use crate::protocol::quorum::{DomainView, StatusView};
@@ -58,7 +59,6 @@ use crate::protocol::rotation::RotatedView;
 use crate::protocol::shards::{ShardOwnerView, ShardSetView};
 use crate::protocol::top::TopView;
 use crate::protocol::unknown_senders::UnknownSenderView;
-use crate::protocol::warnings::WarningView;
 
 /// The revision of the stable part of the control protocol. It increases when requests or request fields are
 /// added.
@@ -341,7 +341,7 @@ pub(crate) enum Reply {
         addr: SocketAddr,
         round_trip_us: u64,
     },
-    Stats(StatsView),
+    Stats(Metrics),
     /// The member has left. `votes` is whether it is still a voter, and `vote` is a message that explains
     /// this to the user.
     Left {
@@ -385,7 +385,7 @@ pub(crate) enum Reply {
     Answered(ResponseView),
     QueryEnded(QuerySummaryView),
     Queried(IncomingQueryView),
-    Pending(Vec<QueueUsageView>),
+    Pending(Vec<QueueUsage>),
     /// This member's map was written. After a delete, `shown` is another member's value that reads of the key
     /// now return, if any.
     Written {
@@ -508,35 +508,6 @@ pub(crate) struct PeerView {
     /// The ids of the members that have responded at these addresses. An older agent omits the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<Vec<String>>,
-}
-
-/// All counters and gauges of an agent.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct StatsView {
-    pub(crate) name: String,
-    pub(crate) id: String,
-    pub(crate) cluster: String,
-    /// Metrics that only increase.
-    pub(crate) counters: Vec<MetricView>,
-    /// Metrics that can increase and decrease.
-    pub(crate) gauges: Vec<MetricView>,
-    /// The active health warnings.
-    #[serde(default)]
-    pub(crate) concerns: Vec<WarningView>,
-}
-
-/// A metric with its help text.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct MetricView {
-    pub(crate) name: String,
-    pub(crate) value: u64,
-    pub(crate) help: String,
-}
-
-impl MetricView {
-    pub(crate) fn new(name: &str, value: u64, help: &str) -> Self {
-        Self { name: name.to_owned(), value, help: help.to_owned() }
-    }
 }
 
 /// The reason why this node considers a member down.

@@ -4,7 +4,7 @@
 //!
 //! | Task | Start with |
 //! |---|---|
-//! | Create a node | [`Bruit::bind`], [`Bruit::builder`], [`Config`] |
+//! | Start a member | [`Builder::from_env`], [`Builder::connect`], [`Bruit::builder`] |
 //! | Find other members by address, DNS or multicast | [`Bruit::join`], [`Builder::multicast`] |
 //! | List members and detect failures | [`Bruit::live_members`], [`Bruit::views`], [`Notice::Member`] |
 //! | Send a message to all members | [`Bruit::broadcast`], [`Bruit::messages`] |
@@ -15,14 +15,15 @@
 //! | Expire a value after a TTL | [`Write::ttl`] |
 //! | Detect the minority side of a partition | [`Bruit::quorum_state`] |
 //! | Elect a leader, with failover and fencing tokens | [`Builder::voters`], [`Bruit::token`] |
-//! | Run a job on one member at a time | [`Bruit::lock`] |
-//! | Spread work over the members, with one owner per shard | [`Bruit::shards`], [`ShardSet`] |
+//! | Run a job on one member at a time | [`Bruit::spawn_singleton`], [`Bruit::acquire`] |
+//! | Spread work over the members, with one owner per shard | [`Bruit::spawn_shards`], [`ShardSet`] |
+//! | Send a request to the owner of a key | [`ShardTasks::request`], [`Shard::next_request`] |
 //! | Keep a checkpoint or a counter, with compare-and-set | [`Bruit::registers`], [`Shard::registers`] |
 //! | Choose members for a key (consistent hashing) | [`View::owners`], [`View::placement`] |
 //! | Encrypt traffic and rotate keys | [`Builder::keyring`], [`Bruit::rotate_keys`] |
 //! | Keep state across restarts | [`Builder::state_dir`] |
 //! | Use another transport, or test without a network | [`Builder::socket`], [`MemoryNetwork`] |
-//! | Serve a readiness probe or metrics | [`Bruit::read`], [`Node::readiness`], [`Bruit::stats`] |
+//! | Serve a readiness probe or metrics | [`Bruit::readiness`], [`Bruit::metrics`] |
 //! | Shut down gracefully | [`Bruit::leave`], [`Bruit::leave_permanently`] |
 //!
 //! **`bruit.put` and `bruit.kv().put` write to different stores.** `bruit.put` writes to this member's map,
@@ -36,8 +37,18 @@
 //! - `guides`: adds the manual to this documentation, as the module `guides`. It starts with a tutorial.
 #![forbid(unsafe_code)]
 
+// Released code names everything at the root.
 #[cfg(feature = "udp")]
+#[doc(hidden)]
 pub use bruit_udp::*;
+#[cfg(feature = "udp")]
+#[doc(inline)]
+pub use bruit_udp::{
+    Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member, Message,
+    Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses, Shard,
+    ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult, Views, coordination, core, data,
+    diagnostics, errors, membership, messaging, settings, transport,
+};
 
 #[cfg(feature = "tokio")]
 #[doc(inline)]

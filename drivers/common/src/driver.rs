@@ -26,21 +26,30 @@ use crate::trouble::Trouble;
 use crate::view::View;
 use crate::waiters::{Topic, Waiters};
 
+mod inbox;
 mod locks;
+mod monitoring;
 mod node_cell;
 mod queries;
 mod recorder;
 mod registers;
+mod requests;
 mod settings;
 mod setup;
 mod shards;
 mod wall_clock;
 
+use inbox::Inbox;
+#[cfg(feature = "udp")]
+pub(crate) use inbox::{Incoming, failure_reply};
 use locks::LockUsers;
+use monitoring::Monitoring;
 use node_cell::NodeCell;
 use queries::QueryReaders;
 use recorder::Recorder;
 use registers::RegisterCallers;
+pub(crate) use requests::REQUEST_QUEUE_MAX;
+use requests::Requests;
 pub use settings::{Settings, Started};
 use setup::Lookup;
 use shards::ShardUsers;
@@ -93,6 +102,9 @@ pub struct Driver {
     readers: Readers,
     query_readers: QueryReaders,
     register_callers: RegisterCallers,
+    requests: Requests,
+    inbox: Inbox,
+    pub(crate) monitoring: Monitoring,
     pub(crate) waiters: Waiters,
     /// Set whenever the member's status changes. The owner of this driver clears it.
     pub(crate) has_changed: bool,
@@ -145,6 +157,9 @@ impl Driver {
             readers: Readers::default(),
             query_readers: QueryReaders::default(),
             register_callers: RegisterCallers::default(),
+            requests: Requests::default(),
+            inbox: Inbox::default(),
+            monitoring: Monitoring::default(),
             waiters: Waiters::default(),
             has_changed: false,
             notices_max,
@@ -246,9 +261,8 @@ impl Driver {
 
         let phase = self.node.phase();
         let was_giving_up_vote = self.node.quorum().gives_up_vote();
-        if matches!(event, Event::Command(Command::Leave { .. } | Command::LeavePermanently { .. }))
-            && phase == Phase::Running
-        {
+        let leave = self.prepare_leave(&event, now);
+        if leave.is_some() && phase == Phase::Running {
             self.departed = None;
         }
 
@@ -265,7 +279,9 @@ impl Driver {
             self.report_trouble(trouble);
         }
         let answer = self.perform_actions(out, first_action);
+        self.follow_leave(leave.filter(|_| matches!(answer, Some(Ok(_)))), phase);
         self.release_untaken_shards(out);
+        self.route_requests(out);
         self.submit_queued_register_requests(out);
 
         let may_change_status = !matches!(answer, None | Some(Ok(Answer::Requested(_))));
@@ -320,6 +336,10 @@ impl Driver {
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other notice concerns the driver")]
     fn notify(&mut self, notice: Notice<'static>) {
+        if self.inbox.on_notice(&notice, &self.clock) || self.requests.on_notice(&notice, &self.clock) {
+            return;
+        }
+        self.monitoring.counters.count(&notice);
         self.waiters.on_notice(&notice);
         self.query_readers.on_notice(&notice);
 
@@ -379,7 +399,8 @@ impl Driver {
 
     fn push(&mut self, notice: DriverNotice) {
         self.notices_sent += 1;
-        self.log.push(&notice, &self.node);
+        self.monitoring.warnings.record(&notice, || self.clock.now());
+        self.log.push(&notice, &self.node, &self.monitoring.name);
         self.notices_missed += self.readers.push(notice);
         self.on_status_change();
     }
@@ -453,10 +474,15 @@ impl Driver {
     /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
-        let wake = [self.node.next_wake(), self.locks_due(), self.register_callers.next_deadline()]
-            .into_iter()
-            .flatten()
-            .min();
+        let wake = [
+            self.node.next_wake(),
+            self.locks_due(),
+            self.register_callers.next_deadline(),
+            self.requests.next_wake(),
+        ]
+        .into_iter()
+        .flatten()
+        .min();
         if self.is_stopped() { None } else { wake }
     }
 
@@ -567,6 +593,7 @@ impl Driver {
     fn halt(&mut self) {
         self.state = RunState::Stopped;
         self.register_callers.on_stopped();
+        self.requests.on_stopped();
         self.has_changed = true;
         self.waiters.wake_all();
         if !self.defers_end {

@@ -7,10 +7,13 @@ use std::net::SocketAddr;
 
 use bruit_core::{ConfigError, KeyringError, Rejected};
 
+use crate::driver::REQUEST_QUEUE_MAX;
 use crate::journal::JournalError;
 use crate::keyring::KeyFileError;
 use crate::names::BadSeed;
+use crate::register_call::RegisterError;
 use crate::state::StateError;
+use crate::text::harmless;
 
 /// Implements `Debug` for an error enum as the variant name, the `Display` text and the chain of sources. An
 /// application prints this form when its `main` returns the error.
@@ -36,18 +39,21 @@ pub enum ValueError {
     Json(serde_json::Error),
     /// The node rejected the write.
     Rejected(Rejected),
+    /// The request to the registers failed.
+    Register(RegisterError),
 }
 
 impl fmt::Display for ValueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Json(error) => write!(f, "cannot convert the value to or from JSON: {error}"),
+            Self::Register(error) => write!(f, "{error}"),
             Self::Rejected(rejected) => write!(f, "{rejected}"),
         }
     }
 }
 
-debug_with_text!(ValueError: Json Rejected);
+debug_with_text!(ValueError: Json Rejected Register);
 
 impl Error for ValueError {}
 
@@ -62,6 +68,55 @@ impl From<Rejected> for ValueError {
         Self::Rejected(rejected)
     }
 }
+
+impl From<RegisterError> for ValueError {
+    fn from(error: RegisterError) -> Self {
+        Self::Register(error)
+    }
+}
+
+/// The reason why a request to the owner of a shard has no response.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// No owner took the request in time. It was not handled, and never will be.
+    Unavailable,
+    /// Too many requests of this member are waiting. The request was not sent.
+    Overloaded,
+    /// The request is too long, the set is closed, or the node has stopped. The request was not handled.
+    Rejected(Rejected),
+    /// The owner's task has responded with this failure.
+    Failed(String),
+    /// **The request may have been handled.** The owner has failed, was too slow, or dropped the request.
+    Unknown,
+    /// The request or the response is not valid JSON for its type.
+    Json(String),
+}
+
+impl fmt::Display for RequestError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unavailable => {
+                f.write_str("request not handled: no owner took it in time; see the state of the shard set")
+            }
+            Self::Overloaded => write!(
+                f,
+                "request not sent: {REQUEST_QUEUE_MAX} requests of this member are waiting; retry later"
+            ),
+            Self::Rejected(rejected) => write!(f, "{rejected}"),
+            Self::Failed(reason) => write!(f, "request failed at the owner: {}", harmless(reason)),
+            Self::Unknown => f.write_str(
+                "outcome unknown: the owner may have handled the request, but did not respond; it has failed, or \
+                 its task is too slow or never calls `next_request`",
+            ),
+            Self::Json(error) => f.write_str(error),
+        }
+    }
+}
+
+debug_with_text!(RequestError: Unavailable Overloaded Rejected Failed Unknown Json);
+
+impl Error for RequestError {}
 
 /// An error while rotating encryption keys.
 #[non_exhaustive]
@@ -142,6 +197,15 @@ pub enum StartError {
     EpochEnd(u64),
     /// `Builder::new_cluster` was called, but the state directory contains a roster or a ballot.
     NotNew,
+    /// `Builder::from_env` cannot honour a variable. The message names it.
+    Variable(String),
+    /// `Builder::connect` could not join.
+    Join(JoinError),
+    /// The node stopped during `Builder::connect`, usually because another process uses its name.
+    Stopped {
+        /// The member's name.
+        name: String,
+    },
 }
 
 impl StartError {
@@ -180,6 +244,14 @@ impl fmt::Display for StartError {
             Self::EpochEnd(epoch) => {
                 write!(f, "no epoch is left after {epoch}; check this host's wall clock")
             }
+            Self::Variable(message) => f.write_str(message),
+            Self::Join(error) => write!(f, "{error}"),
+            Self::Stopped { name } => write!(
+                f,
+                "the member stopped during its start: another process probably uses the name {}; see the log, \
+                 and set a unique BRUIT_NAME",
+                harmless(name)
+            ),
             Self::NotNew => write!(
                 f,
                 "the cluster is not new: the state directory contains a roster or a ballot; call \
@@ -192,6 +264,7 @@ impl fmt::Display for StartError {
 debug_with_text! {
     StartError:
     Bind Multicast Address Config KeyFile Key State NoStateDir Journal Randomness System EpochEnd NotNew
+    Variable Join Stopped
 }
 
 impl Error for StartError {
@@ -208,7 +281,13 @@ impl Error for StartError {
             Self::Key(error) => error.source(),
             Self::State(error) => error.source(),
             Self::Journal(error) => error.source(),
-            Self::NoStateDir | Self::Randomness(_) | Self::EpochEnd(_) | Self::NotNew => None,
+            Self::Join(error) => error.source(),
+            Self::NoStateDir
+            | Self::Randomness(_)
+            | Self::EpochEnd(_)
+            | Self::NotNew
+            | Self::Variable(_)
+            | Self::Stopped { .. } => None,
         }
     }
 }

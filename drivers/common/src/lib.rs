@@ -32,6 +32,8 @@ mod driver;
 mod entropy;
 mod error;
 mod follow;
+#[doc(hidden)]
+pub mod health;
 pub mod journal;
 mod keyring;
 mod live;
@@ -39,8 +41,13 @@ mod lock;
 pub mod log;
 mod memory;
 mod messages;
+#[doc(hidden)]
+pub mod metrics;
 mod names;
 mod notices;
+mod oneshot;
+#[doc(hidden)]
+pub mod options;
 #[cfg(feature = "overlay")]
 pub mod overlay;
 mod peers;
@@ -66,8 +73,9 @@ pub use bruit_core as core;
 pub use clock::Clock;
 pub use driver::{Driver, LastWrites, SendAnew, Settings, Started};
 pub use entropy::new_key;
-pub use error::{AcquireError, JoinError, RotateError, StartError, ValueError};
+pub use error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
 pub use follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
+pub use health::HealthWarning;
 pub use journal::{Journal, JournalError, JournalSettings};
 pub use keyring::{KeyFile, KeyFileError, Keys, Retire};
 #[doc(hidden)]
@@ -75,6 +83,7 @@ pub use live::LiveFollower;
 pub use live::{LiveView, MemberMap};
 pub use memory::MemoryNetwork;
 pub use messages::{Message, Messages};
+pub use metrics::{Metric, Metrics};
 #[doc(hidden)]
 pub use names::split_list;
 pub use names::{BadSeed, RESOLVE_INTERVAL, Seed};

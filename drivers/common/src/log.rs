@@ -9,6 +9,7 @@
 //! | `bruit::election` | leader changes |
 //! | `bruit::encryption` | members and unknown senders with different keys |
 //! | `bruit::driver` | node start and stop; disk, DNS and file errors |
+//! | `bruit::tasks` | tasks of shards and singletons that fail or are cancelled |
 //! | `bruit::network` | datagrams that could not be sent |
 //!
 //! Each event has the fields `node` (this node's name) and `event` (such as `up`). An event about a member
@@ -58,10 +59,10 @@ pub(crate) struct LogQueue(Vec<LogEvent>);
 
 impl LogQueue {
     /// Queues the event for a notice, unless its level is disabled.
-    pub(crate) fn push(&mut self, notice: &DriverNotice, node: &Node) {
+    pub(crate) fn push(&mut self, notice: &DriverNotice, node: &Node, name: &str) {
         let kind = Kind::of(notice);
         if is_enabled(kind.level) && self.0.len() < QUEUE_MAX {
-            self.0.push(LogEvent::of(notice, kind, node));
+            self.0.push(LogEvent::of(notice, kind, node, name));
         }
     }
 
@@ -86,7 +87,7 @@ pub fn level(notice: &DriverNotice) -> Level {
 }
 
 impl LogEvent {
-    fn of(notice: &DriverNotice, kind: Kind, node: &Node) -> Self {
+    fn of(notice: &DriverNotice, kind: Kind, node: &Node, name: &str) -> Self {
         let name_of =
             |id| node.member(id).map(|member| member.name.into_owned()).filter(|name| !name.is_empty());
         // A voter that has never joined has a name only in the roster.
@@ -96,7 +97,7 @@ impl LogEvent {
             name_of(id).or_else(|| roster_name(id)).map_or_else(|| format!("{id}"), |name| harmless(&name))
         };
         let Words { text, id, addr } = Words::of(notice, &Known::from_node(node, label));
-        let local_name = name_of(node.id()).unwrap_or_else(|| node.id().to_string());
+        let local_name = if name.is_empty() { node.id().to_string() } else { name.to_owned() };
 
         // The node no longer knows a forgotten member, so take the name from the notice.
         let member = match notice.node() {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bruit_core::{Action, Node, Slot, Time};
 
@@ -10,6 +11,16 @@ use crate::trouble::Trouble;
 
 /// A simulated host. It replaces the state directory and observes the node, and the driver starts no thread.
 pub trait Simulator {
+    /// Returns the simulated host's value of an environment variable.
+    fn variable(&self, _name: &str) -> Option<String> {
+        None
+    }
+
+    /// Returns how long the driver must hold the next register request back.
+    fn request_delay(&self) -> Option<Duration> {
+        None
+    }
+
     /// Opens the simulated state directory, and returns its contents.
     fn open_state_dir(&self) -> Vec<(Slot, Vec<u8>)>;
 

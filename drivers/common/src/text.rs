@@ -4,6 +4,7 @@ use std::time::Duration;
 
 pub(crate) use bruit_core::text::decode_lossy;
 pub use bruit_core::text::{decode, duration};
+use bruit_core::{Node, NodeId};
 
 /// Escapes control characters, line separators and direction controls, so that a string from another member
 /// can neither control the terminal nor forge a line.
@@ -27,6 +28,38 @@ pub fn span(time: Duration) -> String {
         (0, ..) => format!("{hours}h {}m", minutes % 60),
         _ => format!("{days}d {}h", hours % 24),
     }
+}
+
+/// The number of hexadecimal digits in the hash suffix of a shortened string.
+pub const HASH_DIGITS: usize = 8;
+
+/// Shortens a string to at most `max` bytes. A truncated string ends with a hash of the original.
+#[must_use]
+pub fn shortened(text: &str, max: usize) -> String {
+    if text.len() <= max {
+        return text.to_owned();
+    }
+
+    let mut end = max.saturating_sub(HASH_DIGITS + 1);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    format!("{}-{}", text[..end].trim_end_matches(['-', '.']), hash(text))
+}
+
+/// Returns a short hexadecimal hash of a string.
+#[must_use]
+pub fn hash(text: &str) -> String {
+    let mut digits = format!("{:016x}", NodeId::from_name(text).0);
+    digits.truncate(HASH_DIGITS);
+    digits
+}
+
+/// Returns the name of a member for display, or its id if the name is unknown.
+#[must_use]
+pub fn node_label(node: &Node, id: NodeId) -> String {
+    let member = node.member(id).filter(|member| !member.name.is_empty());
+    member.map_or_else(|| id.to_string(), |member| harmless(&member.name))
 }
 
 #[cfg(test)]

@@ -20,24 +20,30 @@
 
 mod basic_setup;
 mod custom;
+mod env;
 mod gso;
 mod handle;
 mod lock;
 mod multicast;
 mod new_port;
 mod registers;
+mod request;
 mod setters;
 mod setup;
 mod shards;
 mod shared;
+mod singleton;
 mod socket;
 mod stats;
+mod tasks;
 mod trace;
 mod turn;
 mod voters;
 
 #[doc(hidden)]
 pub use basic_setup::Setup;
+#[doc(hidden)]
+pub use env::{CONNECT_TIMEOUT, EnvSetup, has_started, start_result};
 #[doc(hidden)]
 pub use gso::{Received, accept as accept_runs, receive};
 pub use handle::LeftForGood;
@@ -48,19 +54,29 @@ pub use lock::LockUse;
 pub use multicast::{Interface, Multicast};
 #[doc(hidden)]
 pub use registers::{REGISTER_PROBE_TIMEOUT, RegisterClient, UpdateConflicts};
+pub use request::Request;
+#[doc(hidden)]
+pub use request::{REQUEST_TIMEOUT, RequestCall};
 #[doc(hidden)]
 pub use setup::{NodeSetup, Opened, addresses};
 #[doc(hidden)]
 pub use shards::{ShardUse, ShardsUse};
 #[doc(hidden)]
 pub use shared::{Shared, WakeUp};
+#[doc(hidden)]
+pub use singleton::{SingletonTurn, SingletonUse};
 pub use stats::{DriverStats, Status};
+#[doc(hidden)]
+pub use tasks::TaskEnd;
+pub use tasks::TaskResult;
 pub use trace::{Direction, Traced};
 #[doc(hidden)]
 pub use turn::{Sockets, Turn};
 #[doc(hidden)]
 pub use voters::{VoteRemoval, roster_retry_delays};
 
+#[doc(hidden)]
+pub use crate::oneshot::Call;
 #[doc(hidden)]
 pub use crate::register_call::RegisterCall;
 #[doc(hidden)]
@@ -90,26 +106,30 @@ pub mod exports {
         Admission, AdmissionPolicy, Answer, Broadcast, BroadcastConfig, Command, Config, ConfigError,
         ElectionConfig, ElectionMode, Expect, ExtendedConfig, ExtendedElectionConfig, Incarnation, Key,
         KeyId, Keyring, Member, MemberChange, MemberState, MembershipConfig, MessageId, Node, NodeId, Notice,
-        Obituary, Phase, PingId, Placement, Query, QuorumConfig, RegistersConfig, Rejected, Reply, Route,
-        Slot, Stats, StoreConfig, Tags, Time, Version, Write,
+        Obituary, Phase, PingId, Placement, Query, QuorumConfig, Readiness, RegistersConfig, Rejected, Reply,
+        Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
     };
 
     pub use crate::clock::Clock;
     pub use crate::entropy::new_key;
-    pub use crate::error::{AcquireError, JoinError, RotateError, StartError, ValueError};
+    pub use crate::error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
     pub use crate::follow::{KvUpdate, StoreUpdate};
+    pub use crate::health::HealthWarning;
     pub use crate::journal::JournalSettings;
     pub use crate::keyring::{KeyFile, Retire};
     pub use crate::live::{LiveView, MemberMap};
     pub use crate::memory::MemoryNetwork;
     pub use crate::messages::Message;
+    pub use crate::metrics::{Metric, Metrics};
     pub use crate::notices::{DriverNotice, RecvError};
     pub use crate::register_call::RegisterError;
     pub use crate::responses::{QueryEnd, Response};
     pub use crate::runtime::{Socket, Waiting};
     pub use crate::sources::Source;
     pub use crate::trouble::Trouble;
-    pub use crate::udp::{Direction, DriverStats, Interface, LeftForGood, Status, Traced};
+    pub use crate::udp::{
+        Direction, DriverStats, Interface, LeftForGood, Request, Status, TaskResult, Traced,
+    };
     pub use crate::view::View;
 
     // Applications rarely name these types. They are documented in the crates that define them.
@@ -119,4 +139,91 @@ pub mod exports {
     pub use bruit_core::broadcast::{Ratio, Rounds};
     #[doc(hidden)]
     pub use bruit_core::{Field, Hearsay};
+}
+
+/// Re-exports the common names at the root of a driver, and the others in modules.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! public_names {
+    () => {
+        // Released code names everything at the root.
+        #[doc(hidden)]
+        pub use $crate::udp::exports::*;
+        #[doc(inline)]
+        pub use $crate::udp::exports::{
+            Config, DriverNotice, Expect, Member, Message, Metrics, NodeId, Notice, Query, Readiness,
+            Request, ShardSet, TaskResult, core,
+        };
+
+        /// The settings of a node, and its encryption keys.
+        pub mod settings {
+            #[doc(inline)]
+            pub use $crate::udp::exports::{
+                AdmissionPolicy, BroadcastConfig, ElectionConfig, ElectionMode, ExtendedConfig,
+                ExtendedElectionConfig, FirstPhase, History, Interface, JournalSettings, Key, KeyFile, KeyId,
+                Keyring, MembershipConfig, Order, PersistSeen, QuorumConfig, RegistersConfig, Repair, Retire,
+                StoreConfig, new_key,
+            };
+        }
+
+        /// The details of members, and snapshots of the membership.
+        pub mod membership {
+            #[doc(inline)]
+            pub use $crate::udp::exports::{
+                Admission, Incarnation, LeftForGood, LiveView, MemberChange, MemberState, Obituary,
+                Placement, Route, Source, Tags, View,
+            };
+        }
+
+        /// The options and results of broadcasts and queries.
+        pub mod messaging {
+            #[doc(inline)]
+            pub use $crate::udp::exports::{
+                Broadcast, MessageId, Pending, QueryEnd, Reached, Reply, Response,
+            };
+        }
+
+        /// The values of the KV store, the member maps and the registers.
+        pub mod data {
+            #[doc(inline)]
+            pub use $crate::udp::exports::{
+                Change, Fence, Holding, KvChange, KvEntry, KvUpdate, MemberMap, Recovery, Register,
+                RegisterRequest, RegisterResponse, RegisterState, Snapshot, StoreUpdate, Value, Version,
+                Write,
+            };
+        }
+
+        /// The states of the quorum, the leader, locks and shards, and the roster of voters.
+        pub mod coordination {
+            #[doc(inline)]
+            pub use $crate::udp::exports::{
+                Leadership, LockLine, LockState, NodeStatus, QuorumState, Reason, Roster, RosterChange,
+                RosterVersion, Rule, Seat, ShardChange, ShardsState,
+            };
+        }
+
+        /// The error types.
+        pub mod errors {
+            #[doc(inline)]
+            pub use $crate::udp::exports::{
+                AcquireError, ConfigError, JoinError, RecvError, RegisterError, RegisterErrorKind, Rejected,
+                RequestError, RotateError, StartError, Trouble, ValueError,
+            };
+        }
+
+        /// Counters, status, tracing, and low-level access to the node.
+        pub mod diagnostics {
+            #[doc(inline)]
+            pub use $crate::udp::exports::{
+                Answer, Clock, Command, Direction, DriverStats, HealthWarning, Metric, Node, Phase, PingId,
+                Slot, Stats, Status, Time, Traced,
+            };
+        }
+
+        /// Transports other than UDP.
+        pub mod transport {
+            #[doc(inline)]
+            pub use $crate::udp::exports::{MemoryNetwork, Socket, Waiting};
+        }
+    };
 }

@@ -5,7 +5,10 @@ use std::time::Duration;
 use std::{io, thread};
 
 use bruit_core::Config;
-use bruit_driver::udp::{NodeSetup, Opened, Turn, accept_runs};
+use bruit_driver::options::DEFAULT_PORT;
+use bruit_driver::udp::{
+    CONNECT_TIMEOUT, NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result,
+};
 use bruit_driver::{Keys, Runtime, Socket, StartError};
 use tokio::net::UdpSocket;
 use tokio::sync::oneshot;
@@ -14,9 +17,14 @@ use crate::event_loop::{EventLoop, Receivers};
 use crate::handle::Bruit;
 use crate::notices::Notices;
 use crate::runtime::{self, BindTarget};
-use crate::wake::{Executor, TaskWakeUp};
+use crate::stopping;
+use crate::wake::{Executor, TaskWakeUp, wait};
 
-/// Configures and starts a node. Create one with [`Bruit::builder`], and finish with [`start`](Self::start).
+/// Configures and starts a node.
+///
+/// A service uses [`from_env`](Self::from_env) and [`connect`](Self::connect). The node then runs on a
+/// [dedicated thread](Self::dedicated_thread).
+/// To set everything in code, use [`Bruit::builder`] and [`start`](Self::start).
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct Builder {
@@ -70,6 +78,7 @@ impl Bruit {
 
 impl Builder {
     bruit_driver::builder_methods!(keys, voters, new_cluster, gso, runtime, socket, executor);
+    bruit_driver::env_methods!(runtime::thread_runtime(), Self::dedicated_thread);
     bruit_driver::voters_method!();
     bruit_driver::extended_config_method!();
     bruit_driver::gso_method!();
@@ -80,7 +89,8 @@ impl Builder {
     /// until they are lost.
     ///
     /// The node then outlives the application's runtime, until its last handle is dropped. The option has no
-    /// effect with a custom [`Runtime`].
+    /// effect with a custom [`Runtime`]. A [custom socket](Self::socket) that uses the application's runtime
+    /// still stalls when that runtime is blocked, so give its tasks a runtime of their own.
     pub const fn dedicated_thread(mut self) -> Self {
         self.executor = Some(Executor::Dedicated);
         self
@@ -96,6 +106,27 @@ impl Builder {
     pub fn runtime(mut self, runtime: Arc<dyn Runtime>) -> Self {
         self.runtime = Some(runtime);
         self
+    }
+
+    /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
+    ///
+    /// The node keeps trying its seeds in the background, so this also succeeds if none responds. Use
+    /// [`Bruit::readiness`] to learn when the member has joined and is in sync.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name.
+    pub async fn connect(self) -> Result<Bruit, StartError> {
+        let seeds = self.setup.contacts();
+        let (bruit, _) = match self.setup.bind_address() {
+            Some(addr) => self.start(addr).await?,
+            None => self.start_on_port(DEFAULT_PORT).await?,
+        };
+
+        bruit.join(seeds).map_err(StartError::Join)?;
+        wait(&bruit.shared, Topic::Status, CONNECT_TIMEOUT, has_started).await;
+        start_result(&bruit.shared.lock())?;
+        Ok(bruit)
     }
 
     /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's task. The node sends
@@ -148,6 +179,9 @@ impl Builder {
         drop(tokio::time::sleep(Duration::ZERO));
 
         self.runtime = self.runtime.or_else(runtime::thread_runtime);
+        if self.runtime.is_none() {
+            stopping::wait_for_all().await;
+        }
         if self.executor == Some(Executor::Dedicated) && self.runtime.is_none() {
             return self.start_thread(target).await;
         }

@@ -44,7 +44,7 @@ use crate::watch::Watch;
 /// [encryption](#encryption), and [monitoring](#monitoring).
 #[derive(Clone)]
 pub struct Bruit {
-    shared: Arc<Shared<TaskWakeUp>>,
+    pub(crate) shared: Arc<Shared<TaskWakeUp>>,
     _task: Arc<LoopTask>,
 }
 
@@ -100,8 +100,7 @@ impl Bruit {
     /// Drop all locks before you leave. If a [`Lock`](crate::Lock) is still held, this method marks it as
     /// lost and waits for its release. The lock is released when you drop it, or after one lease duration
     /// (`election.lease`). If the lock is still not released after three quarters of `within`, the member
-    /// leaves anyway. The leader then reserves the lock for one more lease duration. A leader that runs
-    /// version 0.1.1 releases the lock immediately instead.
+    /// leaves anyway. The leader then reserves the lock for one more lease duration.
     ///
     /// The leave starts when the future is first polled, and continues if the future is dropped. In that case
     /// the node stops when its last handle is dropped.
@@ -335,7 +334,9 @@ impl Bruit {
 
 /// # Locks
 ///
-/// Use a lock to run a job on one member at a time. Start the node on a [dedicated
+/// [`spawn_singleton`](Self::spawn_singleton) runs a job on one member at a time. Use a lock directly to
+/// protect shorter work.
+/// Start the node on a [dedicated
 /// thread](crate::Builder::dedicated_thread), so that a busy task cannot keep it from renewing its locks.
 ///
 /// ```no_run
@@ -381,7 +382,8 @@ impl Bruit {
 /// # Shards
 ///
 /// A shard set spreads work over the members. Each shard has at most one owner, and moves when members join,
-/// leave or fail. To choose members for a key without exclusion, use [`View::owners`](crate::View::owners).
+/// leave or fail. [`spawn_shards`](Self::spawn_shards) runs a task for each shard that this member owns.
+/// To choose members for a key without exclusion, use [`View::owners`](crate::View::owners).
 ///
 /// ```no_run
 /// # use bruit_tokio::{Bruit, ShardSet};
@@ -446,9 +448,8 @@ impl Bruit {
 /// ```no_run
 /// # use bruit_tokio::Bruit;
 /// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
-/// let now = bruit.clock().now();
-/// let readiness = bruit.read(|node| node.readiness(now));
-/// println!("{readiness:?}, {} live members", bruit.status().members);
+/// println!("{:?}, {} live members", bruit.readiness(), bruit.status().members);
+/// print!("{}", bruit.metrics().to_prometheus());
 /// # Ok(())
 /// # }
 /// ```
@@ -480,6 +481,7 @@ impl Bruit {
 impl Drop for LoopTask {
     fn drop(&mut self) {
         self.shared.ask_to_stop();
+        crate::stopping::register(&self.shared);
     }
 }
 

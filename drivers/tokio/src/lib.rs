@@ -71,7 +71,7 @@
 //!
 //! Do not pause Tokio's test clock. Timeouts would follow it, but the node uses the operating system's clock.
 //!
-//! `bruit_sim::tokio::check` runs an application unchanged under simulated faults. For another simulator,
+//! `bruit_sim::tokio::check` runs an application under simulated faults. For another simulator,
 //! such as turmoil, implement [`Runtime`] and call [`use_runtime`].
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
@@ -88,12 +88,14 @@ mod registers;
 mod responses;
 mod runtime;
 mod shards;
+mod singleton;
+mod stopping;
+mod tasks;
 mod views;
 mod wake;
 mod watch;
 
 pub use bruit_driver::Runtime;
-pub use bruit_driver::udp::exports::*;
 pub use builder::Builder;
 pub use follow::{Follow, KvWatch};
 pub use handle::Bruit;
@@ -105,5 +107,9 @@ pub use registers::Registers;
 pub use responses::Responses;
 pub use runtime::{RuntimeGuard, use_runtime};
 pub use shards::{Shard, Shards};
+pub use singleton::{Singleton, SingletonTask};
+pub use tasks::ShardTasks;
 pub use views::{LiveViews, Views};
 pub use watch::Watch;
+
+bruit_driver::public_names!();

@@ -16,7 +16,7 @@ thread_local! {
 
 /// Runs all nodes that this thread starts in a custom [`Runtime`], until the guard is dropped.
 ///
-/// This lets a single-threaded simulator run an application unchanged.
+/// This lets a single-threaded simulator run an application that does not know about it.
 #[must_use = "the runtime is used until this is dropped"]
 pub fn use_runtime(runtime: Arc<dyn Runtime>) -> RuntimeGuard {
     RuntimeGuard { previous: THREAD_RUNTIME.replace(Some(runtime)), not_send: PhantomData }

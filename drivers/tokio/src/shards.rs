@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bruit_core::Rejected;
 use bruit_core::shards::ShardsState;
-use bruit_driver::Driver;
-use bruit_driver::udp::{ShardUse, ShardsUse, Waiter};
+use bruit_driver::udp::{Request, RequestCall, ShardUse, ShardsUse, Waiter};
+use bruit_driver::{Driver, RequestError};
 use futures_core::Stream;
 
 use crate::registers::Registers;
@@ -23,7 +23,7 @@ use crate::wake::{TaskWakeUp, poll, wait};
 /// Dropping the last clone drains and closes the set. A `Shards` does not keep the node running.
 #[derive(Debug)]
 pub struct Shards {
-    inner: Arc<ShardsUse<TaskWakeUp>>,
+    pub(crate) inner: Arc<ShardsUse<TaskWakeUp>>,
     waiter: Waiter,
 }
 
@@ -34,6 +34,7 @@ impl Shards {
     }
 
     bruit_driver::shard_methods!(@set);
+    bruit_driver::shard_methods!(@requests async await);
 
     /// Waits until this member gains a shard. Returns `None` once the set is closed or the node has stopped.
     /// This method is cancel safe.
@@ -71,22 +72,41 @@ impl Stream for Shards {
     }
 }
 
-/// A shard that this member has gained. Drop it when its work has stopped, which hands the shard over.
+/// A shard that this member has gained.
+///
+/// In a task of [`spawn_shards`](crate::Bruit::spawn_shards), the end of the task hands the shard over.
+/// Otherwise, drop it when its work has stopped.
 ///
 /// Once [`token`](Self::token) has returned `None`, it always does. If this member gains the shard again,
 /// [`Shards`] yields a new `Shard`.
 #[derive(Debug)]
 pub struct Shard {
-    inner: ShardUse<TaskWakeUp>,
+    pub(crate) inner: ShardUse<TaskWakeUp>,
 }
 
 impl Shard {
     bruit_driver::shard_methods!(@shard);
 
-    /// Waits until the shard must move or is lost. You must then stop its work and drop it. This method is
+    /// Waits for the next [request](crate::ShardTasks::request) for a key of this shard. Returns `None` once the
+    /// shard must move or is lost. The remaining requests then go to the next owner. This method is cancel safe.
+    pub async fn next_request(&self) -> Option<Request> {
+        let is_ready = |driver: &Driver| self.inner.is_request_ready(driver);
+        loop {
+            if let Poll::Ready(request) = self.inner.poll_request() {
+                return request;
+            }
+            wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), is_ready).await;
+        }
+    }
+
+    /// Waits until the shard must move or is lost. You must then finish its work. This method is
     /// cancel safe.
     pub async fn ended(&self) {
         let has_ended = |driver: &Driver| self.inner.token(driver).is_none();
         while !wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), has_ended).await {}
     }
+}
+
+pub(crate) async fn response(call: RequestCall) -> Result<Vec<u8>, RequestError> {
+    call.await
 }

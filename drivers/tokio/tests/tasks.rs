@@ -176,3 +176,15 @@ fn runtime_shutdown_stops_the_node() {
         builder.start("127.0.0.1:0").await.expect("the state directory is free");
     });
 }
+
+#[tokio::test]
+async fn a_restart_directly_after_a_drop_gets_the_port_and_the_state_directory() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let builder = Bruit::builder("a", Config::local("restart")).state_dir(dir.path()).dedicated_thread();
+    let mut addr = "127.0.0.1:0".to_owned();
+
+    for _ in 0..20 {
+        let bruit = builder.clone().bind(&addr).connect().await.expect("the previous node has stopped");
+        addr = bruit.local_addr().to_string();
+    }
+}

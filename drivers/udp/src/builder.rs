@@ -6,19 +6,25 @@ use std::sync::Arc;
 use std::thread;
 
 use bruit_core::Config;
-use bruit_driver::udp::{NodeSetup, Opened, Turn, accept_runs};
+use bruit_driver::options::DEFAULT_PORT;
+use bruit_driver::udp::{
+    CONNECT_TIMEOUT, NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result,
+};
 use bruit_driver::{Keys, Notices, Socket, StartError};
 use mio::net::UdpSocket;
 use mio::{Interest, Poll, Token, Waker};
 
 use crate::event_loop::{EventLoop, Receivers};
 use crate::handle::Bruit;
-use crate::wake::{PollWaker, ThreadWakeUp};
+use crate::wake::{PollWaker, ThreadWakeUp, wait};
 
 /// The poller token that identifies the waker. Each socket uses its index as its poller token.
 const WAKER: Token = Token(usize::MAX);
 
-/// Configures and starts a node. Create one with [`Bruit::builder`], and finish with [`start`](Self::start).
+/// Configures and starts a node.
+///
+/// A service uses [`from_env`](Self::from_env) and [`connect`](Self::connect).
+/// To set everything in code, use [`Bruit::builder`] and [`start`](Self::start).
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct Builder {
@@ -70,10 +76,31 @@ impl Bruit {
 
 impl Builder {
     bruit_driver::builder_methods!(keys, voters, new_cluster, gso, socket);
+    bruit_driver::env_methods!(None, std::convert::identity);
     bruit_driver::voters_method!();
     bruit_driver::extended_config_method!();
     bruit_driver::gso_method!();
     bruit_driver::socket_method!();
+
+    /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
+    ///
+    /// The node keeps trying its seeds in the background, so this also succeeds if none responds. Use
+    /// [`Bruit::readiness`] to learn when the member has joined and is in sync.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name.
+    pub fn connect(self) -> Result<Bruit, StartError> {
+        let seeds = self.setup.contacts();
+        let (bruit, _) = match self.setup.bind_address() {
+            Some(addr) => self.start(addr)?,
+            None => self.start_on_port(DEFAULT_PORT)?,
+        };
+
+        bruit.join(seeds).map_err(StartError::Join)?;
+        start_result(&wait(&bruit.shared, Topic::Status, CONNECT_TIMEOUT, has_started))?;
+        Ok(bruit)
+    }
 
     /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's thread. The node sends
     /// nothing until you call [`Bruit::join`] or [`Bruit::start`].

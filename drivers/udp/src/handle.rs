@@ -39,7 +39,7 @@ use crate::wake::{ThreadWakeUp, wait};
 /// [encryption](#encryption), and [monitoring](#monitoring).
 #[derive(Clone)]
 pub struct Bruit {
-    shared: Arc<Shared<ThreadWakeUp>>,
+    pub(crate) shared: Arc<Shared<ThreadWakeUp>>,
     thread: Arc<LoopThread>,
 }
 
@@ -96,8 +96,7 @@ impl Bruit {
     /// Drop all locks before you leave. If a [`Lock`](crate::Lock) is still held, this method marks it as
     /// lost and waits for its release. The lock is released when you drop it, or after one lease duration
     /// (`election.lease`). If the lock is still not released after three quarters of `within`, the member
-    /// leaves anyway. The leader then reserves the lock for one more lease duration. A leader that runs
-    /// version 0.1.1 releases the lock immediately instead.
+    /// leaves anyway. The leader then reserves the lock for one more lease duration.
     ///
     /// # Errors
     ///
@@ -303,7 +302,8 @@ impl Bruit {
 
 /// # Locks
 ///
-/// Use a lock to run a job on one member at a time.
+/// [`spawn_singleton`](Self::spawn_singleton) runs a job on one member at a time. Use a lock directly to
+/// protect shorter work.
 ///
 /// ```no_run
 /// # use std::time::Duration;
@@ -348,7 +348,8 @@ impl Bruit {
 /// # Shards
 ///
 /// A shard set spreads work over the members. Each shard has at most one owner, and moves when members join,
-/// leave or fail. To choose members for a key without exclusion, use [`View::owners`](crate::View::owners).
+/// leave or fail. [`spawn_shards`](Self::spawn_shards) runs a task for each shard that this member owns.
+/// To choose members for a key without exclusion, use [`View::owners`](crate::View::owners).
 ///
 /// ```no_run
 /// # use bruit_udp::{Bruit, ShardSet};
@@ -412,9 +413,8 @@ impl Bruit {
 /// ```no_run
 /// # use bruit_udp::Bruit;
 /// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
-/// let now = bruit.clock().now();
-/// let readiness = bruit.read(|node| node.readiness(now));
-/// println!("{readiness:?}, {} live members", bruit.status().members);
+/// println!("{:?}, {} live members", bruit.readiness(), bruit.status().members);
+/// print!("{}", bruit.metrics().to_prometheus());
 /// # Ok(())
 /// # }
 /// ```

@@ -59,10 +59,11 @@ mod kv;
 mod lock;
 mod registers;
 mod shards;
+mod singleton;
+mod tasks;
 mod views;
 mod wake;
 
-pub use bruit_driver::udp::exports::*;
 pub use bruit_driver::{Messages, Notices, Responses};
 pub use builder::Builder;
 pub use follow::{Follow, KvWatch};
@@ -71,4 +72,8 @@ pub use kv::Kv;
 pub use lock::Lock;
 pub use registers::Registers;
 pub use shards::{Shard, Shards};
+pub use singleton::{Singleton, SingletonTask};
+pub use tasks::ShardTasks;
 pub use views::{LiveViews, Views};
+
+bruit_driver::public_names!();

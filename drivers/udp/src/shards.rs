@@ -1,12 +1,13 @@
 //! Blocking handles of shard sets and shards.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bruit_core::Rejected;
 use bruit_core::shards::ShardsState;
-use bruit_driver::Driver;
-use bruit_driver::udp::{ShardUse, ShardsUse};
+use bruit_driver::udp::{Request, RequestCall, ShardUse, ShardsUse};
+use bruit_driver::{Driver, RequestError};
 
 use crate::registers::Registers;
 use crate::wake::{ThreadWakeUp, wait};
@@ -19,7 +20,7 @@ use crate::wake::{ThreadWakeUp, wait};
 /// Dropping the last clone drains and closes the set. A `Shards` does not keep the node running.
 #[derive(Clone, Debug)]
 pub struct Shards {
-    inner: Arc<ShardsUse<ThreadWakeUp>>,
+    pub(crate) inner: Arc<ShardsUse<ThreadWakeUp>>,
 }
 
 impl Shards {
@@ -28,6 +29,7 @@ impl Shards {
     }
 
     bruit_driver::shard_methods!(@set);
+    bruit_driver::shard_methods!(@requests);
 
     /// Waits up to `within` until this member gains a shard. Returns `None` on timeout, or if the set is
     /// closed.
@@ -69,19 +71,34 @@ impl Iterator for &Shards {
     }
 }
 
-/// A shard that this member has gained. Drop it when its work has stopped, which hands the shard over.
+/// A shard that this member has gained.
+///
+/// In a task of [`spawn_shards`](crate::Bruit::spawn_shards), the end of the task hands the shard over.
+/// Otherwise, drop it when its work has stopped.
 ///
 /// Once [`token`](Self::token) has returned `None`, it always does. If this member gains the shard again,
 /// [`Shards`] yields a new `Shard`.
 #[derive(Debug)]
 pub struct Shard {
-    inner: ShardUse<ThreadWakeUp>,
+    pub(crate) inner: ShardUse<ThreadWakeUp>,
 }
 
 impl Shard {
     bruit_driver::shard_methods!(@shard);
 
-    /// Waits until the shard must move or is lost. You must then stop its work and drop it.
+    /// Waits for the next [request](crate::ShardTasks::request) for a key of this shard. Returns `None` once the
+    /// shard must move or is lost. The remaining requests then go to the next owner.
+    pub fn next_request(&self) -> Option<Request> {
+        let is_ready = |driver: &Driver| self.inner.is_request_ready(driver);
+        loop {
+            if let Poll::Ready(request) = self.inner.poll_request() {
+                return request;
+            }
+            drop(wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), is_ready));
+        }
+    }
+
+    /// Waits until the shard must move or is lost. You must then finish its work.
     pub fn ended(&self) {
         self.ended_within(Duration::MAX);
     }
@@ -99,4 +116,8 @@ impl Shard {
             }
         }
     }
+}
+
+pub(crate) fn response(call: RequestCall) -> Result<Vec<u8>, RequestError> {
+    call.wait()
 }

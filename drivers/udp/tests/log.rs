@@ -70,7 +70,7 @@ fn a_log_subscriber_can_call_the_handle_without_deadlock() {
     let one = start("one");
     let two = start("two");
     recorder.member.set(one.clone()).expect("set only once");
-    recorder.wait(Level::INFO, "bruit::driver", &["the node is ready", &one.local_addr().to_string()]);
+    recorder.wait(Level::INFO, "bruit::driver", &["the node has started", &one.local_addr().to_string()]);
 
     one.start().expect("the cluster starts");
     two.join([one.local_addr()]).expect("joins");

@@ -35,6 +35,14 @@ impl Maps {
                 continue;
             }
 
+            // A member's record of a shard set changes with every move, which the notices already show.
+            let mismatch = cluster
+                .node(owner)
+                .map_or_else(String::new, |owner_node| difference(node, owner_node, id, owner));
+            if mismatch.is_empty() && has_only_shard_records(node, id) {
+                continue;
+            }
+
             let from = match input {
                 Input::Datagram { from, sent, .. } => format!("the datagram that {from} sent at {sent}"),
                 Input::Local => "its disk".to_owned(),
@@ -42,9 +50,6 @@ impl Maps {
             let earlier = before.filter(|before| before.number > 0 && before.epoch == version.epoch);
             let earlier =
                 earlier.map_or_else(String::new, |before| format!(" after version {}", before.number));
-            let mismatch = cluster
-                .node(owner)
-                .map_or_else(String::new, |owner_node| difference(node, owner_node, id, owner));
             sentences.push((
                 owner,
                 format!("has version {} of {owner}'s map{earlier}, from {from}{mismatch}", version.number),
@@ -52,6 +57,12 @@ impl Maps {
         }
         sentences
     }
+}
+
+fn has_only_shard_records(reader: &Node, owner: NodeId) -> bool {
+    let is_participant = |set: &&str| reader.shard_participants(set).iter().any(|member| member.id == owner);
+    let records = reader.shard_set_names().into_iter().filter(is_participant).count();
+    records > 0 && reader.store().map(owner, "").count() <= records
 }
 
 /// Describes the keys that are missing or extra in a replica of a member map, although the replica's version

@@ -2,11 +2,12 @@
 
 use core::fmt;
 use core::time::Duration;
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Instant;
 
 use super::final_states::FinalStates;
+use super::hints;
+use super::progress::{self, Progress};
 use super::run::{self, Runner};
 use crate::base::panics;
 use crate::checks::timeline::Line;
@@ -49,10 +50,15 @@ impl<P: Process + 'static> Runner<'_, P> {
     /// Runs all seeds, and explains the first failure.
     pub(crate) fn try_run(&self) -> Result<(), Box<Failure>> {
         let requested = std::env::var("BRUIT_SEED").ok();
+        let budget = if requested.is_some() { Duration::MAX } else { self.options.budget };
         let seeds = requested.map_or_else(|| self.options.seeds.clone(), |text| run::seeds(&text));
-        if let Some((seed, violation)) = self.first_failure(seeds.clone()) {
+
+        let progress = Progress::start(test_name(), seeds.end - seeds.start, budget);
+        if let Some((seed, violation)) = self.first_failure(seeds.clone(), &progress) {
+            progress.on_failed(seed);
             return Err(Box::new(panics::quietly(|| self.failure(seed, &violation))));
         }
+        progress.finish();
 
         if let Some(seed) = self.first_nondeterministic_seed(seeds) {
             warn(&format!("seed {seed}: {}", self.target.nondeterminism_message()));
@@ -116,7 +122,10 @@ impl<P: Process + 'static> Runner<'_, P> {
         let mut observers = self.target.recorders(&final_states);
         observers.push(Box::new(story.clone()));
         observers.push(Box::new(report.clone()));
-        let (sim, _) = self.run(&shrunk.smallest, observers);
+        let mut sim = None;
+        let mut run = || sim = Some(self.run(&shrunk.smallest, core::mem::take(&mut observers)).0);
+        let warnings = self.target.capture_warnings(&mut run);
+        let sim = sim.expect("the plan has run");
 
         let violation = shrunk.violation.clone();
         let test = test_name();
@@ -128,7 +137,16 @@ impl<P: Process + 'static> Runner<'_, P> {
 
         let mut story = story.tell(&violation);
         let last = story.len() - 1;
-        story.splice(last..last, final_states.stale(violation.at));
+        story.splice(
+            last..last,
+            final_states.stale(violation.at).into_iter().chain(hints::shard_owners(sim.cluster())),
+        );
+        for warning in warnings {
+            let position = story
+                .iter()
+                .position(|line| line.at > warning.at || line.at >= violation.at && line.kind == "view");
+            story.insert(position.unwrap_or(story.len() - 1), warning);
+        }
         story.dedup_by(|line, previous| previous.kind == "exit" && line.kind == "crash");
         for line in &mut story {
             line.text = with_names(core::mem::take(&mut line.text), sim.cluster());
@@ -157,13 +175,13 @@ impl Failure {
     }
 }
 
-/// Prints a warning without `eprintln!`, whose output the test harness hides if the test passes.
-pub(super) fn warn(text: &str) {
+/// Prints a warning, even if the test passes.
+pub(crate) fn warn(text: &str) {
     let line = match test_name().as_str() {
         "" => format!("warning: {text}\n"),
         test => format!("warning: {text} (in {test})\n"),
     };
-    let _ = std::io::stderr().write_all(line.as_bytes());
+    progress::print(&line);
 }
 
 /// Replaces each member id in `text` with the name of its process. The drivers derive ids by hashing, so the
@@ -208,6 +226,23 @@ fn test_name() -> String {
     thread.name().filter(|name| *name != "main").unwrap_or_default().to_owned()
 }
 
+/// Describes how far the run was shrunk. It is the smallest only if the search has completed.
+fn write_sizes(f: &mut fmt::Formatter<'_>, shrunk: &Shrunk<Plan>) -> fmt::Result {
+    if shrunk.complete {
+        writeln!(f, "The smallest run that fails: {}", shrunk.after)?;
+        return writeln!(f, "             the whole run: {}\n", shrunk.before);
+    }
+
+    if shrunk.after == shrunk.before {
+        writeln!(f, "The run was not shrunk: {}", shrunk.before)?;
+    } else {
+        writeln!(f, "A smaller run that fails: {}", shrunk.after)?;
+        writeln!(f, "           the whole run: {}", shrunk.before)?;
+    }
+    let remedy = if progress::is_optimised() { "" } else { ", or optimise the test's dependencies" };
+    writeln!(f, "Shrinking ran out of time after {} runs. Raise `shrink_for`{remedy}.\n", shrunk.runs)
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, violation, shrunk, story, apps, report, test } = self;
@@ -217,8 +252,7 @@ impl fmt::Display for Failure {
             return write!(f, "Run this seed again: {}", rerun_command(*seed, test));
         }
 
-        writeln!(f, "The smallest run that fails: {}", shrunk.after)?;
-        writeln!(f, "             the whole run: {}\n", shrunk.before)?;
+        write_sizes(f, shrunk)?;
         f.write_str(&explain::print(story))?;
 
         if !apps.is_empty() {

@@ -2,7 +2,8 @@
 
 use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::properties::{Always, Condition, Healing, Whenever};
 use crate::faults::Kind;
@@ -15,6 +16,16 @@ type NewCheck<P> = Arc<dyn Fn(&Healing) -> Box<dyn Check<Cluster<P>>> + Send + S
 /// Creates a liveness condition, given the state of the cluster when all faults heal.
 type NewCondition<P> = Arc<dyn Fn(&Cluster<P>) -> Condition<P> + Send + Sync>;
 
+/// Returns a property's name with the lifetime that a violation needs. Each distinct name is leaked once.
+pub(crate) fn intern(name: &str) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    let interned = names.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
+    names.insert(interned);
+    interned
+}
+
 pub(crate) struct Options<P> {
     pub(crate) nodes: RangeInclusive<u32>,
     pub(crate) seeds: Range<u64>,
@@ -23,6 +34,8 @@ pub(crate) struct Options<P> {
     pub(crate) warm_up: Option<Duration>,
     pub(crate) within: Duration,
     pub(crate) shrink_limit: Duration,
+    /// The real time after which no further seed starts.
+    pub(crate) budget: Duration,
     pub(super) checks: Vec<NewCheck<P>>,
     pub(super) finally: Vec<(&'static str, NewCondition<P>)>,
 }
@@ -49,6 +62,7 @@ impl<P: Process + 'static> Options<P> {
             warm_up,
             within: Duration::from_secs(60),
             shrink_limit: Duration::from_secs(30),
+            budget: Duration::MAX,
             checks: Vec::new(),
             finally: Vec::new(),
         }

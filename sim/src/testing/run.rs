@@ -8,10 +8,13 @@ use std::thread::{self, available_parallelism};
 use bruit_core::Time;
 
 use super::final_states::FinalStates;
+use super::hints;
 use super::hosted::BUSY_LOOP_MESSAGE;
 use super::options::Options;
+use super::progress::Progress;
 use super::properties::Healing;
 use crate::base::{hash_bytes, mix, panics};
+use crate::checks::timeline::Line;
 use crate::faults::{Act, DELAY, Plan, trial};
 use crate::kernel::{Check, Cluster, Op, Sim, Violation};
 use crate::network::{Link, NetworkConfig};
@@ -74,6 +77,12 @@ pub(crate) trait Target<P>: Sync {
         false
     }
 
+    /// Calls `run`, and returns the warnings that the applications have logged meanwhile.
+    fn capture_warnings(&self, run: &mut dyn FnMut()) -> Vec<Line> {
+        run();
+        Vec::new()
+    }
+
     /// Returns the checks that record the applications in `final_states`.
     fn recorders(&self, _ends: &FinalStates) -> Observers<P> {
         Vec::new()
@@ -89,19 +98,20 @@ pub(crate) struct Runner<'a, P> {
 impl<P: Process + 'static> Runner<'_, P> {
     /// Returns the lowest seed that fails. The search uses all cores, but its result does not depend on the
     /// core count.
-    pub(super) fn first_failure(&self, seeds: Range<u64>) -> Option<(u64, Violation)> {
+    pub(super) fn first_failure(&self, seeds: Range<u64>, progress: &Progress) -> Option<(u64, Violation)> {
         let next = AtomicU64::new(seeds.start);
         let end = AtomicU64::new(seeds.end);
         let search = || {
             loop {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= end.load(Ordering::Relaxed) {
+                if seed >= end.load(Ordering::Relaxed) || seed > seeds.start && !progress.has_time() {
                     return None;
                 }
                 if let (_, Err(violation)) = self.run(&self.target.plan(seed), Vec::new()) {
                     end.fetch_min(seed, Ordering::Relaxed);
                     return Some((seed, violation));
                 }
+                progress.on_passed();
             }
         };
 
@@ -217,7 +227,8 @@ impl<P: Process + 'static> Runner<'_, P> {
 
         let name = first_false(sim.cluster()).unwrap_or("finally");
         let within = crate::span::print(self.options.within);
-        Err(Violation::new(name, sim.now(), format!("still false {within} after all faults healed")))
+        let hint = hints::missing_voters(sim.cluster()).map_or_else(String::new, |hint| format!("; {hint}"));
+        Err(Violation::new(name, sim.now(), format!("still false {within} after all faults healed{hint}")))
     }
 }
 

@@ -44,6 +44,8 @@ pub(super) struct Executor {
     started: Instant,
     main: Main,
     wake_ups: Arc<WakeUps>,
+    /// Set when the runtime starts a thread for blocking work.
+    has_started_thread: Arc<AtomicBool>,
 }
 
 impl Executor {
@@ -56,18 +58,32 @@ impl Executor {
         // Tokio from automatically advancing its clock to the next timer.
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true).on_thread_park(move || parked.raise(&parked.are_tasks_idle));
+
+        let has_started_thread = Arc::<AtomicBool>::default();
+        let flag = Arc::clone(&has_started_thread);
+        // Tokio calls this on the thread that spawns the work, unlike `on_thread_start`, which would race.
+        builder.thread_name_fn(move || {
+            flag.store(true, Ordering::Relaxed);
+            "tokio-blocking".to_owned()
+        });
+
         #[cfg(tokio_unstable)]
         builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed));
 
         let runtime = builder.build().expect("a runtime without I/O needs nothing from the system");
         let started = runtime.block_on(async { Instant::now() });
-        Self { runtime, started, main, wake_ups }
+        Self { runtime, started, main, wake_ups, has_started_thread }
+    }
+
+    /// Returns whether the service has started a thread for blocking work since the last call.
+    pub(super) fn take_started_thread(&self) -> bool {
+        self.has_started_thread.swap(false, Ordering::Relaxed)
     }
 
     /// Advances the clock, and runs all tasks until they are idle. Returns the result of `main` if `main` has
     /// finished.
     pub(super) fn run(&mut self, now: Time) -> Option<Result<(), String>> {
-        let Self { runtime, started, main, wake_ups } = self;
+        let Self { runtime, started, main, wake_ups, .. } = self;
         let until_idle = poll_fn(|cx| {
             let are_tasks_idle = wake_ups.are_tasks_idle.swap(false, Ordering::Relaxed);
             let is_main_woken = wake_ups.is_main_woken.swap(false, Ordering::Relaxed);

@@ -44,7 +44,11 @@ impl Host {
     /// Returns the [addresses](Self::addr) of the first three hosts, to pass to `join`.
     #[must_use]
     pub fn seeds(&self) -> Vec<String> {
-        (0..self.members.min(SEEDS)).map(Index).map(named_addr).collect()
+        self.first_hosts().map(named_addr).collect()
+    }
+
+    pub(super) fn first_hosts(&self) -> impl Iterator<Item = Index> {
+        (0..self.members.min(SEEDS)).map(Index)
     }
 
     /// Returns a future that completes at the shutdown signal of a rolling restart.

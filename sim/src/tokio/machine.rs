@@ -8,7 +8,7 @@ use core::future::{poll_fn, ready};
 use core::net::{IpAddr, SocketAddr};
 use core::task::{Context, Poll, Waker};
 use core::time::Duration;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -66,6 +66,8 @@ pub(super) struct State {
     pub(super) node: NodeState,
     pub(super) outputs: Vec<Output>,
     pub(super) has_state_dir: bool,
+    pub(super) variables: BTreeMap<String, String>,
+    pub(super) request_delay_max: Duration,
     /// The contents of the disk at the boot.
     slots: Vec<(Slot, Vec<u8>)>,
     is_writing: bool,
@@ -110,6 +112,8 @@ impl Machine {
             node: NodeState::NotStarted,
             outputs: Vec::new(),
             has_state_dir: false,
+            variables: BTreeMap::new(),
+            request_delay_max: Duration::ZERO,
             slots,
             is_writing: false,
             flusher: None,
@@ -213,6 +217,16 @@ impl Socket for Machine {
 }
 
 impl Simulator for Machine {
+    fn variable(&self, name: &str) -> Option<String> {
+        self.state().variables.get(name).cloned()
+    }
+
+    fn request_delay(&self) -> Option<Duration> {
+        let mut state = self.state();
+        let max = u64::try_from(state.request_delay_max.as_nanos()).unwrap_or(u64::MAX);
+        (max > 0).then(|| Duration::from_nanos(state.random.below(max)))
+    }
+
     fn open_state_dir(&self) -> Vec<(Slot, Vec<u8>)> {
         let mut state = self.state();
         state.has_state_dir = true;

@@ -13,20 +13,23 @@ use bruit_core::{Action, Boot, Node, Slot, Time};
 use bruit_driver::Trouble;
 use bruit_driver::simulator::SimulatedNode;
 
+use super::environment::HostSettings;
 use super::executor::{Executor, Main};
 use super::host::Host;
+use super::logs::CURRENT_STEP;
 use super::machine::{Machine, NodeState, Output, Signal, lock};
+use super::target::Warnings;
 use super::watchdog::{CurrentStep, Step};
 use crate::base::{Index, Purpose, Random, hash_bytes, panics};
 use crate::kernel::{Check, Cluster, Happening, SharedState, Violation};
 use crate::network::BRUIT_PORT;
 use crate::process::{Input, Io, Process};
 
-/// Tokio does not expose its next deadline, so the runtime is polled at this interval, in nanoseconds.
-const POLL_NANOS: u64 = 10_000_000;
-
 /// The resolution of Tokio's timers, which round deadlines up to whole milliseconds.
 const TIMER_NANOS: u64 = 1_000_000;
+
+const THREAD_WARNING: &str = "the service uses `spawn_blocking` or `tokio::fs`, whose threads are not simulated. \
+    Seconds of simulated time pass meanwhile, and runs can differ. In the test, replace that work with a fake";
 
 pub(super) type NewMain = Arc<dyn Fn(Host, &SharedState) -> Main + Send + Sync>;
 
@@ -39,6 +42,8 @@ pub(super) struct World {
     pub(super) step: Arc<CurrentStep>,
     /// The port that each node has bound. The simulated network has only one port per host.
     pub(super) ports: Mutex<BTreeMap<IpAddr, u16>>,
+    pub(super) settings: HostSettings,
+    pub(super) warnings: Arc<Warnings>,
 }
 
 /// A [`Process`] that runs a Tokio service; see [`check`](super::check).
@@ -88,11 +93,12 @@ impl Service {
         }
 
         *lock(&self.world.step) = Some(self.last_step);
+        CURRENT_STEP.set((self.last_step.node, self.last_step.at));
         let panic = panics::first_in(|| f(self));
         *lock(&self.world.step) = None;
 
         if let Some(text) = panic {
-            self.fail("panic", text);
+            self.fail("panic", explain_panic(text));
         }
     }
 
@@ -101,7 +107,11 @@ impl Service {
     fn start(&mut self, index: Index) {
         let world = Arc::clone(&self.world);
         let host = Host { index, members: world.members, machine: Arc::clone(&self.machine) };
-        let seed = self.machine.state().random.seed();
+        let mut state = self.machine.state();
+        state.variables = world.settings.environment(&host);
+        state.request_delay_max = world.settings.request_delay_max;
+        let seed = state.random.seed();
+        drop(state);
 
         // The user's closure may already spawn tasks, so it must run inside the runtime.
         let main = async move { (world.new_main)(host, &world.state).await };
@@ -123,6 +133,9 @@ impl Service {
 
     fn run_tasks(&mut self, io: &mut Io<'_>) {
         let result = self.executor.as_mut().and_then(|executor| executor.run(self.now));
+        if self.executor.as_ref().is_some_and(Executor::take_started_thread) {
+            self.world.warnings.add("thread", self.world.seed, THREAD_WARNING.to_owned());
+        }
         if self.driver.is_none() {
             self.adopt_node(io);
         }
@@ -207,6 +220,22 @@ impl Service {
     }
 }
 
+/// Replaces the advice in Tokio's own panics, which a simulated service cannot follow.
+fn explain_panic(text: String) -> String {
+    let explanation = if text.contains("enable_io") || text.contains("signal driver") {
+        "the service uses a socket or a signal of the operating system, which the simulator does not have. Do \
+         that in `main`, outside the function that the test calls; `host.shutdown()` replaces the signal"
+    } else if text.contains("can call blocking only when running on the multi-threaded runtime") {
+        "the service uses `block_in_place`, which needs threads that the simulator does not have. In the test, \
+         replace that work with a fake"
+    } else {
+        return text;
+    };
+
+    let location = text.split_once(": ").map_or("", |(location, _)| location);
+    format!("{location}: {explanation}")
+}
+
 impl Process for Service {
     fn handle(&mut self, input: Input<'_>, now: Time, io: &mut Io<'_>) {
         self.now = now;
@@ -238,7 +267,8 @@ impl Process for Service {
 
     fn next_wake(&self) -> Option<Time> {
         let soonest = self.now.as_nanos() + 1;
-        let poll = soonest.next_multiple_of(POLL_NANOS);
+        let resolution = u64::try_from(self.world.settings.timer_resolution.as_nanos()).unwrap_or(u64::MAX);
+        let poll = soonest.next_multiple_of(resolution.clamp(TIMER_NANOS, 1_000 * TIMER_NANOS));
         let wake = self.node_wake.map_or(poll, |wake| wake.as_nanos().clamp(soonest, poll));
         Some(Time::from_nanos(wake.next_multiple_of(TIMER_NANOS)))
     }

@@ -3,12 +3,19 @@
 //! Nothing here is generic, so the simulator is compiled with this crate, and not with each test.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use super::environment::HostSettings;
+use super::hand_overs::HandOvers;
+use super::logs;
+use super::machine::lock;
 use super::process::{NewMain, NoServiceFails, Service, World};
 use super::watchdog::Watchdog;
+use crate::checks::timeline::Line;
 use crate::faults::{Kind, Plan, app};
 use crate::kernel::{SharedState, Sim, Violation};
+use crate::testing::failure::warn;
 use crate::testing::options::Options;
 use crate::testing::run::{Runner, Target};
 use crate::testing::{DEPLOYMENT_FAULTS, FAULTS, Failure};
@@ -18,10 +25,31 @@ const OPTIONAL_FAULTS: &[Kind] = &[Kind::Damage, Kind::Amnesia];
 
 type NewState = Arc<dyn Fn() -> SharedState + Send + Sync>;
 
+/// The problems that fail no run. For each kind, it keeps the first warning of the lowest seed.
+#[derive(Debug, Default)]
+pub(super) struct Warnings(Mutex<BTreeMap<&'static str, (u64, String)>>);
+
+impl Warnings {
+    pub(super) fn add(&self, kind: &'static str, seed: u64, text: String) {
+        let mut warnings = lock(&self.0);
+        if warnings.get(kind).is_none_or(|(first, _)| seed < *first) {
+            warnings.insert(kind, (seed, text));
+        }
+    }
+
+    fn print(&self) {
+        for (seed, text) in lock(&self.0).values() {
+            warn(&format!("seed {seed}: {text}"));
+        }
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct ServiceTest {
     pub(super) options: Options<Service>,
     pub(super) step_limit: Duration,
+    pub(super) settings: HostSettings,
+    warnings: Arc<Warnings>,
     new_state: NewState,
     new_main: NewMain,
     watchdog: Arc<Watchdog>,
@@ -31,7 +59,15 @@ impl ServiceTest {
     pub(super) fn new(new_state: NewState, new_main: NewMain) -> Self {
         let mut options = Options::new([FAULTS, DEPLOYMENT_FAULTS].concat(), None);
         options.add_check(|| NoServiceFails);
-        Self { options, step_limit: Duration::from_secs(10), new_state, new_main, watchdog: Arc::default() }
+        Self {
+            options,
+            step_limit: Duration::from_secs(10),
+            settings: HostSettings::default(),
+            warnings: Arc::default(),
+            new_state,
+            new_main,
+            watchdog: Arc::default(),
+        }
     }
 
     #[track_caller]
@@ -43,8 +79,12 @@ impl ServiceTest {
         }
 
         let watchdog = Arc::<Watchdog>::default();
-        let test = Self { watchdog: Arc::clone(&watchdog), ..self.clone() };
-        let run = move || Runner { options: &test.options, target: &test }.try_run();
+        let test = Self { watchdog: Arc::clone(&watchdog), warnings: Arc::default(), ..self.clone() };
+        let run = move || {
+            let result = Runner { options: &test.options, target: &test }.try_run();
+            test.warnings.print();
+            result
+        };
 
         watchdog.watch(self.step_limit, run).unwrap_or_else(|step| {
             let text = format!(
@@ -74,10 +114,13 @@ impl Target<Service> for ServiceTest {
             new_main: Arc::clone(&self.new_main),
             step: self.watchdog.add_run(),
             ports: Mutex::default(),
+            settings: self.settings.clone(),
+            warnings: Arc::clone(&self.warnings),
         });
 
         let mut sim = Sim::new(plan.seed, move |boot| Service::new(Arc::clone(&world), boot));
         sim.share(state);
+        sim.check(HandOvers::new(plan.seed, Arc::clone(&self.warnings)));
         sim.sends_commands = false;
         sim.crashed = Some(Vec::new());
         sim
@@ -96,6 +139,10 @@ impl Target<Service> for ServiceTest {
              order, `std::time`, threads, static variables, or random numbers that do not come from \
              `Host::random`"
         )
+    }
+
+    fn capture_warnings(&self, run: &mut dyn FnMut()) -> Vec<Line> {
+        logs::capture(run)
     }
 
     fn has_slow_runs(&self) -> bool {

@@ -1,75 +1,52 @@
-//! Sends orders from one host at a time, with failover. docs/tutorial.md builds this service step by step.
+use std::{error::Error, sync::Arc, time::Duration};
 
-use std::{env, error::Error, time::Duration};
-
-use bruit::tokio::{Bruit, Config, Notice};
+use bruit::tokio::{Builder, Shard, ShardSet, TaskResult};
 use tokio::signal::unix::{SignalKind, signal};
+
+/// Sends an order, given its queue and its number.
+type Warehouse = Arc<dyn Fn(u16, u64) + Send + Sync>;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let mut args = env::args().skip(1);
-    let (Some(name), Some(addr)) = (args.next(), args.next()) else {
-        return Err("usage: orders NAME ADDRESS [ADDRESS OF ANOTHER MEMBER]...".into());
-    };
+    tracing_subscriber::fmt::init();
     let mut sigterm = signal(SignalKind::terminate())?;
-
-    let builder = member(name).voters(["a", "b", "c"]);
-    let (bruit, mut notices) = builder.dedicated_thread().start(addr).await?;
-    bruit.join(args)?;
-
-    let printer = tokio::spawn(async move {
-        while let Some(notice) = notices.recv().await {
-            if let Some(Notice::Member { change, member }) = notice.node() {
-                println!("{} at {}: {change:?}", member.name, member.addr);
-            }
-        }
-    });
     let shutdown = async {
-        tokio::select! {
-            _ = sigterm.recv() => {}
-            _ = tokio::signal::ctrl_c() => {}
-            _ = printer => {} // the member has stopped
-        }
+        tokio::select! { _ = sigterm.recv() => {}, _ = tokio::signal::ctrl_c() => {} }
     };
-
-    tokio::spawn(follow_flag(bruit.clone()));
-    let keyboard = bruit.clone();
-    std::thread::spawn(move || switch_flag(&keyboard));
-
-    let send = async |order, token| {
-        println!("order {order}, token {token}");
-        tokio::time::sleep(Duration::from_secs(1)).await; // a real service would send the order here
-    };
-    orders::run(&bruit, send, shutdown).await
+    run(Arc::new(|queue, order| println!("queue {queue}: order {order}")), shutdown).await
 }
 
-/// Prints the flag whenever any member changes it.
-async fn follow_flag(bruit: Bruit) {
-    let mut changes = bruit.kv().watch("paused");
-    while changes.next().await.is_some() {
-        println!("paused: {}", bruit.kv().get("paused").is_some());
+async fn run(warehouse: Warehouse, shutdown: impl Future) -> Result<(), Box<dyn Error>> {
+    let bruit = Builder::from_env()?.connect().await?;
+    bruit.spawn_shards(ShardSet::new("queues", 4), move |shard| work(shard, warehouse.clone()))?;
+    shutdown.await;
+    bruit.leave(Duration::from_secs(5)).await?; // hands the shards over
+    Ok(())
+}
+
+/// Runs on one member for each queue, and sends an order every second.
+async fn work(shard: Shard, warehouse: Warehouse) -> TaskResult {
+    let key = format!("last/{}", shard.number());
+    let mut order: u64 = shard.registers().get_json(&key).await?.unwrap_or(0);
+    while tokio::time::timeout(Duration::from_secs(1), shard.ended()).await.is_err() {
+        order += 1;
+        shard.registers().put_json(&key, &order).await?; // fails once a later owner has started
+        warehouse(shard.number(), order);
     }
+    Ok(())
 }
 
-/// Toggles the flag each time the user presses Enter.
-fn switch_flag(bruit: &Bruit) {
-    let kv = bruit.kv();
-    for _ in std::io::stdin().lines() {
-        let result = match kv.get("paused") {
-            Some(_) => kv.delete("paused").map(drop),
-            None => kv.put("paused", "yes").map(drop),
-        };
-        if let Err(rejected) = result {
-            eprintln!("not changed: {rejected}");
-        }
-    }
-}
+#[test]
+fn order_numbers_are_unique() {
+    type Received = Arc<std::sync::Mutex<std::collections::BTreeMap<(u16, u64), u32>>>;
 
-/// Configures this host's member. Under systemd it has a state directory and an encryption key.
-fn member(name: String) -> bruit::tokio::Builder {
-    let Ok(folder) = env::var("STATE_DIRECTORY") else {
-        return Bruit::builder(name, Config::local("orders"));
+    let member = |host: bruit_sim::tokio::Host, received: Received| {
+        let count = move |queue, order| *received.lock().unwrap().entry((queue, order)).or_default() += 1;
+        run(Arc::new(count), host.shutdown())
     };
-    let config = Config::lan("orders");
-    Bruit::builder(name, config).state_dir(format!("{folder}/state")).keyring(format!("{folder}/keyring"))
+    bruit_sim::tokio::check(Received::default, member)
+        .always("no number is used twice", |run| run.state().lock().unwrap().values().all(|n| *n == 1))
+        .progress("orders are sent", |run| run.state().lock().unwrap().len() as u64)
+        .budget(Duration::from_secs(30))
+        .run();
 }

@@ -1,18 +1,11 @@
 //! Display names of members, and redaction of encryption keys in messages.
 
-pub(crate) use bruit_driver::text::harmless;
+pub(crate) use bruit_driver::text::{harmless, node_label};
 pub(crate) use bruit_udp::core::text::{abridged, escaped_lines, quoted};
-use bruit_udp::core::{Node, NodeId};
 
 /// The label of a member: its name, or its id if it has no name.
 pub(crate) fn label(name: &str, id: &str) -> String {
     if name.is_empty() { id.to_owned() } else { harmless(name) }
-}
-
-/// Returns the label of a member in the node's view.
-pub(crate) fn node_label(node: &Node, id: NodeId) -> String {
-    let name = node.member(id).map(|member| member.name.into_owned()).unwrap_or_default();
-    label(&name, &id.to_string())
 }
 
 /// Formats a number of keys, such as "1 key".

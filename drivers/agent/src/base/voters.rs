@@ -1,5 +1,6 @@
 //! Helpers that combine the roster with the membership view.
 
+pub(crate) use bruit_driver::health::registers::is_voter;
 use bruit_udp::Leadership;
 use bruit_udp::core::quorum::Roster;
 use bruit_udp::core::{MemberState, Node, NodeId};
@@ -43,9 +44,4 @@ pub(crate) fn is_live(node: &Node, id: NodeId) -> bool {
 pub(crate) fn roster_node_label(node: &Node, new: &Roster, id: NodeId) -> String {
     let seat = new.nodes.get(&id).or_else(|| node.quorum().roster()?.nodes.get(&id));
     seat.map_or_else(|| node_label(node, id), |seat| harmless(&seat.name))
-}
-
-/// Whether the roster names this node as a voter.
-pub(crate) fn is_voter(node: &Node, id: NodeId) -> bool {
-    node.quorum().roster().and_then(|roster| roster.nodes.get(&id)).is_some_and(|seat| seat.voter)
 }

@@ -1,8 +1,7 @@
 //! Parsers for argument values.
 
-use std::net::{IpAddr, SocketAddr};
-
-use bruit_driver::{BadSeed, Seed};
+pub(crate) use bruit_driver::options::seed;
+pub(super) use bruit_driver::options::{addr, id, priority, tag, unicast_addr};
 use bruit_udp::core::Version;
 use bruit_udp::core::wire::Kind;
 
@@ -16,22 +15,8 @@ pub(super) fn kinds(word: &str) -> Result<Kinds, String> {
         .ok_or_else(|| format!("unknown message kind {word:?}; choose from all, {}", known()))
 }
 
-/// Parses a member id, with or without the prefix `n` that the agent prints.
-pub(super) fn id(text: &str) -> Result<u64, String> {
-    let number = text.strip_prefix('n').unwrap_or(text).parse().ok();
-    number
-        .filter(|id| *id > 0)
-        .ok_or_else(|| "an id must be a positive integer, such as 42 or n42".to_owned())
-}
-
 pub(super) fn nodes(text: &str) -> Result<u32, String> {
     text.parse().ok().filter(|nodes| *nodes > 0).ok_or_else(|| "must be a positive integer".to_owned())
-}
-
-pub(super) fn priority(text: &str) -> Result<u32, String> {
-    text.parse().map_err(|_| {
-        "a priority must be a non-negative integer, such as 10; the highest priority wins".to_owned()
-    })
 }
 
 /// Parses the maximum length of a listing. Zero is rejected, because the empty listing would be misleading.
@@ -59,11 +44,6 @@ pub(crate) fn version(text: &str) -> Result<Version, String> {
     })
 }
 
-pub(super) fn tag(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or_else(|| format!("{text:?} is not KEY=VALUE"))?;
-    Ok((key.trim().to_owned(), value.trim().to_owned()))
-}
-
 pub(super) fn tag_filter(text: &str) -> Result<(String, Option<String>), String> {
     Ok(tag(text).map_or_else(|_| (text.trim().to_owned(), None), |(key, value)| (key, Some(value))))
 }
@@ -74,54 +54,16 @@ pub(super) fn trimmed(text: &str) -> Result<String, String> {
     Ok(text.trim().to_owned())
 }
 
-/// Parses an IP address with a port.
-pub(super) fn addr(text: &str) -> Result<SocketAddr, String> {
-    if let Ok(addr) = text.trim().parse() {
-        return Ok(addr);
-    }
-    match text.parse() {
-        Ok(Seed::Addr(addr)) => Ok(addr),
-        Ok(Seed::Name(_)) => Err("must be an IP address, not a host name".to_owned()),
-        Err(error) => Err(error.reason.to_owned()),
-    }
-}
-
-/// Parses a unicast address.
-pub(super) fn unicast_addr(text: &str) -> Result<SocketAddr, String> {
-    let addr = addr(text)?;
-    let is_broadcast = matches!(addr, SocketAddr::V4(v4) if v4.ip().is_broadcast());
-    if is_broadcast || addr.ip().is_multicast() { Err(MULTICAST_ERROR.to_owned()) } else { Ok(addr) }
-}
-
-/// Validates a seed address.
-///
-/// # Errors
-/// Fails if the seed is not `host:port`, or is a multicast address.
-pub(crate) fn seed(text: &str) -> Result<String, BadSeed> {
-    let ip = match text.parse()? {
-        Seed::Addr(addr) => Some(addr.ip()),
-        // An IPv6 address with an interface name, such as `[ff02::1%eth0]:7946`, is parsed as a host name.
-        Seed::Name(name) => {
-            name.strip_prefix('[').and_then(|name| name.split('%').next()).and_then(|ip| ip.parse().ok())
-        }
-    };
-    let is_multicast = ip.is_some_and(|ip: IpAddr| ip.is_multicast());
-    if is_multicast {
-        Err(BadSeed { text: text.to_owned(), reason: MULTICAST_ERROR })
-    } else {
-        Ok(text.to_owned())
-    }
-}
-
-/// The error message for a multicast address where a unicast address is expected.
-const MULTICAST_ERROR: &str = "it is a multicast address; see --multicast";
-
 /// One value of `--trace`: a single message kind, or every kind for `all`.
 #[derive(Clone, Debug)]
 pub(crate) struct Kinds(pub(crate) Vec<Kind>);
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
+    use bruit_driver::options::MULTICAST_ERROR;
+
     use super::*;
     use crate::cli::Cli;
     use clap::Parser;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bruit_driver::log;
+use bruit_driver::metrics::gauges::QueueUsage;
 
 use crate::base::duration::format_ms;
 use crate::base::format::versions;
@@ -13,14 +14,14 @@ use crate::protocol::keyring::KeyView;
 use crate::protocol::locks::locks_text;
 use crate::protocol::maps::{entries_text, values_text};
 use crate::protocol::member::{MemberView, RouteView};
-use crate::protocol::messages::{MessageView, QueueUsageView, shortened};
+use crate::protocol::messages::{MessageView, shortened};
 use crate::protocol::probation::MemberEntryView;
 use crate::protocol::quorum::DomainView;
 use crate::protocol::registers::RegisterView;
 use crate::protocol::shards::{owner_text, shards_text};
 use crate::protocol::tags::tags_text;
 use crate::protocol::unknown_senders::unknown_senders_text;
-use crate::protocol::{DownReasonView, MetricView, PeerView, Reply, probation};
+use crate::protocol::{DownReasonView, Metric, PeerView, Reply, probation};
 
 /// Formats a reply, including the trailing newline. Returns an empty string for a reply without content.
 pub(crate) fn text(reply: &Reply) -> String {
@@ -37,8 +38,7 @@ fn unescaped_text(reply: &Reply) -> String {
             format!("{member} at {addr} responded in {:?}\n", Duration::from_micros(*round_trip_us))
         }
         Reply::Stats(stats) => {
-            let row =
-                |number: &MetricView| [number.name.clone(), number.value.to_string(), number.help.clone()];
+            let row = |number: &Metric| [number.name.clone(), number.value.to_string(), number.help.clone()];
             let rows: Vec<_> = stats.gauges.iter().chain(&stats.counters).map(row).collect();
             table(["NAME", "VALUE", "MEANING"], &rows)
         }
@@ -223,8 +223,8 @@ fn messages_text(messages: &[MessageView]) -> String {
     table(["FROM", "TOPIC", "BYTES", "PAYLOAD", "ID"], &messages.iter().map(row).collect::<Vec<_>>())
 }
 
-fn queue_usage_text(levels: &[QueueUsageView]) -> String {
-    let row = |level: &QueueUsageView| {
+fn queue_usage_text(levels: &[QueueUsage]) -> String {
+    let row = |level: &QueueUsage| {
         let max = level.max.map_or_else(String::new, |max| max.to_string());
         let name = level.name.strip_prefix("broadcasts_").unwrap_or(&level.name);
         [name.to_owned(), level.value.to_string(), max, level.help.clone()]

@@ -4,6 +4,7 @@
 
 use std::error::Error as _;
 
+use bruit_driver::options::{split_pairs, switch};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, CommandFactory, ValueHint};
 use toml::de::{DeArray, DeTable, DeValue};
@@ -127,11 +128,7 @@ impl AgentOption {
         }
 
         if self.is_switch() {
-            return match text.trim().to_lowercase().as_str() {
-                "true" | "1" | "yes" | "on" => Ok(Some(vec!["true".to_owned()])),
-                "false" | "0" | "no" | "off" => Ok(Some(vec!["false".to_owned()])),
-                _ => Err(with_variable(format!("{text:?} is neither true nor false"))),
-            };
+            return Ok(Some(vec![switch(text).map_err(with_variable)?.to_string()]));
         }
 
         let values = if self.is_comma_separated() { split_pairs(text) } else { vec![text.to_owned()] };
@@ -196,19 +193,6 @@ impl AgentOption {
         let error = parser.try_get_matches_from_mut(["bruit", "agent", &arg]).err();
         error.map_or(Ok(()), |error| Err(reason(&error)))
     }
-}
-
-/// Splits a list of `KEY=VALUE` pairs. Values may contain commas, so a comma separates pairs only if the next
-/// part contains `=`.
-fn split_pairs(text: &str) -> Vec<String> {
-    let mut pairs: Vec<String> = Vec::new();
-    for part in text.split(',') {
-        match pairs.last_mut() {
-            Some(last) if !part.contains('=') => *last += &format!(",{part}"),
-            _ => pairs.push(part.trim().to_owned()),
-        }
-    }
-    pairs
 }
 
 /// Converts a string or a decimal integer to text. Other values are rejected, because their text could differ

@@ -1,6 +1,5 @@
 //! The agent's lifecycle: it starts the member, logs its notices, serves the control socket and shuts down.
 
-use std::net::SocketAddr;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
@@ -9,6 +8,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use bruit_driver::log::REMOVED;
+use bruit_driver::options::{DEFAULT_PORT, full_bind_address, is_unknown_variable};
 use bruit_driver::{JournalError, KeyFileError, Keys, StateError};
 use bruit_udp::core::limits::ZONE_BYTES_MAX;
 use bruit_udp::core::{Config, Node, NodeId, Notice};
@@ -21,7 +21,6 @@ use crate::base::format::shortened;
 use crate::base::voters::{has_left, is_voter};
 use crate::base::{command, paths};
 use crate::cli::{AgentArgs, Kinds, Preset};
-use crate::config;
 use crate::config::{ResolvedOptions, key_source};
 use crate::member::control::{Caller, Connection, Control, Handler, Resume, SocketGroup};
 use crate::member::handler::RequestHandler;
@@ -34,7 +33,6 @@ use crate::member::locks::Locks;
 use crate::member::log::Logger;
 use crate::member::log_format::{LogContext, MemberDetails, line, reload_line};
 use crate::member::log_line::Line;
-use crate::member::metrics::EventCounters;
 use crate::member::plan::StartupPlan;
 use crate::member::recent::RecentActivity;
 use crate::member::signals::{ShutdownReason, Signals, signal_line};
@@ -50,8 +48,6 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The capacity of the queue of traced datagrams.
 const TRACE_LINES_MAX: usize = 1_024;
-/// The default port. Docker Swarm uses the same port.
-const DEFAULT_PORT: u16 = 7_946;
 const PANIC_MESSAGE: &str =
     "internal error: this member panicked and has stopped; restart it, and report the panic message as a bug";
 
@@ -109,7 +105,6 @@ fn run_member(
 
     let (shutdown_tx, shutdown_rx) = channel();
     let hub = Arc::new(NoticeHub::default());
-    let counters = EventCounters::start(&hub).map_err(Failure::refused)?;
     let name_conflict = format!("another process is using {}; {}", identity.label(), identity.origin());
     let defaults = vec![
         ("bind", bruit.local_addr().to_string()),
@@ -165,7 +160,6 @@ fn run_member(
         hub,
         responders,
         recent,
-        counters,
         unknown_senders,
         live_config,
         locks: Arc::clone(&locks),
@@ -257,17 +251,6 @@ fn start(
     started.map_err(|error| start_failure(&error, args))
 }
 
-/// Expands `--bind` to a full address. Returns `None` to bind the default port on all IPv4 and IPv6
-/// addresses. The host defaults to the IPv4 wildcard if only a port is given, or if the multicast group is
-/// IPv4.
-pub(crate) fn full_bind_address(bind: &str, group: Option<SocketAddr>) -> Option<String> {
-    match bind {
-        "" => group.filter(SocketAddr::is_ipv4).map(|_| format!("0.0.0.0:{DEFAULT_PORT}")),
-        port if port.starts_with(':') && !port.starts_with("::") => Some(format!("0.0.0.0{port}")),
-        bind => Some(bind.to_owned()),
-    }
-}
-
 /// Converts a start-up error into a failure that names the relevant options.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other errors concern no option")]
 pub(crate) fn start_failure(error: &StartError, args: &AgentArgs) -> Failure {
@@ -342,7 +325,7 @@ fn log_startup_notes(
     }
 
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for name in config::unknown_variables(variables) {
+    for name in variables.filter(|name| is_unknown_variable(name)) {
         log_line(
             Level::WARN,
             "trouble",
@@ -581,6 +564,8 @@ fn shut_down(
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
     use bruit_udp::core::{Command, ConfigError, Event};
     use clap::Parser;
 

@@ -2,13 +2,13 @@
 //!
 //! Its name is random, so no earlier process can hold one of its locks.
 
-use std::hash::{BuildHasher as _, RandomState};
-use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+pub(super) use bruit_driver::options::DEV_NAME as NAME;
+use bruit_driver::options::{dev_bind_address, dev_cluster};
 use bruit_udp::Bruit;
 
 use crate::base::failure::Failure;
@@ -16,17 +16,12 @@ use crate::cli::{AgentArgs, ConfigArgs, Elect};
 use crate::config::ResolvedOptions;
 use crate::protocol::line::LineView;
 
-/// The default member name, and the start of the cluster name.
-pub(super) const NAME: &str = "dev";
-
 /// How long a `--dev` agent waits for its first election before it serves requests. The election normally
 /// takes milliseconds.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The random cluster name. It is generated once, so that a reload sees no change. The randomness comes from
-/// `RandomState`, which the OS seeds.
-static CLUSTER: LazyLock<String> =
-    LazyLock::new(|| format!("{NAME}-{:016x}", RandomState::new().hash_one(())));
+/// The random cluster name. It is generated once, so that a reload sees no change.
+static CLUSTER: LazyLock<String> = LazyLock::new(dev_cluster);
 
 /// Returns the configuration arguments for a `--dev` agent. Fails if another option conflicts with `--dev`.
 pub(super) fn config_args(args: &AgentArgs, options: &ResolvedOptions) -> Result<ConfigArgs, Failure> {
@@ -61,12 +56,7 @@ pub(super) fn conflict(option: &str) -> Failure {
 
 /// Returns the loopback address to bind.
 pub(super) fn bind(requested: &str) -> Result<String, Failure> {
-    let addr = if requested.is_empty() {
-        "127.0.0.1:0".to_owned()
-    } else {
-        requested.replace("localhost:", "127.0.0.1:")
-    };
-    if addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback()) {
+    if let Some(addr) = dev_bind_address(requested) {
         return Ok(addr);
     }
     Err(Failure::Usage(format!(

@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bruit_driver::clock::calendar_nanos;
+use bruit_driver::metrics::gauges::queue_usage;
 use bruit_driver::udp::roster_retry_delays;
 use bruit_udp::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
 use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, Seat};
@@ -23,7 +25,6 @@ use crate::member::hooks::QueryResponders;
 use crate::member::hub::NoticeHub;
 use crate::member::live_config::LiveConfig;
 use crate::member::locks::Locks;
-use crate::member::metrics::{self, EventCounters};
 use crate::member::recent::RecentActivity;
 use crate::member::unknown_senders::UnknownSenders;
 use crate::member::{errors, rotation, vote};
@@ -32,17 +33,16 @@ use crate::protocol::health::HealthView;
 use crate::protocol::info::InfoView;
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
-use crate::protocol::messages::queue_usage;
 use crate::protocol::probation::MemberEntryView;
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::registers::put_request;
 use crate::protocol::shards;
 use crate::protocol::top::TopView;
-use crate::protocol::warnings::WarningView;
+use crate::protocol::warnings::HealthWarning;
 use crate::protocol::{
-    DownReasonView, MetricView, PeerView, REVISION, ROSTER_COMMIT_TIMEOUT, Reply, Request, Response,
-    StatsView, probation, registers, warnings,
+    DownReasonView, Metrics, PeerView, REVISION, ROSTER_COMMIT_TIMEOUT, Reply, Request, Response, probation,
+    warnings,
 };
 
 /// How long the agent waits for a roster change to reach all members before it responds to the client.
@@ -67,7 +67,6 @@ pub(crate) struct RequestHandler {
     pub(crate) live_config: Arc<LiveConfig>,
     pub(crate) responders: Arc<QueryResponders>,
     pub(crate) recent: Arc<RecentActivity>,
-    pub(crate) counters: Arc<EventCounters>,
     pub(crate) unknown_senders: Arc<UnknownSenders>,
     pub(crate) locks: Arc<Locks>,
     /// The member names that were passed to `--voters`.
@@ -362,15 +361,10 @@ impl RequestHandler {
     }
 
     /// Returns the health warnings: the node's current conditions, and recent non-fatal errors.
-    fn health_warnings(&self) -> Vec<WarningView> {
+    fn health_warnings(&self) -> Vec<HealthWarning> {
         let now = self.bruit.clock().now();
-        let mut health_warnings = self.bruit.read(|node| warnings::of(node, now));
-        health_warnings.extend(self.bruit.read(|node| warnings::replication(node, now)));
-        health_warnings.extend(self.bruit.read(|node| warnings::congestion(node, now)));
-        health_warnings.extend(self.bruit.read(|node| warnings::lag(node, now)));
-        health_warnings.extend(self.bruit.read(warnings::small_mtu));
-        health_warnings.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
-        health_warnings.extend(self.bruit.read(registers::warnings));
+        let mut health_warnings =
+            self.bruit.read(|node| warnings::of(node, now, calendar_nanos(), &self.voters));
 
         health_warnings.extend(self.recent.warnings());
         if let Readiness::Unstored(slot) = self.bruit.read(|node| node.readiness(now)) {
@@ -537,29 +531,11 @@ impl RequestHandler {
         }
     }
 
-    pub(crate) fn stats(&self) -> StatsView {
-        let driver = self.bruit.driver_stats();
-        let health_warnings = self.health_warnings();
-        let now = self.bruit.clock().now();
-
-        let stats = self.bruit.read(|node| {
-            let number = |(name, value, help): (&str, u64, &str)| MetricView::new(name, value, help);
-            StatsView {
-                name: node.member(node.id()).map(|me| me.name.into_owned()).unwrap_or_default(),
-                id: node.id().to_string(),
-                cluster: node.config().cluster.clone(),
-                counters: node
-                    .stats()
-                    .iter()
-                    .chain(driver.iter())
-                    .map(number)
-                    .chain(self.counters.values())
-                    .collect(),
-                gauges: metrics::gauges(node, now, &health_warnings),
-                concerns: Vec::new(),
-            }
-        });
-        StatsView { concerns: health_warnings, ..stats }
+    pub(crate) fn stats(&self) -> Metrics {
+        // The agent's warnings quote its own log, and include those of its hooks.
+        let mut metrics = self.bruit.metrics();
+        metrics.warnings = self.health_warnings();
+        metrics
     }
 
     fn why(&self, member: &str) -> Result<Reply, Refusal> {
@@ -575,7 +551,8 @@ impl RequestHandler {
                     return Err(format!("{label} is on probation: {}", probation::describe(left)).into());
                 }
 
-                let clock_skew = if id == node.id() { None } else { warnings::clock_ahead(node, id) };
+                let clock_skew =
+                    if id == node.id() { None } else { warnings::clock_ahead(node, id, calendar_nanos()) };
                 let notes = health_warnings.into_iter().map(|concern| concern.text).chain(clock_skew);
                 let notes: String = notes.map(|text| format!("; {text}")).collect();
 

@@ -34,8 +34,6 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const JSON_CONTENT_TYPE: &str = "application/json";
-/// The content type of the Prometheus text format, which includes the format's version.
-const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 const INDEX_PAGE: &str = "/health   200 if this member is healthy, otherwise 503, with the reason
 /metrics  counters and gauges in the Prometheus text format
@@ -138,7 +136,11 @@ fn route(method: &Method, uri: &Uri, handler: &RequestHandler) -> Response<Full<
             let omit_labels =
                 uri.query().is_some_and(|query| query.split('&').any(|parameter| parameter == "labels=none"));
             let labels = if omit_labels { Labels::Scraper } else { Labels::Own };
-            respond(StatusCode::OK, METRICS_CONTENT_TYPE, prometheus::render(&handler.stats(), labels))
+            respond(
+                StatusCode::OK,
+                bruit_udp::Metrics::CONTENT_TYPE,
+                prometheus::render(&handler.stats(), labels),
+            )
         }
         "/members" => json(Reply::Members(handler.member_entries())),
         "/leader" => json(Reply::Leader(handler.leader())),

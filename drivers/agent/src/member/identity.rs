@@ -1,17 +1,11 @@
 //! The local member's name and its source, which messages about name conflicts include.
 
-use std::process;
-
 use bruit_driver::StateDir;
-use bruit_udp::core::limits::NAME_BYTES_MAX;
+use bruit_driver::options::default_name;
 
-use crate::base::format::shortened;
 use crate::base::label::harmless;
 use crate::cli::AgentArgs;
 use crate::member::dev;
-
-/// The short form of the default bind address.
-const DEFAULT_BIND: &str = ":7946";
 
 /// The name of the agent's own member, and its origin.
 #[derive(Clone, Debug)]
@@ -82,32 +76,5 @@ impl Identity {
                  directory"
             }
         }
-    }
-}
-
-/// Returns the host name followed by the port, so that agents on the same host get different names.
-fn default_name(host: &str, bind: &str) -> String {
-    let bind = if bind.is_empty() { DEFAULT_BIND } else { bind };
-    let suffix = match bind.rsplit_once(':') {
-        Some((_, port)) if port != "0" => format!("-{port}"),
-        _ => format!("-{}", process::id()),
-    };
-    shortened(host, NAME_BYTES_MAX.saturating_sub(suffix.len())) + &suffix
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn shortened_host_names_stay_unique() {
-        assert_eq!(default_name("web-1", "0.0.0.0:7946"), "web-1-7946");
-        assert_eq!(default_name("web-1", ""), "web-1-7946");
-
-        let pod = |suffix| format!("payments-api-5d9c7b6f4d-x2x9k.payments.svc.cluster.local.eu-{suffix}");
-        let [one, two] = ["1", "2"].map(|suffix| default_name(&pod(suffix), "0.0.0.0:7946"));
-        assert!(one.len() <= NAME_BYTES_MAX && one.starts_with("payments-api-5d9c7b6f4d"), "{one}");
-        assert!(one != two && one.ends_with("-7946"), "{one} {two}");
-        assert!(shortened(&"ü".repeat(60), 64).len() <= 64);
     }
 }

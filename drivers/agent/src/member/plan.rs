@@ -2,10 +2,9 @@
 
 use std::net::SocketAddr;
 
-use bruit_driver::split_list;
+use bruit_driver::{options, split_list};
 use bruit_udp::Interface;
 use bruit_udp::core::broadcast::FirstPhase;
-use bruit_udp::core::limits::NAME_BYTES_MAX;
 use bruit_udp::core::{Config, ElectionMode, ExtendedConfig};
 use clap::ValueEnum;
 
@@ -60,7 +59,7 @@ impl StartupPlan {
         }
 
         let bind = if args.dev { dev::bind(&args.bind)? } else { args.bind.clone() };
-        let identity = Identity::of(args, &rustix::system::uname().nodename().to_string_lossy());
+        let identity = Identity::of(args, &options::host_name());
         let seeds = seeds(&args.join)?;
         let preset = args.config.preset.to_possible_value();
         let preset = preset.map_or_else(String::new, |value| value.get_name().to_owned());
@@ -86,8 +85,8 @@ fn apply_election_options(args: &AgentArgs, config: &mut Config) {
 
 /// Validates the voter names, and enables lease elections if there are any.
 fn voters(args: &AgentArgs, config: &mut Config) -> Result<Vec<String>, Failure> {
-    let voters: Vec<String> =
-        args.voters.iter().flat_map(|text| split_list(text)).map(str::to_owned).collect();
+    let voters = options::voters(&args.voters.join(","));
+    let voters = voters.map_err(|reason| Failure::Usage(format!("--voters: {reason}")))?;
     if voters.is_empty() {
         return Ok(voters);
     }
@@ -96,17 +95,6 @@ fn voters(args: &AgentArgs, config: &mut Config) -> Result<Vec<String>, Failure>
         return Err(Failure::Usage(
             "--voters requires lease elections; omit --elect, or pass --elect lease".to_owned(),
         ));
-    }
-    if let Some(name) = voters.iter().find(|name| name.contains(':')) {
-        return Err(Failure::Usage(format!(
-            "--voters: {name} is an address; pass member names, as set by --name"
-        )));
-    }
-    if let Some(name) = voters.iter().find(|name| name.len() > NAME_BYTES_MAX) {
-        let len = name.len();
-        return Err(Failure::Usage(format!(
-            "--voters: name too long: {len} bytes, maximum {NAME_BYTES_MAX}"
-        )));
     }
 
     config.election.mode = ElectionMode::Lease;

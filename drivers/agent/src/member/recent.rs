@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use bruit_driver::health::warning_kind;
+use bruit_udp::DriverNotice;
 use bruit_udp::core::{NodeId, Notice, Slot};
-use bruit_udp::{DriverNotice, Trouble};
 
 use crate::base::duration::millis;
 use crate::member::log_line::Line;
 use crate::protocol::event::EventView;
-use crate::protocol::warnings::WarningView;
+use crate::protocol::warnings::HealthWarning;
 
 /// The maximum number of retained events.
 const EVENTS_MAX: usize = 64;
@@ -22,34 +23,6 @@ pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 /// The maximum number of retained warnings.
 const WARNINGS_MAX: usize = 3;
 
-/// Returns the kind of health warning that a notice raises, if any. These notices would be easy to miss if
-/// they were only logged.
-fn warning_kind(notice: &DriverNotice) -> Option<&'static str> {
-    Some(match notice {
-        DriverNotice::Node(Notice::SeedOfOtherCluster { .. }) => "cluster",
-        DriverNotice::Node(_) | DriverNotice::Lagged { .. } => return None,
-        DriverNotice::Trouble(trouble) => match trouble {
-            Trouble::Store { .. }
-            | Trouble::Damaged { .. }
-            | Trouble::RegistersMayBeStale { .. }
-            | Trouble::LeftAside { .. } => "disk",
-            Trouble::Journal { .. } | Trouble::JournalAgain { .. } => "journal",
-            Trouble::KeyFile { .. } | Trouble::KeyKept { .. } => "key-file",
-            Trouble::OtherFamily { .. } | Trouble::AddressGone { .. } => "address",
-            Trouble::IdWanted { .. } => "name",
-            Trouble::WallClockStep { .. } => "clock-step",
-            Trouble::Seed { .. } => "randomness",
-            Trouble::VotersRefused(_) => "voters",
-            Trouble::Unresolved { .. }
-            | Trouble::PeersLine(_)
-            | Trouble::PeersFile { .. }
-            | Trouble::PeersLeftOut { .. }
-            | Trouble::PeersRefused(_)
-            | _ => "peers",
-        },
-    })
-}
-
 /// The recent events, warnings and membership changes, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct RecentActivity(Mutex<History>);
@@ -59,11 +32,11 @@ struct History {
     events: VecDeque<EventView>,
     changes: VecDeque<(Instant, NodeId)>,
     /// The warnings about recent non-fatal errors, each with the time of its latest occurrence.
-    warnings: VecDeque<(Instant, WarningView)>,
+    warnings: VecDeque<(Instant, HealthWarning)>,
     /// The latest failed write to the state directory.
-    write_failure: Option<WarningView>,
+    write_failure: Option<HealthWarning>,
     /// The latest warning about an overdue disk write, for each slot (a unit of persisted state).
-    overdue_writes: BTreeMap<Slot, WarningView>,
+    overdue_writes: BTreeMap<Slot, HealthWarning>,
     /// The number of pings by `bruit top` that are in flight to each member.
     pings: BTreeMap<NodeId, usize>,
 }
@@ -71,7 +44,7 @@ struct History {
 impl RecentActivity {
     /// Records a notice and its log line.
     pub(crate) fn record(&self, notice: &DriverNotice, line: &Line) {
-        match warning_kind(notice).map(|kind| WarningView::new(kind, line.text.clone())) {
+        match warning_kind(notice).map(|kind| HealthWarning::new(kind, line.text.clone())) {
             Some(warning) if matches!(notice, DriverNotice::Trouble(trouble) if trouble.is_write_failure()) =>
             {
                 self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure = Some(warning);
@@ -83,7 +56,7 @@ impl RecentActivity {
         let time_ms = millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Notice::Unstored { slot, .. }) = notice.node() {
-            history.overdue_writes.insert(*slot, WarningView::new("disk", line.text.clone()));
+            history.overdue_writes.insert(*slot, HealthWarning::new("disk", line.text.clone()));
         }
 
         if history.events.len() >= EVENTS_MAX {
@@ -102,7 +75,7 @@ impl RecentActivity {
     }
 
     /// Records a warning for [`RETENTION`]. A repeated warning replaces its earlier occurrence.
-    pub(crate) fn record_warning(&self, warning: WarningView) {
+    pub(crate) fn record_warning(&self, warning: HealthWarning) {
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         history.warnings.retain(|(_, earlier)| earlier.text != warning.text);
         if history.warnings.len() >= WARNINGS_MAX {
@@ -133,7 +106,7 @@ impl RecentActivity {
     }
 
     /// Returns the newest warnings that have not expired.
-    pub(crate) fn warnings(&self) -> Vec<WarningView> {
+    pub(crate) fn warnings(&self) -> Vec<HealthWarning> {
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let history = &mut history.warnings;
         while history.front().is_some_and(|(at, _)| at.elapsed() > RETENTION) {
@@ -144,13 +117,13 @@ impl RecentActivity {
 
     /// Returns the warning about the latest failed disk write. The warning applies while the driver has
     /// unwritten state.
-    pub(crate) fn write_failure(&self) -> Option<WarningView> {
+    pub(crate) fn write_failure(&self) -> Option<HealthWarning> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure.clone()
     }
 
     /// Returns the warning about an overdue disk write to `slot`. The warning applies only while that write
     /// is overdue.
-    pub(crate) fn overdue_write(&self, slot: Slot) -> Option<WarningView> {
+    pub(crate) fn overdue_write(&self, slot: Slot) -> Option<HealthWarning> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).overdue_writes.get(&slot).cloned()
     }
 
@@ -227,7 +200,7 @@ mod tests {
     fn oldest_warning_is_dropped_when_the_list_is_full() {
         let recent = RecentActivity::default();
         for number in (0..10).chain([8]) {
-            recent.record_warning(WarningView::new("command", number.to_string()));
+            recent.record_warning(HealthWarning::new("command", number.to_string()));
         }
         assert_eq!(recent.0.lock().expect("no thread has panicked").warnings.len(), WARNINGS_MAX);
 

@@ -19,7 +19,7 @@ use crate::base::output::{print, print_raw};
 use crate::cli::{AgentArgs, Cli, CliCommand};
 use crate::config;
 use crate::config::{ArgsError, key_source};
-use crate::member::agent::{full_bind_address, start_failure};
+use crate::member::agent::start_failure;
 use crate::member::plan::StartupPlan;
 
 /// Validates a file together with the environment, and prints the resulting settings. Required options may be
@@ -64,7 +64,7 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
         print("# broadcast.persist_seen requires a state directory, so the agent also needs --state DIR");
     }
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for name in config::unknown_variables(variables) {
+    for name in variables.filter(|name| bruit_driver::options::is_unknown_variable(name)) {
         print(format_args!("# the environment variable {name} has no effect: it matches no option"));
     }
     print_raw(&config::text(&settings));
@@ -79,7 +79,9 @@ fn into_usage_error(failure: Failure) -> Failure {
 
 /// Runs the start-up checks that need no socket and no state directory.
 fn dry_run(args: &AgentArgs, plan: &StartupPlan) -> Result<Node, StartError> {
-    if let Some(addr) = full_bind_address(&plan.bind, plan.multicast.map(|(group, _)| group)) {
+    if let Some(addr) =
+        bruit_driver::options::full_bind_address(&plan.bind, plan.multicast.map(|(group, _)| group))
+    {
         let unusable = |source| StartError::Address { addr: addr.clone(), source };
         addr.to_socket_addrs().map_err(|error| match addr.parse::<Seed>() {
             Err(BadSeed { reason, .. }) => unusable(io::Error::new(io::ErrorKind::InvalidInput, reason)),

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};
 use crate::protocol::probation;
-use crate::protocol::warnings::{UNCONFIRMED_REMEDY, WarningView};
+use crate::protocol::warnings::{HealthWarning, UNCONFIRMED_REMEDY};
 
 /// Whether a member is healthy, and why. Any health warnings are appended to the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ impl HealthView {
     }
 
     /// Appends health warnings to the reason.
-    pub(crate) fn with_warnings(mut self, warnings: &[WarningView]) -> Self {
+    pub(crate) fn with_warnings(mut self, warnings: &[HealthWarning]) -> Self {
         for warning in warnings {
             self.reason += &format!("; {}", warning.text);
         }

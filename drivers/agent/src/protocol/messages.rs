@@ -1,6 +1,6 @@
 //! Broadcasts, lost broadcasts and the usage of the broadcast queues, for display.
 
-use bruit_udp::core::{MessageId, Node, NodeId, limits};
+use bruit_udp::core::{MessageId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::{Bytes, escaped};
@@ -74,62 +74,6 @@ impl LostView {
             format!("broadcasts {first} to {last} from {from}: no reachable member has them")
         }
     }
-}
-
-/// The usage of a queue or cache, and its limit.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct QueueUsageView {
-    pub(crate) name: String,
-    pub(crate) value: u64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) max: Option<u64>,
-    pub(crate) help: String,
-}
-
-/// Returns the current sizes of the broadcast queues and caches.
-pub(crate) fn queue_usage(node: &Node) -> Vec<QueueUsageView> {
-    let pending = node.pending();
-    let usage = node.usage();
-    let settings = &node.config().broadcast;
-    let level = |name: &str, value: usize, max: Option<u64>, help: &str| QueueUsageView {
-        name: format!("broadcasts_{name}"),
-        value: value as u64,
-        max,
-        help: help.to_owned(),
-    };
-    let bytes = |max: u32| Some(u64::from(max));
-
-    vec![
-        level("pending", pending.messages, None, "Local broadcasts waiting to be sent."),
-        level(
-            "pending_bytes",
-            pending.bytes,
-            bytes(settings.pending_bytes_max),
-            "Bytes of local broadcasts waiting to be sent.",
-        ),
-        level("queued", usage.queued, Some(limits::QUEUE_MAX as u64), "Transmissions waiting to be sent."),
-        level("cached", usage.cached, None, "Broadcasts cached for repair requests."),
-        level(
-            "cached_bytes",
-            usage.cached_bytes,
-            bytes(settings.cache_bytes_max),
-            "Bytes of broadcasts cached for repair requests.",
-        ),
-        level(
-            "held_back",
-            usage.held_back,
-            None,
-            "Broadcasts waiting for an earlier broadcast or a disk write.",
-        ),
-        level("missing", usage.gaps, None, "Ranges of missing broadcasts."),
-        level("wanted", usage.wanted, None, "Missing broadcasts that were announced or requested."),
-        level(
-            "reassembling",
-            usage.reassemblies,
-            Some(limits::REASSEMBLIES_MAX as u64),
-            "Fragmented broadcasts that are partially received.",
-        ),
-    ]
 }
 
 #[cfg(test)]

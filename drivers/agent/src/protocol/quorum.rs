@@ -12,7 +12,7 @@ use crate::base::table::table;
 use crate::base::voters::{departed_voters_hint, has_left};
 use crate::protocol::probation;
 use crate::protocol::probation::ON_PROBATION;
-use crate::protocol::warnings::{NO_VOTERS_YET, WarningView};
+use crate::protocol::warnings::{HealthWarning, NO_VOTERS_YET};
 
 /// The local member's quorum state, and the nodes of the roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -83,7 +83,7 @@ impl StatusView {
     }
 
     /// Adds the health warnings.
-    pub(crate) fn with_warnings(mut self, concerns: Vec<WarningView>) -> Self {
+    pub(crate) fn with_warnings(mut self, concerns: Vec<HealthWarning>) -> Self {
         self.concerns = concerns.into_iter().map(|concern| concern.text).collect();
         self
     }

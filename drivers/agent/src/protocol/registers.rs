@@ -1,16 +1,17 @@
 //! Registers, fences and the state of the replicas, for display and for the control socket.
 
+use bruit_driver::health::registers::{describe, diskless_warning};
+pub(crate) use bruit_driver::health::registers::{leader, remedy};
 use bruit_udp::core::registers::ReplicaStatus;
-use bruit_udp::{Fence, Leadership, Node, NodeId, Register, RegisterRequest, RegisterState};
+use bruit_udp::{Fence, Node, NodeId, Register, RegisterRequest, RegisterState};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
 use crate::base::label::{harmless, key_count, node_label, quoted};
 use crate::base::table::table;
-use crate::base::voters::{is_live, is_voter, roster_node_label};
+use crate::base::voters::{is_live, roster_node_label};
 use crate::protocol::messages::shortened;
 use crate::protocol::refusal::Refusal;
-use crate::protocol::warnings::WarningView;
 
 /// A register, for display and for backups.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -195,92 +196,6 @@ pub(crate) const fn state_name(state: &RegisterState) -> &'static str {
         RegisterState::TooManyVoters => "too_many_voters",
         _ => "unavailable",
     }
-}
-
-pub(crate) fn leader(node: &Node) -> Option<NodeId> {
-    let leadership = node.election().leadership();
-    if let Leadership::Following { leader, .. } = leadership {
-        return Some(leader);
-    }
-    matches!(leadership, Leadership::Leading { .. }).then(|| node.id())
-}
-
-fn describe(node: &Node, state: &RegisterState) -> String {
-    harmless(&node.explain_register_state(state)) + &remedy(node, state)
-}
-
-/// Returns the command that helps in this state, as a suffix for the node's description of the state.
-pub(crate) fn remedy(node: &Node, state: &RegisterState) -> String {
-    match (state, leader(node)) {
-        (RegisterState::OldRelease(ids), Some(leader)) if ids.contains(&leader) => {
-            format!(", or run `bruit resign` on {}", node_label(node, leader))
-        }
-        (RegisterState::NeedsRecovery(_), Some(leader))
-            if !node.registers().is_in_use() || !node.registers().histories().is_empty() =>
-        {
-            format!("; the leader is {}", node_label(node, leader))
-        }
-        (RegisterState::NeedsRecovery(_), Some(leader)) => {
-            format!(": run `bruit register recover` on {}", node_label(node, leader))
-        }
-        (RegisterState::WaitingFor(_), Some(_)) if !node.registers().is_in_use() => {
-            "; until the first write has created the registers, each request needs all voters".to_owned()
-        }
-        (RegisterState::WaitingFor(ids), Some(leader)) if ids.iter().any(|id| !is_voter(node, *id)) => {
-            format!(
-                "; if the former voters are permanently lost, run `bruit register recover` on {}",
-                node_label(node, leader)
-            )
-        }
-        _ => String::new(),
-    }
-}
-
-/// Returns the health warnings about registers that are in use. A missing leader is reported elsewhere.
-pub(crate) fn warnings(node: &Node) -> Vec<WarningView> {
-    let needs_attention = |state: &RegisterState| {
-        !matches!(state, RegisterState::Unused | RegisterState::Serving | RegisterState::NoLeader)
-    };
-    let state =
-        node.registers().state().filter(|state| needs_attention(state) && node.registers().is_in_use());
-    let names_conflict = matches!(state, Some(RegisterState::NeedsRecovery(_)));
-    let conflict = node.explain_register_histories().filter(|_| !names_conflict).map(|text| harmless(&text));
-    let unavailable = state.map(|state| format!("registers unavailable: {}", describe(node, &state)));
-
-    unavailable
-        .into_iter()
-        .chain(conflict)
-        .chain(diskless_warning(node))
-        .chain(quota_warning(node))
-        .map(|text| WarningView::new("registers", text))
-        .collect()
-}
-
-/// Warns when less than a tenth of the quota is free.
-fn quota_warning(node: &Node) -> Option<String> {
-    let bytes = node.registers().bytes();
-    let quota = node.extended_config().registers.quota_bytes as usize;
-
-    (bytes > quota - quota / 10).then(|| {
-        format!(
-            "registers nearly full: {bytes} bytes are stored, and registers.quota_bytes is {quota}; delete keys \
-             with `bruit register delete`"
-        )
-    })
-}
-
-fn diskless_warning(node: &Node) -> Option<String> {
-    let replicas = node.registers().replicas();
-    let diskless = replicas.iter().filter(|replica| !replica.has_disk && is_voter(node, replica.id));
-    let mut names: Vec<_> = diskless.map(|replica| node_label(node, replica.id)).collect();
-    names.sort();
-
-    (!names.is_empty()).then(|| {
-        format!(
-            "registers not durable: a restart erases the copy on {}; start each voter with --state",
-            names.join(", ")
-        )
-    })
 }
 
 /// Decodes the value of a put.

@@ -1,7 +1,6 @@
 //! Shard sets, as the member maps describe them. The agent opens no set.
 
-use std::collections::BTreeSet;
-
+use bruit_driver::metrics::gauges::{shard_count_source, unowned};
 use bruit_udp::core::shards::Participant;
 use bruit_udp::core::{MemberState, Node};
 use serde::{Deserialize, Serialize};
@@ -73,28 +72,6 @@ pub(crate) fn read(node: &Node, name: Option<&str>, key: Option<&str>) -> Result
         });
     }
     Ok(Reply::Shards(sets))
-}
-
-/// Counts the shards without a live owner, in all sets.
-pub(crate) fn count_unowned(node: &Node) -> usize {
-    let sets = node.shard_set_names().into_iter().map(|name| node.shard_participants(name));
-    sets.filter_map(|all| Some(unowned(&all, shard_count_source(&all)?.count).len())).sum()
-}
-
-fn unowned(participants: &[Participant], count: u16) -> Vec<u16> {
-    let serving =
-        participants.iter().filter(|participant| participant.count == count && participant.state.is_live());
-    let owned: BTreeSet<_> = serving.flat_map(|participant| &participant.owned).collect();
-    (0..count).filter(|shard| !owned.contains(shard)).collect()
-}
-
-/// Returns the participant that decides the number of shards in the set, in case participants disagree. This
-/// is the owner of the lowest-numbered shard, or else the first participant with a non-zero weight.
-fn shard_count_source(participants: &[Participant]) -> Option<&Participant> {
-    let lowest = |participant: &Participant| participant.owned.first().copied().unwrap_or(u16::MAX);
-    participants.iter().min_by_key(|participant| {
-        (!participant.state.is_live(), lowest(participant), participant.weight == 0)
-    })
 }
 
 impl ParticipantView {

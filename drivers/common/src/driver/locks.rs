@@ -4,11 +4,11 @@
 //! A new request ends the member's reservation at the leader. After a loss, the next user therefore waits
 //! until the former holder has stopped its work, or until its grace period has expired.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bruit_core::locks::{LockState, stop_grace};
-use bruit_core::{Command, Event, Outbox, Rejected, Time};
+use bruit_core::{Command, Event, Outbox, Phase, Rejected, Time};
 
 use super::Driver;
 use crate::waiters::Topic;
@@ -27,6 +27,16 @@ pub(super) struct LockUsers {
     /// For each lost lock, the end of the grace period in which its former holder must stop its work.
     stopping: BTreeMap<String, Time>,
     last_user: u64,
+    leave: Option<LeaveGrace>,
+}
+
+/// The time that a leave gives the holders of locks to finish their work.
+#[derive(Debug)]
+#[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers run tasks"))]
+pub(super) struct LeaveGrace {
+    /// The locks that were held when the leave began. The leave ends their tokens, but keeps them reserved.
+    held: BTreeSet<String>,
+    until: Time,
 }
 
 impl Driver {
@@ -82,8 +92,8 @@ impl Driver {
         // If the node rejects the next user's request, that user retries in `request_lock_again`.
         if was_first && next.is_none_or(|next| self.request_lock(name, next.ttl, out).is_err()) {
             self.unlock(name, out);
-            self.waiters.wake(&Topic::Lock(name.to_owned()));
         }
+        self.waiters.wake(&Topic::Lock(name.to_owned()));
     }
 
     /// Sends the releases that still wait for the leader's confirmation of their lock. Call this before
@@ -146,6 +156,54 @@ impl Driver {
             if let Some(user) = self.first_user(&name) {
                 self.end_lock(&name, user.number, out);
             }
+        }
+    }
+
+    /// Returns the grace period that begins if this event is a leave, and the node accepts it.
+    pub(super) fn prepare_leave(&self, event: &Event<'_>, now: Time) -> Option<LeaveGrace> {
+        let Event::Command(Command::Leave { within } | Command::LeavePermanently { within }) = event else {
+            return None;
+        };
+
+        // The node waits for its locks during at least three quarters of the leave. The work must end a little
+        // earlier, so that the release is still sent.
+        let grace = stop_grace(self.node.config().election.lock_ttl()).min(*within / 3 * 2);
+        let held = self.lock_users.queues.keys().filter(|name| self.node.locks().token(name, now).is_some());
+        Some(LeaveGrace { held: held.cloned().collect(), until: now + grace })
+    }
+
+    /// Records a leave that the node has accepted, or forgets it if the node has joined again.
+    pub(super) fn follow_leave(&mut self, accepted: Option<LeaveGrace>, phase_before: Phase) {
+        match (accepted, &mut self.lock_users.leave) {
+            (Some(next), Some(current)) => current.until = current.until.min(next.until),
+            (Some(first), current) => *current = Some(first),
+            (None, current) => {
+                if phase_before == Phase::Left && self.node.phase() != Phase::Left {
+                    *current = None;
+                }
+                return;
+            }
+        }
+        self.waiters.wake_all();
+    }
+
+    /// Returns whether the application has started a leave.
+    #[cfg(feature = "udp")]
+    pub(crate) const fn is_leaving(&self) -> bool {
+        self.lock_users.leave.is_some()
+    }
+
+    /// Returns the time by which the work under a lock must end, if the lock was held when a leave began.
+    #[cfg(feature = "udp")]
+    pub(crate) fn leave_deadline(&self, name: &str) -> Option<Time> {
+        self.lock_users.leave.as_ref().filter(|leave| leave.held.contains(name)).map(|leave| leave.until)
+    }
+
+    /// Releases a user's lock at `deadline`, unless the user has released it by then.
+    #[cfg(feature = "udp")]
+    pub(crate) fn release_lock_by(&mut self, name: &str, user: u64, deadline: Time) {
+        if self.is_first_user(name, user) {
+            self.lock_users.stopping.entry(name.to_owned()).or_insert(deadline);
         }
     }
 

@@ -16,7 +16,9 @@ use bruit_core::{Command, Event, Field, Notice, Outbox, Rejected, Time};
 
 use super::Driver;
 use crate::notices::DriverNotice;
-use crate::register_call::{RegisterCall, RegisterError, ResultSender};
+use crate::oneshot::ResultSender;
+use crate::register_call::{RegisterCall, RegisterError};
+use crate::simulator::Simulator;
 
 /// What a request may change, which decides how its failure is handled.
 #[derive(Debug)]
@@ -31,7 +33,7 @@ enum CallKind {
 #[derive(Debug)]
 struct Caller {
     kind: CallKind,
-    sender: ResultSender,
+    sender: ResultSender<RegisterResponse, RegisterError>,
 }
 
 impl Caller {
@@ -55,6 +57,8 @@ struct QueuedRequest {
     caller: Caller,
     /// When the request fails unless the node has accepted it.
     deadline: Time,
+    /// The time until which a simulator holds the request back, as if its thread were not scheduled.
+    delayed_until: Option<Time>,
 }
 
 #[derive(Debug, Default)]
@@ -77,7 +81,7 @@ impl RegisterCallers {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Time> {
-        self.queue.front().map(|oldest| oldest.deadline)
+        self.queue.front().map(|oldest| oldest.delayed_until.unwrap_or(oldest.deadline))
     }
 
     /// Fails all requests, because the node handles no further events.
@@ -137,7 +141,9 @@ impl Driver {
 
     fn queue_register_request(&mut self, request: RegisterRequest, caller: Caller) {
         let deadline = self.clock.now() + self.register_timeout();
-        self.register_callers.queue.push_back(QueuedRequest { request, caller, deadline });
+        let delay = self.environment.simulator().and_then(Simulator::request_delay);
+        let delayed_until = delay.map(|delay| self.clock.now() + delay);
+        self.register_callers.queue.push_back(QueuedRequest { request, caller, deadline, delayed_until });
     }
 
     /// Fails the queued requests that have timed out, and submits those that the node has capacity for.
@@ -146,7 +152,13 @@ impl Driver {
             return;
         }
 
-        while let Some(queued) = self.register_callers.queue.pop_front() {
+        while let Some(mut queued) = self.register_callers.queue.pop_front() {
+            if queued.delayed_until.take_if(|until| *until <= self.clock.now()).is_some() {
+                queued.deadline = self.clock.now() + self.register_timeout();
+            } else if queued.delayed_until.is_some() {
+                return self.register_callers.queue.push_front(queued);
+            }
+
             if queued.deadline <= self.clock.now() {
                 queued.caller.fail(self.queue_timeout_error());
             } else if self.node.registers().pending() < REGISTER_REQUESTS_MAX {

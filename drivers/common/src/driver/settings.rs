@@ -188,6 +188,7 @@ impl Settings {
         let write_error = write_error.map(|error| Trouble::write_failure(&error));
         let mut driver = Driver::new(node, clock, environment, recorder, self.notices_max);
         driver.wall_clock = wall_clock;
+        driver.monitoring.name = self.name;
         let notices = driver.notices();
 
         let troubles =

@@ -20,6 +20,7 @@ pub(super) enum Lookup {
 impl Driver {
     /// Sets the initial voters. All members must use the same list. Has no effect if a roster exists.
     pub fn name_voters(&mut self, names: Vec<String>) {
+        self.monitoring.voters.clone_from(&names);
         let command = Command::NameVoters(Voters::new(names));
         if let Some(Err(rejected)) = self.step(Event::Command(command), &mut Outbox::new()) {
             self.report_trouble(Trouble::VotersRefused(rejected));

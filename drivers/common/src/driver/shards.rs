@@ -49,8 +49,9 @@ impl Driver {
     /// cancelled.
     pub(crate) fn open_shards(&mut self, options: ShardSet, out: &mut Outbox) -> Result<u64, Rejected> {
         let name = options.name.clone();
-        let is_closing = self.shard_users.sets.get(&name).is_some_and(|set| set.handle.is_none());
-        if !is_closing && let Some(open) = self.running_shards(&name) {
+        if !self.is_closing_shards(&name)
+            && let Some(open) = self.running_shards(&name)
+        {
             return Err(Rejected::ShardsOpen { count: open.options().count, name });
         }
 
@@ -66,6 +67,10 @@ impl Driver {
             // The error can be ignored, because only a stopped node rejects a close.
             let _ = self.run_shard_command(Command::CloseShards(name.to_owned()), out);
         }
+    }
+
+    pub(crate) fn is_closing_shards(&self, name: &str) -> bool {
+        self.shard_users.sets.get(name).is_some_and(|set| set.handle.is_none())
     }
 
     /// Returns a set unless it is closed or the node has stopped.
@@ -113,6 +118,8 @@ impl Driver {
     }
 
     pub(crate) fn run_shard_command(&mut self, command: Command, out: &mut Outbox) -> Result<(), Rejected> {
+        // A release causes no notice.
+        self.inbox.on_release();
         self.step(Event::Command(command), out).expect("every command returns a result").map(drop)
     }
 }

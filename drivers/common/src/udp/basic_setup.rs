@@ -34,6 +34,8 @@ impl From<Setup> for NodeSetup {
             advertise,
             peers_file,
             multicast,
+            bind: String::new(),
+            seeds: Vec::new(),
         }
     }
 }

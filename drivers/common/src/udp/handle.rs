@@ -263,6 +263,23 @@ macro_rules! handle_methods {
         }
     };
     (@node) => {
+        /// Returns whether this member is ready, and if not, why. It is the test of `bruit health`.
+        ///
+        /// Use it for a readiness probe, so that a rolling restart waits for this member before it stops the
+        /// next one.
+        #[doc(alias = "readiness probe", alias = "health check")]
+        #[must_use]
+        pub fn readiness(&self) -> $crate::core::Readiness {
+            self.shared.lock().readiness()
+        }
+
+        /// Returns all counters, gauges and health warnings, under the names that the agent uses.
+        #[doc(alias = "Prometheus")]
+        #[must_use]
+        pub fn metrics(&self) -> $crate::Metrics {
+            self.shared.metrics()
+        }
+
         /// Applies a raw command to the node and returns its immediate result. Later outcomes arrive as
         /// notices.
         ///
@@ -278,19 +295,16 @@ macro_rules! handle_methods {
 
         /// Calls `read` with a reference to the node, to inspect state that has no method on the handle.
         ///
-        /// For example, [`Node::readiness`](crate::Node::readiness) is suitable for a readiness probe. The
-        /// node is locked during the call, so `read` must return quickly.
+        /// The node is locked during the call, so `read` must return quickly.
         ///
         /// # Panics
         ///
         /// Panics if `read` calls a method of the handle, which would deadlock.
-        #[doc(alias = "readiness probe", alias = "health check")]
         pub fn read<R>(&self, read: impl FnOnce(&$crate::core::Node) -> R) -> R {
             self.shared.read(read)
         }
 
         /// Returns the node's counters.
-        #[doc(alias = "metrics")]
         #[must_use]
         pub fn stats(&self) -> $crate::core::Stats {
             self.read(|node| *node.stats())

@@ -39,6 +39,10 @@ impl<W: WakeUp> LockUse<W> {
         Ok(Self { shared, name, user, ttl })
     }
 
+    pub(super) const fn user(&self) -> u64 {
+        self.user
+    }
+
     /// Returns the lock's time to live (TTL).
     #[must_use]
     pub const fn ttl(&self) -> Duration {

@@ -12,6 +12,7 @@ use crate::error::StartError;
 use crate::keyring::{KeyFile, Keys};
 use crate::names::{BadSeed, Seed, look_up};
 use crate::notices::Notices;
+use crate::options::full_bind_address;
 use crate::runtime::{Runtime, Socket, look_up as look_up_in};
 use crate::udp::multicast::Multicast;
 use crate::udp::shared::{Shared, WakeUp};
@@ -34,9 +35,26 @@ pub struct NodeSetup {
     pub peers_file: Option<PathBuf>,
     /// The multicast group to listen on.
     pub multicast: Option<Multicast>,
+    /// The address that `connect` binds, or an empty string for the default port on all interfaces.
+    pub bind: String,
+    /// The seeds through which `connect` joins.
+    pub seeds: Vec<String>,
 }
 
 impl NodeSetup {
+    /// Returns the address that `connect` binds, or `None` for the default port on all interfaces.
+    #[must_use]
+    pub fn bind_address(&self) -> Option<String> {
+        full_bind_address(&self.bind, self.multicast.map(|multicast| multicast.group))
+    }
+
+    /// Returns the seeds through which `connect` joins, including the multicast group.
+    #[must_use]
+    pub fn contacts(&self) -> Vec<String> {
+        let group = self.multicast.or_else(|| self.configured_group()).map(|multicast| multicast.group);
+        self.seeds.iter().cloned().chain(group.map(|group| group.to_string())).collect()
+    }
+
     /// Binds the first usable address of `addr` (`host:port`) and creates the node. May block on DNS and the
     /// disk.
     ///
@@ -228,7 +246,7 @@ impl Opened {
             shared.read_peers_file(path).map_err(spawn_error)?;
         }
 
-        tracing::info!(target: "bruit::driver", addr = %shared.local_addr(), "the node is ready");
+        tracing::info!(target: "bruit::driver", addr = %shared.local_addr(), "the node has started");
         Ok((shared, notices))
     }
 }

@@ -1,15 +1,19 @@
 //! The runtime-independent parts of the handles of shard sets and shards.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bruit_core::registers::Fence;
 use bruit_core::shards::{ShardSet, ShardsState, View};
+use bruit_core::text::quoted;
 use bruit_core::{Command, Member, Rejected};
 
 use crate::driver::Driver;
 use crate::udp::registers::RegisterClient;
+use crate::udp::request::{Request, RequestCall};
 use crate::udp::shared::{Shared, WakeUp};
+use crate::udp::tasks::TaskEnd;
 use crate::waiters::Topic;
 
 /// An open shard set. Dropping it drains and closes the set.
@@ -101,13 +105,33 @@ impl<W: WakeUp> ShardsUse<W> {
             number,
             token,
             ttl,
+            is_owner: true,
         })
+    }
+
+    /// Starts a request to the owner of a key.
+    pub fn start_request(&self, key: &[u8], payload: &[u8], within: Duration) -> RequestCall {
+        self.shared.change(|driver, out| driver.start_request(&self.options.name, key, payload, within, out))
+    }
+
+    /// Drains and closes the set, as a drop does.
+    pub fn close(&self) {
+        self.shared.change(|driver, out| {
+            driver.close_shards(&self.options.name, self.handle, out);
+            driver.waiters.wake(&self.topic());
+        });
+    }
+
+    /// Returns whether the set has finished closing, or has been opened again.
+    #[must_use]
+    pub fn has_closed(&self, driver: &Driver) -> bool {
+        !driver.is_closing_shards(&self.options.name)
     }
 }
 
 impl<W: WakeUp> Drop for ShardsUse<W> {
     fn drop(&mut self) {
-        self.shared.change(|driver, out| driver.close_shards(&self.options.name, self.handle, out));
+        self.close();
     }
 }
 
@@ -120,9 +144,39 @@ pub struct ShardUse<W: WakeUp> {
     /// The fencing token. It differs if this member loses the shard and later gains it again.
     token: u64,
     ttl: Duration,
+    /// Whether a drop releases the shard. It does not for the handle that a task gets.
+    is_owner: bool,
 }
 
 impl<W: WakeUp> ShardUse<W> {
+    /// Returns a handle for a task. That handle can neither release the shard nor keep it.
+    #[must_use]
+    pub fn lend(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), set: self.set.clone(), is_owner: false, ..*self }
+    }
+
+    /// Reports the end of this shard's task, which must precede the release.
+    pub fn end_task(&self, end: TaskEnd) {
+        let is_owned = self.token(&self.shared.lock()).is_some();
+        end.report(&self.shared, &format!("shard {} of {}", self.number, quoted(&self.set)), is_owned);
+    }
+
+    /// Returns whether [`poll_request`](Self::poll_request) is ready.
+    #[must_use]
+    pub fn is_request_ready(&self, driver: &Driver) -> bool {
+        driver.has_request(&self.set, self.number, self.token) || self.token(driver).is_none()
+    }
+
+    /// Takes the next request for this shard. Returns `None` once the shard must move or is lost.
+    pub fn poll_request(&self) -> Poll<Option<Request>> {
+        let mut driver = self.shared.lock();
+        if self.token(&driver).is_none() {
+            return Poll::Ready(None);
+        }
+        let incoming = driver.take_request(&self.set, self.number, self.token);
+        incoming.map_or(Poll::Pending, |incoming| Poll::Ready(Some(Request::new(incoming, &self.shared))))
+    }
+
     /// Returns the state that the driver shares with the handles.
     #[must_use]
     pub const fn shared(&self) -> &Arc<Shared<W>> {
@@ -171,6 +225,10 @@ impl<W: WakeUp> ShardUse<W> {
 
 impl<W: WakeUp> Drop for ShardUse<W> {
     fn drop(&mut self) {
+        if !self.is_owner {
+            return;
+        }
+
         let release = Command::ReleaseShard {
             set: std::mem::take(&mut self.set),
             shard: self.number,

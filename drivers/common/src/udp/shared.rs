@@ -30,6 +30,7 @@ use crate::driver::{Driver, SendAnew};
 use crate::entropy::new_key;
 use crate::error::{JoinError, RotateError};
 use crate::keyring::{KeyFile, KeyFileEvent, KeyWatch, Retire};
+use crate::metrics::{Metric, Metrics};
 use crate::names::Seed;
 use crate::responses::Responses;
 use crate::runtime::look_up;
@@ -436,6 +437,14 @@ impl<W: WakeUp> Shared<W> {
             receive_errors: self.receive_errors.load(Ordering::Relaxed),
             notices_missed: self.lock().notices_missed(),
         }
+    }
+
+    /// Returns the metrics of the node and of the driver.
+    pub fn metrics(&self) -> Metrics {
+        let stats = self.stats();
+        let mut metrics = self.lock().metrics();
+        metrics.counters.extend(stats.iter().map(|(name, value, help)| Metric::new(name, value, help)));
+        metrics
     }
 
     /// Handles the result of a disk write.

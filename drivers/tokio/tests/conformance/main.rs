@@ -6,15 +6,18 @@ mod broadcast;
 mod handle;
 mod lifecycle;
 mod locks;
+mod monitoring;
 mod multicast;
 mod network;
 mod panics;
 mod readers;
 mod registers;
+mod requests;
 mod restart;
 mod shards;
 mod stopping;
 mod support;
+mod tasks;
 mod tcp;
 mod transport;
 mod voters;
@@ -88,6 +91,11 @@ conformance! {
     shards::a_shard_set_stays_open_until_its_last_handle_is_dropped,
     shards::the_handle_of_a_shard_lost_in_a_partition_stays_invalid,
     shards::all_views_choose_the_same_owners,
+    tasks::a_task_that_returns_early_is_restarted_with_a_backoff,
+    requests::requests_beyond_the_open_queries_wait_in_a_queue,
+    requests::each_request_is_handled_once_during_hand_overs,
+    requests::a_failed_request_tells_whether_it_may_have_been_handled,
+    monitoring::readiness_and_metrics_follow_the_member,
     registers::concurrent_register_updates_lose_no_increment,
     registers::abandoned_register_writes_beyond_the_limit_take_effect,
     registers::a_queued_register_request_times_out_without_a_leader,

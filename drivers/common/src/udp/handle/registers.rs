@@ -32,6 +32,45 @@ macro_rules! register_methods {
             Ok(register)
         }
 
+        /// Reads a register like [`get`](Self::get), and deserialises it from JSON.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `get`, or if the value is not valid JSON for `T`.
+        pub $($async)? fn get_json<T: $crate::DeserializeOwned>(
+            &self,
+            key: impl Into<String>,
+        ) -> Result<Option<T>, $crate::ValueError> {
+            self.get(key)$(.$await)??.map(|register| $crate::from_json(&register.value)).transpose()
+        }
+
+        /// Serialises a value as JSON, and writes it like [`put`](Self::put).
+        ///
+        /// # Errors
+        ///
+        /// Fails like `put`, or if the value cannot be serialised.
+        pub $($async)? fn put_json(
+            &self,
+            key: impl Into<String>,
+            value: &impl $crate::Serialize,
+        ) -> Result<Version, $crate::ValueError> {
+            let bytes = $crate::to_json(value)?;
+            Ok(self.put(key, bytes)$(.$await)??)
+        }
+
+        /// Reads registers like [`list`](Self::list), and deserialises each from JSON.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `list`, or if a value is not valid JSON for `T`.
+        pub $($async)? fn list_json<T: $crate::DeserializeOwned>(
+            &self,
+            prefix: impl Into<String>,
+        ) -> Result<std::collections::BTreeMap<String, T>, $crate::ValueError> {
+            let registers = self.list(prefix)$(.$await)??;
+            registers.into_iter().map(|(key, register)| Ok((key, $crate::from_json(&register.value)?))).collect()
+        }
+
         /// Reads all registers that start with `prefix`, as one atomic snapshot.
         ///
         /// # Errors

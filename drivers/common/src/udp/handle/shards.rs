@@ -4,6 +4,8 @@
 ///
 /// - `@open`: the handle.
 /// - `@set`: `Shards`, whose field `inner` must hold a `ShardsUse`.
+/// - `@requests`: the same types as `@set`. The async driver also passes `async await`. The function
+///   `response`, which waits for a `RequestCall`, must be in scope.
 /// - `@shard`: `Shard`, whose field `inner` must hold a `ShardUse`.
 #[doc(hidden)]
 #[macro_export]
@@ -61,6 +63,61 @@ macro_rules! shard_methods {
         #[must_use]
         pub fn state(&self) -> $crate::core::shards::ShardsState {
             self.inner.state(&self.inner.shared().lock())
+        }
+    };
+    (@requests $($async:tt $await:tt)?) => {
+        /// Sends a request to the task that owns a key, and returns its response. The task receives it from
+        /// [`Shard::next_request`](crate::Shard::next_request).
+        ///
+        /// The request waits up to ten seconds, also through a hand-over, and is **handled at most once**. The
+        /// key and the payload together have at most 900 bytes, and the response at most 1,024.
+        ///
+        /// A member has at most 16 requests and queries in flight, of which at most 8 requests go to one
+        /// owner. Up to 1,024 further requests wait in a queue. For larger messages or higher rates, use your
+        /// own RPC with the address of the [`owner`](Self::owner).
+        ///
+        /// # Errors
+        ///
+        /// After [`Unknown`](crate::RequestError::Unknown), **the request may have been handled**, so repeat
+        /// it only if it is idempotent. [`Unavailable`](crate::RequestError::Unavailable),
+        /// [`Overloaded`](crate::RequestError::Overloaded) and [`Rejected`](crate::RequestError::Rejected)
+        /// mean that no task has seen it.
+        #[doc(alias = "rpc", alias = "route")]
+        pub $($async)? fn request(
+            &self,
+            key: impl AsRef<[u8]>,
+            payload: impl AsRef<[u8]>,
+        ) -> Result<Vec<u8>, $crate::RequestError> {
+            self.request_within(key, payload, $crate::udp::REQUEST_TIMEOUT)$(.$await)?
+        }
+
+        /// Sends a request like [`request`](Self::request), and waits up to `within`.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `request`.
+        pub $($async)? fn request_within(
+            &self,
+            key: impl AsRef<[u8]>,
+            payload: impl AsRef<[u8]>,
+            within: std::time::Duration,
+        ) -> Result<Vec<u8>, $crate::RequestError> {
+            response(self.inner.start_request(key.as_ref(), payload.as_ref(), within))$(.$await)?
+        }
+
+        /// Sends a request like [`request`](Self::request), with the payload and the response in JSON.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `request`, or if a value cannot be converted.
+        pub $($async)? fn request_json<T: $crate::DeserializeOwned>(
+            &self,
+            key: impl AsRef<[u8]>,
+            payload: &impl $crate::Serialize,
+        ) -> Result<T, $crate::RequestError> {
+            let invalid = |error: $crate::ValueError| $crate::RequestError::Json(error.to_string());
+            let payload = $crate::to_json(payload).map_err(invalid)?;
+            $crate::from_json(&self.request(key, payload)$(.$await)??).map_err(invalid)
         }
     };
     (@shard) => {

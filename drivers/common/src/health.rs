@@ -1,76 +1,94 @@
 //! Health warnings: conditions that need an operator's attention although the member is healthy.
 
+mod recent;
+pub mod registers;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use bruit_udp::ElectionMode;
-use bruit_udp::core::election::Leadership;
-use bruit_udp::core::quorum::FirstRoster;
-use bruit_udp::core::{Member, Node, NodeId, Phase, Readiness, Time};
+use bruit_core::election::Leadership;
+use bruit_core::quorum::FirstRoster;
+use bruit_core::{ElectionMode, Member, Node, NodeId, Phase, Readiness, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::base::duration::{format_ms, millis};
-use crate::base::label::{harmless, node_label};
+pub(crate) use recent::RecentWarnings;
+pub use recent::warning_kind;
 
-/// The agent warns if another member's wall clock is ahead of the local clock by more than this.
+use crate::text::{harmless, node_label, span};
+
+/// A member warns if another member's wall clock is ahead of the local clock by more than this.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 /// The maximum number of peers that a warning's message names.
 const NAMED_PEERS_MAX: usize = 3;
 
 /// The prefix of the warning that too few of the `--voters` are alive to create the first roster. The text
 /// must not change, because `bruit status --check` matches it, even in responses of older agents.
-pub(crate) const NO_VOTERS_YET: &str = "there are no voters yet";
+pub const NO_VOTERS_YET: &str = "there are no voters yet";
 
 /// The remedy for voters whose roster no majority confirms.
-pub(crate) const UNCONFIRMED_REMEDY: &str = "start all voters; if half or more of them have lost their disks, run `bruit roster set FILE --force` on \
+pub const UNCONFIRMED_REMEDY: &str = "start all voters; if half or more of them have lost their disks, run `bruit roster set FILE --force` on \
      one member";
 
-/// One health warning.
+/// A condition that needs an operator's attention, although the member may be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WarningView {
+#[non_exhaustive]
+pub struct HealthWarning {
     /// The category, such as `disk`. Alert rules may depend on it.
-    pub(crate) kind: String,
-    pub(crate) text: String,
+    pub kind: String,
+    /// The description and the remedy, which may change between releases.
+    pub text: String,
     /// The names of all affected peers, in a warning of the kind `congestion` or `mtu`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) peers: Vec<String>,
+    pub peers: Vec<String>,
 }
 
-impl WarningView {
-    pub(crate) fn new(kind: &str, text: String) -> Self {
+impl HealthWarning {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(kind: &str, text: String) -> Self {
         Self { kind: kind.to_owned(), text, peers: Vec::new() }
     }
 }
 
-/// Returns the warnings about a blocked election and clock skew.
-pub(crate) fn of(node: &Node, now: Time) -> Vec<WarningView> {
+/// Returns the warnings that follow from the node's state. `voter_names` are the configured voters.
+pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Vec<HealthWarning> {
     let latest = node.live_members().max_by_key(|member| member.incarnation.epoch).map(|member| member.id);
-    let clock = latest.and_then(|id| clock_ahead(node, id)).map(|text| WarningView::new("clock", text));
+    let clock = latest.and_then(|id| clock_ahead(node, id, wall_nanos));
 
-    // The health check of an unconfirmed voter already gives the same reason.
+    // The readiness of an unconfirmed voter already gives the same reason.
     let election = blocked_election(node, now).filter(|_| node.readiness(now) != Readiness::Unconfirmed);
-    election.map(|text| WarningView::new("leader", text)).into_iter().chain(clock).collect()
+
+    let warnings = [
+        election.map(|text| HealthWarning::new("leader", text)),
+        clock.map(|text| HealthWarning::new("clock", text)),
+        replication(node, now),
+        congestion(node, now),
+        lag(node, now),
+        small_mtu(node),
+        voters(node, voter_names),
+    ];
+    warnings.into_iter().flatten().chain(registers::warnings(node)).collect()
 }
 
 /// Returns a warning if this member has accepted writes that are not replicated to any other member.
-pub(crate) fn replication(node: &Node, now: Time) -> Option<WarningView> {
-    let stall = format_ms(millis(node.replication_stall(now)?));
+fn replication(node: &Node, now: Time) -> Option<HealthWarning> {
+    let stall = span(node.replication_stall(now)?);
     let text = format!(
         "replication stalled: writes have reached no other member for {stall}, and are lost if this member \
          fails; check the network for loss of large datagrams (`mtu`), and `broadcast.rate_bytes_max`"
     );
-    Some(WarningView::new("replication", text))
+    Some(HealthWarning::new("replication", text))
 }
 
 /// The warning that this member has more data for some peers than they can receive.
-pub(crate) fn congestion(node: &Node, now: Time) -> Option<WarningView> {
+fn congestion(node: &Node, now: Time) -> Option<HealthWarning> {
     congestion_of(node.congested_peers(now).map(|(id, duration)| (node_label(node, id), duration)).collect())
 }
 
-pub(super) fn congestion_of(mut peers: Vec<(String, Duration)>) -> Option<WarningView> {
+pub(crate) fn congestion_of(mut peers: Vec<(String, Duration)>) -> Option<HealthWarning> {
     peers.sort_by_key(|(_, duration)| Reverse(*duration));
-    let longest = format_ms(millis(peers.first()?.1));
+    let longest = span(peers.first()?.1);
     let peers: Vec<String> = peers.into_iter().map(|(name, _)| name).collect();
 
     let text = format!(
@@ -78,21 +96,21 @@ pub(super) fn congestion_of(mut peers: Vec<(String, Duration)>) -> Option<Warnin
          link and the receiver's CPU",
         list_peers(&peers)
     );
-    Some(WarningView { peers, ..WarningView::new("congestion", text) })
+    Some(HealthWarning { peers, ..HealthWarning::new("congestion", text) })
 }
 
 /// Returns a warning if this member has been behind the others for a long time.
-pub(crate) fn lag(node: &Node, now: Time) -> Option<WarningView> {
-    let lag = format_ms(millis(node.replication_lag(now)?));
+fn lag(node: &Node, now: Time) -> Option<HealthWarning> {
+    let lag = span(node.replication_lag(now)?);
     let text = format!(
         "lag: this member has been catching up on broadcasts or writes for {lag}, so its reads may be \
          outdated; check its link and CPU, or send less"
     );
-    Some(WarningView::new("lag", text))
+    Some(HealthWarning::new("lag", text))
 }
 
 /// Returns a warning if the paths to some peers drop long datagrams.
-pub(crate) fn small_mtu(node: &Node) -> Option<WarningView> {
+fn small_mtu(node: &Node) -> Option<HealthWarning> {
     let peers: Vec<String> = node.small_mtu_peers().map(|id| node_label(node, id)).collect();
     if peers.is_empty() {
         return None;
@@ -103,7 +121,7 @@ pub(crate) fn small_mtu(node: &Node) -> Option<WarningView> {
          members",
         list_peers(&peers)
     );
-    Some(WarningView { peers, ..WarningView::new("mtu", text) })
+    Some(HealthWarning { peers, ..HealthWarning::new("mtu", text) })
 }
 
 /// Names the first peers, and counts the others.
@@ -114,7 +132,7 @@ fn list_peers(peers: &[String]) -> String {
 }
 
 /// Returns a warning if `--voters` cannot create the roster yet, or differs from the existing roster.
-pub(crate) fn voters(node: &Node, names: &[String]) -> Option<WarningView> {
+pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
     if names.is_empty() {
         return None;
     }
@@ -126,7 +144,7 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<WarningView> {
             let hint = if local_name.is_empty() || names.contains(&local_name) {
                 String::new()
             } else {
-                format!("; this member, {}, is not in --voters: check --name", harmless(&local_name))
+                format!("; if this member, {}, should be a voter, check --name", harmless(&local_name))
             };
             let missing = harmless(&missing.join(", "));
             format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{hint}")
@@ -152,16 +170,16 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<WarningView> {
         }
         FirstRoster::Own(_) | FirstRoster::Other(_) | _ => return None,
     };
-    Some(WarningView::new("voters", text))
+    Some(HealthWarning::new("voters", text))
 }
 
 /// Explains why the running voters elect no leader, if the cause is known.
-pub(crate) fn blocked_election(node: &Node, now: Time) -> Option<String> {
+pub fn blocked_election(node: &Node, now: Time) -> Option<String> {
     unconfirmed_warning(node, now).or_else(|| no_candidates_warning(node))
 }
 
 /// Returns a warning if there is no leader while members wait for the confirmation of their rosters.
-pub(crate) fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
+pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
     if !node.extended_config().election.confirm_roster || node.election().leadership() != Leadership::Vacant {
         return None;
     }
@@ -191,13 +209,13 @@ fn no_candidates_warning(node: &Node) -> Option<String> {
 
 /// Returns a warning if a member's wall clock is ahead of the local clock. The evidence is an epoch (the
 /// member's start time) that lies in the future.
-pub(crate) fn clock_ahead(node: &Node, id: NodeId) -> Option<String> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
+pub fn clock_ahead(node: &Node, id: NodeId, wall_nanos: u64) -> Option<String> {
     let Member { incarnation, .. } = node.member(id)?;
-    let ahead =
-        Duration::from_nanos(incarnation.epoch).checked_sub(now).filter(|ahead| *ahead > CLOCK_SKEW_MAX)?;
+    let ahead = Duration::from_nanos(incarnation.epoch)
+        .checked_sub(Duration::from_nanos(wall_nanos))
+        .filter(|ahead| *ahead > CLOCK_SKEW_MAX)?;
     let name = node_label(node, id);
-    let ahead = format_ms(millis(ahead));
+    let ahead = span(ahead);
     Some(format!(
         "clock skew: the wall clock of {name} is {ahead} ahead of this host's; check both clocks, unless \
          that clock has already been corrected"
@@ -221,7 +239,7 @@ mod tests {
     #[test]
     fn empty_peer_list_is_omitted_from_the_json_of_a_warning() {
         let json = r#"{"kind":"disk","text":"full"}"#;
-        let warning: WarningView = serde_json::from_str(json).expect("`peers` is optional");
+        let warning: HealthWarning = serde_json::from_str(json).expect("`peers` is optional");
         assert_eq!(serde_json::to_string(&warning).expect("plain data"), json);
     }
 }

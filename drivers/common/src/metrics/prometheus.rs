@@ -4,19 +4,19 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use crate::protocol::{MetricView, StatsView};
+use super::{Metric, Metrics};
 
 /// The source of the labels that identify the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Labels {
-    /// The agent adds the labels `cluster` and `node` to each metric.
+pub enum Labels {
+    /// Each metric has the labels `cluster` and `node`.
     Own,
     /// The scraper adds its own target labels.
     Scraper,
 }
 
 /// The counters and gauges in the text format of Prometheus.
-pub(crate) fn render(stats: &StatsView, label_source: Labels) -> String {
+pub fn render(stats: &Metrics, label_source: Labels) -> String {
     let member = format!("cluster=\"{}\",node=\"{}\"", escaped(&stats.cluster), escaped(&stats.name));
     let labels = if label_source == Labels::Own { member.as_str() } else { "" };
 
@@ -31,10 +31,10 @@ pub(crate) fn render(stats: &StatsView, label_source: Labels) -> String {
         printed.expect("printing into a string cannot fail");
     };
 
-    for MetricView { name, value, help } in &stats.counters {
+    for Metric { name, value, help } in &stats.counters {
         push(&format!("{name}_total"), "counter", help, &[(labels.to_owned(), *value)]);
     }
-    for MetricView { name, value, help } in &stats.gauges {
+    for Metric { name, value, help } in &stats.gauges {
         push(name, "gauge", help, &[(labels.to_owned(), *value)]);
     }
     let version = env!("CARGO_PKG_VERSION");
@@ -44,10 +44,10 @@ pub(crate) fn render(stats: &StatsView, label_source: Labels) -> String {
     let series = |label: &str, values: BTreeSet<&String>| -> Vec<_> {
         values.iter().map(|value| (format!("{labels}{separator}{label}=\"{}\"", escaped(value)), 1)).collect()
     };
-    let congestion = stats.concerns.iter().filter(|concern| concern.kind == "congestion");
+    let congestion = stats.warnings.iter().filter(|concern| concern.kind == "congestion");
     let peers = series("peer", congestion.flat_map(|concern| &concern.peers).collect());
     push("peer_congested", "gauge", "Peers for which data has been backlogged for at least 5 s.", &peers);
-    let concerns = series("kind", stats.concerns.iter().map(|concern| &concern.kind).collect());
+    let concerns = series("kind", stats.warnings.iter().map(|concern| &concern.kind).collect());
     push("concern", "gauge", "Active health warnings, by kind; `bruit health` shows the details.", &concerns);
     text
 }
@@ -61,17 +61,17 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::protocol::warnings::{WarningView, congestion_of};
+    use crate::health::{HealthWarning, congestion_of};
 
     #[test]
     fn congested_peer_is_named_in_a_label() {
-        let stats = StatsView {
+        let stats = Metrics {
             name: "web-1".to_owned(),
             id: "n1".to_owned(),
             cluster: "docs".to_owned(),
             counters: Vec::new(),
             gauges: Vec::new(),
-            concerns: Vec::from_iter(congestion_of(vec![("web-2".to_owned(), Duration::from_secs(5))])),
+            warnings: Vec::from_iter(congestion_of(vec![("web-2".to_owned(), Duration::from_secs(5))])),
         };
 
         let text = render(&stats, Labels::Scraper);
@@ -81,13 +81,13 @@ mod tests {
 
     #[test]
     fn metrics_have_member_labels_unless_disabled() {
-        let stats = StatsView {
+        let stats = Metrics {
             name: "a\"b".to_owned(),
             id: "n1".to_owned(),
             cluster: "docs".to_owned(),
-            counters: vec![MetricView::new("probes", 3, "Probes started.")],
-            gauges: vec![MetricView::new("health", 1, "One when well.")],
-            concerns: vec![WarningView::new("disk", "it is full".to_owned())],
+            counters: vec![Metric::new("probes", 3, "Probes started.")],
+            gauges: vec![Metric::new("health", 1, "One when well.")],
+            warnings: vec![HealthWarning::new("disk", "it is full".to_owned())],
         };
 
         let labelled = render(&stats, Labels::Own);

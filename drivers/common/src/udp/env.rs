@@ -1,0 +1,416 @@
+//! Reads the settings of a library member from the agent's environment variables.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bruit_core::limits::ZONE_BYTES_MAX;
+use bruit_core::{Config, ElectionMode, NodeId, Phase};
+
+use super::{Interface, Multicast, NodeSetup, Setup};
+use crate::driver::Driver;
+use crate::error::StartError;
+use crate::journal::JournalSettings;
+use crate::keyring::Keys;
+use crate::names::split_list;
+use crate::options::{self, AGENT_VARIABLES, DEV_NAME, FILE_VARIABLE, MEMBER_VARIABLES, TEXT_VARIABLE};
+use crate::runtime::Runtime;
+use crate::state::StateDir;
+use crate::text::shortened;
+
+/// The longest time for which `connect` waits until the node has checked that its name is free.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The variables that would connect a member for development to another cluster, or to an earlier run.
+const DEV_CONFLICTS: [&str; 7] = [
+    "BRUIT_CLUSTER",
+    "BRUIT_JOIN",
+    "BRUIT_PEERS_FILE",
+    "BRUIT_MULTICAST",
+    "BRUIT_ADVERTISE",
+    "BRUIT_STATE",
+    "BRUIT_VOTERS",
+];
+
+/// Returns whether the node has finished its start, so that it accepts all commands.
+#[must_use]
+pub fn has_started(driver: &Driver) -> bool {
+    !matches!(driver.node().phase(), Phase::Idle | Phase::Waiting)
+}
+
+/// Returns the result of `connect`, once it has waited for the start.
+///
+/// # Errors
+/// The node has stopped.
+pub fn start_result(driver: &Driver) -> Result<(), StartError> {
+    if driver.is_stopped() {
+        Err(StartError::Stopped { name: driver.monitoring.name.clone() })
+    } else {
+        Ok(())
+    }
+}
+
+/// The settings that the environment gives a builder.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct EnvSetup {
+    /// The settings of the node.
+    pub setup: NodeSetup,
+    /// The encryption keys.
+    pub keys: Option<Keys>,
+    /// The names of the first voters.
+    pub voters: Option<Vec<String>>,
+    /// Whether the cluster is new by construction.
+    pub new_cluster: Option<bool>,
+    /// Whether datagrams may be sent in batches.
+    pub gso: Option<bool>,
+}
+
+impl EnvSetup {
+    /// Reads the variables of this process, or those of the simulated host if `runtime` is a simulator.
+    ///
+    /// # Errors
+    /// A variable or a default cannot be honoured.
+    pub fn read(
+        defaults: BTreeMap<String, String>,
+        runtime: Option<&dyn Runtime>,
+    ) -> Result<Self, StartError> {
+        if let Some(simulator) = runtime.and_then(Runtime::as_bruit_simulator) {
+            return Self::of(defaults, &|name| simulator.variable(name).map(OsString::from));
+        }
+
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        for name in names.filter(|name| options::is_unknown_variable(name)) {
+            tracing::warn!(target: "bruit::driver", "the environment variable {name} has no effect: it matches no option");
+        }
+        Self::of(defaults, &|name| std::env::var_os(name))
+    }
+
+    fn of(defaults: BTreeMap<String, String>, lookup: Lookup<'_>) -> Result<Self, StartError> {
+        let mut variables = Variables { lookup, defaults };
+        variables.reject_unsupported()?;
+        let is_dev = variables.switch("BRUIT_DEV")?;
+        if is_dev {
+            variables.use_dev_defaults()?;
+        }
+
+        let mut setup = identity(&variables, config(&variables)?, is_dev)?;
+        read_network(&variables, &mut setup)?;
+        setup.settings.journal = variables.text("BRUIT_JOURNAL")?.map(JournalSettings::new);
+        setup.extended.election.confirm_roster = variables.switch("BRUIT_CONFIRM_ROSTER")?;
+
+        let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());
+        let voters = if is_dev { Some(vec![setup.settings.name.clone()]) } else { voters };
+        read_election(&variables, voters.is_some(), &mut setup.settings.config)?;
+
+        let gso = Some(!variables.switch("BRUIT_NO_GSO")?);
+        Ok(Self { setup, keys: variables.keys()?, voters, new_cluster: Some(is_dev), gso })
+    }
+}
+
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
+
+/// The environment, with the application's defaults behind it.
+struct Variables<'a> {
+    lookup: Lookup<'a>,
+    defaults: BTreeMap<String, String>,
+}
+
+fn invalid(name: &str, reason: impl fmt::Display) -> StartError {
+    StartError::Variable(format!("{name}: {reason}"))
+}
+
+impl Variables<'_> {
+    /// Returns a variable of the environment. An empty value counts as unset, because scripts and containers
+    /// often pass an unset variable as an empty string.
+    fn given(&self, name: &str) -> Result<Option<String>, StartError> {
+        let text = (self.lookup)(name).map(OsString::into_string).transpose();
+        let text = text.map_err(|_| StartError::Variable(format!("{name} is not valid UTF-8")))?;
+        Ok(text.filter(|text| !text.trim().is_empty()))
+    }
+
+    fn text(&self, name: &str) -> Result<Option<String>, StartError> {
+        let default = || self.defaults.get(name).filter(|text| !text.trim().is_empty()).cloned();
+        Ok(self.given(name)?.or_else(default))
+    }
+
+    fn trimmed(&self, name: &str) -> Result<Option<String>, StartError> {
+        Ok(self.text(name)?.map(|text| text.trim().to_owned()))
+    }
+
+    fn parse<T, E: fmt::Display>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Option<T>, StartError> {
+        self.trimmed(name)?.map(|text| parse(&text).map_err(|reason| invalid(name, reason))).transpose()
+    }
+
+    fn switch(&self, name: &str) -> Result<bool, StartError> {
+        Ok(self.parse(name, options::switch)?.unwrap_or(false))
+    }
+
+    fn reject_unsupported(&self) -> Result<(), StartError> {
+        if let Some(name) = self.defaults.keys().find(|name| !MEMBER_VARIABLES.contains(&name.as_str())) {
+            return Err(invalid(
+                name,
+                format!("unknown variable; choose from {}", MEMBER_VARIABLES.join(", ")),
+            ));
+        }
+        for name in AGENT_VARIABLES {
+            if self.given(name)?.is_some() {
+                return Err(invalid(name, "only the agent supports this option; unset it for this program"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the defaults that describe the production cluster with those of a temporary one.
+    fn use_dev_defaults(&mut self) -> Result<(), StartError> {
+        for name in DEV_CONFLICTS {
+            if self.given(name)?.is_some() {
+                let reason = "cannot be used with BRUIT_DEV, which starts a new cluster of one member on \
+                              loopback, without state; unset one of them";
+                return Err(invalid(name, reason));
+            }
+            self.defaults.remove(name);
+        }
+
+        self.defaults.remove("BRUIT_BIND");
+        self.defaults.insert("BRUIT_CLUSTER".to_owned(), options::dev_cluster());
+        self.defaults.entry("BRUIT_NAME".to_owned()).or_insert_with(|| DEV_NAME.to_owned());
+        Ok(())
+    }
+
+    /// Returns the keys. Here an empty variable is an error, so that a missing secret disables no encryption.
+    fn keys(&self) -> Result<Option<Keys>, StartError> {
+        let names = [FILE_VARIABLE, TEXT_VARIABLE];
+        let [file, text] = match names.map(self.lookup) {
+            [None, None] => names.map(|name| self.defaults.get(name).map(OsString::from)),
+            given => given,
+        };
+
+        let selected = options::select_keys(None, file, text).map_err(StartError::Variable)?;
+        let Some((keys, _)) = selected else { return Ok(None) };
+        keys.read().map_err(|error| invalid(FILE_VARIABLE, with_sources(&error)))?;
+        Ok(Some(keys))
+    }
+}
+
+/// Formats an error with all its sources.
+pub(super) fn with_sources(error: &dyn std::error::Error) -> String {
+    let sources = std::iter::successors(error.source(), |error| error.source());
+    sources.fold(error.to_string(), |text, source| format!("{text}: {source}"))
+}
+
+fn config(variables: &Variables<'_>) -> Result<Config, StartError> {
+    let Some(cluster) = variables.trimmed("BRUIT_CLUSTER")? else {
+        let text = "no cluster name: set BRUIT_CLUSTER, or BRUIT_DEV=1 for a temporary cluster of one member";
+        return Err(StartError::Variable(text.to_owned()));
+    };
+
+    let preset = variables.parse("BRUIT_PRESET", |name| options::preset(name, &cluster))?;
+    let config = preset.unwrap_or_else(|| Config::lan(&cluster));
+    config.validate().map_err(|error| invalid("BRUIT_CLUSTER", error))?;
+    Ok(config)
+}
+
+/// Reads what identifies and describes the member.
+fn identity(variables: &Variables<'_>, config: Config, is_dev: bool) -> Result<NodeSetup, StartError> {
+    let mut bind = variables.trimmed("BRUIT_BIND")?.unwrap_or_default();
+    if is_dev {
+        let reason = "BRUIT_DEV needs a loopback address with a port, such as 127.0.0.1:7946";
+        bind = options::dev_bind_address(&bind).ok_or_else(|| invalid("BRUIT_BIND", reason))?;
+    }
+
+    // A recreated container has a new host name, but must remain the member that owns its state directory.
+    let id = variables.parse("BRUIT_ID", options::id)?;
+    let state_dir = variables.text("BRUIT_STATE")?.map(PathBuf::from);
+    let stored_name = || state_dir.as_ref().filter(|_| id.is_none()).and_then(StateDir::owner_name);
+    let name = variables.trimmed("BRUIT_NAME")?.or_else(stored_name);
+    let name = name.unwrap_or_else(|| options::default_name(&options::host_name(), &bind));
+
+    let mut setup = NodeSetup { bind, ..Setup::new(name, config).into() };
+    let settings = &mut setup.settings;
+    settings.id = id.map_or(settings.id, NodeId);
+    settings.state_dir = state_dir;
+    settings.zone = shortened(&variables.trimmed("BRUIT_ZONE")?.unwrap_or_default(), ZONE_BYTES_MAX);
+    settings.meta = variables.text("BRUIT_META")?.unwrap_or_default().into_bytes();
+
+    let tags = |text: &str| options::split_pairs(text).iter().map(|pair| options::tag(pair)).collect();
+    settings.tags = variables.parse::<_, String>("BRUIT_TAG", tags)?.unwrap_or_default();
+    Ok(setup)
+}
+
+fn read_network(variables: &Variables<'_>, setup: &mut NodeSetup) -> Result<(), StartError> {
+    let seeds = variables.parse("BRUIT_JOIN", |text| split_list(text).map(options::seed).collect())?;
+    setup.seeds = seeds.unwrap_or_default();
+    setup.peers_file = variables.text("BRUIT_PEERS_FILE")?.map(PathBuf::from);
+    setup.advertise = variables.parse("BRUIT_ADVERTISE", options::unicast_addr)?;
+
+    let interface = variables.parse("BRUIT_INTERFACE", |text| {
+        let reason = "only the agent finds an interface by its name; set the interface's IPv4 address";
+        text.parse().map(Interface::Addr).map_err(|_| reason)
+    })?;
+    let group = variables.parse("BRUIT_MULTICAST", options::addr)?;
+    if interface.is_some() && group.is_none() {
+        return Err(invalid("BRUIT_INTERFACE", "needs a multicast group in BRUIT_MULTICAST"));
+    }
+    setup.multicast = group.map(|group| Multicast { group, interface });
+    Ok(())
+}
+
+fn read_election(variables: &Variables<'_>, has_voters: bool, config: &mut Config) -> Result<(), StartError> {
+    let mode = variables.parse("BRUIT_ELECT", |text| match text {
+        "bully" if has_voters => Err("voters require lease elections; unset it, or set it to lease"),
+        "bully" => Ok(ElectionMode::Bully),
+        "lease" => Ok(ElectionMode::Lease),
+        _ => Err("must be one of bully, lease"),
+    })?;
+    config.election.mode = if has_voters { ElectionMode::Lease } else { mode.unwrap_or(ElectionMode::Off) };
+
+    if let Some(priority) = variables.parse("BRUIT_PRIORITY", options::priority)? {
+        if config.election.mode == ElectionMode::Off {
+            return Err(invalid("BRUIT_PRIORITY", "needs BRUIT_ELECT or BRUIT_VOTERS"));
+        }
+        config.election.priority = priority;
+    }
+    Ok(())
+}
+
+/// Defines the methods of a driver's builder that read the environment, and that override what they read.
+/// `$runtime` is the custom runtime of the current thread, and `$finish` adds the driver's own defaults.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! env_methods {
+    ($runtime:expr, $finish:path) => {
+        /// Creates a builder from the agent's environment variables, with the agent's defaults. Finish with
+        /// [`connect`](Self::connect).
+        ///
+        /// | Variable | Meaning | Default |
+        /// |---|---|---|
+        /// | `BRUIT_CLUSTER` | The name of the cluster | required |
+        /// | `BRUIT_JOIN` | The seeds, as `host:port`, separated by commas | none: a new cluster |
+        /// | `BRUIT_VOTERS` | The names of the voters, for locks, shards and registers | none |
+        /// | `BRUIT_NAME` | The unique name of this member | the host name and the port |
+        /// | `BRUIT_BIND` | The address to bind | port 7946 on all interfaces |
+        /// | `BRUIT_STATE` | The [state directory](Self::state_dir), which voters need | none |
+        /// | `BRUIT_KEYRING` | The [key file](Self::keyring) | no encryption |
+        /// | `BRUIT_DEV=1` | Runs a temporary cluster of one member, on loopback | off |
+        ///
+        /// The other options of a member work too, such as `BRUIT_PRESET`, `BRUIT_ADVERTISE`, `BRUIT_TAG` and
+        /// `BRUIT_KEYRING_TEXT`. The builder's setters override the variables. In a test with
+        /// `bruit_sim::tokio::check`, the simulated host supplies them.
+        ///
+        /// # Errors
+        ///
+        /// Fails if a variable is invalid, if the key file is unusable, or if only the agent supports a
+        /// variable that is set, such as `BRUIT_CONFIG` or `BRUIT_HTTP`.
+        #[doc(alias = "environment")]
+        pub fn from_env() -> Result<Self, $crate::StartError> {
+            Self::from_env_or([("", ""); 0])
+        }
+
+        /// Creates a builder like [`from_env`](Self::from_env), with default values for variables that are
+        /// unset or empty, such as `[("BRUIT_CLUSTER", "shop")]`.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `from_env`, or if a default names no variable.
+        pub fn from_env_or(
+            defaults: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+        ) -> Result<Self, $crate::StartError> {
+            let defaults = defaults.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+            let runtime: Option<std::sync::Arc<dyn $crate::Runtime>> = $runtime;
+            let $crate::udp::EnvSetup { setup, keys, voters, new_cluster, gso, .. } =
+                $crate::udp::EnvSetup::read(defaults, runtime.as_deref())?;
+
+            let unset = Self::new("", setup.settings.config.clone());
+            Ok($finish(Self { setup, keys, voters, new_cluster, gso, ..unset }))
+        }
+
+        /// Changes the settings, for example those of the preset that [`from_env`](Self::from_env) has chosen.
+        pub fn configure(mut self, change: impl FnOnce(&mut $crate::core::Config)) -> Self {
+            change(&mut self.setup.settings.config);
+            self
+        }
+
+        /// Sets the address that [`connect`](Self::connect) binds, as `host:port`.
+        pub fn bind(mut self, addr: impl ToString) -> Self {
+            self.setup.bind = addr.to_string();
+            self
+        }
+
+        /// Sets the seeds through which [`connect`](Self::connect) joins. See [`Bruit::join`](crate::Bruit::join).
+        pub fn seeds(mut self, seeds: impl IntoIterator<Item = impl ToString>) -> Self {
+            self.setup.seeds = seeds.into_iter().map(|seed| seed.to_string()).collect();
+            self
+        }
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    type Pairs<'a> = &'a [(&'a str, &'a str)];
+
+    fn read(given: Pairs<'_>, defaults: Pairs<'_>) -> Result<EnvSetup, String> {
+        let lookup = |name: &str| given.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into());
+        let defaults = defaults.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+        EnvSetup::of(defaults, &lookup).map_err(|error| error.to_string())
+    }
+
+    const CLUSTER: Pairs<'_> = &[("BRUIT_CLUSTER", "shop")];
+
+    #[test]
+    fn a_variable_overrides_its_default_unless_it_is_empty() {
+        let given = [("BRUIT_NAME", " web "), ("BRUIT_CLUSTER", ""), ("BRUIT_VOTERS", "a, b;c")];
+        let env = read(&given, &[("BRUIT_CLUSTER", "shop"), ("BRUIT_NAME", "other")]).expect("valid");
+
+        let settings = &env.setup.settings;
+        assert_eq!((settings.name.as_str(), settings.config.cluster.as_str()), ("web", "shop"));
+        assert_eq!(env.voters.expect("named"), ["a", "b", "c"]);
+        assert_eq!(settings.config.election.mode, ElectionMode::Lease);
+        assert_eq!((env.setup.bind_address(), env.new_cluster), (None, Some(false)));
+    }
+
+    #[test]
+    fn a_variable_that_cannot_be_honoured_is_an_error_that_names_it() {
+        let cases = [
+            ("BRUIT_KEYRING", ""),
+            ("BRUIT_KEYRING", "/no/such/file"),
+            ("BRUIT_KEYRING_TEXT", "short"),
+            ("BRUIT_CONFIG", "/etc/bruit.toml"),
+            ("BRUIT_HTTP", "0.0.0.0:7947"),
+            ("BRUIT_JOIN", "no-port"),
+            ("BRUIT_VOTERS", "a:7946"),
+            ("BRUIT_PRESET", "fast"),
+            ("BRUIT_INTERFACE", "eth0"),
+            ("BRUIT_PRIORITY", "3"),
+            ("BRUIT_NO_GSO", "maybe"),
+            ("BRUIT_TAG", "role"),
+        ];
+        for (name, value) in cases {
+            let error = read(&[(name, value)], CLUSTER).expect_err(name);
+            assert!(error.starts_with(name), "{error}");
+        }
+        assert!(read(&[], &[]).expect_err("no cluster").contains("BRUIT_CLUSTER"));
+        assert!(read(CLUSTER, &[("BRUIT_VOTER", "a")]).expect_err("mistyped").starts_with("BRUIT_VOTER:"));
+    }
+
+    #[test]
+    fn a_member_for_development_never_reaches_the_production_cluster() {
+        let production =
+            [("BRUIT_CLUSTER", "shop"), ("BRUIT_JOIN", "db:7946"), ("BRUIT_STATE", "/var/lib/shop")];
+        let env = read(&[("BRUIT_DEV", "1")], &production).expect("the defaults are replaced");
+
+        assert!(env.setup.settings.config.cluster.starts_with("dev-") && env.setup.contacts().is_empty());
+        assert_eq!((env.setup.bind.as_str(), env.setup.settings.state_dir), ("127.0.0.1:0", None));
+        for conflict in production.into_iter().chain([("BRUIT_BIND", "0.0.0.0:7946")]) {
+            assert!(read(&[("BRUIT_DEV", "1"), conflict], &[]).is_err(), "{conflict:?}");
+        }
+    }
+}

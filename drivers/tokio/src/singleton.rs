@@ -1,0 +1,146 @@
+//! Runs a task while this member holds a lock.
+
+use std::sync::Arc;
+use std::task::Poll;
+
+use bruit_core::Rejected;
+use bruit_driver::Driver;
+use bruit_driver::udp::{SingletonTurn, SingletonUse, TaskResult};
+use tokio::runtime::Handle;
+
+use crate::handle::Bruit;
+use crate::registers::Registers;
+use crate::tasks::{Work, supervise};
+use crate::wake::{TaskWakeUp, wait};
+
+/// The handle that the task of [`Bruit::spawn_singleton`] receives while this member holds the lock.
+#[derive(Clone, Debug)]
+pub struct Singleton {
+    inner: SingletonTurn<TaskWakeUp>,
+}
+
+impl Singleton {
+    bruit_driver::singleton_methods!();
+
+    /// Waits until the task must finish or the lock is lost. This method is cancel safe.
+    pub async fn ended(&self) {
+        while !wait_once(self.inner.singleton(), |driver| self.inner.token(driver).is_none()).await {}
+    }
+}
+
+/// A singleton that this member is a candidate for, returned by [`Bruit::spawn_singleton`].
+///
+/// **Dropping this handle does not stop the singleton**: it runs until a leave, the stop of the node, or
+/// [`stop`](Self::stop). The handle does not keep the node running.
+#[derive(Clone, Debug)]
+pub struct SingletonTask {
+    inner: Arc<SingletonUse<TaskWakeUp>>,
+}
+
+impl SingletonTask {
+    /// Returns whether this member holds the lock, and therefore runs the task.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.inner.token(&self.inner.shared().lock()).is_some()
+    }
+
+    /// Tells the task to finish, and waits until the lock is released. This member does not request it again.
+    pub async fn stop(&self) {
+        self.inner.stop();
+        while !wait_once(&self.inner, |driver| self.inner.is_idle(driver)).await {}
+    }
+}
+
+impl Bruit {
+    /// Runs `work` on one member at a time: as a task, while this member holds the lock with this name.
+    ///
+    /// Call it on every member that may run the work. The members need not be voters. The task should work
+    /// until the singleton has [ended](Singleton::ended), which happens at a [leave](Self::leave) and at a
+    /// [stop](SingletonTask::stop). It then has one lease (`election.lease`) to finish, but at most two thirds
+    /// of the leave's time. The lock is released when the task returns.
+    ///
+    /// An error, a panic or an earlier return is logged as a failure, and passes the lock to the next member.
+    /// This member requests it again after a delay that doubles.
+    ///
+    /// The task is **cancelled** at its next `await` if the lock is lost, or if it has not finished in time. A
+    /// task that blocks cannot be cancelled. It has no token then, and the lock is released nevertheless.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use bruit_tokio::Bruit;
+    /// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+    /// bruit.spawn_singleton("report", |lock| async move {
+    ///     while tokio::time::timeout(Duration::from_secs(60), lock.ended()).await.is_err() {
+    ///         let number: u64 = lock.registers().get_json("reports").await?.unwrap_or(0);
+    ///         lock.registers().put_json("reports", &(number + 1)).await?;
+    ///     }
+    ///     Ok(())
+    /// })?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails if the name is empty or too long, or if the node is leaving or has stopped.
+    ///
+    /// # Panics
+    ///
+    /// Panics outside a Tokio runtime.
+    #[doc(alias = "leader task", alias = "cron")]
+    pub fn spawn_singleton<F>(
+        &self,
+        name: impl Into<String>,
+        work: impl Fn(Singleton) -> F + Send + Sync + 'static,
+    ) -> Result<SingletonTask, Rejected>
+    where
+        F: Future<Output = TaskResult> + Send + 'static,
+    {
+        let inner = SingletonUse::new(&self.shared, name.into())?;
+        let work = Arc::new(work);
+        let new_work = move |singleton| -> Work {
+            let work = Arc::clone(&work);
+            Box::pin(async move { work(singleton).await })
+        };
+
+        Handle::current().spawn(run(Arc::clone(&inner), Box::new(new_work)));
+        Ok(SingletonTask { inner })
+    }
+}
+
+async fn run(singleton: Arc<SingletonUse<TaskWakeUp>>, new_work: Box<dyn Fn(Singleton) -> Work + Send>) {
+    let mut lock = None;
+    loop {
+        match singleton.poll(&mut lock) {
+            Poll::Pending => _ = wait_once(&singleton, |driver| singleton.is_ready(driver)).await,
+            Poll::Ready(None) => return,
+            Poll::Ready(Some(turn)) => {
+                let held = Arc::new(lock.take());
+                let work = new_work(Singleton { inner: turn.clone() });
+                let end = supervise(work, Arc::clone(&held), overdue(&turn)).await;
+                singleton.end_turn(&turn, end);
+            }
+        }
+    }
+}
+
+/// Waits until the task of this turn must be cancelled.
+async fn overdue(turn: &SingletonTurn<TaskWakeUp>) {
+    let singleton = turn.singleton();
+    loop {
+        let deadline = turn.deadline(&singleton.shared().lock());
+        let remaining = deadline.since(singleton.shared().clock().now());
+        if remaining.is_zero() {
+            return;
+        }
+
+        let timeout = remaining.min(singleton.check_interval());
+        wait(singleton.shared(), singleton.topic(), timeout, |driver| turn.deadline(driver) != deadline)
+            .await;
+    }
+}
+
+/// Waits until `done` returns true, or until it is time to check the lock again.
+async fn wait_once(singleton: &SingletonUse<TaskWakeUp>, done: impl Fn(&Driver) -> bool) -> bool {
+    wait(singleton.shared(), singleton.topic(), singleton.check_interval(), done).await
+}

@@ -1,0 +1,22 @@
+//! Readiness and metrics.
+
+use crate::support::{DriverKind, Node, on_either, until};
+use crate::tasks::cluster;
+
+pub(crate) fn readiness_and_metrics_follow_the_member(kinds: [DriverKind; 3]) {
+    let [a, _b, _c] = cluster(kinds, &bruit_tokio::MemoryNetwork::new());
+    let metrics = || on_either!(&a, bruit => bruit.metrics());
+    let is_ready = || on_either!(&a, bruit => bruit.readiness().is_ready());
+    until("the member is ready", || is_ready() && metrics().get("has_leader") == Some(1));
+
+    // The documented alerts use these series.
+    let text = metrics().to_prometheus();
+    let alerts = ["has_quorum", "has_leader", "shards_unowned", "ready", "registers_unavailable"];
+    for name in alerts.into_iter().chain(["leader_changes_total", "locks_lost_total"]) {
+        assert!(text.contains(&format!("\nbruit_{name}{{cluster=\"conformance\",node=\"a\"}} ")), "{name}");
+    }
+    assert_eq!((metrics().get("members_alive"), metrics().get("send_errors")), (Some(3), Some(0)));
+
+    a.stop();
+    assert_eq!((is_ready(), metrics().get("ready")), (false, Some(0)));
+}

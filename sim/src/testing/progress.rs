@@ -1,0 +1,92 @@
+//! Reports the progress of a slow test, and enforces its time budget.
+
+use core::time::Duration;
+use std::io::Write as _;
+use std::sync::{Mutex, Once, PoisonError};
+use std::time::Instant;
+
+/// The time between two progress lines. A quick test prints none.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+const OPTIMISATION_HINT: &str = "\
+note: this build is not optimised. Seeds run about nine times as fast with these lines in Cargo.toml:
+    [profile.dev.package.\"*\"]
+    opt-level = 1
+    debug-assertions = false
+";
+
+/// Prints without `eprintln!`, whose output the test harness hides until the test has failed.
+pub(super) fn print(text: &str) {
+    let _ = std::io::stderr().write_all(text.as_bytes());
+}
+
+#[derive(Debug)]
+pub(super) struct Progress {
+    test: String,
+    seeds: u64,
+    budget: Duration,
+    started: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    passed: u64,
+    next_report: Duration,
+}
+
+impl Progress {
+    pub(super) fn start(test: String, seeds: u64, budget: Duration) -> Self {
+        let test = if test.is_empty() { "test".to_owned() } else { test };
+        let state = Mutex::new(State { passed: 0, next_report: REPORT_INTERVAL });
+        Self { test, seeds, budget, started: Instant::now(), state }
+    }
+
+    /// Returns whether another seed may start.
+    pub(super) fn has_time(&self) -> bool {
+        self.started.elapsed() < self.budget
+    }
+
+    pub(super) fn on_passed(&self) {
+        let elapsed = self.started.elapsed();
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.passed += 1;
+        if elapsed < state.next_report {
+            return;
+        }
+
+        state.next_report = elapsed + REPORT_INTERVAL;
+        let Self { test, seeds, .. } = self;
+        print(&format!("{test}: {} of {seeds} seeds passed in {} s\n", state.passed, elapsed.as_secs()));
+        print_optimisation_hint();
+    }
+
+    pub(super) fn on_failed(&self, seed: u64) {
+        if self.started.elapsed() >= REPORT_INTERVAL {
+            print(&format!("{}: seed {seed} fails; shrinking its run\n", self.test));
+        }
+    }
+
+    /// Says so if the budget has skipped seeds, because the test has then shown less than its code suggests.
+    pub(super) fn finish(&self) {
+        let passed = self.state.lock().unwrap_or_else(PoisonError::into_inner).passed;
+        if passed < self.seeds {
+            let Self { test, seeds, budget, .. } = self;
+            print(&format!(
+                "{test}: the budget of {budget:?} allowed {passed} of {seeds} seeds, which passed\n"
+            ));
+            print_optimisation_hint();
+        }
+    }
+}
+
+pub(super) fn is_optimised() -> bool {
+    env!("BRUIT_SIM_OPT_LEVEL") != "0"
+}
+
+fn print_optimisation_hint() {
+    static PRINTED: Once = Once::new();
+    if !is_optimised() {
+        PRINTED.call_once(|| print(OPTIMISATION_HINT));
+    }
+}
