@@ -1,19 +1,27 @@
-# Container image for the bruit agent. Build it from the repository root:
+# Container image for the bruit agent. Build it from the repository root, with the tag that kubernetes/bruit.yaml uses:
 #
-#   docker build -f drivers/agent/packaging/Dockerfile -t bruit .
-#   docker run --rm -e BRUIT_CLUSTER=shop -p 7946:7946/udp -v bruit:/var/lib/bruit bruit
+#   docker build -f drivers/agent/packaging/Dockerfile -t bruit:0.1.4 .
+#   docker run --rm -e BRUIT_CLUSTER=shop -p 7946:7946/udp -v bruit:/var/lib/bruit bruit:0.1.4
 #
 # Every option of `bruit agent` can be set with an environment variable, such as BRUIT_JOIN or BRUIT_ADVERTISE.
 
 FROM rust:1-slim-trixie AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked -p bruit-agent --bin bruit
+# The binary is static, so that other images can copy it.
+RUN target=$(uname -m)-unknown-linux-musl \
+ && rustup target add "$target" \
+ && cargo build --release --locked -p bruit-agent --bin bruit --target "$target" \
+ && cp "target/$target/release/bruit" /bruit
+
+# To use an existing binary instead of compiling, pass its directory: --build-context binary=DIR
+FROM scratch AS binary
+COPY --from=build /bruit /bruit
 
 FROM debian:trixie-slim
 RUN useradd --system --uid 7946 --home-dir /var/lib/bruit bruit \
  && install -d -o bruit -g bruit -m 0700 /run/bruit /var/lib/bruit
-COPY --from=build /src/target/release/bruit /usr/local/bin/bruit
+COPY --from=binary /bruit /usr/local/bin/bruit
 USER 7946
 ENV BRUIT_CONTROL=/run/bruit/agent.sock BRUIT_STATE=/var/lib/bruit
 VOLUME /var/lib/bruit

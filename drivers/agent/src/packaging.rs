@@ -1,16 +1,20 @@
-//! Tests that the files in `packaging` use only commands and variables that exist.
+//! Tests that the files in `packaging` use only commands and variables that exist, and fit together.
 
 use std::path::Path;
 
+use bruit_driver::options::MEMBER_VARIABLES;
 use clap::CommandFactory;
 
 use crate::cli::Cli;
 use crate::config::variables;
 
+const MANIFEST: &str = include_str!("../packaging/kubernetes/bruit.yaml");
+const LIBRARY_MANIFEST: &str = include_str!("../packaging/kubernetes/ledger.yaml");
+
 /// Returns the name and the contents of each packaging file.
 fn files() -> Vec<(String, String)> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
-    let names = ["bruit.service", "Dockerfile", "kubernetes/bruit.yaml"];
+    let names = ["bruit.service", "Dockerfile", "kubernetes/bruit.yaml", "kubernetes/ledger.yaml"];
     let read = |name: &str| {
         std::fs::read_to_string(dir.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
     };
@@ -70,25 +74,73 @@ fn packaging_files_set_only_known_variables() {
     }
 }
 
+/// Returns the first object of this kind in a manifest.
+fn object<'a>(manifest: &'a str, kind: &str) -> &'a str {
+    manifest.split("---").find(|object| object.contains(&format!("kind: {kind}\n"))).expect(kind)
+}
+
+/// Returns the rest of the first line that begins with `start`.
+fn field<'a>(object: &'a str, start: &str) -> &'a str {
+    object.lines().find_map(|line| line.trim().strip_prefix(start)).expect(start)
+}
+
 #[test]
 fn kubernetes_voters_are_the_pods_of_the_stateful_set() {
-    let manifest = include_str!("../packaging/kubernetes/bruit.yaml");
-    let field = |kind: &str, start: &str| {
-        let object =
-            manifest.split("---").find(|object| object.contains(&format!("kind: {kind}\n"))).expect(kind);
-        object.lines().find_map(|line| line.trim().strip_prefix(start)).expect(start)
-    };
-    let replicas: u32 = field("StatefulSet", "replicas: ").parse().expect("a number");
-    let pods: Vec<_> =
-        (0..replicas).map(|index| format!("{}-{index}", field("StatefulSet", "name: "))).collect();
+    let voters = object(MANIFEST, "StatefulSet");
+    let replicas: u32 = field(voters, "replicas: ").parse().expect("a number");
+    let pods: Vec<_> = (0..replicas).map(|index| format!("{}-{index}", field(voters, "name: "))).collect();
 
-    for kind in ["StatefulSet", "Deployment"] {
-        assert_eq!(field(kind, "- { name: BRUIT_VOTERS, value: "), format!("\"{}\" }}", pods.join(",")));
-        assert_eq!(field(kind, "- { name: BRUIT_CONFIRM_ROSTER, value: "), "\"true\" }");
+    for member in [voters, object(MANIFEST, "Deployment"), LIBRARY_MANIFEST] {
+        assert_eq!(field(member, "- { name: BRUIT_VOTERS, value: "), format!("\"{}\" }}", pods.join(",")));
+        assert_eq!(field(member, "- { name: BRUIT_CONFIRM_ROSTER, value: "), "\"true\" }");
+        for shared in ["- { name: BRUIT_CLUSTER, ", "- { name: BRUIT_JOIN, ", "secret: "] {
+            assert_eq!(field(member, shared), field(voters, shared));
+        }
     }
-    assert_eq!(field("StatefulSet", "podManagementPolicy: "), "Parallel");
+}
 
-    let budget = field("PodDisruptionBudget", "matchLabels: ");
-    assert_eq!(budget, field("StatefulSet", "matchLabels: "));
-    assert_ne!(budget, field("Deployment", "matchLabels: "));
+#[test]
+fn kubernetes_voters_start_together_and_stop_only_within_their_budget() {
+    let voters = object(MANIFEST, "StatefulSet");
+    assert_eq!(field(voters, "podManagementPolicy: "), "Parallel");
+    assert!(field(voters, "updateStrategy: ").contains("type: OnDelete"));
+
+    let budget = field(object(MANIFEST, "PodDisruptionBudget"), "matchLabels: ");
+    assert_eq!(budget, field(voters, "matchLabels: "));
+    assert_ne!(budget, field(object(MANIFEST, "Deployment"), "matchLabels: "));
+    assert_ne!(budget, field(LIBRARY_MANIFEST, "matchLabels: "));
+}
+
+#[test]
+fn kubernetes_worker_has_a_sidecar_that_starts_without_a_disk_or_a_quorum() {
+    let (_, all) = object(MANIFEST, "Deployment").split_once(" initContainers:").expect("a sidecar");
+    let (sidecar, application) = all.split_once(" containers:").expect("an application");
+    assert_eq!(field(sidecar, "restartPolicy: "), "Always");
+    assert_eq!(field(sidecar, "- { name: BRUIT_STATE, value: "), "\"\" }");
+
+    let (_, probe) = sidecar.split_once("startupProbe:").expect("a startup probe");
+    assert_eq!(field(probe, "exec: "), r#"{ command: ["bruit", "info"] }"#);
+
+    for shared in ["- { name: BRUIT_CONTROL, ", "- { name: run, "] {
+        assert_eq!(field(application, shared), field(sidecar, shared));
+    }
+}
+
+#[test]
+fn kubernetes_library_member_gets_only_variables_that_it_supports() {
+    let names = LIBRARY_MANIFEST.split("name: ").filter_map(|rest| rest.split([',', '\n']).next());
+    for name in names.filter(|name| name.starts_with("BRUIT_")) {
+        assert!(MEMBER_VARIABLES.contains(&name), "{name}");
+    }
+}
+
+#[test]
+fn image_is_built_and_used_with_the_tag_of_this_version() {
+    let image = concat!("bruit:", env!("CARGO_PKG_VERSION"));
+    assert!(include_str!("../packaging/Dockerfile").contains(&format!(" -t {image} ")));
+    assert!(MANIFEST.contains(&format!("COPY --from={image} ")));
+
+    for used in MANIFEST.lines().filter_map(|line| line.trim().strip_prefix("image: ")) {
+        assert_eq!(used, image);
+    }
 }

@@ -1,11 +1,14 @@
 # Three voters in a StatefulSet, and any number of other members in a Deployment. All pods find the voters through
-# the DNS name of the headless service. "Kubernetes" in docs/operations.md explains the layout.
+# the DNS name of the headless service. The sidecar needs Kubernetes 1.29 or later.
+#
+# Build the image as ../Dockerfile shows. Load it into your cluster, or push it to your registry and change `image`.
 #
 #   bruit keygen --add keyring && kubectl create secret generic bruit-keyring --from-file=keyring
 #   kubectl apply -f bruit.yaml
 #   kubectl exec bruit-0 -- bruit members
 #
-# To rotate the encryption key, see "Key rotation" in docs/encryption.md.
+# Applying a change does not restart the voters: see "Kubernetes" in docs/operations.md. To rotate the encryption key,
+# see "Key rotation" in docs/encryption.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -25,15 +28,23 @@ metadata:
   name: bruit
 spec:
   serviceName: bruit-members
-  # Must match BRUIT_VOTERS. To add capacity, scale the Deployment.
+  # Must match BRUIT_VOTERS. To add capacity, scale the Deployment. Changing the voters takes a roster change.
   replicas: 3
-  # Start all pods concurrently, because a voter is ready only once a majority of the voters is running.
+  # Start all pods concurrently. After a full stop, the default policy would wait for the first pod, which cannot
+  # become ready without a majority of the voters.
   podManagementPolicy: Parallel
+  # With `Parallel`, a rolling update waits only for the pods with higher ordinals, and it ignores the disruption
+  # budget. It would stop a second voter while one is down, and so would `kubectl rollout undo`. Evict the pods instead.
+  # The null removes a default of an existing StatefulSet, which Kubernetes rejects beside `OnDelete`. Server-side
+  # apply cannot remove it, so first run:
+  #   kubectl patch statefulset bruit -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   selector:
     matchLabels: { app: bruit }
   template:
     metadata:
       labels: { app: bruit }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7980" }
     spec:
       # The agent would mistake the injected service variables for its own options.
       enableServiceLinks: false
@@ -68,6 +79,8 @@ spec:
             - { name: BRUIT_CONFIRM_ROSTER, value: "true" }
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
+            # Serves /metrics, and also the member list, without authentication. On IPv6, write "[::]:7980".
+            - { name: BRUIT_HTTP, value: "0.0.0.0:7980" }
             - name: BRUIT_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: BRUIT_ZONE
@@ -76,6 +89,11 @@ spec:
             - { name: BRUIT_KEYRING, value: /etc/bruit/keyring }
           ports:
             - { name: gossip, containerPort: 7946, protocol: UDP }
+            - { name: metrics, containerPort: 7980 }
+          # Set no CPU limit, because throttling delays probes and lease renewals. Every member holds the whole KV
+          # store and all member maps, so raise the memory with your data.
+          resources:
+            requests: { cpu: 100m, memory: 128Mi }
           readinessProbe:
             exec: { command: ["bruit", "health"] }
             periodSeconds: 10
@@ -105,7 +123,7 @@ spec:
         resources:
           requests: { storage: 1Gi }
 ---
-# Draining a host evicts a voter only while the other two are ready.
+# An eviction, for an update or to drain a host, stops a voter only while the other two are ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -115,8 +133,8 @@ spec:
   selector:
     matchLabels: { app: bruit }
 ---
-# Members that do not vote, so their names and their number may change. Add your application as a second container
-# that mounts the volume `run`, or replace the agent with an application that uses the library.
+# An application in any language, with the agent as its sidecar. These members do not vote, so their names and their
+# number may change. A Rust service needs no sidecar: see ledger.yaml.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -128,8 +146,10 @@ spec:
   template:
     metadata:
       labels: { app: bruit-worker }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7980" }
     spec:
       enableServiceLinks: false
+      # Covers the application's shutdown, and then the agent's leave, which takes up to 5 s.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -137,8 +157,11 @@ spec:
         runAsGroup: 7946
         fsGroup: 7946
         seccompProfile: { type: RuntimeDefault }
-      containers:
+      # A native sidecar starts before the application, and stops only after the application has exited. As an
+      # ordinary container, the agent would leave while the application still writes its last checkpoint.
+      initContainers:
         - name: bruit
+          restartPolicy: Always
           image: bruit:0.1.4
           command: ["bruit", "agent"]
           env:
@@ -146,9 +169,12 @@ spec:
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
             - { name: BRUIT_CONFIRM_ROSTER, value: "true" }
+            # Turns off the image's state directory, which is read-only without a volume.
+            - { name: BRUIT_STATE, value: "" }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
             # The fsGroup, to which all containers of the pod belong.
             - { name: BRUIT_CONTROL_GROUP, value: "7946" }
+            - { name: BRUIT_HTTP, value: "0.0.0.0:7980" }
             - name: BRUIT_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: BRUIT_ZONE
@@ -156,6 +182,17 @@ spec:
             - { name: BRUIT_KEYRING, value: /etc/bruit/keyring }
           ports:
             - { name: gossip, containerPort: 7946, protocol: UDP }
+            - { name: metrics, containerPort: 7980 }
+          resources:
+            requests: { cpu: 100m, memory: 128Mi }
+          # The application starts as soon as the control socket responds, even without a quorum.
+          startupProbe:
+            exec: { command: ["bruit", "info"] }
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 120
+          # Without a quorum, this probe makes the whole pod unready. Remove it if your application can serve
+          # requests without a leader.
           readinessProbe:
             exec: { command: ["bruit", "health"] }
             periodSeconds: 10
@@ -171,6 +208,34 @@ spec:
           volumeMounts:
             - { name: run, mountPath: /run/bruit }
             - { name: keyring, mountPath: /etc/bruit, readOnly: true }
+      containers:
+        # Replace the image and the command with yours. The application may run as any user, and needs only the volume
+        # `run` and BRUIT_CONTROL, the path of the socket. It can use docs/control-protocol.md directly, or run the
+        # `bruit` command. That binary is static, so one line in your Dockerfile adds it to any Linux image:
+        #
+        #   COPY --from=bruit:0.1.4 /usr/local/bin/bruit /usr/local/bin/
+        - name: app
+          image: bruit:0.1.4
+          command:
+            - sh
+            - -c
+            - |
+              trap 'stopping=1' TERM
+              until [ "$stopping" ]; do
+                bruit lock --wait 5s example -- bruit register put --fenced example/holder "$HOSTNAME"
+                sleep 2
+              done
+              bruit register put example/stopped "$HOSTNAME"
+          env:
+            - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
+          resources:
+            requests: { cpu: 10m, memory: 32Mi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: ["ALL"] }
+          volumeMounts:
+            - { name: run, mountPath: /run/bruit }
       volumes:
         - name: keyring
           secret: { secretName: bruit-keyring, defaultMode: 0440 }
