@@ -33,3 +33,18 @@ jobs:
         with:
           key: ${{ matrix.steps }}
       - run: .ci/run ${{ matrix.steps }}
+
+  # On Windows, the agent's tests compile to nothing, because the agent needs Unix.
+  platforms:
+    name: tests on ${{ matrix.os }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@stable
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo test --locked --workspace --no-fail-fast
