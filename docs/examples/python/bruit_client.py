@@ -11,10 +11,12 @@ import socket
 import sys
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 # The kind of a reply, and its body.
 Reply = tuple[str, Any]
@@ -22,9 +24,20 @@ Reply = tuple[str, Any]
 # In seconds. An agent that has just started may wait for 20 s before it responds.
 RESPONSE_TIMEOUT = 30
 RELEASE_TIMEOUT = 2
+RECONNECT_TIMEOUT = 30
+RETRY_INTERVAL = 0.2
+# A register request can take four times `registers.timeout`, which is 30 s with the preset `wan`.
+REGISTER_TIMEOUT = 130
 
-# Lock deadlines need a clock that keeps running during suspend. On macOS, CLOCK_MONOTONIC does.
-CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+# The requests that must not be repeated if their response is lost.
+WRITES = ("broadcast", "kv_write", "register_put", "register_delete")
+
+# Lock deadlines need a clock that keeps running during suspend, and that nobody can set. On macOS,
+# CLOCK_MONOTONIC follows steps of the wall clock, even backwards.
+if sys.platform == "darwin":
+    CLOCK = time.CLOCK_MONOTONIC_RAW
+else:
+    CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 class RefusedError(Exception):
@@ -39,9 +52,13 @@ class LockNotAcquiredError(Exception):
     """The wait has timed out, or the lock was lost before the work could start."""
 
 
+class ResponseLostError(ConnectionError):
+    """A write was sent, but no response arrived. It may have taken effect, so it is not sent again."""
+
+
 @dataclass(frozen=True)
 class Entry:
-    """A value of the KV store, with the version for a conditional write."""
+    """A value of the KV store or of a register, with the version for a conditional write."""
 
     value: bytes
     version: str
@@ -49,6 +66,17 @@ class Entry:
 
 def decode(value: dict[str, str]) -> bytes:
     return value["text"].encode() if "text" in value else bytes.fromhex(value["hex"])
+
+
+def decode_entry(entry: Any) -> Entry:
+    return Entry(decode(entry["value"]), entry["version"])
+
+
+def is_restart(error: BaseException) -> bool:
+    """Returns whether the error means that the agent is stopping, absent, or still starting."""
+    if isinstance(error, RefusedError):
+        return error.code in ("stopping", "not_ready")
+    return isinstance(error, ConnectionError | FileNotFoundError)
 
 
 class Connection:
@@ -88,7 +116,7 @@ class Connection:
 
 
 class Lock:
-    """A lock whose renewals are read by a thread."""
+    """A lock whose renewals are read by a thread. A restart of the agent ends it."""
 
     def __init__(self, connection: Connection) -> None:
         """Waits until the lock that was requested on this connection is held."""
@@ -97,6 +125,7 @@ class Lock:
         for kind, body in connection.stream():
             if kind == "locked":
                 self._token = int(body["token"])
+                self.fence = {"lock": body["lock"], "token": body["token"]}
                 self._accepted = time.clock_gettime(CLOCK)
                 connection.send("accept_lock", {})
             elif kind == "lock_holds":
@@ -152,26 +181,93 @@ def snapshots(connection: Connection) -> Iterator[dict[str, bytes]]:
             yield dict(table)
 
 
+def payloads(connection: Connection) -> Iterator[bytes]:
+    return (decode(body["payload"]) for kind, body in connection.stream() if kind == "delivered")
+
+
 class Agent:
-    """The agent at a socket path. Each call opens its own connection, so threads may share this object."""
+    """The agent at a socket path. Each call opens its own connection, so threads may share this object.
 
-    def __init__(self, path: str) -> None:
+    While the agent restarts, calls and subscriptions wait for it, for `reconnect_timeout` seconds.
+    """
+
+    def __init__(self, path: str, *, reconnect_timeout: float = RECONNECT_TIMEOUT) -> None:
         self._path = path
+        self._reconnect_timeout = reconnect_timeout
 
-    @contextmanager
-    def _request(self, do: str, fields: dict[str, object]) -> Iterator[Connection]:
-        with closing(Connection()) as connection:
-            connection.socket.settimeout(RESPONSE_TIMEOUT)
-            connection.socket.connect(self._path)
-            connection.send("hello", {})
-            connection.receive()
+    def _connect(self) -> Connection:
+        deadline = time.monotonic() + self._reconnect_timeout
+        while True:
+            connection = Connection()
+            try:
+                connection.socket.settimeout(RESPONSE_TIMEOUT)
+                connection.socket.connect(self._path)
+                connection.send("hello", {})
+                connection.receive()
+                return connection
+            except BaseException as error:
+                connection.close()
+                if not is_restart(error) or time.monotonic() >= deadline:
+                    raise
+            time.sleep(RETRY_INTERVAL)
 
-            connection.send(do, fields)
-            yield connection
+    def _request(self, do: str, fields: dict[str, object]) -> tuple[Connection, Reply]:
+        """Returns the open connection and the first reply. Repeats only requests that have had no effect."""
+        deadline = time.monotonic() + self._reconnect_timeout
+        while True:
+            connection = self._connect()
+            try:
+                if do.startswith("register_"):
+                    connection.socket.settimeout(REGISTER_TIMEOUT)
+                connection.send(do, fields)
+                return connection, connection.receive()
+            except BaseException as error:
+                connection.close()
+                if do in WRITES and isinstance(error, OSError):
+                    raise ResponseLostError(f"no response to {do}: {error}") from error
+                if not is_restart(error) or time.monotonic() >= deadline:
+                    raise
+            time.sleep(RETRY_INTERVAL)
 
     def _call(self, do: str, **fields: object) -> Reply:
-        with self._request(do, fields) as connection:
-            return connection.receive()
+        connection, reply = self._request(do, fields)
+        connection.close()
+        return reply
+
+    def _get(self, do: str, **fields: object) -> Entry | None:
+        try:
+            _, entry = self._call(do, **fields)
+        except RefusedError as error:
+            if error.code == "not_found":
+                return None
+            raise
+        return decode_entry(entry)
+
+    @contextmanager
+    def _subscribe(
+        self, do: str, fields: dict[str, object], read: Callable[[Connection], Iterator[T]]
+    ) -> Iterator[Iterator[T]]:
+        """Subscribes now, and again whenever the iterator finds that the agent has stopped."""
+        connection, _ = self._request(do, fields)
+        is_open = True
+
+        def items() -> Iterator[T]:
+            nonlocal connection
+            while is_open:
+                try:
+                    yield from read(connection)
+                except (OSError, RefusedError) as error:
+                    if not is_open or not is_restart(error):
+                        raise
+                connection.close()
+                connection, _ = self._request(do, fields)
+            connection.close()
+
+        try:
+            yield items()
+        finally:
+            is_open = False
+            connection.close()
 
     def members(self) -> dict[str, str]:
         """Returns the state of each member, by name."""
@@ -181,21 +277,15 @@ class Agent:
     def broadcast(self, topic: str, payload: bytes) -> None:
         self._call("broadcast", topic=topic, payload={"hex": payload.hex()})
 
-    @contextmanager
-    def listen(self, topic: str) -> Iterator[Iterator[bytes]]:
-        """Subscribes to the payloads of a topic. This example skips the reports of lost broadcasts."""
-        with self._request("listen", {"topic": topic}) as connection:
-            connection.receive()
-            yield (decode(body["payload"]) for kind, body in connection.stream() if kind == "delivered")
+    def listen(self, topic: str) -> AbstractContextManager[Iterator[bytes]]:
+        """Subscribes to the payloads of a topic.
+
+        This example reports neither lost broadcasts nor those that it misses while it reconnects.
+        """
+        return self._subscribe("listen", {"topic": topic}, payloads)
 
     def get(self, key: str) -> Entry | None:
-        try:
-            _, entry = self._call("kv_get", key=key)
-        except RefusedError as error:
-            if error.code == "not_found":
-                return None
-            raise
-        return Entry(decode(entry["value"]), entry["version"])
+        return self._get("kv_get", key=key)
 
     def put(self, key: str, value: bytes, *, ttl_ms: int | None = None, expect: str | None = None) -> None:
         """Writes a key. `expect` is the version that it must have, or "" if it must have no value."""
@@ -205,24 +295,73 @@ class Agent:
     def delete(self, key: str) -> None:
         self._call("kv_write", writes=[{"key": key}])
 
-    @contextmanager
-    def watch(self, prefix: str) -> Iterator[Iterator[dict[str, bytes]]]:
+    def watch(self, prefix: str) -> AbstractContextManager[Iterator[dict[str, bytes]]]:
         """Subscribes to the keys with this prefix: their current values, and then those after each change."""
-        with self._request("kv_watch", {"prefix": prefix, "initial": True}) as connection:
-            connection.receive()
-            yield snapshots(connection)
+        return self._subscribe("kv_watch", {"prefix": prefix, "initial": True}, snapshots)
 
     @contextmanager
     def lock(self, name: str, *, wait_ms: int | None = None, ttl_ms: int | None = None) -> Iterator[Lock]:
-        """Waits for a lock, and releases it at the end of the block."""
-        with self._request(
-            "lock", {"name": name, "try": False, "accept": True, "wait_ms": wait_ms, "ttl_ms": ttl_ms}
-        ) as connection:
-            lock = Lock(connection)
+        """Waits for a lock, even across a restart of the agent, and releases it at the end of the block."""
+        connection, lock = self._acquire(name, wait_ms, ttl_ms)
+        with closing(connection):
             try:
                 yield lock
             finally:
                 lock.release()
+
+    def _acquire(self, name: str, wait_ms: int | None, ttl_ms: int | None) -> tuple[Connection, Lock]:
+        deadline = time.monotonic() + (wait_ms or 0) / 1000
+        while True:
+            connection = self._connect()
+            try:
+                connection.send(
+                    "lock", {"name": name, "try": False, "accept": True, "wait_ms": wait_ms, "ttl_ms": ttl_ms}
+                )
+                return connection, Lock(connection)
+            except BaseException as error:
+                connection.close()
+                if not is_restart(error):
+                    raise
+                if wait_ms is not None and time.monotonic() >= deadline:
+                    raise LockNotAcquiredError(str(error)) from error
+
+            time.sleep(RETRY_INTERVAL)
+            if wait_ms is not None:
+                wait_ms = max(round((deadline - time.monotonic()) * 1000), 1)
+
+    def registers(self, fence: Lock | None = None) -> "Registers":
+        """Returns the registers. With a lock, requests fail as `fenced` once a later holder has used them."""
+        return Registers(self, fence)
+
+
+class Registers:
+    """Linearizable keys. After the refusal `outcome_unknown`, read the key to learn the result."""
+
+    def __init__(self, agent: Agent, fence: Lock | None) -> None:
+        self._agent = agent
+        self._fence = fence.fence if fence else None
+
+    def get(self, key: str) -> Entry | None:
+        return self._agent._get("register_get", key=key, fence=self._fence)
+
+    def list(self, prefix: str) -> dict[str, Entry]:
+        """Returns an atomic snapshot of the registers with this prefix."""
+        _, entries = self._agent._call("register_list", prefix=prefix, fence=self._fence)
+        return {entry["key"]: decode_entry(entry) for entry in entries}
+
+    def put(self, key: str, value: bytes, *, expect: str | None = None) -> str:
+        """Writes a register, and returns its version. `expect` is as in `Agent.put`, but is atomic."""
+        return self._write("register_put", key=key, value={"hex": value.hex()}, expect=expect)
+
+    def delete(self, key: str, *, expect: str | None = None) -> None:
+        self._write("register_delete", key=key, expect=expect)
+
+    def _write(self, do: str, **fields: object) -> str:
+        try:
+            _, written = self._agent._call(do, fence=self._fence, **fields)
+        except ResponseLostError as error:
+            raise RefusedError("outcome_unknown", str(error)) from error
+        return str(written["version"])
 
 
 def main(path: str) -> None:
@@ -235,11 +374,17 @@ def main(path: str) -> None:
         print("flags after:", next(flags))
 
     with agent.lock("report") as lock:
-        for page in range(3):
+        # The checkpoint lets the next holder continue, and the fence keeps earlier holders from changing it.
+        registers = agent.registers(fence=lock)
+        checkpoint = registers.get("report/pages")
+        first = int(checkpoint.value) if checkpoint else 0
+
+        for page in range(first, first + 3):
             token = lock.token()
             if token is None:
                 sys.exit("lost the lock")
             print(f"writing page {page} with fencing token {token}")
+            registers.put("report/pages", str(page + 1).encode())
 
 
 if __name__ == "__main__":
