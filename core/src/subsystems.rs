@@ -6,6 +6,7 @@
 //! [`Peers`](crate::membership::Peers) and never hold a reference to each other.
 
 mod leave;
+mod roster;
 mod sealed;
 mod unconfirmed;
 mod upper;
@@ -29,7 +30,7 @@ use crate::membership::{IncomingDatagram, Membership};
 use crate::quorum::Evidence;
 use crate::reconcile::{MEMBERS, TABLES};
 use crate::shards::{Services, Shards};
-use crate::wire::{Capability, Datagram, Kind, KvEntries, Message, Swim, Trust};
+use crate::wire::{Capability, Datagram, Kind, KvEntries, Message, Trust};
 use unconfirmed::UnconfirmedWrites;
 use upper::CachedUpperLayers;
 
@@ -497,31 +498,6 @@ impl Subsystems {
         }
     }
 
-    /// Updates the quorum state from the view, and applies the roster to the view.
-    fn follow_quorum(&mut self, cx: &mut Ctx<'_>) {
-        self.apply_roster(cx);
-        self.upper.get_mut().quorum.follow(self.membership.peers(), cx);
-
-        // Flap damping must not cost this node its quorum (rule B14).
-        let members = &mut self.membership.members;
-        let needed = self.upper.get().quorum.needed_voters(|id| members.probation(id).is_some());
-        if !needed.is_empty() {
-            for id in needed {
-                members.accept(id, cx);
-            }
-            self.upper.get_mut().quorum.follow(self.membership.peers(), cx);
-        }
-
-        self.apply_roster(cx);
-        self.drain_signals(cx);
-
-        let UpperLayers { store, kv, quorum, .. } = self.upper.get_mut();
-        if quorum.rosters.trusts_disk {
-            store.publish_restored(self.membership.peers());
-            kv.publish_restored();
-        }
-    }
-
     fn follow_shards(&mut self, call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>), cx: &mut Ctx<'_>) {
         if !self.upper.get().shards.is_idle() {
             let (shards, mut services) = self.upper.get_mut().shard_services(&self.membership, cx);
@@ -560,46 +536,6 @@ impl Subsystems {
         election.is_impaired = self.unconfirmed.has_stalled_registers(cx.config.election.lease, cx.now);
         let quorum_state = quorum.view(&self.membership).quorum_state();
         election.follow(quorum_state, &quorum.rosters.local, self.membership.peers(), cx);
-        self.drain_signals(cx);
-    }
-
-    /// Applies a pending roster change to membership.
-    fn apply_roster(&mut self, cx: &mut Ctx<'_>) {
-        if self.upper.get().quorum.rosters.pending_event.is_none() {
-            return;
-        }
-
-        let rosters = &mut self.upper.get_mut().quorum.rosters;
-        let is_dormant = rosters.is_dormant(self.membership.peers(), cx);
-        let Some(update) = rosters.take_update(cx.config.election.durable) else { return };
-        self.membership.on_roster(update, cx);
-
-        if is_dormant && !self.membership.members.is_dormant() {
-            // Queued writes and broadcasts must be sent before the node becomes dormant.
-            self.exchange_store_payloads(cx);
-            self.upper.get_mut().broadcast.flush_all(self.membership.peers(), cx);
-            self.membership.go_dormant(cx);
-        } else if !is_dormant && self.membership.members.is_dormant() {
-            self.membership.end_dormancy(cx);
-        }
-        self.drain_signals(cx);
-    }
-
-    /// Handles a datagram while this node is not listening. A dormant node rejoins if a Join advertises a
-    /// newer roster, because that roster may reactivate its domain (rule E15).
-    #[cold]
-    fn on_dormant_datagram(&mut self, from: SocketAddr, bytes: &[u8], cx: &mut Ctx<'_>) {
-        if !self.membership.members.is_dormant() {
-            return;
-        }
-
-        let Some(datagram) = cx.link.open(bytes, cx.stats) else { return };
-        if let Some(Ok(Message::Swim(Swim::Join(join)))) = datagram.messages.into_iter().next()
-            && let is_at_roster_addr = self.upper.get().quorum.rosters.local.is_at(join.record.id(), from)
-            && self.membership.on_contact_while_dormant(from, join.record, is_at_roster_addr, cx)
-        {
-            self.upper.get_mut().quorum.rosters.on_reactivation_attempt(cx);
-        }
         self.drain_signals(cx);
     }
 
@@ -692,19 +628,7 @@ impl Subsystems {
                     kv.on_new_epoch(epoch);
                 }
                 Signal::RosterDiffers(id) => quorum.rosters.on_roster_seen(id, membership.peers(), cx),
-                Signal::GenerationReplaced => {
-                    // A lease of the previous generation must not overlap with the leases of the new
-                    // generation.
-                    election.step_down(membership.peers(), cx);
-                    // A member whose previous roster was verified keeps its map.
-                    if quorum.rosters.report_archived(store.restored().len() + kv.restored(), cx) {
-                        kv.discard_restored(cx);
-                        if let Some(write) = store.discard_restored(cx) {
-                            quorum.rosters.disk.await_map(write);
-                        }
-                    }
-                    upper.locks_mut(cx).on_generation_replaced(cx);
-                }
+                Signal::GenerationReplaced => upper.on_generation_replaced(membership.peers(), cx),
                 Signal::Candidacy(candidacy) => membership.members.set_candidacy(candidacy, cx),
                 Signal::GivesUpVote(gives_up) => membership.members.set_gives_up_vote(gives_up, cx),
                 Signal::CheckLiveness { id, addr } => {

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// The top-level directories. A path in backticks starts with one of them, or is relative to `core/src`.
 const DIRECTORIES: [&str; 7] = [".ci", "core", "docs", "drivers", "fuzz", "sim", "tests"];
@@ -37,8 +36,13 @@ fn document_links_resolve() {
 }
 
 #[test]
+#[cfg(unix)]
 fn rule_citations_in_code_and_tests_match_the_documented_rules() {
-    let output = Command::new("bash").arg("tests/rules").current_dir(root()).output().expect("bash runs");
+    let output = std::process::Command::new("bash")
+        .arg("tests/rules")
+        .current_dir(root())
+        .output()
+        .expect("bash runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -157,8 +157,10 @@ impl View<'_> {
         self.registers.active.as_ref().map_or(0, |active| active.protocol.client.len())
     }
 
-    /// Returns whether this member is a voter that does not count towards the registers' majority yet.
-    pub(crate) fn awaits_admission(self) -> bool {
+    /// Returns whether this member is a voter that does not count towards the registers' majority yet, or has
+    /// not caught up since its start.
+    #[must_use]
+    pub fn awaits_admission(self) -> bool {
         let me = self.services.roster.me;
         let is_admitted = self.registers.active.as_ref().is_some_and(|active| {
             let replica = &active.protocol.replica;

@@ -35,7 +35,8 @@ pub(crate) const EXIT_LOCK_REFUSED: u8 = 125;
 /// Gossip-based cluster membership, broadcast, queries, key-value store, leader election and locks. `bruit
 /// agent` runs a member; most other commands send a request to it.
 ///
-/// Exit codes: 0 success, 1 request failed or rejected, 2 no agent reachable, 3 usage error.
+/// Exit codes: 0 success, 1 request failed or rejected, 2 no agent reachable, 3 usage error. Register
+/// requests also use 4 (unavailable, without effect) and 5 (outcome unknown).
 #[derive(Debug, Parser)]
 #[command(name = "bruit", version, max_term_width = 80, help_template = topics::help_template())]
 pub(crate) struct Cli {

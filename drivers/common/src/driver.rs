@@ -43,6 +43,8 @@ use inbox::Inbox;
 #[cfg(feature = "udp")]
 pub(crate) use inbox::{Incoming, failure_reply};
 use locks::LockUsers;
+#[cfg(feature = "udp")]
+pub(crate) use locks::finish_time;
 use monitoring::Monitoring;
 use node_cell::NodeCell;
 use queries::QueryReaders;

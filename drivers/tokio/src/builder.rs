@@ -7,7 +7,7 @@ use std::{io, thread};
 use bruit_core::Config;
 use bruit_driver::options::DEFAULT_PORT;
 use bruit_driver::udp::{
-    CONNECT_TIMEOUT, NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result,
+    NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result,
 };
 use bruit_driver::{Keys, Runtime, Socket, StartError};
 use tokio::net::UdpSocket;
@@ -18,7 +18,7 @@ use crate::handle::Bruit;
 use crate::notices::Notices;
 use crate::runtime::{self, BindTarget};
 use crate::stopping;
-use crate::wake::{Executor, TaskWakeUp, wait};
+use crate::wake::{Executor, TaskWakeUp, until};
 
 /// Configures and starts a node.
 ///
@@ -115,7 +115,8 @@ impl Builder {
     ///
     /// # Errors
     ///
-    /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name.
+    /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name
+    /// for longer than `membership.name_wait`.
     pub async fn connect(self) -> Result<Bruit, StartError> {
         let seeds = self.setup.contacts();
         let (bruit, _) = match self.setup.bind_address() {
@@ -124,7 +125,7 @@ impl Builder {
         };
 
         bruit.join(seeds).map_err(StartError::Join)?;
-        wait(&bruit.shared, Topic::Status, CONNECT_TIMEOUT, has_started).await;
+        until(&bruit.shared, Topic::Status, has_started).await;
         start_result(&bruit.shared.lock())?;
         Ok(bruit)
     }

@@ -47,7 +47,7 @@ impl SingletonTask {
     /// Tells the task to finish, and waits until the lock is released. This member does not request it again.
     pub async fn stop(&self) {
         self.inner.stop();
-        while !wait_once(&self.inner, |driver| self.inner.is_idle(driver)).await {}
+        while !wait_once(&self.inner, |driver| self.inner.has_released(driver)).await {}
     }
 }
 
@@ -56,14 +56,15 @@ impl Bruit {
     ///
     /// Call it on every member that may run the work. The members need not be voters. The task should work
     /// until the singleton has [ended](Singleton::ended), which happens at a [leave](Self::leave) and at a
-    /// [stop](SingletonTask::stop). It then has one lease (`election.lease`) to finish, but at most two thirds
-    /// of the leave's time. The lock is released when the task returns.
+    /// [stop](SingletonTask::stop). It then has two thirds of a lease (`election.lease`) to finish, or two
+    /// thirds of the leave's time if that is less. The lock is released when the task returns.
     ///
     /// An error, a panic or an earlier return is logged as a failure, and passes the lock to the next member.
     /// This member requests it again after a delay that doubles.
     ///
-    /// The task is **cancelled** at its next `await` if the lock is lost, or if it has not finished in time. A
-    /// task that blocks cannot be cancelled. It has no token then, and the lock is released nevertheless.
+    /// The task is **cancelled** at its next `await` if the lock is lost before a leave, or if the task has not
+    /// finished in time. A task that blocks cannot be cancelled. It has no token, and the lock is released one
+    /// lease after it was told to finish.
     ///
     /// ```no_run
     /// # use std::time::Duration;

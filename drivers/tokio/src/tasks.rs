@@ -89,7 +89,9 @@ impl Bruit {
         let tasks = ShardTasks { inner: Arc::clone(&shards.inner) };
 
         let work = Arc::new(work);
+        let closer = CloseOnDrop(Arc::clone(&shards.inner));
         runtime.spawn(async move {
+            let _closer = closer;
             while let Some(Shard { inner }) = shards.next().await {
                 let work = Arc::clone(&work);
                 let shard = Shard { inner: inner.lend() };
@@ -97,6 +99,15 @@ impl Bruit {
             }
         });
         Ok(tasks)
+    }
+}
+
+/// Closes a set if its runtime shuts down. A dedicated node would otherwise keep shards that have no tasks.
+struct CloseOnDrop(Arc<ShardsUse<TaskWakeUp>>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.close();
     }
 }
 

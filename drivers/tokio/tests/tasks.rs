@@ -188,3 +188,27 @@ async fn a_restart_directly_after_a_drop_gets_the_port_and_the_state_directory()
         addr = bruit.local_addr().to_string();
     }
 }
+
+#[test]
+fn a_shard_set_closes_when_the_runtime_of_its_tasks_shuts_down() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let (_bruit, tasks) = runtime.block_on(async {
+        let builder = Bruit::builder("a", Config::local("orphans")).voters(["a"]).dedicated_thread();
+        let bruit = builder.bind("127.0.0.1:0").connect().await.expect("the node starts");
+        let tasks = bruit.spawn_shards(bruit_tokio::ShardSet::new("work", 1), |_| std::future::pending());
+        (bruit, tasks.expect("the set opens"))
+    });
+
+    drop(runtime);
+    assert_eq!(tasks.state(), bruit_tokio::ShardsState::Closed);
+}
+
+#[tokio::test]
+async fn connect_fails_if_another_process_has_the_name() {
+    let builder = Bruit::builder("a", Config::local("twins")).bind("127.0.0.1:0");
+    let builder = builder.configure(|config| config.membership.name_wait = Duration::from_secs(2));
+    let first = builder.clone().connect().await.expect("the name is free");
+
+    let second = builder.seeds([first.local_addr()]).connect().await;
+    assert!(matches!(second, Err(bruit_tokio::StartError::Stopped { .. })), "{second:?}");
+}

@@ -4,11 +4,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use bruit_core::Config;
 use bruit_driver::options::DEFAULT_PORT;
 use bruit_driver::udp::{
-    CONNECT_TIMEOUT, NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result,
+    NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result,
 };
 use bruit_driver::{Keys, Notices, Socket, StartError};
 use mio::net::UdpSocket;
@@ -89,7 +90,8 @@ impl Builder {
     ///
     /// # Errors
     ///
-    /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name.
+    /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name
+    /// for longer than `membership.name_wait`.
     pub fn connect(self) -> Result<Bruit, StartError> {
         let seeds = self.setup.contacts();
         let (bruit, _) = match self.setup.bind_address() {
@@ -98,7 +100,7 @@ impl Builder {
         };
 
         bruit.join(seeds).map_err(StartError::Join)?;
-        start_result(&wait(&bruit.shared, Topic::Status, CONNECT_TIMEOUT, has_started))?;
+        start_result(&wait(&bruit.shared, Topic::Status, Duration::MAX, has_started))?;
         Ok(bruit)
     }
 

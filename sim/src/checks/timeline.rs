@@ -243,7 +243,11 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
 
 /// Formats a payload. Short text is quoted, and any other payload is shown by its length.
 pub(crate) fn describe_payload(topic: &str, payload: &[u8]) -> String {
-    let topic = if topic.is_empty() { String::new() } else { format!(" on topic {topic}") };
+    let topic = if topic.is_empty() {
+        String::new()
+    } else {
+        format!(" on topic {}", bruit_core::text::escaped(topic))
+    };
     match core::str::from_utf8(payload) {
         Ok(text) if text.len() <= 40 && !text.contains(char::is_control) => format!("{topic} \"{text}\""),
         Ok(_) | Err(_) => format!("{topic} ({} bytes)", payload.len()),

@@ -92,8 +92,10 @@ fn restarted_voters_abstain_for_one_lease_duration() -> Checked {
             lan.sim.restart(Index(index), Memory::Disk)?;
         }
 
-        // Check CE1 fails if the restarted voters elect a leader while the old lease is valid.
-        lan.sim.run_for(secs(10))?;
+        // The restarted voters do not remember the old lease, so they must wait for as long as any lease lasts.
+        let lease = lan.config.election.lease;
+        let waited = lan.until(lease * 10, |cluster| cluster.leaders().any(|index| index.0 != leader))?;
+        assert!(waited >= lease, "seed {seed}: a new leader after {waited:?}");
     }
     Ok(())
 }

@@ -153,14 +153,13 @@ impl Ring {
     }
 
     fn compute_parts(&self, arc: RingArc, split: Split) -> Vec<Part> {
-        let excluded_position = [Some(self.local_position), split.excluded_position].into_iter().flatten();
-        let mut excluded_position: SmallVec<[u64; 2]> =
-            excluded_position.filter(|position| arc.contains(*position)).collect();
-        excluded_position.sort_unstable();
+        let positions = [Some(self.local_position), split.excluded_position].into_iter().flatten();
+        let mut excluded: SmallVec<[u64; 2]> = positions.filter(|position| arc.contains(*position)).collect();
+        excluded.sort_unstable();
 
         let mut sides = SmallVec::<[Part; 3]>::new();
         let mut first = Some(arc.first);
-        for position in excluded_position {
+        for position in excluded {
             if let Some(begin) = first.filter(|begin| *begin < position) {
                 sides.push(self.part(begin, position - 1));
             }

@@ -196,7 +196,8 @@ fn from_json(text: &str) -> serde_json::Result<RosterFile> {
 
 /// Parses a list of names separated by newlines or commas. Returns `None` if the text has another format.
 fn parse_name_list(text: &str) -> Option<Result<Vec<String>, String>> {
-    if let Ok(names) = serde_json::from_str(text) {
+    if let Ok(mut names) = serde_json::from_str::<Vec<String>>(text) {
+        names.retain(|name| !name.is_empty());
         return Some(Ok(names));
     }
 
@@ -208,7 +209,7 @@ fn parse_name_list(text: &str) -> Option<Result<Vec<String>, String>> {
     let names = lines()
         .enumerate()
         .flat_map(|(index, line)| line.split(',').map(move |name| (index + 1, name.trim())));
-    let names = names.filter(|(_, name)| !name.is_empty());
+    let names = names.filter(|(_, name)| !name.trim_matches(['"', '\'']).is_empty());
     Some(
         names
             .map(|(line, name)| parse_plain_name(name).map_err(|error| format!("line {line}: {error}")))
@@ -280,6 +281,13 @@ fn archived_roster_labels(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_name_in_a_list_adds_no_voter() {
+        for text in [r#""a","b","""#, r#"["a","","b"]"#, "a,'',b,"] {
+            assert_eq!(parse_name_list(text), Some(Ok(vec!["a".to_owned(), "b".to_owned()])), "{text}");
+        }
+    }
 
     #[test]
     fn roster_is_parsed_from_toml_json_and_plain_lists() {

@@ -6,10 +6,16 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use serde::Deserialize;
+use serde_json::json;
+
 use crate::base::duration::{format_ms, millis};
 use crate::base::failure::Failure;
+use crate::base::label::redact_keys;
+use crate::base::output::print;
 use crate::base::paths;
 use crate::base::paths::ignore_disconnect;
+use crate::protocol::refusal::Code;
 use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Response};
 
 /// How long to wait for a response, beyond the time that the agent needs to execute the request.
@@ -106,6 +112,25 @@ impl<'a> Agent<'a> {
             Ok(Response::Ok(reply)) => Ok(reply),
             Ok(Response::Refused(refusal)) => Err(Failure::Refused(refusal.text)),
             Err(error) => Err(Failure::Refused(format!("cannot read the agent's response ({error})"))),
+        }
+    }
+}
+
+/// A response on a connection that has sent `hello`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct CodedResponse {
+    pub(crate) ok: Option<Reply>,
+    #[serde(default)]
+    pub(crate) refused: String,
+    #[serde(default)]
+    pub(crate) code: Code,
+}
+
+impl CodedResponse {
+    /// Prints a refusal as JSON, because several codes share one exit code.
+    pub(crate) fn print_refusal(&self) {
+        if self.ok.is_none() {
+            print(json!({ "refused": redact_keys(&self.refused), "code": self.code }));
         }
     }
 }

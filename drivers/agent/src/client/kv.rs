@@ -13,7 +13,7 @@ use crate::base::label::{escaped_lines, key_count, quoted};
 use crate::base::output::{print, print_bytes, print_raw, warn};
 use crate::cli::KvCommand;
 use crate::client::backup::{Backup, batches};
-use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
+use crate::client::connection::{Agent, CodedResponse, RESPONSE_TIMEOUT, connect};
 use crate::client::follow;
 use crate::client::quota::{Quota, Target};
 use crate::client::text::text;
@@ -44,13 +44,16 @@ pub(crate) fn run(subcommand: &KvCommand, control: Option<PathBuf>, json: bool) 
         KvCommand::Import { file, if_absent } => return import(file, *if_absent, control, json),
     };
 
-    let stream = connect(control)?;
+    let is_watch = matches!(subcommand, KvCommand::Watch { .. });
+    let coded = if json && !is_watch { connect_with_codes(control.clone())? } else { None };
+    let has_codes = coded.is_some();
+    let stream = coded.map_or_else(|| connect(control), Ok)?;
     let mut agent = Agent::send(&stream, &request)?;
-    if let KvCommand::Watch { .. } = subcommand {
+    if is_watch {
         return follow::listen(&mut agent, json);
     }
 
-    let reply = reply(&mut agent)?;
+    let reply = if has_codes { coded_reply(&mut agent)? } else { reply(&mut agent)? };
     if let (Reply::KvEntries(entries), KvCommand::Export { .. }) = (&reply, subcommand) {
         for entry in entries {
             print(serde_json::to_string(entry).map_err(Failure::refused)?);
@@ -84,6 +87,24 @@ pub(super) fn print_value(value: &Bytes, raw: bool) {
     if !raw && !value.ends_with(b"\n") {
         print_bytes(b"\n");
     }
+}
+
+/// Opens a connection whose refusals have codes. Returns `None` if the agent is too old for that.
+fn connect_with_codes(control: Option<PathBuf>) -> Result<Option<UnixStream>, Failure> {
+    let stream = connect(control)?;
+    let greeting = Agent::send(&stream, &Request::Hello {})?.reply(Some(RESPONSE_TIMEOUT));
+    match greeting {
+        Err(Failure::Refused(_)) => Ok(None),
+        greeting => greeting.map(|_| Some(stream)),
+    }
+}
+
+/// Waits for the reply, and prints a refusal as JSON.
+fn coded_reply(agent: &mut Agent<'_>) -> Result<Reply, Failure> {
+    let line = agent.response_line(Some(INITIAL_SYNC_TIMEOUT + RESPONSE_TIMEOUT))?;
+    let response: CodedResponse = serde_json::from_str(&line).map_err(|_| unexpected_reply())?;
+    response.print_refusal();
+    response.ok.ok_or(Failure::Refused(response.refused))
 }
 
 /// Waits for the reply, and explains the refusal of an older agent that has no KV store.

@@ -57,7 +57,11 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
         RegisterCommand::Import { file, if_absent } => return import(file, *if_absent, control, json),
     };
 
-    let reply = Session::open(control)?.request(&request)?;
+    let reply = Session::open(control)?.request_and_inspect(&request, |response| {
+        if json {
+            response.print_refusal();
+        }
+    })?;
     print_reply(command, &reply, json)
 }
 

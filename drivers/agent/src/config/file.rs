@@ -160,7 +160,8 @@ const SERF_AND_CONSUL_OPTIONS: [(&str, &str); 12] = [
 /// Returns the error for an unknown top-level key, with a suggestion if a similar option exists.
 fn unknown_option_error(name: &str) -> String {
     let options = agent_options();
-    let names = options.iter().map(|option| option.name());
+    let sections = ["membership", "broadcast", "store", "quorum", "election", "registers"];
+    let names = options.iter().map(|option| option.name()).chain(sections);
     let closest = names.map(|known| (strsim::jaro(known, name), known)).max_by(|a, b| a.0.total_cmp(&b.0));
     let equivalent = SERF_AND_CONSUL_OPTIONS
         .iter()
@@ -209,5 +210,15 @@ impl LineIndex {
 
     fn line_at(&self, offset: usize) -> usize {
         self.0.partition_point(|end| *end < offset) + 1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistyped_section_suggests_the_section() {
+        assert!(unknown_option_error("register").contains("did you mean registers?"));
     }
 }

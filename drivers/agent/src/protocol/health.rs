@@ -57,8 +57,8 @@ impl HealthView {
             Readiness::LacksKeys => "initial KV sync in progress".to_owned(),
             Readiness::Abstaining => "this voter abstains for one lease period after its start".to_owned(),
             Readiness::NotAdmitted => {
-                "this voter does not count towards the registers' majority yet, or has not caught up: do not \
-                 stop another voter, and see `bruit register status`"
+                "this voter's copy of the registers is not admitted: it does not count towards their majority \
+                 yet, or has not caught up. Do not stop another voter, and see `bruit register status`"
                     .to_owned()
             }
             Readiness::Unconfirmed => format!(

@@ -102,6 +102,8 @@ impl ReplicaView {
             Some(_) if !is_live(node, id) => "not running",
             Some(status) if status.version.is_none() => "no copy",
             Some(status) if status.is_foreign => "other generation",
+            // Only this member knows whether its own copy has caught up, which `bruit health` reports too.
+            Some(_) if id == node.id() && node.registers().awaits_admission() => "not admitted",
             Some(status) if status.is_admitted => "admitted",
             Some(_) => "not admitted",
         };

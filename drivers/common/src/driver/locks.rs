@@ -13,6 +13,14 @@ use bruit_core::{Command, Event, Outbox, Phase, Rejected, Time};
 use super::Driver;
 use crate::waiters::Topic;
 
+/// The time that the node gives the ordinary leave at the end of a permanent one.
+const FINAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the part of a grace period in which a task may finish. The rest is for its cancellation.
+pub(crate) fn finish_time(grace: Duration) -> Duration {
+    grace / 3 * 2
+}
+
 #[derive(Clone, Copy, Debug)]
 struct User {
     number: u64,
@@ -111,11 +119,12 @@ impl Driver {
             let is_waiting = matches!(self.lock_state(name, user), Some(LockState::Waiting { .. }));
             return !is_waiting && self.lock_token(name, user).is_none();
         }
-        !self
-            .lock_users
-            .queues
-            .get(name)
-            .is_some_and(|queue| queue.iter().any(|queued| queued.number == user))
+        !self.is_lock_user(name, user)
+    }
+
+    /// Returns whether this user holds the lock, waits for it, or keeps it reserved after a loss.
+    pub(crate) fn is_lock_user(&self, name: &str, user: u64) -> bool {
+        self.lock_users.queues.get(name).is_some_and(|queue| queue.iter().any(|queued| queued.number == user))
     }
 
     /// Queues a user for the lock again [if necessary](Self::needs_lock_request). The user must have stopped
@@ -160,14 +169,17 @@ impl Driver {
     }
 
     /// Returns the grace period that begins if this event is a leave, and the node accepts it.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other event starts a leave")]
     pub(super) fn prepare_leave(&self, event: &Event<'_>, now: Time) -> Option<LeaveGrace> {
-        let Event::Command(Command::Leave { within } | Command::LeavePermanently { within }) = event else {
-            return None;
+        let within = match event {
+            Event::Command(Command::Leave { within }) => *within,
+            Event::Command(Command::LeavePermanently { .. }) => FINAL_LEAVE_TIMEOUT,
+            _ => return None,
         };
 
-        // The node waits for its locks during at least three quarters of the leave. The work must end a little
-        // earlier, so that the release is still sent.
-        let grace = stop_grace(self.node.config().election.lock_ttl()).min(*within / 3 * 2);
+        // The node waits for a lock during the stop grace, and at least three quarters of the leave. The work
+        // must end earlier, so that the release follows it and is still sent.
+        let grace = finish_time(stop_grace(self.node.config().election.lock_ttl()).min(within));
         let held = self.lock_users.queues.keys().filter(|name| self.node.locks().token(name, now).is_some());
         Some(LeaveGrace { held: held.cloned().collect(), until: now + grace })
     }

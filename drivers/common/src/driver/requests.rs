@@ -35,7 +35,31 @@ struct Outgoing {
     /// The member that has last handed the request back, and the time from which it may be asked again.
     refused_by: Option<(NodeId, Time)>,
     retry_delay: Duration,
-    caller: ResultSender<Vec<u8>, RequestError>,
+    caller: Caller,
+}
+
+/// The channel to a caller. If a panic of the node drops it, the caller still gets a result.
+#[derive(Debug)]
+struct Caller(Option<ResultSender<Vec<u8>, RequestError>>);
+
+impl Caller {
+    fn send(mut self, result: Result<Vec<u8>, RequestError>) {
+        if let Some(sender) = self.0.take() {
+            sender.send(result);
+        }
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.0.as_ref().is_none_or(ResultSender::is_abandoned)
+    }
+}
+
+impl Drop for Caller {
+    fn drop(&mut self) {
+        if let Some(sender) = self.0.take() {
+            sender.send(Err(RequestError::Unknown));
+        }
+    }
 }
 
 /// A query that occupies one of the node's slots.
@@ -149,7 +173,7 @@ impl Driver {
             deadline: now + within,
             refused_by: None,
             retry_delay: REVIEW_INTERVAL,
-            caller,
+            caller: Caller(Some(caller)),
         });
         self.requests.next_review = now;
         self.route_requests(out);

@@ -9,6 +9,7 @@ use bruit_core::{Config, ExtendedConfig};
 use crate::driver::Settings;
 use crate::error::StartError;
 use crate::runtime::{Runtime, Socket};
+use crate::udp::env::EnvChoices;
 use crate::udp::multicast::Multicast;
 use crate::udp::setup::{NodeSetup, Opened};
 
@@ -36,6 +37,7 @@ impl From<Setup> for NodeSetup {
             multicast,
             bind: String::new(),
             seeds: Vec::new(),
+            env: EnvChoices::default(),
         }
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use bruit_core::limits::ZONE_BYTES_MAX;
 use bruit_core::{Config, ElectionMode, NodeId, Phase};
@@ -19,9 +18,6 @@ use crate::options::{self, AGENT_VARIABLES, DEV_NAME, FILE_VARIABLE, MEMBER_VARI
 use crate::runtime::Runtime;
 use crate::state::StateDir;
 use crate::text::shortened;
-
-/// The longest time for which `connect` waits until the node has checked that its name is free.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The variables that would connect a member for development to another cluster, or to an earlier run.
 const DEV_CONFLICTS: [&str; 7] = [
@@ -99,7 +95,7 @@ impl EnvSetup {
         let mut setup = identity(&variables, config(&variables)?, is_dev)?;
         read_network(&variables, &mut setup)?;
         setup.settings.journal = variables.text("BRUIT_JOURNAL")?.map(JournalSettings::new);
-        setup.extended.election.confirm_roster = variables.switch("BRUIT_CONFIRM_ROSTER")?;
+        setup.env.confirm_roster = variables.switch("BRUIT_CONFIRM_ROSTER")?;
 
         let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());
         let voters = if is_dev { Some(vec![setup.settings.name.clone()]) } else { voters };
@@ -107,6 +103,40 @@ impl EnvSetup {
 
         let gso = Some(!variables.switch("BRUIT_NO_GSO")?);
         Ok(Self { setup, keys: variables.keys()?, voters, new_cluster: Some(is_dev), gso })
+    }
+}
+
+/// What the environment has chosen, but the builder's setters could otherwise undo or invalidate.
+#[derive(Clone, Debug, Default)]
+pub(super) struct EnvChoices {
+    /// Whether the name follows from the state directory or the address.
+    derives_name: bool,
+    /// The random name of the cluster, if `BRUIT_DEV` is set.
+    dev_cluster: Option<String>,
+    confirm_roster: bool,
+}
+
+impl NodeSetup {
+    /// Applies the environment's choices to the final settings.
+    pub(super) fn apply_env_choices(&mut self) -> Result<(), StartError> {
+        let settings = &mut self.settings;
+        self.extended.election.confirm_roster |= self.env.confirm_roster;
+
+        // Only the random name makes it safe to skip the start-up waits.
+        if self.env.dev_cluster.as_ref().is_some_and(|cluster| *cluster != settings.config.cluster) {
+            return Err(invalid("BRUIT_DEV", "the program sets the cluster's name; unset BRUIT_DEV"));
+        }
+
+        // A recreated container has a new host name, but must remain the member that owns its state directory.
+        if self.env.derives_name {
+            let derives_id = settings.id == NodeId::from_name("");
+            let stored = settings.state_dir.as_ref().filter(|_| derives_id).and_then(StateDir::owner_name);
+            settings.name = stored.unwrap_or_else(|| options::default_name(&options::host_name(), &self.bind));
+            if derives_id {
+                settings.id = NodeId::from_name(&settings.name);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -225,17 +255,18 @@ fn identity(variables: &Variables<'_>, config: Config, is_dev: bool) -> Result<N
         bind = options::dev_bind_address(&bind).ok_or_else(|| invalid("BRUIT_BIND", reason))?;
     }
 
-    // A recreated container has a new host name, but must remain the member that owns its state directory.
     let id = variables.parse("BRUIT_ID", options::id)?;
-    let state_dir = variables.text("BRUIT_STATE")?.map(PathBuf::from);
-    let stored_name = || state_dir.as_ref().filter(|_| id.is_none()).and_then(StateDir::owner_name);
-    let name = variables.trimmed("BRUIT_NAME")?.or_else(stored_name);
-    let name = name.unwrap_or_else(|| options::default_name(&options::host_name(), &bind));
+    let name = variables.trimmed("BRUIT_NAME")?;
+    let env = EnvChoices {
+        derives_name: name.is_none(),
+        dev_cluster: is_dev.then(|| config.cluster.clone()),
+        confirm_roster: false,
+    };
 
-    let mut setup = NodeSetup { bind, ..Setup::new(name, config).into() };
+    let mut setup = NodeSetup { bind, env, ..Setup::new(name.unwrap_or_default(), config).into() };
     let settings = &mut setup.settings;
     settings.id = id.map_or(settings.id, NodeId);
-    settings.state_dir = state_dir;
+    settings.state_dir = variables.text("BRUIT_STATE")?.map(PathBuf::from);
     settings.zone = shortened(&variables.trimmed("BRUIT_ZONE")?.unwrap_or_default(), ZONE_BYTES_MAX);
     settings.meta = variables.text("BRUIT_META")?.unwrap_or_default().into_bytes();
 
@@ -314,7 +345,7 @@ macro_rules! env_methods {
         }
 
         /// Creates a builder like [`from_env`](Self::from_env), with default values for variables that are
-        /// unset or empty, such as `[("BRUIT_CLUSTER", "shop")]`.
+        /// unset or empty, such as `[("BRUIT_CLUSTER", "shop")]`. An empty variable for keys remains an error.
         ///
         /// # Errors
         ///
@@ -399,6 +430,22 @@ mod tests {
         }
         assert!(read(&[], &[]).expect_err("no cluster").contains("BRUIT_CLUSTER"));
         assert!(read(CLUSTER, &[("BRUIT_VOTER", "a")]).expect_err("mistyped").starts_with("BRUIT_VOTER:"));
+    }
+
+    #[test]
+    fn the_default_name_follows_the_final_address_and_setters_keep_the_safety_options() {
+        let mut setup = read(&[("BRUIT_CONFIRM_ROSTER", "yes")], CLUSTER).expect("valid").setup;
+        setup.bind = ":7001".to_owned();
+        setup.extended = bruit_core::ExtendedConfig::default();
+        setup.apply_env_choices().expect("no conflict");
+
+        let settings = &setup.settings;
+        assert!(settings.name.ends_with("-7001") && settings.id == NodeId::from_name(&settings.name));
+        assert!(setup.extended.election.confirm_roster);
+
+        let mut dev = read(&[("BRUIT_DEV", "1")], &[]).expect("valid").setup;
+        dev.settings.config.cluster = "shop".to_owned();
+        assert!(dev.apply_env_choices().is_err());
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::names::{BadSeed, Seed, look_up};
 use crate::notices::Notices;
 use crate::options::full_bind_address;
 use crate::runtime::{Runtime, Socket, look_up as look_up_in};
+use crate::udp::env::EnvChoices;
 use crate::udp::multicast::Multicast;
 use crate::udp::shared::{Shared, WakeUp};
 use crate::udp::socket::{NodeSocket, canonical};
@@ -39,6 +40,7 @@ pub struct NodeSetup {
     pub bind: String,
     /// The seeds through which `connect` joins.
     pub seeds: Vec<String>,
+    pub(super) env: EnvChoices,
 }
 
 impl NodeSetup {
@@ -101,6 +103,8 @@ impl NodeSetup {
         mut socket: NodeSocket,
         runtime: Option<Arc<dyn Runtime>>,
     ) -> Result<Opened, StartError> {
+        self.apply_env_choices()?;
+
         let bound = socket.local();
         let mut addr = canonical(self.advertise.unwrap_or(bound));
         if addr.port() == 0 {

@@ -17,7 +17,7 @@ use super::lock::LockUse;
 use super::registers::RegisterClient;
 use super::shared::{Shared, WakeUp};
 use super::tasks::TaskEnd;
-use crate::driver::Driver;
+use crate::driver::{Driver, finish_time};
 use crate::waiters::Topic;
 
 /// After this many leases in which the node has rejected the lock request, the reason is logged. A new
@@ -119,11 +119,10 @@ impl<W: WakeUp> SingletonUse<W> {
         !driver.is_stopped() && (self.is_finished(driver) || self.token(driver).is_some())
     }
 
-    /// Returns whether the singleton neither holds nor awaits its lock.
+    /// Returns whether the singleton has released its lock, or withdrawn its request.
     #[must_use]
-    pub fn is_idle(&self, driver: &Driver) -> bool {
-        driver.is_stopped()
-            || self.state().user.is_none_or(|user| driver.needs_lock_request(&self.name, user))
+    pub fn has_released(&self, driver: &Driver) -> bool {
+        driver.is_stopped() || self.state().user.is_none_or(|user| !driver.is_lock_user(&self.name, user))
     }
 
     /// Requests the lock if that is due, and keeps the request in `lock`. Returns the next turn once the lock
@@ -137,7 +136,8 @@ impl<W: WakeUp> SingletonUse<W> {
         if let Some(token) = self.token(&driver) {
             return Poll::Ready(Some(SingletonTurn { singleton: Arc::clone(self), token, started: now }));
         }
-        let is_due = self.is_idle(&driver) && self.state().retry_at <= now;
+        let State { user, retry_at, .. } = *self.state();
+        let is_due = retry_at <= now && user.is_none_or(|user| driver.needs_lock_request(&self.name, user));
         drop(driver);
 
         if is_due {
@@ -180,9 +180,11 @@ impl<W: WakeUp> SingletonUse<W> {
     pub fn stop(&self) {
         self.shared.change(|driver, _| {
             let mut state = self.state();
-            let deadline = *state.stop_by.get_or_insert(driver.clock().now() + stop_grace(self.ttl));
+            let now = driver.clock().now();
+            let grace = stop_grace(self.ttl);
+            state.stop_by.get_or_insert(now + finish_time(grace));
             if let Some(user) = state.user {
-                driver.release_lock_by(&self.name, user, deadline);
+                driver.release_lock_by(&self.name, user, now + grace);
             }
             driver.waiters.wake(&self.topic());
         });

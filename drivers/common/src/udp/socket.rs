@@ -191,7 +191,12 @@ impl NodeSocket {
 
     /// Clones the socket, for the event loop to receive from.
     pub(crate) fn receiver(&self) -> io::Result<UdpSocket> {
-        self.system()?.try_clone()
+        let clone = self.system()?.try_clone()?;
+
+        // On Windows a clone is inheritable, so a child process would keep the port bound.
+        #[cfg(windows)]
+        socket2::SockRef::from(&clone).set_no_inherit(true)?;
+        Ok(clone)
     }
 
     /// Gives access to the socket's options.

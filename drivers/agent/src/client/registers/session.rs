@@ -4,10 +4,8 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde::Deserialize;
-
 use crate::base::failure::Failure;
-use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
+use crate::client::connection::{Agent, CodedResponse, RESPONSE_TIMEOUT, connect};
 use crate::client::kv::unexpected_reply;
 use crate::protocol::refusal::Code;
 use crate::protocol::{Reply, Request};
@@ -19,16 +17,6 @@ const EXIT_OUTCOME_UNKNOWN: u8 = 5;
 
 /// The additional time for a request that transfers the whole table. 4 MiB take this long at 56 kbit/s.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// A response on a connection that has sent `hello`.
-#[derive(Deserialize)]
-struct CodedResponse {
-    ok: Option<Reply>,
-    #[serde(default)]
-    refused: String,
-    #[serde(default)]
-    code: Code,
-}
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -51,13 +39,22 @@ impl Session {
     }
 
     pub(super) fn request(&self, request: &Request) -> Result<Reply, Failure> {
+        self.request_and_inspect(request, |_| {})
+    }
+
+    /// Sends a request, and passes the agent's response to `inspect` before a refusal becomes a failure.
+    pub(super) fn request_and_inspect(
+        &self,
+        request: &Request,
+        inspect: impl FnOnce(&CodedResponse),
+    ) -> Result<Reply, Failure> {
         let line = Agent::send(&self.stream, request)?.response_line(Some(self.response_timeout(request)));
         let response = line.and_then(|line| {
             let unreadable = |error| Failure::NoAgent(format!("cannot read the agent's response ({error})"));
             serde_json::from_str(&line).map_err(unreadable)
         });
 
-        match response {
+        match response.inspect(inspect) {
             Ok(CodedResponse { ok: Some(reply), .. }) => Ok(reply),
             Ok(CodedResponse { code: Code::Unavailable, refused, .. }) => {
                 Err(Failure::Exit(EXIT_UNAVAILABLE, refused))

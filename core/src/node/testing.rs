@@ -1,0 +1,72 @@
+//! Hidden builders, with which tests imitate earlier releases and reach limits.
+
+use super::Node;
+use crate::wire::Capability;
+
+impl Node {
+    /// Makes an idle node behave like a release without cluster generations, for rolling-upgrade tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_lives(mut self) -> Self {
+        self.subsystems.membership.members.disable_generations();
+        self.subsystems.upper.get_mut().quorum.rosters.disable_generations();
+        self
+    }
+
+    /// Makes an idle node behave like a release without the KV store and queries, for rolling-upgrade tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_kv(mut self) -> Self {
+        self.subsystems.membership.members.disable_capabilities_since(Capability::Kv);
+        let upper = self.subsystems.upper.get_mut();
+        upper.kv.disable();
+        upper.broadcast.disable_queries();
+        self.without_registers()
+    }
+
+    /// Makes an idle node behave like a release that cannot serve the initial KV sync, for rolling-upgrade
+    /// tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_recent_keys(mut self) -> Self {
+        self.subsystems.membership.members.disable_capabilities_since(Capability::RecentKvKeys);
+        self.subsystems.upper.get_mut().kv.disable_initial_sync();
+        self.without_registers()
+    }
+
+    /// Makes an idle node behave like a release without registers, for rolling-upgrade tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_registers(mut self) -> Self {
+        self.subsystems.membership.members.disable_capabilities_since(Capability::Registers);
+        self.subsystems.upper.get_mut().registers.disable();
+        self
+    }
+
+    /// Makes an idle node vote and lead like a release without lock summaries and TTLs, for rolling-upgrade
+    /// tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_lock_summaries(mut self) -> Self {
+        self.subsystems.upper.get_mut().drop_summaries();
+        self
+    }
+
+    /// Limits an idle node to `deleted` KV tombstones, to test what happens at that limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn remembering(mut self, deleted: usize) -> Self {
+        self.subsystems.upper.get_mut().kv.set_tombstone_limit(deleted);
+        self
+    }
+
+    /// Shrinks limits that no setting controls, so that a simulation reaches them: the locks of a member and
+    /// of a leader, the tokens of a lease, the queries of a member, the smallest slot of the KV store, and
+    /// the registers' fences (to four), sessions, queue and log. The node must not have started.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_tiny_limits(mut self) -> Self {
+        self.subsystems.upper.get_mut().shrink_limits();
+        self
+    }
+}

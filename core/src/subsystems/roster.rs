@@ -1,0 +1,96 @@
+//! What a roster means for the other subsystems: flap damping of voters, dormancy, and the state that a new
+//! generation discards.
+
+use core::net::SocketAddr;
+
+use super::{Subsystems, UpperLayers};
+use crate::context::Ctx;
+use crate::membership::Peers;
+use crate::wire::{Message, Swim};
+
+impl Subsystems {
+    /// Updates the quorum state from the view, and applies the roster to the view.
+    pub(super) fn follow_quorum(&mut self, cx: &mut Ctx<'_>) {
+        self.apply_roster(cx);
+        self.upper.get_mut().quorum.follow(self.membership.peers(), cx);
+
+        // Flap damping must not cost this node its quorum (rule B14).
+        let members = &mut self.membership.members;
+        let needed = self.upper.get().quorum.needed_voters(|id| members.probation(id).is_some());
+        if !needed.is_empty() {
+            for id in needed {
+                members.accept(id, cx);
+            }
+            self.upper.get_mut().quorum.follow(self.membership.peers(), cx);
+        }
+
+        self.apply_roster(cx);
+        self.drain_signals(cx);
+
+        let UpperLayers { store, kv, quorum, .. } = self.upper.get_mut();
+        if quorum.rosters.trusts_disk {
+            store.publish_restored(self.membership.peers());
+            kv.publish_restored();
+        }
+    }
+
+    /// Applies a pending roster change to membership.
+    pub(super) fn apply_roster(&mut self, cx: &mut Ctx<'_>) {
+        if self.upper.get().quorum.rosters.pending_event.is_none() {
+            return;
+        }
+
+        let rosters = &mut self.upper.get_mut().quorum.rosters;
+        let is_dormant = rosters.is_dormant(self.membership.peers(), cx);
+        let Some(update) = rosters.take_update(cx.config.election.durable) else { return };
+        self.membership.on_roster(update, cx);
+
+        if is_dormant && !self.membership.members.is_dormant() {
+            // Queued writes and broadcasts must be sent before the node becomes dormant.
+            self.exchange_store_payloads(cx);
+            self.upper.get_mut().broadcast.flush_all(self.membership.peers(), cx);
+            self.membership.go_dormant(cx);
+        } else if !is_dormant && self.membership.members.is_dormant() {
+            self.membership.end_dormancy(cx);
+        }
+        self.drain_signals(cx);
+    }
+
+    /// Handles a datagram while this node is not listening. A dormant node rejoins if a Join advertises a
+    /// newer roster, because that roster may reactivate its domain (rule E15).
+    #[cold]
+    pub(super) fn on_dormant_datagram(&mut self, from: SocketAddr, bytes: &[u8], cx: &mut Ctx<'_>) {
+        if !self.membership.members.is_dormant() {
+            return;
+        }
+
+        let Some(datagram) = cx.link.open(bytes, cx.stats) else { return };
+        if let Some(Ok(Message::Swim(Swim::Join(join)))) = datagram.messages.into_iter().next()
+            && let is_at_roster_addr = self.upper.get().quorum.rosters.local.is_at(join.record.id(), from)
+            && self.membership.on_contact_while_dormant(from, join.record, is_at_roster_addr, cx)
+        {
+            self.upper.get_mut().quorum.rosters.on_reactivation_attempt(cx);
+        }
+        self.drain_signals(cx);
+    }
+}
+
+impl UpperLayers {
+    /// Ends what belongs to the previous generation of the cluster.
+    pub(super) fn on_generation_replaced(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Self { store, kv, quorum, election, .. } = self;
+
+        // A lease of the previous generation must not overlap with the leases of the new
+        // generation.
+        election.step_down(peers, cx);
+
+        // A member whose previous roster was verified keeps its map.
+        if quorum.rosters.report_archived(store.restored().len() + kv.restored(), cx) {
+            kv.discard_restored(cx);
+            if let Some(write) = store.discard_restored(cx) {
+                quorum.rosters.disk.await_map(write);
+            }
+        }
+        self.locks_mut(cx).on_generation_replaced(cx);
+    }
+}
