@@ -37,6 +37,8 @@ documents! {
     PageGlossary: "../docs/internals/glossary.md",
     PageRules: "../docs/internals/rules.md",
     PageWireFormat: "../docs/internals/wire-format.md",
+    PageLowLevelSimulator: "../docs/internals/low-level-simulator.md",
+    PageRosters: "../docs/internals/rosters.md",
     PageChecks: "../docs/internals/checks.md",
     Agent: "../drivers/agent/README.md",
     Core: "../core/README.md",

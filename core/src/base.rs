@@ -9,6 +9,7 @@ pub(crate) mod key;
 pub(crate) mod key_id;
 pub mod limits;
 pub(crate) mod logarithm;
+pub(crate) mod response_limit;
 pub(crate) mod rng;
 pub(crate) mod round_trip;
 pub(crate) mod tags;

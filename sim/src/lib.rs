@@ -27,7 +27,7 @@
 //! # Ok::<(), bruit_sim::Violation>(())
 //! ```
 //!
-//! To test a Tokio service unchanged, call `tokio::check`. For a state machine, implement [`App`] and call
+//! To test a Tokio service, call `tokio::check`. For a state machine, implement [`App`] and call
 //! [`check`]. Both run clusters under faults that they generate from seeds, and shrink a failing run.
 //!
 //! A [`Check`] observes every trace event (such as a crash, a datagram or a notice) and reports invariant

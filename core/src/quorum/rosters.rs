@@ -29,6 +29,7 @@ use crate::api::roster_ref::RosterRef;
 use crate::base::deadlines::Deadlines;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::FRAGMENT_BYTES;
+use crate::base::response_limit::ResponseLimit;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::context::Ctx;
@@ -37,7 +38,7 @@ use crate::membership::{Peers, RosterUpdate};
 use crate::wire::Founders;
 use confirm::Confirmation;
 use disk::Disk;
-use fetch::{Fetch, ResponseLimiter};
+use fetch::Fetch;
 use roll_call::RollCall;
 
 pub(crate) use local::LocalRoster;
@@ -84,7 +85,7 @@ pub(crate) struct Rosters {
     fetch: Option<Fetch>,
     /// Whether the cluster had a roster when this node joined, and this node has not fetched it yet.
     awaits_first_roster: bool,
-    response_limiter: ResponseLimiter,
+    responses: ResponseLimit,
     /// With leases, the time at which the roster reached a majority of the voters (rule E2).
     committed_at: Option<Time>,
     /// With leases, the fencing token under which this node last published a roster.
@@ -131,7 +132,7 @@ impl Rosters {
             dormant_from: None,
             fetch: None,
             awaits_first_roster: false,
-            response_limiter: ResponseLimiter::default(),
+            responses: ResponseLimit::default(),
             committed_at: None,
             last_publish_token: 0,
             register_replicas: RegisterReplicas::Unused,

@@ -1,6 +1,5 @@
 //! The messages of an exchange, and the byte limit for each peer (rules B9 and F6).
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -10,12 +9,11 @@ use super::tree::{Fingerprints, Step};
 use super::{MEMBERS, Peer, PushResult, Table};
 use crate::base::id::NodeId;
 use crate::base::limits::CREDIT_MAX;
+use crate::base::response_limit::{Allowance, ResponseLimit};
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::wire::{self, Compare, Delta, Items, KeyRange, Message, Reconcile, SUB_RANGES, Want};
 
-/// The number of peers that are served in one interval; further peers wait for the next one.
-const SERVED_PEERS_MAX: usize = 4_096;
 /// The maximum number of items in one entry of an item list. A range needs several entries only if it cannot
 /// be subdivided.
 const LISTED_ITEMS_MAX: usize = 32;
@@ -31,9 +29,9 @@ const FINGERPRINT_BYTES: usize = CREDIT_MAX / 16;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Exchange {
     table: u8,
-    /// The start of the current interval. `served` counts the bytes sent to each peer since then.
+    /// The start of the current interval, in which `served` counts the bytes sent to each peer.
     interval_started_at: Time,
-    served: BTreeMap<NodeId, usize>,
+    served: ResponseLimit,
     /// A buffer that is reused while messages are built.
     #[serde(skip)]
     bytes: Vec<u8>,
@@ -71,7 +69,7 @@ impl Exchange {
         Self {
             table,
             interval_started_at: Time::ZERO,
-            served: BTreeMap::new(),
+            served: ResponseLimit::default(),
             bytes: Vec::new(),
             steps: Vec::new(),
         }
@@ -246,20 +244,21 @@ impl Exchange {
     }
 
     fn open_credit(&mut self, to: NodeId, granted: u32, cx: &Ctx<'_>) -> Credit {
-        if cx.now.since(self.interval_started_at) >= cx.config.membership.reconcile_interval {
+        let period = cx.config.membership.reconcile_interval;
+        if cx.now.since(self.interval_started_at) >= period {
             self.interval_started_at = cx.now;
-            self.served.clear();
         }
 
-        let full = self.served.len() == SERVED_PEERS_MAX && !self.served.contains_key(&to);
-        let served = if full { CREDIT_MAX } else { self.served.get(&to).copied().unwrap_or(0) };
+        // The limit sees only the starts of the intervals, so that each tree level has one budget per interval.
+        let served = self.served.used(to, Allowance { bytes: CREDIT_MAX, period }, self.interval_started_at);
         let remaining = (granted as usize).min(CREDIT_MAX.saturating_sub(served));
         Credit { remaining, start: remaining, served }
     }
 
     fn close_credit(&mut self, to: NodeId, credit: &Credit) {
         if credit.remaining < credit.start {
-            *self.served.entry(to).or_insert(0) += credit.start - credit.remaining;
+            let used = credit.served + credit.start - credit.remaining;
+            self.served.set_used(to, used, self.interval_started_at);
         }
     }
 

@@ -224,9 +224,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "members-are-served-without-end",
         checks: &["F6"],
         patches: &[(
-            LINKS,
-            "        let is_allowed = link.credit > 0;\n",
-            "        let is_allowed = link.credit > 0 || bytes > 0;\n",
+            "core/src/base/response_limit.rs",
+            "        let is_allowed = used < allowance.bytes;\n",
+            "        let is_allowed = used < allowance.bytes || bytes > 0;\n",
         )],
         by: By::Scenario("broadcast::hostile::repair_responses_use_at_most_quarter_of_rate_limit"),
     },

@@ -6,6 +6,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
+use crate::base::response_limit::{Allowance, ResponseLimit};
 use crate::base::round_trip::RoundTrip;
 use crate::base::time::Time;
 use crate::broadcast::by_member::ByMember;
@@ -28,6 +29,7 @@ pub(in crate::broadcast) struct Links {
     links: ByMember<Link>,
     /// The members that failed to acknowledge and have sent nothing since.
     silent: BTreeSet<NodeId>,
+    responses: ResponseLimit,
     /// No member is lagging after this time, which saves lookups.
     lagging_until: Time,
 }
@@ -41,9 +43,6 @@ struct Link {
     /// answers.
     resumed: Time,
     lagging_until: Time,
-    /// The bytes that the member may still request, and the time of the last refill.
-    credit: i64,
-    refilled_at: Option<Time>,
 }
 
 impl Links {
@@ -124,23 +123,10 @@ impl Links {
         !self.silent.is_empty()
     }
 
-    /// Charges `bytes` to a member's limit of `rate` bytes per second, and returns whether they may be sent.
-    /// The limit keeps one requester from starving others, and bounds the traffic that a forged request
-    /// directs at a victim (rules C12 and F6).
+    /// Charges `bytes` to a member's limit of `rate` bytes per second, and returns whether they may be sent
+    /// (rule C12).
     pub(in crate::broadcast) fn may_serve(&mut self, id: NodeId, bytes: usize, rate: u32, now: Time) -> bool {
-        let link = self.links.get_or_default(id);
-        let elapsed = link
-            .refilled_at
-            .replace(now)
-            .map_or(Duration::from_secs(1), |refilled_at| now.since(refilled_at));
-        let gained = u128::from(rate) * elapsed.as_nanos() / 1_000_000_000;
-        link.credit = link.credit.saturating_add(i64::try_from(gained).unwrap_or(i64::MAX)).min(rate.into());
-
-        let is_allowed = link.credit > 0;
-        if is_allowed {
-            link.credit -= i64::try_from(bytes).unwrap_or(i64::MAX);
-        }
-        is_allowed
+        self.responses.try_charge(id, bytes, Allowance::per_second(rate as usize), now)
     }
 
     pub(in crate::broadcast) fn forget(&mut self, id: NodeId) {
@@ -168,16 +154,6 @@ mod tests {
             links.is_lossy(PEER)
         };
         assert_eq!([4, 20, 500].map(lossy), [true, true, false]);
-    }
-
-    #[test]
-    fn responses_are_rate_limited_per_member() {
-        let mut links = Links::default();
-        let mut served = 0;
-        for millis in 0..10_000 {
-            served += u32::from(links.may_serve(PEER, 1_000, 100_000, Time::from_millis(millis)));
-        }
-        assert!((1_000..=1_100).contains(&served), "{served}");
     }
 
     #[test]

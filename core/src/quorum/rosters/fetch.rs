@@ -13,6 +13,7 @@ use crate::api::roster::{Roster, RosterVersion};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::base::limits::{FRAGMENT_BYTES, ROSTER_BYTES_MAX};
+use crate::base::response_limit::Allowance;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::Misbehavior;
@@ -77,28 +78,6 @@ impl Fetch {
         self.failures = 0;
         let is_complete = self.first_missing() >= len.div_ceil(FRAGMENT_BYTES);
         is_complete.then(|| core::mem::take(&mut self.parts).into_values().flatten().collect())
-    }
-}
-
-/// The number of roster bytes sent to each member since a given time.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ResponseLimiter {
-    since: Time,
-    bytes: BTreeMap<NodeId, usize>,
-}
-
-impl ResponseLimiter {
-    /// Whether `len` more bytes may be sent to a member. The limit is one maximal roster per second, because
-    /// requests may be forged (rule F6).
-    fn may_send(&mut self, to: NodeId, len: usize, now: Time) -> bool {
-        if now.since(self.since) >= Duration::from_secs(1) {
-            self.since = now;
-            self.bytes = BTreeMap::new();
-        }
-
-        let sent = self.bytes.entry(to).or_insert(0);
-        *sent += len;
-        *sent <= ROSTER_BYTES_MAX
     }
 }
 
@@ -198,7 +177,9 @@ impl Rosters {
         let rest = if version <= local_version { bytes.get(offset..).unwrap_or_default() } else { &[] };
 
         for (index, part) in rest.chunks(FRAGMENT_BYTES).take(PARTS_PER_RESPONSE).enumerate() {
-            if !self.response_limiter.may_send(from.id, part.len(), cx.now) {
+            // A member gets one maximal roster per second, because requests may be forged (rule F6).
+            let allowance = Allowance::per_second(ROSTER_BYTES_MAX);
+            if !self.responses.try_charge(from.id, part.len(), allowance, cx.now) {
                 return;
             }
             let part = RosterPart {

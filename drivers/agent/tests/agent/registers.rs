@@ -198,3 +198,23 @@ fn registers_do_not_start_empty_if_their_only_file_is_damaged() {
     let agent = Agent::start_with(dir.path(), "a", &[], &["--voters", "a"], settings);
     agent.wait("the warning", |line| line["event"] == "registers" && line["state"] == "needs_recovery");
 }
+
+#[test]
+fn json_refusals_have_codes_although_their_exit_code_is_the_same() {
+    let (_dir, agent) = dev_agent();
+
+    for store in ["register", "kv"] {
+        let code = |args: &[&str]| {
+            let output = agent.cli(&[&["--json", store], args].concat());
+            let printed: Value = serde_json::from_slice(&output.stdout).expect("one JSON object");
+            (output.status.code(), printed["code"].as_str().map(str::to_owned))
+        };
+        assert_eq!(code(&["get", "k"]), (Some(1), Some("not_found".to_owned())), "{store}");
+        assert_eq!(code(&["put", "k", "v"]), (Some(0), None), "{store}");
+        assert_eq!(
+            code(&["put", "k", "v", "--if-absent"]),
+            (Some(1), Some("conflict".to_owned())),
+            "{store}"
+        );
+    }
+}

@@ -70,6 +70,13 @@ impl<W: WakeUp> ShardsUse<W> {
         driver.node().member(self.view(&driver)?.owner_of(shard)?).map(Member::into_owned)
     }
 
+    /// Returns this member's token for a shard, if the application should work on it now.
+    #[must_use]
+    pub fn token(&self, shard: u16) -> Option<u64> {
+        let driver = self.shared.lock();
+        self.view(&driver)?.token(shard, driver.clock().now())
+    }
+
     /// Changes this member's weight.
     ///
     /// # Errors

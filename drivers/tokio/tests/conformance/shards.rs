@@ -113,6 +113,10 @@ pub(crate) fn shard_moves_only_after_its_owner_drops_it(kinds: [DriverKind; 3]) 
     let number = first.number();
     let token = first.tokens().0.expect("the shard is owned");
     assert_eq!(number + other.number(), 1);
+    assert_eq!(
+        [&on_a, &on_b].map(|set| either!(Shards, set, inner => inner.token(number))),
+        [Some(token), None]
+    );
     let key = (0..=u8::MAX)
         .map(|key| [key])
         .find(|key| either!(Shards, &on_b, inner => inner.shard_of(key)) == number);

@@ -43,10 +43,17 @@ macro_rules! shard_methods {
         /// Returns the member that has published its ownership of a shard, even if that member is marked
         /// down.
         ///
-        /// This is a hint for routing, and can be outdated. The receiver must check its [`Shard::token`].
+        /// This is a hint for routing, and can be outdated. The receiver must check its [`token`](Self::token).
         #[must_use]
         pub fn owner_of(&self, shard: u16) -> Option<$crate::core::Member<'static>> {
             self.inner.owner_of(shard)
+        }
+
+        /// Returns the fencing token if this member owns the shard now, and need not hand it over. Check it when
+        /// your own RPC delivers a request.
+        #[must_use]
+        pub fn token(&self, shard: u16) -> Option<u64> {
+            self.inner.token(shard)
         }
 
         /// Changes this member's weight, to which its share of the shards is proportional. Weight 0 drains
