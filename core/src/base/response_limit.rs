@@ -49,6 +49,10 @@ pub(crate) struct ResponseLimit {
 }
 
 impl ResponseLimit {
+    pub(crate) const fn new() -> Self {
+        Self { debts: BTreeMap::new(), cleaned_at: Time::ZERO }
+    }
+
     /// Returns how much of its allowance a member has used.
     pub(crate) fn used(&mut self, id: NodeId, allowance: Allowance, now: Time) -> usize {
         if now.since(self.cleaned_at) >= allowance.period {

@@ -69,7 +69,7 @@ impl Exchange {
         Self {
             table,
             interval_started_at: Time::ZERO,
-            served: ResponseLimit::default(),
+            served: ResponseLimit::new(),
             bytes: Vec::new(),
             steps: Vec::new(),
         }

@@ -3,7 +3,6 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +13,6 @@ use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::base::limits::{FRAGMENT_BYTES, ROSTER_BYTES_MAX};
 use crate::base::response_limit::Allowance;
-use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::Misbehavior;
 use crate::membership::{Attempt, Peers};
