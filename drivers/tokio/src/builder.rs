@@ -6,9 +6,7 @@ use std::{io, thread};
 
 use bruit_core::Config;
 use bruit_driver::options::DEFAULT_PORT;
-use bruit_driver::udp::{
-    NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result,
-};
+use bruit_driver::udp::{NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result};
 use bruit_driver::{Keys, Runtime, Socket, StartError};
 use tokio::net::UdpSocket;
 use tokio::sync::oneshot;

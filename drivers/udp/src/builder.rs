@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use bruit_core::Config;
 use bruit_driver::options::DEFAULT_PORT;
-use bruit_driver::udp::{
-    NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result,
-};
+use bruit_driver::udp::{NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result};
 use bruit_driver::{Keys, Notices, Socket, StartError};
 use mio::net::UdpSocket;
 use mio::{Interest, Poll, Token, Waker};

@@ -22,12 +22,15 @@ impl Drop for Member {
 
 fn start(index: usize, variables: &[(&str, &str)], orders: Sender<Order>) -> Member {
     let mut command = Command::new(env!("CARGO_BIN_EXE_orders"));
-    let mut child = command.env_clear().envs(variables.iter().copied()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut child =
+        command.env_clear().envs(variables.iter().copied()).stdout(Stdio::piped()).spawn().unwrap();
 
     let lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
     std::thread::spawn(move || {
         for line in lines {
-            if let Some((queue, order)) = line.strip_prefix("queue ").and_then(|rest| rest.split_once(": order ")) {
+            if let Some((queue, order)) =
+                line.strip_prefix("queue ").and_then(|rest| rest.split_once(": order "))
+            {
                 _ = orders.send((index, queue.parse().unwrap(), order.parse().unwrap()));
             }
         }
@@ -46,7 +49,12 @@ fn one_member_works_in_development_mode() {
 fn a_queue_continues_on_another_member_after_a_graceful_stop() {
     let addrs = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string());
     let seeds = addrs.join(",");
-    let common = [("BRUIT_CLUSTER", "orders"), ("BRUIT_PRESET", "local"), ("BRUIT_VOTERS", "a,b,c"), ("BRUIT_JOIN", &seeds)];
+    let common = [
+        ("BRUIT_CLUSTER", "orders"),
+        ("BRUIT_PRESET", "local"),
+        ("BRUIT_VOTERS", "a,b,c"),
+        ("BRUIT_JOIN", &seeds),
+    ];
 
     let (sender, orders) = channel();
     let members = [0, 1, 2].map(|index| {

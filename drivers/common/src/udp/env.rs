@@ -131,7 +131,8 @@ impl NodeSetup {
         if self.env.derives_name {
             let derives_id = settings.id == NodeId::from_name("");
             let stored = settings.state_dir.as_ref().filter(|_| derives_id).and_then(StateDir::owner_name);
-            settings.name = stored.unwrap_or_else(|| options::default_name(&options::host_name(), &self.bind));
+            settings.name =
+                stored.unwrap_or_else(|| options::default_name(&options::host_name(), &self.bind));
             if derives_id {
                 settings.id = NodeId::from_name(&settings.name);
             }
