@@ -16,7 +16,7 @@ jobs:
   gate:
     name: ${{ matrix.steps }}
     runs-on: ubuntu-latest
-    timeout-minutes: 20
+    timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
