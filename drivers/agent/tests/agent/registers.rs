@@ -181,7 +181,8 @@ fn a_sole_voter_with_a_damaged_log_serves_only_after_a_confirmed_recovery() {
     assert_outcome(&register(&agent, "put k new"), 4, "run `bruit register recover` on a");
     assert_outcome(&agent.cli(&["health"]), 1, "recovery needed: the data is missing on a");
     wait_until("the missing admission is the reason for the failed health check", || {
-        agent.cli(&["health"]).stdout.starts_with(b"not healthy: this voter does not count").then_some(())
+        let reason = b"not healthy: this voter's copy of the registers is not admitted";
+        agent.cli(&["health"]).stdout.starts_with(reason).then_some(())
     });
 
     assert_outcome(&register(&agent, "recover --yes"), 0, "recovered  1 key");
