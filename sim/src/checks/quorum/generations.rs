@@ -38,6 +38,12 @@ impl Lives {
         let origin = quorum.life().origin();
         self.holders.insert((origin, node.id()), cx.at);
         let Some(roster) = quorum.roster() else { return Ok(()) };
+
+        // An unconfirmed roster is neither stored nor advertised, so its member still has an empty disk (rule
+        // E33).
+        if !cx.world.voters.is_confirmed(node) {
+            self.holders.insert((Life::UNKNOWN.origin(), node.id()), cx.at);
+        }
         if predates_generations(node) {
             return Ok(());
         }
