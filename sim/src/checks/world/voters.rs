@@ -79,7 +79,14 @@ impl VoterHistory {
             let is_backup =
                 matches!(event, Happening::Restarted { memory: Memory::StaleDisk | Memory::SavedDisk, .. });
             self.may_skip_confirmation |= is_backup || !node.extended_config().election.confirm_roster;
-            self.stored_generations.insert(node.id(), node.quorum().life());
+
+            // The roster slot follows the generation slot, and the node may have adopted another generation
+            // between the two writes. Only releases that predate generations write the roster slot alone.
+            let is_second_write = matches!(event, Happening::Storing { slot: Slot::Roster, .. })
+                && self.stored_generations.contains_key(&node.id());
+            if !is_second_write {
+                self.stored_generations.insert(node.id(), node.quorum().life());
+            }
         }
     }
 
