@@ -14,7 +14,7 @@ use super::health::{Health, Majority};
 use super::locks::{has_tiny_limits, is_snapshot_copy, lease_guarantees_apply};
 use crate::base::Index;
 use crate::checks::context::CheckContext;
-use crate::checks::world::Delays;
+use crate::checks::world::{Delays, voters_of};
 use crate::kernel::{Check, Happening, Violation};
 
 /// Checks that a connected majority has a leader (CE10). The check runs twice per lease, and when a lock or a
@@ -58,6 +58,15 @@ fn election_time(config: &Config, delays: Delays, majority: &Majority) -> Durati
 /// need not make progress.
 fn tolerable_delays(since: Time, cx: &CheckContext<'_>) -> Option<Delays> {
     Some(cx.world.delays.worst_since(since)).filter(|delays| delays.exchange() < cx.config.election.lease / 2)
+}
+
+/// Returns whether a leader's registers are waiting for its disk, while a majority of the voters has faster
+/// disks (rule I13).
+fn may_hand_over_for_slow_disk(leader: Index, cx: &CheckContext<'_>) -> bool {
+    let voters = cx.node(leader).map(voters_of).unwrap_or_default();
+    let processes = voters.iter().filter_map(|id| cx.world.sole_process(*id));
+    let faster = processes.filter(|voter| cx.world.delays.awaits_slower_disk(leader, *voter));
+    faster.count() > voters.len() / 2
 }
 
 impl Availability {
@@ -120,6 +129,7 @@ impl Availability {
         let fits_term = |delays: Delays| term.is_none_or(|term| delays.exchange() < term / 2);
         if has_tiny_limits(node, cx)
             || cx.world.changes.outdated_lease_ended == Some(cx.at)
+            || may_hand_over_for_slow_disk(node, cx)
             || !tolerable_delays(since, cx).is_some_and(fits_term)
             || self.health.majority_around(node, since, cx).is_none()
         {

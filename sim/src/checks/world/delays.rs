@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use bruit_core::Time;
+use bruit_core::{Slot, Time};
 
 use crate::base::Index;
 use crate::checks::nodes::Nodes;
@@ -26,6 +26,8 @@ impl Delays {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DelayHistory {
     disks: BTreeMap<Index, Duration>,
+    /// The processes with an incomplete write of the registers, each with the delay of its disk at the start.
+    register_writes: BTreeMap<Index, Duration>,
     current: Delays,
     /// The earlier delays, each with the completion time of the last datagram or write that it affected.
     past: Vec<(Delays, Time)>,
@@ -33,6 +35,8 @@ pub(crate) struct DelayHistory {
 
 impl DelayHistory {
     pub(super) fn observe(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
+        self.track_register_writes(event);
+
         match *event {
             Happening::DiskDelayed { node, delay } => _ = self.disks.insert(node, delay),
             Happening::NetworkChanged | Happening::Started { .. } => {}
@@ -45,6 +49,26 @@ impl DelayHistory {
         if before != self.current {
             self.past.push((before, at + before.round_trip.max(before.write)));
         }
+    }
+
+    fn track_register_writes(&mut self, event: &Happening<'_>) {
+        match *event {
+            Happening::Storing { node, slot: Slot::Registers | Slot::RegistersLog, .. } => {
+                self.register_writes.insert(node, self.disk_delay(node));
+            }
+            Happening::Durable { node, slot: Slot::Registers | Slot::RegistersLog, .. }
+            | Happening::Crashed { node } => _ = self.register_writes.remove(&node),
+            _ => {}
+        }
+    }
+
+    fn disk_delay(&self, node: Index) -> Duration {
+        self.disks.get(&node).copied().unwrap_or_default()
+    }
+
+    /// Returns whether a register write of `node` is waiting for a disk that is slower than that of `other`.
+    pub(crate) fn awaits_slower_disk(&self, node: Index, other: Index) -> bool {
+        self.register_writes.get(&node).is_some_and(|delay| *delay > self.disk_delay(other))
     }
 
     /// Returns the longest delays that have had an effect since this time.
