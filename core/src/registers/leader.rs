@@ -242,8 +242,8 @@ impl Leader {
     fn hand_over_if_replicas_cannot_download(&mut self, env: &mut Env<'_>) {
         let Some(term @ Term { stage: Stage::Committing, is_ending: false, .. }) = &self.term else { return };
 
-        let failed = env.voters.iter().filter(|id| term.rounds.has_failed_download(**id)).count();
-        if failed * 2 >= env.voters.len()
+        // One voter is enough, because the round may need it in place of a failed voter or of this node's disk.
+        if env.voters.iter().any(|id| term.rounds.has_failed_download(*id))
             && env.is_due(term.waiting_since + env.request_timeout / 2)
             && let Some(successor) = self.failed_transfers.successor(&term.rounds, env)
         {
