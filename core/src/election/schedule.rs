@@ -150,13 +150,10 @@ impl Election {
     ) {
         let settings = &cx.config.election;
 
-        // Two candidates can receive each other's Prepare while both wait for disk writes. Exactly one
-        // candidate must give way.
-        let is_preparing = matches!(self.proposer.stage, Stage::Prepare(_));
-        let is_ahead = is_preparing && (self.proposer.round, self.me) > (vote_request.round, owner.id);
-
         // Candidates with the same round refuse each other, and would tie again unless one gives way.
+        let is_preparing = matches!(self.proposer.stage, Stage::Prepare(_));
         let is_contender = is_granted || is_preparing && self.proposer.round == vote_request.round;
+        let is_ahead = self.is_ahead_of(owner, vote_request);
 
         match vote_request.step {
             // Give way to another candidate's pre-vote at most once per lease. A candidate that receives no
@@ -180,6 +177,31 @@ impl Election {
             }
             Step::PreVote | Step::Prepare | Step::Propose | Step::Release => {}
         }
+    }
+
+    /// Gives another candidate time to use a promise that has waited for this voter's disk. A slow write uses
+    /// up the deferral that began when the Prepare arrived.
+    pub(super) fn defer_after_write(
+        &mut self,
+        owner: Owner,
+        vote_request: VoteRequest,
+        peers: Peers<'_>,
+        cx: &Ctx<'_>,
+    ) {
+        let free_at = cx.now + cx.config.election.lease / 4;
+        if vote_request.step == Step::Prepare
+            && free_at > self.schedule.defers_until
+            && !self.is_ahead_of(owner, vote_request)
+        {
+            self.defer_until(free_at, peers, cx);
+        }
+    }
+
+    /// Whether this node's Prepare outranks that of another candidate. Two candidates can receive each other's
+    /// Prepare while both wait for disk writes, and exactly one of them must give way.
+    fn is_ahead_of(&self, owner: Owner, vote_request: VoteRequest) -> bool {
+        matches!(self.proposer.stage, Stage::Prepare(_))
+            && (self.proposer.round, self.me) > (vote_request.round, owner.id)
     }
 
     fn may_yield_to(&self, id: NodeId, peers: Peers<'_>, now: Time) -> bool {

@@ -187,7 +187,10 @@ impl Election {
         for request in awaiting_disk {
             let is_abandoned = request.from.is_none() && self.proposer.stage == Stage::Idle;
             if peers.is_running() && !is_abandoned {
-                self.vote(request, LeaseTrailer::default(), peers, cx);
+                let is_granted = self.vote(request, LeaseTrailer::default(), peers, cx);
+                if is_granted && request.from.is_some() && self.ballot.covers(request.vote_request.round) {
+                    self.defer_after_write(request.owner, request.vote_request, peers, cx);
+                }
             }
         }
     }
