@@ -71,8 +71,11 @@ impl Ctx<'_> {
         let mut bytes = Vec::new();
         message.encode(&mut bytes);
         let mut datagram = self.datagram(addr, forwarder);
-        datagram.push(&Forward { to, message: &bytes }.into());
-        datagram.send();
+
+        // At the minimum MTU, the largest messages leave no room for the envelope of a second forwarder.
+        if datagram.push(&Forward { to, message: &bytes }.into()) {
+            datagram.send();
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::context::{Ctx, ReturnPath};
 use crate::reconcile::Peer;
-use crate::wire::{Capability, Forward, Forwarded, Forwarding, Kind, Message, forwardable};
+use crate::wire::{Capability, Forward, Forwarded, Forwarding, Kind, Message, forwardable, nested_envelope};
 
 /// The number of members whose last forwarder is remembered.
 const FORWARDERS_MAX: usize = 64;
@@ -145,6 +145,25 @@ impl Peers<'_> {
         chosen
     }
 
+    /// Sends another member's message to its receiver, and also through a second forwarder if there is one.
+    fn pass_on(
+        self,
+        to: NodeId,
+        envelope: Forwarded<'_>,
+        second_forwarder: Option<NodeId>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let Some(addr) = self.receiver(to).filter(|_| self.is_running()) else { return };
+        let message = envelope.into();
+        cx.send(addr, to, &message);
+
+        if let Some(id) = second_forwarder
+            && let Some(addr) = self.receiver(id)
+        {
+            cx.send_through(addr, id, to, &message);
+        }
+    }
+
     /// Handles an envelope from the process `boot` of a member. If the enclosed message is for this node,
     /// returns it with its original sender and sets `cx.forwarded`, which the caller must clear.
     pub(crate) fn on_envelope<'m>(
@@ -153,6 +172,13 @@ impl Peers<'_> {
         envelope: Forwarding<'m>,
         cx: &mut Ctx<'_>,
     ) -> Option<(Peer, Message<'m>)> {
+        if let Forwarding::Forward(Forward { to, message }) = envelope
+            && let Some(nested) = nested_envelope(message)
+        {
+            self.pass_on(to, nested, None, cx);
+            return None;
+        }
+
         let (Forwarding::Forward(Forward { message: bytes, .. })
         | Forwarding::Forwarded(Forwarded { message: bytes, .. })) = envelope;
         let Some(message) = forwardable(bytes) else {
@@ -162,11 +188,9 @@ impl Peers<'_> {
 
         match envelope {
             Forwarding::Forward(Forward { to, .. }) => {
-                if !self.is_running() {
-                    return None;
-                }
-                let addr = self.receiver(to)?;
-                cx.send(addr, to, &Forwarded { from: from.id, boot, message: bytes }.into());
+                let second_forwarder =
+                    self.intermediary_for(to).filter(|id| *id != from.id && self.can_forward(*id, &message));
+                self.pass_on(to, Forwarded { from: from.id, boot, message: bytes }, second_forwarder, cx);
                 None
             }
             Forwarding::Forwarded(Forwarded { from: sender, boot, .. }) => {
