@@ -197,7 +197,7 @@ impl Seal {
 
         match self.replay_filter.observe(
             wire::sender(bytes),
-            sequence,
+            (wire::sender_incarnation(bytes), sequence),
             (key, datagram::tag_prefix(bytes)),
             now,
         ) {

@@ -8,7 +8,7 @@ use super::error::DecodeError;
 use super::join::Join;
 use super::kind::Kind;
 use super::sizes::{HEADER_BYTES, MESSAGE_BYTES};
-use crate::base::id::NodeId;
+use crate::base::id::{Incarnation, NodeId};
 use crate::base::key_id::KeyId;
 
 /// The cipher code for AES-256-GCM-SIV.
@@ -100,6 +100,12 @@ pub(crate) fn receiver_and_sequence(datagram: &[u8]) -> (NodeId, u64) {
 pub(crate) fn sender(datagram: &[u8]) -> (NodeId, u64) {
     let [sender, boot] = [SENDER, BOOT].map(|range| u64::from_le_bytes(field(datagram, range)));
     (NodeId(sender), boot)
+}
+
+/// Returns the sender's incarnation. The datagram must contain a complete header.
+pub(crate) fn sender_incarnation(datagram: &[u8]) -> Incarnation {
+    let [epoch @ .., a, b, c, d] = field::<12>(datagram, INCARNATION);
+    Incarnation { epoch: u64::from_le_bytes(epoch), counter: u32::from_le_bytes([a, b, c, d]) }
 }
 
 /// Returns whether a datagram's header names a different cluster.

@@ -4,13 +4,17 @@
 //! new. For a lower number, the authentication tags of the recent periods distinguish a late datagram from a
 //! replay, and anything older than these periods counts as a replay. A sender uses one sequence for all
 //! receivers, so a sliding window would drop late datagrams after every large fan-out.
+//!
+//! A process that resumes from a snapshot repeats sequence numbers. A higher incarnation proves that a
+//! datagram is new, so a lower number with a higher incarnation starts a separate sequence.
 
+use alloc::boxed::Box;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::base::collections::Lookup;
-use crate::base::id::NodeId;
+use crate::base::id::{Incarnation, NodeId};
 use crate::base::key_id::KeyId;
 use crate::base::limits::{REPEATS_MAX, SENDERS_MIN};
 use crate::base::time::Time;
@@ -28,15 +32,25 @@ pub(super) struct ReplayFilter {
     period_start: Time,
     /// The authentication tags received in the current period and in the previous period.
     tags: [Lookup<u64, ()>; 2],
-    senders: Lookup<(NodeId, u64), SenderState>,
+    senders: Lookup<(NodeId, u64), Sender>,
     /// The number of tracked senders at which non-members are evicted.
     eviction_threshold: usize,
 }
 
-/// The highest sequence numbers received from one process.
+/// The sequences of one process.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Sender {
+    /// The highest incarnation received from the process.
+    incarnation: Incarnation,
+    current: SenderState,
+    /// The incarnation at which `current` began, and the combined state of all earlier sequences.
+    earlier: Option<Box<(Incarnation, SenderState)>>,
+}
+
+/// The highest numbers received in one sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct SenderState {
-    /// The period in which the last datagram from this process was accepted.
+    /// The period in which the last datagram of this sequence arrived.
     period: u32,
     highest: u64,
     /// The key of the datagram with the highest sequence number.
@@ -55,6 +69,27 @@ pub(super) enum Seen {
     WithOtherKey,
 }
 
+impl Sender {
+    const NONE: Self = Self { incarnation: Incarnation::NONE, current: SenderState::NONE, earlier: None };
+
+    /// Returns the state of the sequence to which a datagram belongs, advanced to `period`.
+    fn sequence_of(&mut self, incarnation: Incarnation, sequence: u64, period: u32) -> &mut SenderState {
+        if incarnation > self.incarnation && sequence <= self.current.highest {
+            let ended = core::mem::replace(&mut self.current, SenderState::NONE);
+            let earlier = self.earlier.as_ref().map_or(SenderState::NONE, |earlier| earlier.1);
+            self.earlier = Some(Box::new((incarnation, ended.merged_with(earlier, period))));
+        }
+        self.incarnation = self.incarnation.max(incarnation);
+
+        let state = match self.earlier.as_deref_mut() {
+            Some((until, earlier)) if incarnation < *until => earlier,
+            _ => &mut self.current,
+        };
+        *state = state.advanced_to(period);
+        state
+    }
+}
+
 impl SenderState {
     const NONE: Self = Self { period: 0, highest: 0, key: KeyId::UNSEALED, previous_highest: [0; 2] };
 
@@ -67,6 +102,14 @@ impl SenderState {
             _ => [highest; 2],
         };
         Self { period, highest, key, previous_highest }
+    }
+
+    /// Returns a state for `period` that detects the replays of both states.
+    fn merged_with(self, other: Self, period: u32) -> Self {
+        let [a, b] = [self, other].map(|state| state.advanced_to(period));
+        let previous_highest = [0, 1].map(|index| a.previous_highest[index].max(b.previous_highest[index]));
+        let higher = if a.highest >= b.highest { a } else { b };
+        Self { previous_highest, ..higher }
     }
 }
 
@@ -87,7 +130,7 @@ impl ReplayFilter {
     pub(super) fn observe(
         &mut self,
         sender: (NodeId, u64),
-        sequence: u64,
+        (incarnation, sequence): (Incarnation, u64),
         (key, tag): (KeyId, u64),
         now: Time,
     ) -> Seen {
@@ -95,8 +138,9 @@ impl ReplayFilter {
             self.begin_period(now);
         }
 
-        let stored = self.senders.get(&sender).copied().unwrap_or(SenderState::NONE);
-        let mut state = stored.advanced_to(self.period);
+        self.senders.insert_with(sender, || Sender::NONE);
+        let stored = self.senders.get_mut(&sender).expect("the sender was just inserted");
+        let state = stored.sequence_of(incarnation, sequence, self.period);
         let [_, oldest] = state.previous_highest;
         if sequence == state.highest && key != state.key {
             self.tags[0].insert(tag, ());
@@ -116,7 +160,6 @@ impl ReplayFilter {
             state.key = key;
         }
         self.tags[0].insert(tag, ());
-        self.senders.insert(sender, state);
         Seen::Never
     }
 
@@ -147,17 +190,40 @@ mod tests {
     use super::*;
 
     const SENDER: (NodeId, u64) = (NodeId(1), 7);
+    const FIRST: Incarnation = Incarnation::first(1);
 
     fn at(seconds: u64) -> Time {
         Time::from_secs(seconds)
     }
 
-    /// Returns whether the filter accepts each datagram. A datagram's tag equals its sequence number.
+    /// Returns whether the filter accepts each datagram.
     fn observe(filter: &mut ReplayFilter, sequences: &[u64], now: Time) -> Vec<bool> {
-        sequences
-            .iter()
-            .map(|sequence| filter.observe(SENDER, *sequence, (KeyId(1), *sequence), now) == Seen::Never)
-            .collect()
+        observe_in_epoch(filter, 1, sequences, now)
+    }
+
+    fn observe_in_epoch(filter: &mut ReplayFilter, epoch: u64, sequences: &[u64], now: Time) -> Vec<bool> {
+        let is_accepted = |sequence: &u64| {
+            let tag = epoch << 32 | sequence;
+            filter.observe(SENDER, (Incarnation::first(epoch), *sequence), (KeyId(1), tag), now)
+                == Seen::Never
+        };
+        sequences.iter().map(is_accepted).collect()
+    }
+
+    #[test]
+    fn higher_incarnation_restarts_the_sequence_without_admitting_replays() {
+        let mut filter = ReplayFilter::new(1);
+        observe_in_epoch(&mut filter, 1, &[5, 900], at(1));
+        for (epoch, start) in [(2, 10), (3, 40)] {
+            for (sequence, seconds) in [(5, start), (6, start + 10), (7, start + 20)] {
+                let accepted = observe_in_epoch(&mut filter, epoch, &[sequence, sequence], at(seconds + 1));
+                assert_eq!(accepted, [true, false]);
+            }
+        }
+
+        assert_eq!(observe_in_epoch(&mut filter, 1, &[5, 900, 901], at(62)), [false, false, true]);
+        assert_eq!(observe_in_epoch(&mut filter, 2, &[5, 7], at(62)), [false, false]);
+        assert_eq!(observe_in_epoch(&mut filter, 3, &[5, 7, 8], at(62)), [false, false, true]);
     }
 
     // Rule F5.
@@ -175,7 +241,8 @@ mod tests {
     #[test]
     fn datagram_sent_with_several_keys_is_accepted_once() {
         let mut filter = ReplayFilter::new(1);
-        let seen = [1, 2, 3, 1].map(|key| filter.observe(SENDER, 7, (KeyId(key), key.into()), at(1)));
+        let seen =
+            [1, 2, 3, 1].map(|key| filter.observe(SENDER, (FIRST, 7), (KeyId(key), key.into()), at(1)));
         assert_eq!(seen, [Seen::Never, Seen::WithOtherKey, Seen::WithOtherKey, Seen::Before]);
     }
 
@@ -202,14 +269,14 @@ mod tests {
     fn full_replay_filter_evicts_only_non_members() {
         let mut filter = ReplayFilter::new(1);
         for id in 0..5 * SENDERS_MIN as u64 {
-            filter.observe((NodeId(id), 7), 1, (KeyId(1), id), at(1));
+            filter.observe((NodeId(id), 7), (FIRST, 1), (KeyId(1), id), at(1));
             if filter.is_full() {
                 filter.evict_non_members(|id, _| id == NodeId(0));
             }
         }
 
         assert!(filter.senders.len() < SENDERS_MIN);
-        let replayed = filter.observe((NodeId(0), 7), 1, (KeyId(1), 0), at(1));
+        let replayed = filter.observe((NodeId(0), 7), (FIRST, 1), (KeyId(1), 0), at(1));
         assert_eq!(replayed, Seen::Before, "a member is remembered");
     }
 }
