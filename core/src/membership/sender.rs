@@ -24,7 +24,7 @@ use crate::wire::{self, Ack, Alive, Header, Join, Record, Trust, Want};
 
 /// The number of times that this node sends its record without a response before it asks the receiver which
 /// source address it sees.
-const UNANSWERED_INTRODUCTIONS_MAX: u8 = 8;
+pub(super) const UNANSWERED_INTRODUCTIONS_MAX: u8 = 8;
 
 /// Limits an action to once per member and interval: an accusation (rule A4), or a Join that completes
 /// address validation (rule B10).

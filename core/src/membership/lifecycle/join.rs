@@ -24,6 +24,7 @@ use crate::api::boot::Phase;
 use crate::base::id::{MemberState, NodeId, is_multicast_or_broadcast, is_reachable};
 use crate::context::Ctx;
 use crate::error::Field;
+use crate::membership::sender::UNANSWERED_INTRODUCTIONS_MAX;
 use crate::membership::source::Challenge;
 use crate::membership::table::Entry;
 use crate::membership::updates::{accusation_to, live_verdict_of};
@@ -44,6 +45,16 @@ impl Members {
         let addr = self.local.addr.ip();
         addr.is_unspecified()
             || self.local.has_learned_addr && addr.is_loopback() && !other.ip().is_loopback()
+    }
+
+    /// Returns whether an unsolicited JoinEcho counts as an observation of this node at `seen` (rule A6).
+    ///
+    /// A member sends the echo to the source address only if it considers this node live, or if this node has
+    /// omitted its address. Any other echo went to the advertised address, and `seen` may have been spoofed.
+    fn is_observation(&self, seen: SocketAddr, name: NameState) -> bool {
+        seen == self.local.addr
+            || matches!(name, NameState::Held(holder) if holder.state.is_live())
+            || self.local.unanswered_introductions > UNANSWERED_INTRODUCTIONS_MAX
     }
 
     /// Informs a joiner that its entry in the local table has a higher incarnation, or is Down or Left. The
@@ -352,7 +363,7 @@ impl Membership {
             // another echo, with a cookie for the advertised address.
             self.join_targets
                 .update(from, |join_target| join_target.awaits_join_echo |= join_target.uses_new_port);
-        } else if !was_asked || omitted_configured_addr {
+        } else if omitted_configured_addr || !was_asked && self.members.is_observation(seen, name) {
             self.on_observed_addr(source.sender, seen, cx);
         }
 
