@@ -115,7 +115,8 @@ impl Detector {
     /// interval ago.
     pub(in crate::membership) fn on_relay_due(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
         let now = cx.now;
-        let forget_at = cx.now + cx.config.membership.probe_interval;
+        // While acks are delayed, the target's ack may arrive after the normal interval (rule B27).
+        let forget_at = cx.now + cx.config.membership.probe_interval * cx.backoff;
         self.prober.relays.on_due(now, forget_at, |requester, seq| {
             send(requester.addr, requester.id, &[Nack { seq }.into()], cx);
         });
