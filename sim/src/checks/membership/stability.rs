@@ -27,11 +27,26 @@ pub(crate) struct Stability {
     down: BTreeMap<NodeId, BTreeMap<Index, Time>>,
     /// The time of the next scan of `down`. Scans are periodic, because each visits every pair of members.
     next_poll: Time,
+    /// Whether a scan follows the current event. Until all its notices are seen, `down` lags behind the node.
+    is_poll_due: bool,
 }
 
 /// The minimum time between two scans for members that have been considered Down for too long. A violation
 /// that is shorter than this may be missed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Returns the time since which two members have been in reach. If each has moved without the other learning
+/// its address, they are in reach only through a third member (rule B18).
+fn in_reach(observer: Index, subject: Index, cx: &CheckContext<'_>) -> Option<Time> {
+    let direct = cx.world.in_reach(observer, subject)?;
+    if cx.knows_address(observer, subject) || cx.knows_address(subject, observer) {
+        return Some(direct);
+    }
+
+    let is_third = |node: &Index| ![observer, subject].contains(node) && cx.world.joined(*node).is_some();
+    let through = |third| Some(cx.world.in_reach(observer, third)?.max(cx.world.in_reach(third, subject)?));
+    Some(direct.max(cx.world.indices().filter(is_third).filter_map(through).min()?))
+}
 
 impl Stability {
     fn on_return(&mut self, observer: Index, id: NodeId, cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -65,7 +80,7 @@ impl Stability {
             let Some(subject) = subject else { continue };
 
             let is_healthy = |observer: &Index| {
-                let reachable_since = cx.world.in_reach(*observer, subject);
+                let reachable_since = in_reach(*observer, subject, cx);
                 *observer != subject
                     && cx.world.joined(*observer).is_some()
                     && reachable_since.is_some_and(|reachable_since| {
@@ -76,7 +91,7 @@ impl Stability {
 
             let is_overdue = |observer: &Index| {
                 let since = down.get(observer).filter(|since| is_old(since));
-                let reachable_since = cx.world.in_reach(*observer, subject);
+                let reachable_since = in_reach(*observer, subject, cx);
                 since.zip(reachable_since).is_some_and(|(since, reachable_since)| {
                     let is_from_disturbance =
                         reachable_since > Time::ZERO && *since <= reachable_since + cx.bounds.doubt;
@@ -114,6 +129,10 @@ impl Check<CheckContext<'_>> for Stability {
             self.returns.retain(|(observer, _), _| *observer != node);
         }
 
+        if matches!(event, Happening::Handled { .. }) && core::mem::take(&mut self.is_poll_due) {
+            return self.check_majorities(cx);
+        }
+
         let Some((observer, change, member)) = change(event) else { return Ok(()) };
         let id = member.id;
         if change == MemberChange::Down {
@@ -128,11 +147,11 @@ impl Check<CheckContext<'_>> for Stability {
             self.returns.insert((observer, id), VecDeque::new());
         }
 
-        if cx.at < self.next_poll {
-            return Ok(());
+        if cx.at >= self.next_poll {
+            self.next_poll = cx.at + POLL_INTERVAL;
+            self.is_poll_due = true;
         }
-        self.next_poll = cx.at + POLL_INTERVAL;
-        self.check_majorities(cx)
+        Ok(())
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
