@@ -10,7 +10,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::wire::{cluster_tag, open};
-use bruit_core::{Admission, Command, Node, NodeId, Notice, Phase, Time};
+use bruit_core::{Admission, Command, Node, NodeId, Notice, Phase, Rejected, Time};
 
 use super::changes::Changes;
 use super::nodes::Nodes;
@@ -243,6 +243,13 @@ impl World {
                 }
             }
             Happening::Command { node, command } => self.on_command(at, node, command, nodes),
+            // A node that was told to leave rejects admission decisions, and keeps the earlier ones.
+            Happening::Answered { node, answer: Err(Rejected::Leaving | Rejected::Stopped) }
+                if !self.is_up(node) =>
+            {
+                self.admissions.revert(node);
+            }
+            Happening::Answered { .. } => self.admissions.confirm(),
             Happening::Notice { node, notice: Notice::AdmissionAsked { id } } => {
                 self.admissions.ask(node, *id);
             }
@@ -291,6 +298,8 @@ impl World {
 
     fn on_command(&mut self, at: Time, node: Index, command: &Command, nodes: &dyn Nodes) {
         match command {
+            // A node that has stopped permanently cannot join again.
+            Command::Join { .. } if self.histories[node.get()].ended.is_some() => {}
             Command::Join { .. } => {
                 let history = &mut self.histories[node.get()];
                 if history.left.take().is_some() {

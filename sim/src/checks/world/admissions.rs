@@ -23,6 +23,8 @@ pub(super) struct Admissions {
     current: BTreeMap<Index, Decisions>,
     /// The decisions in the latest snapshot of each id.
     saved: BTreeMap<NodeId, Decisions>,
+    /// The decisions before the command that a node is handling, if that command is a decision.
+    before_command: Option<Decisions>,
 }
 
 impl Admissions {
@@ -32,13 +34,28 @@ impl Admissions {
 
     pub(super) fn veto(&mut self, observer: Index, id: NodeId) {
         let decisions = self.current.entry(observer).or_default();
+        self.before_command = Some(decisions.clone());
         decisions.hidden.insert(id);
         decisions.vetoed.insert(id);
     }
 
     pub(super) fn accept(&mut self, observer: Index, id: NodeId) {
         if let Some(decisions) = self.current.get_mut(&observer) {
+            self.before_command = Some(decisions.clone());
             decisions.vetoed.remove(&id);
+        }
+    }
+
+    /// Keeps the decision in the current command, if it has one.
+    pub(super) fn confirm(&mut self) {
+        self.before_command = None;
+    }
+
+    /// Reverts the decision in the current command, if it has one. A decision counts from the command on,
+    /// because its notices precede the result.
+    pub(super) fn revert(&mut self, observer: Index) {
+        if let Some(before) = self.before_command.take() {
+            self.current.insert(observer, before);
         }
     }
 
