@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::quorum::Reason;
-use bruit_core::{Command, Node, NodeId, Notice, Time};
+use bruit_core::{Command, Node, NodeId, Notice, Phase, Time};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -84,6 +84,11 @@ impl Stopping {
         };
         if let Some(former) = former.filter(|former| Some(*former) != boot) {
             self.ended.insert((cx.world.id(node), former), cx.at);
+        }
+
+        // A leaving node can still reseed. Its new boot counts as ended, like the one that it replaces.
+        if let Some(leaving) = cx.node(node).filter(|node| node.phase() == Phase::Leaving) {
+            self.ended.entry((cx.world.id(node), leaving.boot())).or_insert(cx.at);
         }
 
         // A node that stops because its roster domain is inactive needs no stop notice. A quorum state notice
