@@ -15,9 +15,10 @@ mod tests;
 
 use core::cell::RefCell;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use bruit_core::{Config, ElectionMode, Node, Time};
+use bruit_core::{Config, ElectionMode, Node, Notice, Time};
 
 use super::Plan;
 use crate::base::{Index, names::print_group};
@@ -52,6 +53,8 @@ struct State {
     busy_at: Option<Time>,
     /// The check that covers that message, and its sender.
     busy_with: Option<(&'static str, Index)>,
+    /// The processes that have reached another member since they last started or left.
+    in_contact: BTreeSet<Index>,
     required: Vec<Part>,
     served: Vec<Part>,
     has_left_members_out: bool,
@@ -65,6 +68,7 @@ impl Oracle {
             results: Results::default(),
             busy_at: None,
             busy_with: None,
+            in_contact: BTreeSet::new(),
             required: Vec::new(),
             served: Vec::new(),
             has_left_members_out: false,
@@ -120,6 +124,14 @@ impl Oracle {
                 if group.members.is_empty() {
                     return Ok(());
                 }
+                // A process that starts after all others have gone waits for its seeds. Only a forced roster
+                // ends that wait, so without leases it cannot broadcast.
+                group.is_stranded =
+                    matches!(&disks.0[..], [only] if !self.state.borrow().in_contact.contains(&only.index));
+                if group.is_stranded && !group.needs_voters {
+                    requests.waive(Part::Broadcast);
+                }
+
                 operator.repair(sim, &group, &disks)?;
                 requests.submit(sim, &group.members)?;
             }
@@ -211,8 +223,17 @@ impl Oracle {
 }
 
 impl Check<Cluster<Node>> for Oracle {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few trace events concern the oracle")]
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
         let state = &mut *self.state.borrow_mut();
+        match *happening {
+            Happening::Notice { node, notice: Notice::Joined { .. } } => _ = state.in_contact.insert(node),
+            Happening::Crashed { node } | Happening::Notice { node, notice: Notice::Departed { .. } } => {
+                state.in_contact.remove(&node);
+            }
+            _ => {}
+        }
+
         if !state.required.is_empty() {
             state.results.observe(happening);
         }

@@ -17,6 +17,8 @@ pub(super) struct Group<'a> {
     pub(super) needs_replicas: bool,
     pub(super) members: Vec<Index>,
     pub(super) has_all_members: bool,
+    /// Whether only one process remains, and has reached no other member since it started.
+    pub(super) is_stranded: bool,
 }
 
 impl<'a> Group<'a> {
@@ -27,6 +29,7 @@ impl<'a> Group<'a> {
             needs_replicas: parts.contains(&Part::Register),
             members: Vec::new(),
             has_all_members: false,
+            is_stranded: false,
         }
     }
 

@@ -119,6 +119,10 @@ impl Requests {
         self.unserved.first().copied()
     }
 
+    pub(super) fn waive(&mut self, part: Part) {
+        self.unserved.retain(|unserved| *unserved != part);
+    }
+
     /// Submits each request that is neither served nor pending.
     pub(super) fn submit(&mut self, sim: &mut Sim<Node>, members: &[Index]) -> Result<(), Violation> {
         let has_kv = |member: &Index| sim.cluster().node(*member).is_some_and(|node| node.kv().is_kept());
