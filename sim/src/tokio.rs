@@ -42,6 +42,7 @@ mod logs;
 mod machine;
 mod process;
 mod target;
+mod warnings;
 mod watchdog;
 
 use core::fmt;

@@ -50,7 +50,6 @@ use node_cell::NodeCell;
 use queries::QueryReaders;
 use recorder::Recorder;
 use registers::RegisterCallers;
-pub(crate) use requests::REQUEST_QUEUE_MAX;
 use requests::Requests;
 pub use settings::{Settings, Started};
 use setup::Lookup;

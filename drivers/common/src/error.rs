@@ -7,13 +7,21 @@ use std::net::SocketAddr;
 
 use bruit_core::{ConfigError, KeyringError, Rejected};
 
-use crate::driver::REQUEST_QUEUE_MAX;
 use crate::journal::JournalError;
 use crate::keyring::KeyFileError;
 use crate::names::BadSeed;
 use crate::register_call::RegisterError;
 use crate::state::StateError;
 use crate::text::harmless;
+
+/// The maximum number of requests that wait to be sent.
+pub(crate) const REQUEST_QUEUE_MAX: usize = 1_024;
+
+/// Formats an error with all its sources.
+pub(crate) fn with_sources(error: &dyn Error) -> String {
+    let sources = std::iter::successors(error.source(), |error| (*error).source());
+    sources.fold(error.to_string(), |text, source| format!("{text}: {source}"))
+}
 
 /// Implements `Debug` for an error enum as the variant name, the `Display` text and the chain of sources. An
 /// application prints this form when its `main` returns the error.

@@ -21,6 +21,7 @@
 mod basic_setup;
 mod custom;
 mod env;
+mod env_choices;
 mod gso;
 mod handle;
 mod lock;

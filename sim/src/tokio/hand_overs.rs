@@ -10,7 +10,7 @@ use bruit_core::text::quoted;
 use bruit_core::{Notice, Time};
 
 use super::process::Service;
-use super::target::Warnings;
+use super::warnings::Warnings;
 use crate::base::Index;
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::{DropReason, Fate};

@@ -18,7 +18,7 @@ use super::executor::{Executor, Main};
 use super::host::Host;
 use super::logs::CURRENT_STEP;
 use super::machine::{Machine, NodeState, Output, Signal, lock};
-use super::target::Warnings;
+use super::warnings::Warnings;
 use super::watchdog::{CurrentStep, Step};
 use crate::base::{Index, Purpose, Random, hash_bytes, panics};
 use crate::kernel::{Check, Cluster, Happening, SharedState, Violation};

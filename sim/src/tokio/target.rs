@@ -3,19 +3,18 @@
 //! Nothing here is generic, so the simulator is compiled with this crate, and not with each test.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use super::environment::HostSettings;
 use super::hand_overs::HandOvers;
 use super::logs;
 use super::machine::lock;
 use super::process::{NewMain, NoServiceFails, Service, World};
+use super::warnings::Warnings;
 use super::watchdog::Watchdog;
 use crate::checks::timeline::Line;
 use crate::faults::{Kind, Plan, app};
 use crate::kernel::{SharedState, Sim, Violation};
-use crate::testing::failure::warn;
 use crate::testing::options::Options;
 use crate::testing::run::{Runner, Target};
 use crate::testing::{DEPLOYMENT_FAULTS, FAULTS, Failure};
@@ -24,25 +23,6 @@ use crate::testing::{DEPLOYMENT_FAULTS, FAULTS, Failure};
 const OPTIONAL_FAULTS: &[Kind] = &[Kind::Damage, Kind::Amnesia];
 
 type NewState = Arc<dyn Fn() -> SharedState + Send + Sync>;
-
-/// The problems that fail no run. For each kind, it keeps the first warning of the lowest seed.
-#[derive(Debug, Default)]
-pub(super) struct Warnings(Mutex<BTreeMap<&'static str, (u64, String)>>);
-
-impl Warnings {
-    pub(super) fn add(&self, kind: &'static str, seed: u64, text: String) {
-        let mut warnings = lock(&self.0);
-        if warnings.get(kind).is_none_or(|(first, _)| seed < *first) {
-            warnings.insert(kind, (seed, text));
-        }
-    }
-
-    fn print(&self) {
-        for (seed, text) in lock(&self.0).values() {
-            warn(&format!("seed {seed}: {text}"));
-        }
-    }
-}
 
 #[derive(Clone)]
 pub(super) struct ServiceTest {

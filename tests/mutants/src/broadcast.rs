@@ -3,7 +3,6 @@
 use super::{By, Mutant};
 
 const DELIVERY: &str = "core/src/broadcast/delivery.rs";
-const LINKS: &str = "core/src/broadcast/relay/links.rs";
 const EVICTION: &str = "core/src/broadcast/log/eviction.rs";
 const LOG: &str = "core/src/broadcast/log.rs";
 const RELAY: &str = "core/src/broadcast/relay.rs";

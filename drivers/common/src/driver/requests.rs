@@ -14,11 +14,9 @@ use bruit_core::{Answer, Command, Event, MessageId, NodeId, Notice, Outbox, Quer
 use super::Driver;
 use super::inbox::{self, FAILED_PREFIX, QUERY_NAME};
 use crate::clock::Clock;
-use crate::error::RequestError;
+use crate::error::{REQUEST_QUEUE_MAX, RequestError};
 use crate::oneshot::{Call, ResultSender};
 
-/// The maximum number of requests that wait to be sent.
-pub(crate) const REQUEST_QUEUE_MAX: usize = 1_024;
 /// The maximum number of requests in flight to one member, so that a failed owner cannot take all slots.
 const IN_FLIGHT_PER_OWNER_MAX: usize = QUERIES_MAX / 2;
 /// How often waiting requests look for an owner. This reads only local state.

@@ -9,7 +9,7 @@ use bruit_core::{Config, ExtendedConfig};
 use crate::driver::Settings;
 use crate::error::StartError;
 use crate::runtime::{Runtime, Socket};
-use crate::udp::env::EnvChoices;
+use crate::udp::env_choices::EnvChoices;
 use crate::udp::multicast::Multicast;
 use crate::udp::setup::{NodeSetup, Opened};
 

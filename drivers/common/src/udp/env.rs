@@ -8,9 +8,10 @@ use std::path::PathBuf;
 use bruit_core::limits::ZONE_BYTES_MAX;
 use bruit_core::{Config, ElectionMode, NodeId, Phase};
 
+use super::env_choices::EnvChoices;
 use super::{Interface, Multicast, NodeSetup, Setup};
 use crate::driver::Driver;
-use crate::error::StartError;
+use crate::error::{StartError, with_sources};
 use crate::journal::JournalSettings;
 use crate::keyring::Keys;
 use crate::names::split_list;
@@ -104,16 +105,6 @@ impl EnvSetup {
         let gso = Some(!variables.switch("BRUIT_NO_GSO")?);
         Ok(Self { setup, keys: variables.keys()?, voters, new_cluster: Some(is_dev), gso })
     }
-}
-
-/// What the environment has chosen, but the builder's setters could otherwise undo or invalidate.
-#[derive(Clone, Debug, Default)]
-pub(super) struct EnvChoices {
-    /// Whether the name follows from the state directory or the address.
-    derives_name: bool,
-    /// The random name of the cluster, if `BRUIT_DEV` is set.
-    dev_cluster: Option<String>,
-    confirm_roster: bool,
 }
 
 impl NodeSetup {
@@ -228,12 +219,6 @@ impl Variables<'_> {
         keys.read().map_err(|error| invalid(FILE_VARIABLE, with_sources(&error)))?;
         Ok(Some(keys))
     }
-}
-
-/// Formats an error with all its sources.
-pub(super) fn with_sources(error: &dyn std::error::Error) -> String {
-    let sources = std::iter::successors(error.source(), |error| error.source());
-    sources.fold(error.to_string(), |text, source| format!("{text}: {source}"))
 }
 
 fn config(variables: &Variables<'_>) -> Result<Config, StartError> {

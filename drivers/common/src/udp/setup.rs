@@ -14,7 +14,7 @@ use crate::names::{BadSeed, Seed, look_up};
 use crate::notices::Notices;
 use crate::options::full_bind_address;
 use crate::runtime::{Runtime, Socket, look_up as look_up_in};
-use crate::udp::env::EnvChoices;
+use crate::udp::env_choices::EnvChoices;
 use crate::udp::multicast::Multicast;
 use crate::udp::shared::{Shared, WakeUp};
 use crate::udp::socket::{NodeSocket, canonical};

@@ -3,8 +3,8 @@
 use std::any::Any;
 use std::error::Error;
 
-use super::env::with_sources;
 use super::shared::{Shared, WakeUp};
+use crate::error::with_sources;
 use crate::text::harmless;
 
 /// The result of the task of a shard or a singleton. `?` converts any error into it.
