@@ -81,6 +81,9 @@ pub(super) struct Log {
 struct Origin {
     /// The epochs, in ascending order. Only an origin that has restarted has two.
     epochs: SmallVec<[Epoch; 1]>,
+    /// The marks of up to two closed epochs, in ascending order. Peers still have these epochs open if they
+    /// do not know the later ones, which only this node's disk has recorded (rule C3).
+    closed: Vec<Epoch>,
     /// The bytes that the payloads take in the cache.
     bytes: usize,
 }
@@ -193,10 +196,16 @@ impl Log {
         self.origins.get(origin).map_or(&[], |known| &known.epochs)
     }
 
-    /// Returns the epochs of an origin that may be announced to peers: those that have messages and are not
-    /// ahead of the origin's member record.
+    /// Returns the epochs of an origin that may be announced to peers: the last two that have messages and
+    /// are not ahead of the origin's member record.
     pub(super) fn published(&self, origin: NodeId) -> impl Iterator<Item = &Epoch> {
-        self.epochs(origin).iter().filter(|epoch| epoch.published && epoch.seen.top() > 0)
+        let known = self.origins.get(origin);
+        let open = known.map_or(&[][..], |known| &known.epochs);
+        let closed = known.map_or(&[][..], |known| &known.closed);
+
+        let unpublished = open.iter().filter(|epoch| !epoch.published).count();
+        let substitutes = &closed[closed.len().saturating_sub(unpublished)..];
+        substitutes.iter().chain(open.iter().filter(|epoch| epoch.published && epoch.seen.top() > 0))
     }
 
     /// One open epoch of an origin; `None` if it is not open.
@@ -308,7 +317,11 @@ impl Log {
         if (origin, epoch) == (self.me, self.epoch) && top > self.seq {
             self.events.push_back(Event::EpochUsed);
         }
-        if self.is_local(origin, epoch) || !self.open(origin, epoch, cx) {
+        if self.is_local(origin, epoch) {
+            return false;
+        }
+        if !self.open(origin, epoch, cx) {
+            self.learn_closed(id, age, cx);
             return false;
         }
 
@@ -340,6 +353,30 @@ impl Log {
         }
 
         self.get(origin, epoch).is_some_and(|known| !known.seen.missing().is_empty())
+    }
+
+    /// Records the mark of a closed epoch, if peers do not know the epochs that have closed it. Its messages
+    /// are not requested, because an earlier boot may have delivered them.
+    fn learn_closed(&mut self, id: MessageId, age: Duration, cx: &Ctx<'_>) {
+        let MessageId { origin, epoch, seq: top } = id;
+        if top == 0 || self.epoch_above_record(origin).is_none_or(|latest| latest <= epoch) {
+            return;
+        }
+
+        let closed = &mut self.origins.get_or_default(origin).closed;
+        let mut mark = Epoch::new(epoch, Seen::new(top), top);
+        mark.ages.record(top, age, cx.now, &cx.config.broadcast);
+        match closed.binary_search_by_key(&epoch, |known| known.epoch) {
+            Ok(index) if closed[index].seen.top() < top => closed[index] = mark,
+            Ok(_) => return,
+            Err(0) if closed.len() == 2 => return,
+            Err(index) => closed.insert(index, mark),
+        }
+
+        if closed.len() > 2 {
+            closed.remove(0);
+        }
+        self.events.push_back(Event::OriginUpdated(origin));
     }
 
     /// Records that the messages up to `before` predate this node's join (rule C4). Their loss is not
@@ -437,7 +474,7 @@ impl Log {
         self.disk.mark_dirty();
 
         let known = self.origins.get_mut(id.origin);
-        let known = known.map(|Origin { epochs, bytes }| (find_epoch(epochs, id.epoch), bytes));
+        let known = known.map(|Origin { epochs, bytes, .. }| (find_epoch(epochs, id.epoch), bytes));
         if let Some((Some(epoch), bytes)) = known {
             epoch.insert(id.seq, handle);
             *bytes += cost;
@@ -652,8 +689,10 @@ impl Log {
         for epoch in epochs {
             self.close_epoch(origin, epoch, cx);
         }
-        for known in &mut self.origins.get_or_default(origin).epochs {
-            known.published = false;
+        let known = self.origins.get_or_default(origin);
+        known.closed = Vec::new();
+        for epoch in &mut known.epochs {
+            epoch.published = false;
         }
 
         if !self.absent.contains(&origin) {
