@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use bruit_core::{
     MemberState, MessageId, NodeId, Notice, Time,
-    broadcast::{Mark, Order},
+    broadcast::{Mark, Order, PersistSeen},
 };
 
 use crate::base::Index;
@@ -111,9 +111,11 @@ impl Gaps {
         let is_later = |mark: &&Mark| mark.origin == id.origin && mark.epoch > id.epoch;
         let marks = cx.nodes.marks(node);
         // If the node restored its record of deliveries from disk, per-origin order also covers its earlier
-        // boots.
+        // boots. It also covers messages whose delivery only waits for a failing disk.
+        let awaits_disk = cx.config.broadcast.persist_seen == PersistSeen::BeforeDelivery
+            && cx.world.changes.failing_disks.contains(&node);
         let had_later_epoch = cx.config.broadcast.order == Order::Origin
-            && cx.messages.receiver(node).restored_at().is_some()
+            && (cx.messages.receiver(node).restored_at().is_some() || awaits_disk)
             && marks.iter().filter(is_later).any(|mark| mark.contiguous > 0);
         if had_later_epoch || marks.iter().filter(is_later).count() >= EPOCHS_OPEN {
             return false;
