@@ -7,6 +7,7 @@ use super::log::{Event, InsertResult};
 use super::{Broadcast, Received, Timer, relay, repair};
 use crate::api::action::Notice;
 use crate::base::id::{Incarnation, MemberState, NodeId, Slot};
+use crate::base::limits::FRAGMENT_BYTES;
 use crate::config::{FirstPhase, PersistSeen};
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
@@ -62,6 +63,9 @@ impl Broadcast {
             Content::Offer => self.on_offer(from, id, task, peers, cx),
             Content::Whole(item) => self.on_received(&Received { from, id, hops, task, item }, peers, cx),
             Content::Piece(fragment) => {
+                if fragment.bytes.len() == FRAGMENT_BYTES {
+                    self.repair.on_full_fragment(from.id, cx.now);
+                }
                 let whole = self.log.reassembly.add(id, &fragment, cx.now);
 
                 // A store payload that is addressed only to this node is a response to this node's request.

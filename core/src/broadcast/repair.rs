@@ -57,6 +57,8 @@ const QUEUED_ATTEMPTS_MAX: u8 = 8;
 pub(super) struct Repairs {
     /// The epochs that have missing messages.
     schedules: BTreeMap<(NodeId, u64), RequestSchedule>,
+    /// The members that have offered polled messages, and when a full fragment last arrived from each.
+    offering: BTreeMap<NodeId, Option<Time>>,
     pub(super) marks: Comparison,
     /// The number of members that this node has asked for the messages that predate its join.
     history_requests: usize,
@@ -112,6 +114,7 @@ impl Repairs {
     pub(super) fn new() -> Self {
         Self {
             schedules: BTreeMap::new(),
+            offering: BTreeMap::new(),
             marks: Comparison::new(MARKS),
             history_requests: 0,
             history_requests_max: HISTORY_PEERS,
@@ -186,6 +189,13 @@ impl Repairs {
         }
     }
 
+    /// Records a full fragment of any payload, which shows that the sender's long datagrams arrive.
+    pub(super) fn on_full_fragment(&mut self, from: NodeId, now: Time) {
+        if let Some(fragment_at) = self.offering.get_mut(&from) {
+            *fragment_at = Some(now);
+        }
+    }
+
     /// Postpones the next request if this message or fragment shows that the missing ones are on their
     /// way (rule C17).
     pub(super) fn postpone_request_if_in_flight(
@@ -233,6 +243,7 @@ impl Repairs {
         for (to, runs) in requests {
             request(to, &runs, bcx);
         }
+        self.offering.retain(|id, _| !self.schedules.is_empty() && bcx.peers.receiver(*id).is_some());
 
         let next = self.schedules.values().map(|schedule| schedule.due).min();
         if let Some(next) = next.filter(|next| *next < Time::MAX) {
@@ -468,6 +479,10 @@ impl Repairs {
             if !has_missing(state) {
                 schedule.patience.on_progress(from);
             } else if let Some(poll) = &mut schedule.poll {
+                if let Some(fragment_at) = *self.offering.entry(from).or_default() {
+                    schedule.patience.on_queued(from, fragment_at);
+                }
+
                 // The offer of a member that never delivers counts as no response.
                 if schedule.patience.has_ended(from, bcx.cx.config.broadcast.lost_after, now) {
                     poll.known = poll.known.max(state.top);

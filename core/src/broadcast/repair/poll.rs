@@ -18,6 +18,11 @@ const POLL_ATTEMPTS: u8 = 12;
 /// The shortest wait for a member that keeps sending. Its response may be queued behind a rate limit.
 const PATIENCE_MIN: Duration = Duration::from_secs(30);
 
+/// The wait is this many times as long for a member whose response is queued behind other data.
+const QUEUED_PATIENCE_FACTOR: u32 = 4;
+/// The longest pause between the fragments of a member whose send queue counts as draining.
+const FRAGMENT_PAUSE_MAX: Duration = Duration::from_secs(5);
+
 /// The last attempt to find messages that have been missing for `lost_after`: members are asked one by one
 /// before the messages are declared lost.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -96,11 +101,13 @@ pub(super) struct Patience(BTreeMap<NodeId, FruitlessPolls>);
 struct FruitlessPolls {
     since: Time,
     count: u8,
+    /// Until this time, the member's response is probably queued behind data that is arriving.
+    queued_until: Time,
 }
 
 impl Patience {
     pub(super) fn on_polled(&mut self, id: NodeId, now: Time) {
-        let polls = self.0.entry(id).or_insert(FruitlessPolls { since: now, count: 0 });
+        let polls = self.0.entry(id).or_insert(FruitlessPolls { since: now, count: 0, queued_until: now });
         polls.count = polls.count.saturating_add(1);
     }
 
@@ -109,10 +116,19 @@ impl Patience {
         self.0.remove(&id);
     }
 
+    /// Records that a member offers the messages, and that a full fragment of any payload has arrived from it
+    /// at `fragment_at`. The link then works in both directions, and carries long datagrams.
+    pub(super) fn on_queued(&mut self, id: NodeId, fragment_at: Time) {
+        if let Some(polls) = self.0.get_mut(&id) {
+            polls.queued_until = fragment_at + FRAGMENT_PAUSE_MAX;
+        }
+    }
+
     /// Whether a member has been polled in vain for so long that it counts as unreachable.
     pub(super) fn has_ended(&self, id: NodeId, lost_after: Duration, now: Time) -> bool {
         self.0.get(&id).is_some_and(|polls| {
-            polls.count >= POLL_ATTEMPTS && now.since(polls.since) >= lost_after.max(PATIENCE_MIN)
+            let factor = if now < polls.queued_until { QUEUED_PATIENCE_FACTOR } else { 1 };
+            polls.count >= POLL_ATTEMPTS && now.since(polls.since) >= lost_after.max(PATIENCE_MIN) * factor
         })
     }
 }
