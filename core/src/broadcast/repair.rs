@@ -344,7 +344,12 @@ impl Repairs {
         schedule.attempts = schedule.attempts.saturating_add(1);
         schedule.requested_from = to;
         schedule.expected = runs.iter().map(|run| run.last - run.first + 1).sum();
-        schedule.due = now + retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);
+
+        // An unlimited backoff would let each silent member prolong a poll by minutes, and with per-origin
+        // order hold back all later messages.
+        let delay = retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);
+        let limit = |poll: &Poll| poll.interval_max(settings.lost_after).max(round_trip_timeout(bcx));
+        schedule.due = now + schedule.poll.as_ref().map_or(delay, |poll| delay.min(limit(poll)));
         to.map(|to| (to, runs))
     }
 
@@ -592,10 +597,15 @@ pub(super) fn on_order_due(bcx: &mut BroadcastCtx<'_, '_>) {
     }
 }
 
-/// Returns the timeout of a request: `request_timeout`, but at least the round trip measured by probes.
+/// Returns `request_timeout`, but at least the round trip measured by probes.
+fn round_trip_timeout(bcx: &BroadcastCtx<'_, '_>) -> Duration {
+    bcx.settings().request_timeout.max(bcx.peers.timeout().unwrap_or_default())
+}
+
+/// Returns the timeout of a request, which grows while acks arrive late (rule B27).
 fn response_timeout(bcx: &BroadcastCtx<'_, '_>) -> Duration {
     let settings = bcx.settings();
-    let measured = settings.request_timeout.max(bcx.peers.timeout().unwrap_or_default()) * bcx.cx.backoff;
+    let measured = round_trip_timeout(bcx) * bcx.cx.backoff;
     measured.min(settings.lost_after).max(settings.request_timeout)
 }
 

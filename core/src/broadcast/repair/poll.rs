@@ -65,6 +65,13 @@ impl Poll {
         self.attempts.keys().copied().filter(|id| !self.responded.contains(id))
     }
 
+    /// Returns the longest interval between requests with which all silent members get their attempts before
+    /// the [`Patience`] ends.
+    pub(super) fn interval_max(&self, lost_after: Duration) -> Duration {
+        let silent = u32::try_from(self.silent().count()).unwrap_or(u32::MAX).max(1);
+        lost_after.max(PATIENCE_MIN) / u32::from(POLL_ATTEMPTS) / silent
+    }
+
     /// Records the response of a polled member.
     pub(super) fn on_response(&mut self, by: NodeId, state: &State) {
         if !self.responded.contains(&by) {
