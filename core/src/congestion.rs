@@ -408,6 +408,7 @@ impl Path {
         let acknowledged = marker.position.bytes.saturating_sub(self.passed.bytes);
         let (lost, last_lost) = self.detect_loss(index, sample, now);
         self.black_hole.on_echoed(marker.size);
+        self.limit.lift_after_outage(marker.size, lost, self.sent.bytes, now);
 
         let echoed = u32::from(marker.size != DatagramSize::Tiny);
         let feedback =

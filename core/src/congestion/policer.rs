@@ -11,6 +11,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::mtu::DatagramSize;
 use super::rate_of;
 use crate::base::time::Time;
 
@@ -27,6 +28,10 @@ const LIMITED: Threshold = Threshold { percent: 18, markers: 6 };
 
 /// The number of consecutive lost markers that count. A longer run is an outage or a burst.
 const RUN_MAX: u32 = 2;
+
+/// A policer passes some data. A run of this many lost markers that lasts this long is therefore an outage.
+const OUTAGE_MARKERS: u32 = 12;
+const OUTAGE_MIN: Duration = Duration::from_secs(2);
 
 /// A loss of this size is heavy even in long runs, provided that there are several.
 const OVERWHELMING: Threshold = Threshold { percent: 50, markers: 12 };
@@ -109,6 +114,9 @@ pub(super) struct RateLimit {
     limit: Option<Limit>,
     interval: Interval,
     last_echo_at: Time,
+    /// When a marker last arrived together with data, and the number of markers that were lost since.
+    data_arrived_at: Time,
+    lost_in_a_row: u32,
     /// The loss that does not depend on the rate, until when it applies, and for how long it was assumed.
     random_percent: u32,
     random_until: Time,
@@ -147,6 +155,24 @@ impl RateLimit {
     fn exceeds(&self, threshold: Threshold, lost: u32) -> bool {
         let percent = self.random_percent + (100 - self.random_percent) * threshold.percent / 100;
         lost >= threshold.markers && lost * 100 >= (self.interval.echoed + lost) * percent
+    }
+
+    /// Lifts the limit when data arrives after an outage. Tiny datagrams can pass while all data is lost, so
+    /// the member need not have counted as unreachable. `size` belongs to the echoed marker.
+    pub(super) fn lift_after_outage(&mut self, size: DatagramSize, lost: u32, sent: u64, now: Time) {
+        self.lost_in_a_row = self.lost_in_a_row.saturating_add(lost);
+        if !matches!(size, DatagramSize::Short | DatagramSize::Long) {
+            return;
+        }
+
+        let was_outage =
+            self.lost_in_a_row >= OUTAGE_MARKERS && now.since(self.data_arrived_at) >= OUTAGE_MIN;
+        if was_outage && self.is_active() {
+            self.limit = None;
+            self.restart(sent);
+        }
+        self.data_arrived_at = now;
+        self.lost_in_a_row = 0;
     }
 
     /// Handles an echo, and returns the limit if it was lowered. `sent` is the current send position.
