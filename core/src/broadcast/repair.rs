@@ -57,6 +57,8 @@ const QUEUED_ATTEMPTS_MAX: u8 = 8;
 pub(super) struct Repairs {
     /// The epochs that have missing messages.
     schedules: BTreeMap<(NodeId, u64), RequestSchedule>,
+    /// The members that have offered polled messages, and when a full fragment last arrived from each.
+    offering: BTreeMap<NodeId, Option<Time>>,
     pub(super) marks: Comparison,
     /// The number of members that this node has asked for the messages that predate its join.
     history_requests: usize,
@@ -112,6 +114,7 @@ impl Repairs {
     pub(super) fn new() -> Self {
         Self {
             schedules: BTreeMap::new(),
+            offering: BTreeMap::new(),
             marks: Comparison::new(MARKS),
             history_requests: 0,
             history_requests_max: HISTORY_PEERS,
@@ -186,6 +189,13 @@ impl Repairs {
         }
     }
 
+    /// Records a full fragment of any payload, which shows that the sender's long datagrams arrive.
+    pub(super) fn on_full_fragment(&mut self, from: NodeId, now: Time) {
+        if let Some(fragment_at) = self.offering.get_mut(&from) {
+            *fragment_at = Some(now);
+        }
+    }
+
     /// Postpones the next request if this message or fragment shows that the missing ones are on their
     /// way (rule C17).
     pub(super) fn postpone_request_if_in_flight(
@@ -233,6 +243,7 @@ impl Repairs {
         for (to, runs) in requests {
             request(to, &runs, bcx);
         }
+        self.offering.retain(|id, _| !self.schedules.is_empty() && bcx.peers.receiver(*id).is_some());
 
         let next = self.schedules.values().map(|schedule| schedule.due).min();
         if let Some(next) = next.filter(|next| *next < Time::MAX) {
@@ -333,7 +344,12 @@ impl Repairs {
         schedule.attempts = schedule.attempts.saturating_add(1);
         schedule.requested_from = to;
         schedule.expected = runs.iter().map(|run| run.last - run.first + 1).sum();
-        schedule.due = now + retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);
+
+        // An unlimited backoff would let each silent member prolong a poll by minutes, and with per-origin
+        // order hold back all later messages.
+        let delay = retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);
+        let limit = |poll: &Poll| poll.interval_max(settings.lost_after).max(round_trip_timeout(bcx));
+        schedule.due = now + schedule.poll.as_ref().map_or(delay, |poll| delay.min(limit(poll)));
         to.map(|to| (to, runs))
     }
 
@@ -468,6 +484,10 @@ impl Repairs {
             if !has_missing(state) {
                 schedule.patience.on_progress(from);
             } else if let Some(poll) = &mut schedule.poll {
+                if let Some(fragment_at) = *self.offering.entry(from).or_default() {
+                    schedule.patience.on_queued(from, fragment_at);
+                }
+
                 // The offer of a member that never delivers counts as no response.
                 if schedule.patience.has_ended(from, bcx.cx.config.broadcast.lost_after, now) {
                     poll.known = poll.known.max(state.top);
@@ -577,10 +597,15 @@ pub(super) fn on_order_due(bcx: &mut BroadcastCtx<'_, '_>) {
     }
 }
 
-/// Returns the timeout of a request: `request_timeout`, but at least the round trip measured by probes.
+/// Returns `request_timeout`, but at least the round trip measured by probes.
+fn round_trip_timeout(bcx: &BroadcastCtx<'_, '_>) -> Duration {
+    bcx.settings().request_timeout.max(bcx.peers.timeout().unwrap_or_default())
+}
+
+/// Returns the timeout of a request, which grows while acks arrive late (rule B27).
 fn response_timeout(bcx: &BroadcastCtx<'_, '_>) -> Duration {
     let settings = bcx.settings();
-    let measured = settings.request_timeout.max(bcx.peers.timeout().unwrap_or_default()) * bcx.cx.backoff;
+    let measured = round_trip_timeout(bcx) * bcx.cx.backoff;
     measured.min(settings.lost_after).max(settings.request_timeout)
 }
 
