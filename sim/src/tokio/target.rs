@@ -3,12 +3,11 @@
 //! Nothing here is generic, so the simulator is compiled with this crate, and not with each test.
 
 use core::time::Duration;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use super::environment::HostSettings;
 use super::hand_overs::HandOvers;
 use super::logs;
-use super::machine::lock;
 use super::process::{NewMain, NoServiceFails, Service, World};
 use super::warnings::Warnings;
 use super::watchdog::Watchdog;
