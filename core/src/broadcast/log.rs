@@ -62,6 +62,9 @@ pub(super) struct Log {
     /// An upper bound on the time for which the node's clock has been suspended since the join.
     suspended_for: Duration,
     origins: ByMember<Origin>,
+    /// The marks of up to two closed epochs of an origin, in ascending order. Peers still have these epochs open
+    /// if they do not know the later ones, which only this node's disk has recorded (rule C3).
+    closed: BTreeMap<NodeId, Vec<Epoch>>,
     /// Origins that are not members, because they have expired or are only known from disk. Their seen sets
     /// are kept to prevent duplicate deliveries when they return.
     absent: VecDeque<NodeId>,
@@ -81,9 +84,6 @@ pub(super) struct Log {
 struct Origin {
     /// The epochs, in ascending order. Only an origin that has restarted has two.
     epochs: SmallVec<[Epoch; 1]>,
-    /// The marks of up to two closed epochs, in ascending order. Peers still have these epochs open if they
-    /// do not know the later ones, which only this node's disk has recorded (rule C3).
-    closed: Vec<Epoch>,
     /// The bytes that the payloads take in the cache.
     bytes: usize,
 }
@@ -128,6 +128,7 @@ impl Log {
             joined: Time::ZERO,
             suspended_for: Duration::ZERO,
             origins: ByMember::default(),
+            closed: BTreeMap::new(),
             absent: VecDeque::new(),
             largest: (me, 0),
             needed: BTreeMap::new(),
@@ -199,9 +200,8 @@ impl Log {
     /// Returns the epochs of an origin that may be announced to peers: the last two that have messages and
     /// are not ahead of the origin's member record.
     pub(super) fn published(&self, origin: NodeId) -> impl Iterator<Item = &Epoch> {
-        let known = self.origins.get(origin);
-        let open = known.map_or(&[][..], |known| &known.epochs);
-        let closed = known.map_or(&[][..], |known| &known.closed);
+        let open = self.epochs(origin);
+        let closed = self.closed.get(&origin).map_or(&[][..], Vec::as_slice);
 
         let unpublished = open.iter().filter(|epoch| !epoch.published).count();
         let substitutes = &closed[closed.len().saturating_sub(unpublished)..];
@@ -363,7 +363,7 @@ impl Log {
             return;
         }
 
-        let closed = &mut self.origins.get_or_default(origin).closed;
+        let closed = self.closed.entry(origin).or_default();
         let mut mark = Epoch::new(epoch, Seen::new(top), top);
         mark.ages.record(top, age, cx.now, &cx.config.broadcast);
         match closed.binary_search_by_key(&epoch, |known| known.epoch) {
@@ -474,7 +474,7 @@ impl Log {
         self.disk.mark_dirty();
 
         let known = self.origins.get_mut(id.origin);
-        let known = known.map(|Origin { epochs, bytes, .. }| (find_epoch(epochs, id.epoch), bytes));
+        let known = known.map(|Origin { epochs, bytes }| (find_epoch(epochs, id.epoch), bytes));
         if let Some((Some(epoch), bytes)) = known {
             epoch.insert(id.seq, handle);
             *bytes += cost;
@@ -689,10 +689,9 @@ impl Log {
         for epoch in epochs {
             self.close_epoch(origin, epoch, cx);
         }
-        let known = self.origins.get_or_default(origin);
-        known.closed = Vec::new();
-        for epoch in &mut known.epochs {
-            epoch.published = false;
+        self.closed.remove(&origin);
+        for known in &mut self.origins.get_or_default(origin).epochs {
+            known.published = false;
         }
 
         if !self.absent.contains(&origin) {
