@@ -401,7 +401,11 @@ impl Driver {
     fn push(&mut self, notice: DriverNotice) {
         self.notices_sent += 1;
         self.monitoring.warnings.record(&notice, || self.clock.now());
-        self.log.push(&notice, &self.node, &self.monitoring.name);
+        if self.is_leaving() || self.node.phase() == Phase::Leaving {
+            self.log.push_while_leaving(&notice, &self.node, &self.monitoring.name);
+        } else {
+            self.log.push(&notice, &self.node, &self.monitoring.name);
+        }
         self.notices_missed += self.readers.push(notice);
         self.on_status_change();
     }

@@ -95,7 +95,8 @@ pub enum RequestError {
     Rejected(Rejected),
     /// The owner's task has responded with this failure.
     Failed(String),
-    /// **The request may have been handled.** The owner has failed, was too slow, or dropped the request.
+    /// **The request may have been handled.** The owner has failed, was too slow, or dropped the request, or
+    /// this member has left.
     Unknown,
     /// The request or the response is not valid JSON for its type.
     Json(String),
@@ -114,8 +115,8 @@ impl fmt::Display for RequestError {
             Self::Rejected(rejected) => write!(f, "{rejected}"),
             Self::Failed(reason) => write!(f, "request failed at the owner: {}", harmless(reason)),
             Self::Unknown => f.write_str(
-                "outcome unknown: the owner may have handled the request, but did not respond; it has failed, or \
-                 its task is too slow or never calls `next_request`",
+                "outcome unknown: the owner may have handled the request, but did not respond; it has failed, its \
+                 task is too slow or never calls `next_request`, or this member has left",
             ),
             Self::Json(error) => f.write_str(error),
         }

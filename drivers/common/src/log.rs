@@ -23,6 +23,8 @@
 
 use std::net::SocketAddr;
 
+use bruit_core::locks::LockState;
+use bruit_core::shards::ShardsState;
 use bruit_core::{Node, NodeId, Notice};
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
@@ -40,6 +42,10 @@ pub use text::{Known, REMOVED, Words, left, reached_all, timed_out};
 
 /// The capacity of the event queue. If a driver does not drain the queue, further events are dropped.
 const QUEUE_MAX: usize = 1_024;
+
+/// The remedy for a member that has no roster.
+pub(crate) const NO_VOTERS_HINT: &str =
+    "This member knows no voters yet; if that persists, name them in BRUIT_VOTERS or with `Builder::voters`";
 
 /// A log event that has not been emitted yet.
 #[derive(Clone, Debug)]
@@ -63,6 +69,20 @@ impl LogQueue {
         let kind = Kind::of(notice);
         if is_enabled(kind.level) && self.0.len() < QUEUE_MAX {
             self.0.push(LogEvent::of(notice, kind, node, name));
+        }
+    }
+
+    /// Like [`push`](Self::push), for a node that is leaving. Its locks then end as planned, which needs no
+    /// warning.
+    pub(crate) fn push_while_leaving(&mut self, notice: &DriverNotice, node: &Node, name: &str) {
+        let Some(Notice::Lock { name: lock, state: LockState::Lost { .. } }) = notice.node() else {
+            return self.push(notice, node, name);
+        };
+
+        let kind = Kind { level: Level::INFO, ..Kind::of(notice) };
+        if is_enabled(kind.level) && self.0.len() < QUEUE_MAX {
+            let text = format!("the lock {} ends, because this member is leaving", harmless(lock));
+            self.0.push(LogEvent { text, ..LogEvent::of(notice, kind, node, name) });
         }
     }
 
@@ -96,8 +116,14 @@ impl LogEvent {
         let label = |id| {
             name_of(id).or_else(|| roster_name(id)).map_or_else(|| format!("{id}"), |name| harmless(&name))
         };
-        let Words { text, id, addr } = Words::of(notice, &Known::from_node(node, label));
         let local_name = if name.is_empty() { node.id().to_string() } else { name.to_owned() };
+        let Words { mut text, id, addr } = Words::of(notice, &Known::from_node(node, &local_name, label));
+
+        // Nothing else tells an application that it has forgotten to name the voters.
+        let lacks_leader = matches!(notice.node(), Some(Notice::Shards { state: ShardsState::NoLeader, .. }));
+        if lacks_leader && node.quorum().roster().is_none() {
+            text = format!("{text}. {NO_VOTERS_HINT}");
+        }
 
         // The node no longer knows a forgotten member, so take the name from the notice.
         let member = match notice.node() {

@@ -44,7 +44,7 @@ mod voters;
 #[doc(hidden)]
 pub use basic_setup::Setup;
 #[doc(hidden)]
-pub use env::{EnvSetup, has_started, start_result};
+pub use env::{EnvSetup, JOIN_WAIT, has_started, start_result};
 #[doc(hidden)]
 pub use gso::{Received, accept as accept_runs, receive};
 pub use handle::LeftForGood;

@@ -6,7 +6,7 @@ use std::{io, thread};
 
 use bruit_core::Config;
 use bruit_driver::options::DEFAULT_PORT;
-use bruit_driver::udp::{NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result};
+use bruit_driver::udp::{JOIN_WAIT, NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result};
 use bruit_driver::{Keys, Runtime, Socket, StartError};
 use tokio::net::UdpSocket;
 use tokio::sync::oneshot;
@@ -122,9 +122,14 @@ impl Builder {
             None => self.start_on_port(DEFAULT_PORT).await?,
         };
 
+        let has_seeds = !seeds.is_empty();
         bruit.join(seeds).map_err(StartError::Join)?;
         until(&bruit.shared, Topic::Status, has_started).await;
         start_result(&bruit.shared.lock())?;
+
+        if has_seeds {
+            bruit.joined(JOIN_WAIT).await;
+        }
         Ok(bruit)
     }
 

@@ -204,6 +204,17 @@ fn a_shard_set_closes_when_the_runtime_of_its_tasks_shuts_down() {
 }
 
 #[tokio::test]
+async fn a_member_can_broadcast_as_soon_as_it_is_connected() {
+    let builder = |name: &str| Bruit::builder(name, Config::local("connected")).bind("127.0.0.1:0");
+    let seed = builder("seed").connect().await.expect("the node starts");
+
+    for name in ["a", "b", "c"] {
+        let bruit = builder(name).seeds([seed.local_addr()]).connect().await.expect("the node starts");
+        bruit.broadcast("news", "hello").expect("the member has joined");
+    }
+}
+
+#[tokio::test]
 async fn connect_fails_if_another_process_has_the_name() {
     let builder = Bruit::builder("a", Config::local("twins")).bind("127.0.0.1:0");
     let builder = builder.configure(|config| config.membership.name_wait = Duration::from_secs(2));

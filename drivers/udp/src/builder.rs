@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bruit_core::Config;
 use bruit_driver::options::DEFAULT_PORT;
-use bruit_driver::udp::{NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result};
+use bruit_driver::udp::{JOIN_WAIT, NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result};
 use bruit_driver::{Keys, Notices, Socket, StartError};
 use mio::net::UdpSocket;
 use mio::{Interest, Poll, Token, Waker};
@@ -97,8 +97,13 @@ impl Builder {
             None => self.start_on_port(DEFAULT_PORT)?,
         };
 
+        let has_seeds = !seeds.is_empty();
         bruit.join(seeds).map_err(StartError::Join)?;
         start_result(&wait(&bruit.shared, Topic::Status, Duration::MAX, has_started))?;
+
+        if has_seeds {
+            _ = bruit.joined(JOIN_WAIT);
+        }
         Ok(bruit)
     }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use bruit_udp::core::Config;
-use bruit_udp::{Bruit, Builder};
+use bruit_udp::{Bruit, Builder, ShardSet};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
@@ -81,4 +81,28 @@ fn a_log_subscriber_can_call_the_handle_without_deadlock() {
 
     two.leave(Duration::from_secs(5)).expect("the leave is accepted");
     recorder.wait(Level::INFO, "bruit::membership", &["node=\"one\"", "left: two at"]);
+
+    // A process has only one global subscriber, so the other cases run in this test.
+    a_missing_roster_is_explained(&recorder, &one);
+    a_lock_that_ends_with_a_leave_causes_no_warning(&recorder);
+}
+
+fn a_missing_roster_is_explained(recorder: &Recorder, member: &Bruit) {
+    let _shards = member.shards(ShardSet::new("work", 1)).expect("the set opens");
+    recorder.wait(Level::INFO, "bruit::election", &["no leader", "BRUIT_VOTERS"]);
+}
+
+fn a_lock_that_ends_with_a_leave_causes_no_warning(recorder: &Recorder) {
+    let builder = Builder::new("solo", Config::local("leave")).voters(["solo"]).new_cluster();
+    let solo = builder.bind("127.0.0.1:0").connect().expect("the node starts");
+    let task = solo.spawn_singleton("report", |lock| {
+        lock.ended_within(Duration::from_secs(60));
+        std::thread::sleep(Duration::from_millis(200));
+        Ok(())
+    });
+    task.expect("the name is valid");
+    recorder.wait(Level::INFO, "bruit::election", &["this member holds report"]);
+
+    solo.leave(Duration::from_secs(5)).expect("the leave is accepted");
+    recorder.wait(Level::INFO, "bruit::election", &["the lock report ends, because this member is leaving"]);
 }

@@ -200,7 +200,6 @@ impl Driver {
     }
 
     /// Returns whether the application has started a leave.
-    #[cfg(feature = "udp")]
     pub(crate) const fn is_leaving(&self) -> bool {
         self.lock_users.leave.is_some()
     }

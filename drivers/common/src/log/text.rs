@@ -29,9 +29,8 @@ pub struct Known<F> {
 
 impl<F: Fn(NodeId) -> String> Known<F> {
     /// Collects the facts about this member that log messages mention.
-    pub(super) fn from_node(node: &Node, label: F) -> Self {
+    pub(super) fn from_node(node: &Node, name: &str, label: F) -> Self {
         let me = node.me();
-        let name = me.as_ref().map_or("", |me| &me.name);
         Self {
             own: format!("the name {}", harmless(name)),
             addr: me.as_ref().map(|me| me.addr),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bruit_core::limits::ZONE_BYTES_MAX;
 use bruit_core::{Config, ElectionMode, NodeId, Phase};
@@ -30,6 +31,10 @@ const DEV_CONFLICTS: [&str; 7] = [
     "BRUIT_STATE",
     "BRUIT_VOTERS",
 ];
+
+/// How long `connect` waits for the join after the start. The seeds have been contacted by then, so one that
+/// runs needs only a few round trips.
+pub const JOIN_WAIT: Duration = Duration::from_secs(1);
 
 /// Returns whether the node has finished its start, so that it accepts all commands.
 #[must_use]

@@ -18,6 +18,7 @@ use super::registers::RegisterClient;
 use super::shared::{Shared, WakeUp};
 use super::tasks::TaskEnd;
 use crate::driver::{Driver, finish_time};
+use crate::log::NO_VOTERS_HINT;
 use crate::waiters::Topic;
 
 /// After this many leases in which the node has rejected the lock request, the reason is logged. A new
@@ -158,7 +159,12 @@ impl<W: WakeUp> SingletonUse<W> {
             state.warn_at = Time::MAX;
             drop(state);
             let name = quoted(&self.name);
-            tracing::warn!(target: "bruit::tasks", "the singleton {name} cannot request its lock: {rejected}");
+            let hint = if matches!(rejected, Rejected::NoRoster) {
+                format!(". {NO_VOTERS_HINT}")
+            } else {
+                String::new()
+            };
+            tracing::warn!(target: "bruit::tasks", "the singleton {name} cannot request its lock: {rejected}{hint}");
         }
         result.ok()
     }
