@@ -16,6 +16,7 @@ pub(crate) mod output;
 pub(crate) mod paths;
 #[cfg(unix)]
 pub(crate) mod process;
+pub(crate) mod register;
 pub(crate) mod roster;
 pub(crate) mod table;
 #[cfg(unix)]

@@ -12,8 +12,8 @@ use crate::base::failure::Failure;
 use crate::base::label::harmless;
 use crate::base::label::quoted;
 use crate::base::output::{print, print_raw, warn};
+use crate::base::register::RegisterView;
 use crate::base::roster::{ARCHIVE_HEADING_PREFIX, RosterFile};
-use crate::protocol::registers::RegisterView;
 
 /// Prints each archived roster in the TOML format of `bruit roster set`, preceded by the archived keys as
 /// comments. With `key`, prints only that key's value.

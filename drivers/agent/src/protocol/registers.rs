@@ -3,29 +3,18 @@
 use bruit_driver::health::registers::{describe, diskless_warning};
 pub(crate) use bruit_driver::health::registers::{leader, remedy};
 use bruit_udp::core::registers::ReplicaStatus;
-use bruit_udp::{Fence, Node, NodeId, Register, RegisterRequest, RegisterState};
+use bruit_udp::{Fence, Node, NodeId, RegisterRequest, RegisterState};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
 use crate::base::label::{harmless, key_count, node_label, quoted};
+pub(crate) use crate::base::register::RegisterView;
 use crate::base::table::table;
 use crate::base::voters::{is_live, roster_node_label};
 use crate::protocol::messages::shortened;
 use crate::protocol::refusal::Refusal;
 
-/// A register, for display and for backups.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct RegisterView {
-    pub(crate) key: String,
-    pub(crate) value: Bytes,
-    pub(crate) version: String,
-}
-
 impl RegisterView {
-    pub(crate) fn new(key: String, register: &Register) -> Self {
-        Self { key, value: Bytes::of(&register.value), version: register.version.to_string() }
-    }
-
     pub(crate) fn table(registers: &[Self]) -> String {
         let row =
             |register: &Self| [harmless(&register.key), shortened(&register.value), register.version.clone()];
