@@ -69,6 +69,20 @@ fn may_hand_over_for_slow_disk(leader: Index, cx: &CheckContext<'_>) -> bool {
     faster.count() > voters.len() / 2
 }
 
+/// Returns whether a lost disk has left a leader with another register history than one of the voters. Such a
+/// leader cannot continue the prevailing history (rule I13).
+fn may_hand_over_for_other_history(leader: Index, cx: &CheckContext<'_>) -> bool {
+    let history_of = |index| {
+        let node = cx.node(index)?;
+        node.registers().replicas().iter().find(|copy| copy.id == node.id())?.history
+    };
+    let Some(own) = history_of(leader) else { return false };
+
+    let voters = cx.node(leader).map(voters_of).unwrap_or_default();
+    let mut histories = voters.iter().filter_map(|id| history_of(cx.world.sole_process(*id)?));
+    cx.world.voters.has_lost_disk() && histories.any(|other| other != own)
+}
+
 impl Availability {
     fn poll(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         self.next_poll = cx.at + cx.config.election.lease / 2;
@@ -130,6 +144,7 @@ impl Availability {
         if has_tiny_limits(node, cx)
             || cx.world.changes.outdated_lease_ended == Some(cx.at)
             || may_hand_over_for_slow_disk(node, cx)
+            || may_hand_over_for_other_history(node, cx)
             || !tolerable_delays(since, cx).is_some_and(fits_term)
             || self.health.majority_around(node, since, cx).is_none()
         {

@@ -116,6 +116,11 @@ impl VoterHistory {
         }
     }
 
+    /// Returns whether a voter has restarted without its latest disk.
+    pub(crate) const fn has_lost_disk(&self) -> bool {
+        self.has_lost_disk
+    }
+
     /// Returns whether a voter may have forgotten its promises, so that fencing tokens may fall (rule E5).
     pub(crate) const fn may_have_forgotten(&self, config: &Config) -> bool {
         self.has_lost_disk || self.has_restarted && !config.election.durable

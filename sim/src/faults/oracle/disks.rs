@@ -1,5 +1,6 @@
 //! Reads the rosters and replica sets from the simulated disks, and decides which members form a quorum.
 
+use bruit_core::limits::REPLICAS_MAX;
 use bruit_core::quorum::RosterVersion;
 use bruit_core::{Boot, Config, Life, Node, NodeId, Phase, Slot, Time, Version};
 
@@ -114,6 +115,13 @@ impl Disks {
         let roster = self.with_latest_roster().and_then(|latest| latest.stored.quorum().roster());
         let mut seats = roster.into_iter().flat_map(|roster| &roster.nodes);
         seats.any(|(id, seat)| seat.voter && self.0.iter().all(|disk| disk.id != *id))
+    }
+
+    /// Returns whether the latest roster has more voters than the registers support.
+    pub(super) fn has_too_many_voters(&self) -> bool {
+        let roster = self.with_latest_roster().and_then(|latest| latest.stored.quorum().roster());
+        let seats = roster.into_iter().flat_map(|roster| roster.nodes.values());
+        seats.filter(|seat| seat.voter).count() > REPLICAS_MAX
     }
 
     /// Returns whether a majority of the latest roster's voters has a disk that satisfies `counts`.

@@ -51,8 +51,9 @@ impl Operator {
         if group.has_all_members {
             // Without a quorum of replicas, a creation or a recovery needs all voters (rule I7).
             let lacks_replicas = group.needs_replicas && !disks.is_replica_quorum(&group.members);
-            let is_stuck =
-                group.is_stranded || disks.needs_forced_roster() || lacks_replicas && disks.has_lost_voter();
+            let is_stuck = group.is_stranded
+                || disks.needs_forced_roster()
+                || lacks_replicas && (disks.has_lost_voter() || disks.has_too_many_voters());
             if is_stuck && !self.has_forced_roster && sim.cluster().all_know_all() {
                 self.force_roster_when_due(sim, disks)?;
             } else {
