@@ -167,8 +167,13 @@ impl Oracle {
     /// Runs until no member waits for data, and the broadcast and register traffic has ended.
     pub(super) fn await_idle_traffic(&self, sim: &mut Sim<Node>, within: Duration) -> Result<(), Violation> {
         let deadline = sim.now() + within.max(self.timeout()) + IDLE_TIME;
-        sim.run_until(within, |cluster| is_quiescent(cluster))?;
+
+        // A stopped process can wait for a message forever. The silence during that wait then counts, or a
+        // single timer that happens to fire at the deadline would fail the run.
         self.state.borrow_mut().busy_at = Some(sim.now());
+        if sim.run_until(within, |cluster| is_quiescent(cluster))?.is_some() {
+            self.state.borrow_mut().busy_at = Some(sim.now());
+        }
 
         while self.state.borrow().busy_at.is_some_and(|at| sim.now() < at + IDLE_TIME) {
             if sim.now() > deadline

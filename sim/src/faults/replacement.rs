@@ -29,6 +29,11 @@ pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
         return Ok(());
     }
 
+    // The other members may run a release without the KV store. No replacement can keep the only replica.
+    if self::members(sim.cluster()).filter(|(_, node)| node.kv().is_kept()).count() == 1 {
+        return Ok(());
+    }
+
     let before = kv_versions(sim.cluster());
     for (position, node) in members.into_iter().enumerate() {
         wait_until_ready(sim)?;

@@ -1,8 +1,6 @@
 //! Oversized input, non-Latin text, and inherited signal dispositions.
 
-use std::process::Stdio;
-
-use crate::support::{Agent, JsonLines, KillOnDrop, bruit, command};
+use crate::support::{Agent, bruit};
 
 #[test]
 fn oversized_input_gets_a_short_refusal() {
@@ -43,6 +41,10 @@ fn escaping_of_output_preserves_unicode_combining_marks() {
 #[test]
 #[cfg(target_os = "linux")]
 fn query_handler_works_when_the_agent_inherits_an_ignored_sigchld() {
+    use std::process::Stdio;
+
+    use crate::support::{JsonLines, KillOnDrop, command};
+
     let dir = tempfile::tempdir().expect("a directory");
     let control = dir.path().join("a.sock");
     let mut shell = command("bash");

@@ -2,6 +2,7 @@
 //! configuration implies. That rate excludes lock and register messages, and two datagrams per healing round
 //! to silent addresses.
 
+use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::{BTreeSet, HashMap};
 
@@ -51,7 +52,7 @@ impl Budget {
 
     fn check_steady_state(
         &mut self,
-        from: Index,
+        (from, to): (Index, SocketAddr),
         bytes: &[u8],
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
@@ -64,7 +65,7 @@ impl Budget {
             self.discard_window();
             return Ok(());
         }
-        self.count(from, bytes, cx)
+        self.count((from, to), bytes, cx)
     }
 
     pub(super) fn discard_window(&mut self) {
@@ -83,7 +84,7 @@ impl Budget {
     /// Adds a datagram to the current window, and compares a complete window with the budget.
     pub(super) fn count(
         &mut self,
-        from: Index,
+        (from, to): (Index, SocketAddr),
         bytes: &[u8],
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
@@ -92,7 +93,10 @@ impl Budget {
             return Ok(());
         }
 
-        if is_contact_attempt(bytes, &cx.config.cluster) {
+        // A Join to a live member goes to no silent address, so it counts towards the byte rate.
+        let is_live =
+            || cx.node(from).is_some_and(|node| node.live_members().any(|member| member.addr == to));
+        if is_contact_attempt(bytes, &cx.config.cluster) && !is_live() {
             *window.contacts.entry(from).or_insert(0) += 1;
         } else {
             *window.bytes.entry(from).or_insert(0) += budgeted_bytes(bytes, cx) as u64;
@@ -192,7 +196,7 @@ impl Check<CheckContext<'_>> for Budget {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         self.track_joins(event);
 
-        let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *event else {
+        let Happening::Sent { from, to, bytes, port: BRUIT_PORT, .. } = *event else {
             return Ok(());
         };
         if self.is_repeated(from, bytes) {
@@ -206,7 +210,7 @@ impl Check<CheckContext<'_>> for Budget {
         }
 
         cx.count_evaluation();
-        self.check_steady_state(from, bytes, cx)
+        self.check_steady_state((from, to), bytes, cx)
     }
 }
 

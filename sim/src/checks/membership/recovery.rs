@@ -87,13 +87,13 @@ impl Check<CheckContext<'_>> for Recovery {
             self.restart(cx.at);
         }
 
-        let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *event else { return Ok(()) };
+        let Happening::Sent { from, to, bytes, port: BRUIT_PORT, .. } = *event else { return Ok(()) };
         if !self.advance(cx) || self.budget.is_repeated(from, bytes) {
             return Ok(());
         }
 
         cx.count_evaluation();
-        self.budget.count(from, bytes, cx)
+        self.budget.count((from, to), bytes, cx)
     }
 }
 
