@@ -50,9 +50,24 @@ pub use bruit_udp::{
     diagnostics, errors, membership, messaging, settings, transport,
 };
 
+/// The Tokio driver. Its API mirrors the blocking driver at the crate root.
+///
+/// Start a member with [`Builder::from_env`](tokio::Builder::from_env), and use it through the handle
+/// [`Bruit`](tokio::Bruit). The crate [`bruit_tokio`] has further examples.
 #[cfg(feature = "tokio")]
-#[doc(inline)]
-pub use bruit_tokio as tokio;
+pub mod tokio {
+    // Rustdoc would show every hidden name if the crate were re-exported as a whole.
+    #[doc(hidden)]
+    pub use bruit_tokio::*;
+    #[doc(inline)]
+    pub use bruit_tokio::{
+        Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member, Message,
+        Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses, Runtime,
+        RuntimeGuard, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult, Views,
+        Watch, coordination, core, data, diagnostics, errors, membership, messaging, settings, transport,
+        use_runtime,
+    };
+}
 
 // The pages' examples are tested in the repository, where they can use the simulator.
 #[cfg(all(feature = "guides", doc, not(doctest)))]
