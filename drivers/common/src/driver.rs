@@ -279,7 +279,9 @@ impl Driver {
         if let Some(trouble) = self.recorder.finish(out.iter().skip(first_action), &self.node, now) {
             self.report_trouble(trouble);
         }
+        self.lock_users.is_starting_leave = leave.is_some();
         let answer = self.perform_actions(out, first_action);
+        self.lock_users.is_starting_leave = false;
         self.follow_leave(leave.filter(|_| matches!(answer, Some(Ok(_)))), phase);
         self.release_untaken_shards(out);
         self.route_requests(out);
@@ -401,7 +403,7 @@ impl Driver {
     fn push(&mut self, notice: DriverNotice) {
         self.notices_sent += 1;
         self.monitoring.warnings.record(&notice, || self.clock.now());
-        if self.is_leaving() || self.node.phase() == Phase::Leaving {
+        if self.is_leaving() || self.lock_users.is_starting_leave {
             self.log.push_while_leaving(&notice, &self.node, &self.monitoring.name);
         } else {
             self.log.push(&notice, &self.node, &self.monitoring.name);

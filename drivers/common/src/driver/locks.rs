@@ -36,6 +36,8 @@ pub(super) struct LockUsers {
     stopping: BTreeMap<String, Time>,
     last_user: u64,
     leave: Option<LeaveGrace>,
+    /// Whether the node is handling a leave, whose notices precede its result.
+    pub(super) is_starting_leave: bool,
 }
 
 /// The time that a leave gives the holders of locks to finish their work.
