@@ -701,6 +701,7 @@ impl Log {
             && let Some(forgotten) = self.absent.pop_front()
         {
             self.origins.remove(forgotten);
+            self.closed.remove(&forgotten);
         }
     }
 

@@ -71,7 +71,7 @@ pub(super) struct OpenSet {
     /// When the set was opened or a lock was lost. `rebalance_after` counts from then.
     pub(super) last_disruption: Time,
     pub(super) draining_since: Option<Time>,
-    /// When a leave can wait no longer for successors, or [`Time::MAX`].
+    /// When a leave stops waiting for successors, or [`Time::MAX`].
     pub(super) release_all_at: Time,
     pub(super) is_closing: bool,
     /// The longest TTL with which a lock of the set was requested.

@@ -11,6 +11,11 @@ use crate::udp::registers::RegisterClient;
 use crate::udp::shared::{Shared, WakeUp};
 use crate::waiters::Topic;
 
+/// Returns how often a waiting caller must read the clock to notice that a lock with this TTL has expired.
+pub(super) fn expiry_check_interval(ttl: Duration) -> Duration {
+    Duration::from_millis(500).min(ttl / 12)
+}
+
 /// A held or requested lock. Dropping it releases the lock or cancels the request.
 #[derive(Debug)]
 pub struct LockUse<W: WakeUp> {
@@ -53,7 +58,7 @@ impl<W: WakeUp> LockUse<W> {
     /// events.
     #[must_use]
     pub fn check_interval(&self) -> Duration {
-        Duration::from_millis(500).min(self.ttl / 12)
+        expiry_check_interval(self.ttl)
     }
 
     /// Returns the state that the driver shares with the handles.

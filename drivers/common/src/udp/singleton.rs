@@ -13,7 +13,7 @@ use bruit_core::shards::retry_delay;
 use bruit_core::text::quoted;
 use bruit_core::{Field, Rejected, Time};
 
-use super::lock::LockUse;
+use super::lock::{LockUse, expiry_check_interval};
 use super::registers::RegisterClient;
 use super::shared::{Shared, WakeUp};
 use super::tasks::TaskEnd;
@@ -99,7 +99,7 @@ impl<W: WakeUp> SingletonUse<W> {
     /// events.
     #[must_use]
     pub fn check_interval(&self) -> Duration {
-        Duration::from_millis(500).min(self.ttl / 12)
+        expiry_check_interval(self.ttl)
     }
 
     /// Returns whether the singleton must not run any more.

@@ -72,7 +72,7 @@ struct Observed {
 
 type Shared = Arc<Mutex<Observed>>;
 
-/// Records the end of a task, also if the task panics or is cancelled.
+/// Records the end of a task, even if the task panics or is cancelled.
 struct Running(Shared, Subject);
 
 impl Running {
