@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Rewrites the plans in and below this directory with one line per field, setting and act."""
+"""Rewrites the regression plans and the mutants' plans with one line per field, setting and act."""
 
 import json
 from pathlib import Path
@@ -15,7 +15,8 @@ def format_field(name: str, value: Any) -> str:
 
 
 def main() -> None:
-    for path in Path(__file__).parent.rglob("*.json"):
+    regressions = Path(__file__).resolve().parent
+    for path in [*regressions.rglob("*.json"), *regressions.parents[1].glob("mutants/plans/*.json")]:
         plan = json.loads(path.read_bytes())
         fields = ",\n".join(format_field(name, value) for name, value in plan.items())
         path.write_text(f"{{\n{fields}\n}}\n")

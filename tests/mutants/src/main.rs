@@ -251,7 +251,8 @@ const MUTANTS: &[Mutant] = &[
 fn main() -> ExitCode {
     let mut asked: Vec<String> = env::args().skip(1).collect();
     let only_check = asked.iter().any(|word| word == "--check");
-    asked.retain(|word| word != "--check");
+    let stores_plans = asked.iter().any(|word| word == "--store-plans");
+    asked.retain(|word| word != "--check" && word != "--store-plans");
     let jobs = match asked.iter().position(|word| word == "-j") {
         Some(at) => asked.drain(at..asked.len().min(at + 2)).nth(1).unwrap_or_else(|| "1".to_owned()),
         None => "2".to_owned(),
@@ -277,36 +278,40 @@ fn main() -> ExitCode {
         eprintln!("unknown mutant {name:?}; the names are in tests/mutants/src");
         return ExitCode::from(2);
     }
-    let chosen: Vec<&Mutant> = all
+    let mut chosen: Vec<&Mutant> = all
         .iter()
         .copied()
         .filter(|mutant| asked.is_empty() || asked.iter().any(|name| name == mutant.name))
         .collect();
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     if only_check {
-        check(&source, &chosen)
-    } else {
-        run(&source, chosen, Switches::new(&source, &all), jobs)
+        return check(&source, &chosen);
+    }
+
+    // The switched mutants run first, while their shared build is up to date.
+    let switches = Switches::new(&source, &all);
+    chosen.sort_by_key(|mutant| switches.number(mutant).is_none());
+    let separate = chosen.iter().filter(|mutant| switches.number(mutant).is_none()).count();
+    eprintln!("building the workspace; {separate} of {} mutants need a further build", chosen.len());
+
+    match Workshop::new(&source, switches, jobs) {
+        Ok(mut workshop) => {
+            workshop.stores_plans = stores_plans;
+            run(&workshop, &chosen)
+        }
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::from(2)
+        }
     }
 }
 
 /// Runs mutants, and prints what catches each.
-fn run(source: &Path, mut chosen: Vec<&Mutant>, switches: Switches, jobs: String) -> ExitCode {
+fn run(workshop: &Workshop, chosen: &[&Mutant]) -> ExitCode {
     let start = Instant::now();
-    // The switched mutants run first, while their shared build is up to date.
-    chosen.sort_by_key(|mutant| switches.number(mutant).is_none());
-    let separate = chosen.iter().filter(|mutant| switches.number(mutant).is_none()).count();
-    eprintln!("building the workspace; {separate} of {} mutants need a further build", chosen.len());
-    let workshop = match Workshop::new(source, switches, jobs) {
-        Ok(workshop) => workshop,
-        Err(error) => {
-            eprintln!("{error}");
-            return ExitCode::from(2);
-        }
-    };
     println!("{:<52} {:<12} {:<8} {:>6}  seed or test", "mutant", "expected", "caught", "time");
     let (mut survivors, mut stale) = (0, 0);
-    for (number, mutant) in (1..).zip(&chosen) {
+    for (number, mutant) in (1..).zip(chosen) {
         let started = Instant::now();
         eprintln!("{number} of {}, after {} s: {}", chosen.len(), start.elapsed().as_secs(), mutant.name);
         let (caught, place) = match workshop.run(mutant) {

@@ -21,6 +21,9 @@ const SLICE: usize = 4;
 /// A test or a slice of the sweep that takes longer than this is stopped, because the mutant hangs.
 const LIMIT: Duration = Duration::from_secs(900);
 
+/// The time for shrinking one plan.
+const SHRINK_LIMIT: &str = "2s";
+
 /// Selects the scenarios. It names the simulator too, so that both share one build of the libraries.
 const SCENARIOS: &[&str] = &["--profile", "long", "-p", "bruit-sim", "-p", "bruit-tests", "--test", "it"];
 
@@ -43,6 +46,8 @@ pub(super) struct Workshop {
     /// How many jobs cargo and the sweep run at a time.
     jobs: String,
     switches: Switches,
+    /// Whether a seed that catches a mutant replaces the mutant's stored plan.
+    pub(super) stores_plans: bool,
 }
 
 impl Workshop {
@@ -52,7 +57,9 @@ impl Workshop {
         let copy = root.join("workspace");
         let _ = fs::remove_dir_all(&copy);
         copy_tree(source, &copy);
-        let workshop = Self { source: source.to_owned(), copy, target: root.join("target"), jobs, switches };
+
+        let target = root.join("target");
+        let workshop = Self { source: source.to_owned(), copy, target, jobs, switches, stores_plans: false };
         for (file, text) in &workshop.switches.files {
             workshop.replace(file, text)?;
         }
@@ -103,6 +110,13 @@ impl Workshop {
 
     fn sweep_in_slices(&self, plans: &str, mutant: &Mutant) -> Result<Catch, String> {
         self.build_simulator()?;
+        let stored = self.stored_plan(mutant);
+        if stored.exists()
+            && let Some(check) = self.catch_with_plan(&stored, mutant)?
+        {
+            return Ok(Some((check, "stored plan".to_owned())));
+        }
+
         let slices = SEEDS.step_by(SLICE).map(|first| first..SEEDS.end.min(first + SLICE as u64));
         let known = known_seed(mutant).map(|seed| seed..seed + 1);
         // CM7 also bounds a rate, which only the whole sweep shows.
@@ -118,11 +132,51 @@ impl Workshop {
                     .sweep(&mut Command::new(self.healthy_simulator()), plans, &seeds)?
                     .contains_key(&seed)
                 {
+                    if self.stores_plans && seed != RATE {
+                        self.store_plan(plans, seed, mutant)?;
+                    }
                     return Ok(Some((check, name)));
                 }
             }
         }
         Ok(None)
+    }
+
+    /// Returns the file with the plan that has caught this mutant before. Unlike a seed, a plan does not depend
+    /// on the generator.
+    fn stored_plan(&self, mutant: &Mutant) -> PathBuf {
+        self.source.join("tests/mutants/plans").join(mutant.name).with_extension("json")
+    }
+
+    /// Returns the expected check that fails in a plan, provided that the plan passes without the mutant.
+    fn catch_with_plan(&self, plan: &Path, mutant: &Mutant) -> Result<Option<String>, String> {
+        let failed_check = |simulator: &mut Command| -> Result<Option<String>, String> {
+            let (_, text) = output(simulator.args(["replay", "--from"]).arg(plan))?;
+            let violation = text.lines().find_map(|line| line.strip_prefix("VIOLATION "));
+            Ok(violation.and_then(|rest| rest.split_whitespace().next()).map(str::to_owned))
+        };
+
+        let check = failed_check(self.activate(&mut Command::new(self.simulator()), mutant))?;
+        let is_caught = check.as_ref().is_some_and(|check| is_expected(check, mutant))
+            && failed_check(&mut Command::new(self.healthy_simulator()))?.is_none();
+        Ok(check.filter(|_| is_caught))
+    }
+
+    /// Stores the shrunk plan of a seed, or the whole plan if the shrunk one does not catch the mutant.
+    fn store_plan(&self, plans: &str, seed: u64, mutant: &Mutant) -> Result<(), String> {
+        let path = self.stored_plan(mutant);
+        let seed = seed.to_string();
+
+        let mut shrink = Command::new(self.simulator());
+        shrink.args(["shrink", &seed, "--plans", plans, "--limit", SHRINK_LIMIT, "--out"]).arg(&path);
+        output(self.activate(&mut shrink, mutant))?;
+        if self.catch_with_plan(&path, mutant)?.is_some() {
+            return Ok(());
+        }
+
+        let (_, plan) =
+            output(Command::new(self.simulator()).args(["replay", &seed, "--plans", plans, "--plan"]))?;
+        fs::write(&path, plan).map_err(|error| format!("{}: {error}", path.display()))
     }
 
     fn sweep(&self, simulator: &mut Command, plans: &str, seeds: &Range<u64>) -> Result<Failures, String> {
