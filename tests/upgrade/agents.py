@@ -49,7 +49,7 @@ class Agent:
             f"--voters {','.join(NAMES)}"
         ).split()
         with open(self.directory / f"{self.name}.log", "a") as log:
-            command = [str(binary), *arguments, "--control", self.control]
+            command = [str(binary), *arguments, "--control", self.control, "--on-query", "load=echo pong"]
             self.process = subprocess.Popen(command, cwd=self.directory, env=ENV, stdout=log, stderr=log)
 
     def stop(self) -> None:

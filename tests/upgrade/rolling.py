@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Upgrades and downgrades a cluster member by member, under KV writes, broadcasts, locks and shards.
+"""Upgrades and downgrades a cluster member by member, under every kind of load.
+
+The load consists of KV writes, register writes, broadcasts, queries, locks and shards. The old release must
+have registers.
 
 Usage: rolling.py OLD_BINARY NEW_BINARY
 
@@ -101,11 +104,18 @@ class Load:
         self.listeners = {agent: Listener(agent) for agent in agents}
         self.restarting: Agent | None = None
         self.keys: list[str] = []
+        self.registers: list[str] = []
         self.failures: list[str] = []
         self.stopped = threading.Event()
 
-        operations: list[Callable[[Agent], bool]] = [self.write, self.broadcast, self.run_job]
-        self.completed = {(operation, agent): 0 for operation in operations for agent in agents}
+        self.operations: dict[Callable[[Agent], bool], str] = {
+            self.write: "KV writes",
+            self.put_register: "register writes",
+            self.broadcast: "broadcasts",
+            self.query: "queries",
+            self.run_job: "jobs",
+        }
+        self.completed = {(operation, agent): 0 for operation in self.operations for agent in agents}
         for task in self.completed:
             threading.Thread(target=self.repeat, args=task, daemon=True).start()
 
@@ -123,6 +133,22 @@ class Load:
             return False
         self.keys.append(key)
         return True
+
+    def put_register(self, agent: Agent) -> bool:
+        key = uuid.uuid4().hex
+        if not agent.call("register_put", key=key, value={"text": key}):
+            return False
+        self.registers.append(key)
+        return True
+
+    def query(self, agent: Agent) -> bool:
+        """Succeeds if every agent responds, except for one that restarts meanwhile."""
+        excused = {self.restarting}
+        responses = agent.run("query", "load", "--within", "2s").stdout.splitlines()
+        excused.add(self.restarting)
+
+        responders = {response.split()[0].rstrip(":") for response in responses if response.endswith("pong")}
+        return all(other.name in responders or other in excused for other in self.agents)
 
     def broadcast(self, agent: Agent) -> bool:
         text = uuid.uuid4().hex
@@ -157,15 +183,19 @@ class Load:
 
         keys = set(self.keys)
         until("all agents have all keys", lambda: all(keys <= intact_keys(agent) for agent in self.agents))
+        registers = set(self.registers)
+        listed = until("the registers are listed", lambda: self.agents[0].call("register_list", prefix=""))
+        assert registers <= {entry["key"] for entry in listed["registers"]}, "a register write was lost"
+
         for listener in self.listeners.values():
             listener.check()
 
     def summary(self) -> str:
-        writes, broadcasts, jobs = (
-            sum(self.completed[operation, agent] for agent in self.agents)
-            for operation in [self.write, self.broadcast, self.run_job]
+        totals = (
+            f"{sum(self.completed[operation, agent] for agent in self.agents)} {name}"
+            for operation, name in self.operations.items()
         )
-        return f"{writes} writes, {broadcasts} broadcasts, {jobs} jobs"
+        return ", ".join(totals)
 
 
 def intact_keys(agent: Agent) -> set[str]:
