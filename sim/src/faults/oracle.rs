@@ -133,7 +133,7 @@ impl Oracle {
                 }
 
                 operator.repair(sim, &group, &disks)?;
-                requests.submit(sim, &group.members)?;
+                requests.submit(sim, &group.serving(sim.cluster()))?;
             }
 
             if sim.now() > deadline {
@@ -146,7 +146,7 @@ impl Oracle {
 
             self.run_applications(sim)?;
             let state = &mut *self.state.borrow_mut();
-            for part in requests.take_served(sim.cluster(), &group.members, &state.results) {
+            for part in requests.take_served(sim.cluster(), &group.serving(sim.cluster()), &state.results) {
                 self.audit.count(part.check());
                 state.served.push(part);
             }

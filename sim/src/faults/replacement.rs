@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use bruit_core::{Node, Phase, Readiness, Version};
 
+use super::Plan;
 use crate::base::Index;
 use crate::kernel::{Cluster, Memory, Op, Sim, Violation, is_old_release};
 
@@ -15,7 +16,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Replaces all running members one after another, and compares the KV data before and after.
-pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
+pub(super) fn replace_all(sim: &mut Sim<Node>, plan: &Plan) -> Result<(), Violation> {
     let members: Vec<Index> = members(sim.cluster()).map(|(index, _)| index).collect();
     let is_up = |(index, node): (Index, &Node)| {
         !matches!(node.readiness(sim.cluster().local_now(index)), Readiness::NotUp(_))
@@ -25,7 +26,14 @@ pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
         return Ok(());
     }
 
-    if self::members(sim.cluster()).any(|(_, node)| !can_confirm_wiped_voter(node, sim.cluster())) {
+    // The plan decides, because a member of an earlier release ignores the setting only until its restart.
+    let confirms_rosters = plan
+        .acts
+        .iter()
+        .any(|act| matches!(&act.op, Op::Set { setting, .. } if setting == "election.confirm_roster"));
+    if confirms_rosters
+        && self::members(sim.cluster()).any(|(_, node)| !can_confirm_wiped_voter(node, sim.cluster()))
+    {
         return Ok(());
     }
 
@@ -72,7 +80,7 @@ fn members(cluster: &Cluster<Node>) -> impl Iterator<Item = (Index, &Node)> {
 fn can_confirm_wiped_voter(node: &Node, cluster: &Cluster<Node>) -> bool {
     let running = members(cluster).filter(|(_, other)| node.quorum().votes(other.id())).count();
     let listed = node.quorum().nodes().filter(|listed| node.quorum().votes(listed.id)).count();
-    !node.extended_config().election.confirm_roster || running > listed / 2 + 1
+    running > listed / 2 + 1
 }
 
 /// Returns whether the registers can admit a wiped voter. That may take all voters, and takes a leader.

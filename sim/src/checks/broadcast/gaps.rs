@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use bruit_core::{
     MemberState, MessageId, NodeId, Notice, Time,
-    broadcast::{Mark, Order, PersistSeen},
+    broadcast::{History, Mark, Order, PersistSeen},
 };
 
 use crate::base::Index;
@@ -114,8 +114,15 @@ impl Gaps {
         // boots. It also covers messages whose delivery only waits for a failing disk.
         let awaits_disk = cx.config.broadcast.persist_seen == PersistSeen::BeforeDelivery
             && cx.world.changes.failing_disks.contains(&node);
+
+        // An origin that has lost its disk may have used a higher epoch before the node joined. The node has
+        // skipped those messages, but they keep their place in the order.
+        let has_lost_disk = |origin: &Index| cx.messages.receiver(*origin).has_lost_disk();
+        let has_skipped = cx.config.broadcast.history == History::SinceJoin
+            && cx.world.processes(id.origin).iter().any(has_lost_disk);
+
         let had_later_epoch = cx.config.broadcast.order == Order::Origin
-            && (cx.messages.receiver(node).restored_at().is_some() || awaits_disk)
+            && (cx.messages.receiver(node).restored_at().is_some() || awaits_disk || has_skipped)
             && marks.iter().filter(is_later).any(|mark| mark.contiguous > 0);
         if had_later_epoch || marks.iter().filter(is_later).count() >= EPOCHS_OPEN {
             return false;

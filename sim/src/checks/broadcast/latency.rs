@@ -1,6 +1,9 @@
 //! CB6: a message reaches every undisturbed member within `everywhere` and the transfer time of all payloads.
 
-use bruit_core::{MessageId, Notice, Time};
+use core::time::Duration;
+
+use bruit_core::broadcast::PersistSeen;
+use bruit_core::{MessageId, Notice, Slot, Time};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -12,10 +15,21 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Latency;
 
+/// Returns how long a delivery may wait for the disk. It needs the write after the one in progress, and each of
+/// the two may queue behind a write of every other slot.
+fn disk_wait(sent_at: Time, cx: &CheckContext<'_>) -> Duration {
+    if cx.config.broadcast.persist_seen != PersistSeen::BeforeDelivery {
+        return Duration::ZERO;
+    }
+
+    let slots = u32::try_from(Slot::ALL.len()).expect("there are few slots");
+    cx.world.delays.worst_since(sent_at).write * slots * 2
+}
+
 impl Latency {
     fn check(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(sent) = cx.messages.get(id) else { return Ok(()) };
-        let bound = cx.bounds.broadcast.everywhere + cx.transfer();
+        let bound = cx.bounds.broadcast.everywhere + cx.transfer() + disk_wait(sent.at, cx);
         let latency = cx.at.since(sent.at);
 
         let joined = cx.world.joined(node).is_some_and(|joined| joined <= sent.at);

@@ -220,7 +220,9 @@ impl Check<CheckContext<'_>> for Availability {
             Happening::Command { node, command: Command::LockFor { name, ttl } } => {
                 self.ttls.insert((node, name.clone()), *ttl);
             }
-            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } } => {
+            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { token } } }
+                if !cx.world.voters.has_fallen(name, *token, cx.config) =>
+            {
                 return self.on_lock_lost(node, name, cx);
             }
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {

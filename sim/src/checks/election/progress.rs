@@ -106,7 +106,9 @@ impl Check<CheckContext<'_>> for LockProgress {
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {
                 self.used.insert(name.to_string(), cx.at);
             }
-            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } } => {
+            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { token } } }
+                if !cx.world.voters.has_fallen(name, *token, cx.config) =>
+            {
                 return fail_if_steady(node, format!("lock {name} lost without a fault"));
             }
             Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { .. }) } => {

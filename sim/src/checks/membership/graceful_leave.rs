@@ -22,7 +22,8 @@ impl GracefulLeave {
     ///
     /// - Both have been connected to all members since before the leave.
     /// - A member that saw the leave has had time to gossip it, and has been connected to `observer` since
-    ///   before the leave.
+    ///   before the leave. This holds only until the tombstone is purged, because a member that was away
+    ///   can then resurrect the subject (rule B3).
     fn could_learn_of_leave(
         &self,
         observer: Index,
@@ -34,7 +35,8 @@ impl GracefulLeave {
             a == b || cx.world.undisturbed(a, b).is_some_and(|since| since == Time::ZERO || since < left)
         };
         let mut others = cx.world.indices().filter(|other| cx.world.is_up(*other));
-        let witnesses = self.witnesses.get(&cx.world.id(subject));
+        let has_tombstone = cx.at < left + cx.config.membership.forget_after;
+        let witnesses = self.witnesses.get(&cx.world.id(subject)).filter(|_| has_tombstone);
         others.all(|other| is_undisturbed(observer, other) && is_undisturbed(subject, other))
             || witnesses.into_iter().flatten().any(|(witness, since)| {
                 *since >= left && is_undisturbed(observer, *witness) && *since + cx.bounds.leave <= cx.at

@@ -5,9 +5,10 @@
 //! refute the verdict. They reconnect through healing, which takes up to `Bounds::reunion`.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use bruit_core::{MemberChange, NodeId, Time};
+use bruit_core::quorum::QuorumState;
+use bruit_core::{MemberChange, NodeId, Notice, Time};
 
 use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
@@ -25,6 +26,8 @@ pub(crate) struct Stability {
     returns: BTreeMap<(Index, NodeId), VecDeque<Time>>,
     /// For each member, the observers that consider it Down, with the times of their notices.
     down: BTreeMap<NodeId, BTreeMap<Index, Time>>,
+    /// The observers whose last notice reported that they have no quorum.
+    without_quorum: BTreeSet<Index>,
     /// The time of the next scan of `down`. Scans are periodic, because each visits every pair of members.
     next_poll: Time,
     /// Whether a scan follows the current event. Until all its notices are seen, `down` lags behind the node.
@@ -50,6 +53,10 @@ fn in_reach(observer: Index, subject: Index, cx: &CheckContext<'_>) -> Option<Ti
 
 impl Stability {
     fn on_return(&mut self, observer: Index, id: NodeId, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if self.is_needed_during_fault(observer, id, cx) {
+            return Ok(());
+        }
+
         let returns = self.returns.entry((observer, id)).or_default();
         while returns.front().is_some_and(|at| *at + MINUTE < cx.at) {
             returns.pop_front();
@@ -62,6 +69,17 @@ impl Stability {
             return Err(cx.violation(observer, text));
         }
         Ok(())
+    }
+
+    /// Returns whether an observer without a quorum needs this voter, whose link had a fault in the last minute.
+    /// Such a voter is not damped (rule B14).
+    fn is_needed_during_fault(&self, observer: Index, id: NodeId, cx: &CheckContext<'_>) -> bool {
+        let is_recent = |since: Time| since > Time::ZERO && since + MINUTE > cx.at;
+        let had_fault = |subject: &Index| cx.world.undisturbed(observer, *subject).is_none_or(is_recent);
+
+        self.without_quorum.contains(&observer)
+            && cx.node(observer).is_some_and(|node| node.quorum().votes(id))
+            && cx.world.processes(id).iter().any(had_fault)
     }
 
     /// Checks that no majority of the healthy observers considers a running member Down for too long.
@@ -127,6 +145,14 @@ impl Check<CheckContext<'_>> for Stability {
                 down.remove(&node);
             }
             self.returns.retain(|(observer, _), _| *observer != node);
+            self.without_quorum.remove(&node);
+        }
+        if let Happening::Notice { node, notice: Notice::Standing { standing, .. } } = *event {
+            if *standing == QuorumState::Up {
+                self.without_quorum.remove(&node);
+            } else {
+                self.without_quorum.insert(node);
+            }
         }
 
         if matches!(event, Happening::Handled { .. }) && core::mem::take(&mut self.is_poll_due) {

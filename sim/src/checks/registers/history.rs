@@ -342,7 +342,11 @@ impl<'a> History<'a> {
     /// I9).
     fn may_refuse(&self, fence: Option<Fence>, by: u64, before: EventNumber) -> bool {
         let Some(fence) = fence.filter(|fence| fence.token < by) else { return false };
-        let mut uses = self.submitted_fences.range((by, 0)..=(by, u64::MAX));
+
+        // For the leader's fence, an evicted token is capped at the current leader's token.
+        let is_capped = self.may_evict_fences && fence.lock == Fence::leader(by).lock;
+        let highest = if is_capped { u64::MAX } else { by };
+        let mut uses = self.submitted_fences.range((by, 0)..=(highest, u64::MAX));
         uses.any(|((_, lock), invoked)| *invoked < before && (*lock == fence.lock || self.may_evict_fences))
     }
 }

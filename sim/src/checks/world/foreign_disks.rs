@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bruit_core::Notice;
+use bruit_core::{Node, Notice, Slot};
 
 use super::voters::VoterHistory;
 use crate::base::Index;
@@ -14,7 +14,9 @@ use crate::process::foreign;
 pub(crate) struct ForeignDisks {
     /// The processes that have a foreign disk, and have not archived its state.
     holders: BTreeSet<Index>,
-    /// Whether such a process has run while the members that it could reach showed no other roster.
+    /// The processes that have a roster on their disks.
+    stored_rosters: BTreeSet<Index>,
+    /// Whether a holder has run while the members that it could reach showed no other roster.
     was_unopposed: bool,
 }
 
@@ -24,14 +26,22 @@ impl ForeignDisks {
             Happening::Restarted { node, memory: Memory::ForeignDisk } => {
                 self.holders.insert(node);
             }
+            Happening::Durable { node, slot: Slot::Roster, .. } => {
+                self.stored_rosters.insert(node);
+            }
             Happening::Notice { node, notice: Notice::LeftAside { .. } } => {
                 self.holders.remove(&node);
             }
             Happening::Handled { node } if self.holders.contains(&node) => {
                 let shows_roster = |other: &Index| {
+                    // With `election.durable`, a member advertises its roster only once it is stored (rule E2).
+                    let is_advertised = |node: &Node| {
+                        voters.is_confirmed(node)
+                            && (!node.config().election.durable || self.stored_rosters.contains(other))
+                    };
                     let has_roster = nodes
                         .node(*other)
-                        .is_some_and(|other| other.quorum().roster().is_some() && voters.is_confirmed(other));
+                        .is_some_and(|node| node.quorum().roster().is_some() && is_advertised(node));
                     has_roster && !self.holders.contains(other) && nodes.connected(*other, node)
                 };
                 let mut others = (0..).take(nodes.len()).map(Index);

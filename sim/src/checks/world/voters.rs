@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::election::Leadership;
+use bruit_core::locks::LockState;
 use bruit_core::quorum::RosterVersion;
 use bruit_core::{Config, Life, Node, NodeId, Notice, Slot};
 
@@ -46,6 +47,8 @@ pub(crate) struct VoterHistory {
     stored_generations: BTreeMap<NodeId, Life>,
     /// Whether a process has run without `election.confirm_roster`, or with a disk from a backup.
     may_skip_confirmation: bool,
+    /// The highest token with which each lock was held.
+    highest_tokens: BTreeMap<String, u64>,
     /// Whether a member has led under a roster whose successor one of its voters had lost.
     pub(super) has_outdated_leader: bool,
 }
@@ -66,6 +69,10 @@ impl VoterHistory {
             {
                 self.has_restarted = true;
                 self.has_lost_disk |= memory != Memory::Disk;
+            }
+            Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { token } }, .. } => {
+                let highest = self.highest_tokens.entry(name.to_string()).or_default();
+                *highest = (*highest).max(*token);
             }
             _ => {}
         }
@@ -124,5 +131,12 @@ impl VoterHistory {
     /// Returns whether a voter may have forgotten its promises, so that fencing tokens may fall (rule E5).
     pub(crate) const fn may_have_forgotten(&self, config: &Config) -> bool {
         self.has_lost_disk || self.has_restarted && !config.election.durable
+    }
+
+    /// Returns whether a lock's token has fallen because voters forgot their promises. A register fence of an
+    /// earlier holder then rightly ends the lock (rule I9).
+    pub(crate) fn has_fallen(&self, lock: &str, token: u64, config: &Config) -> bool {
+        self.may_have_forgotten(config)
+            && self.highest_tokens.get(lock).is_some_and(|highest| *highest > token)
     }
 }

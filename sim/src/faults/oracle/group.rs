@@ -1,6 +1,6 @@
 //! Chooses the members that must serve, and heals only them and the links between them.
 
-use bruit_core::Node;
+use bruit_core::{Node, Phase};
 
 use super::disks::Disks;
 use super::requests::Part;
@@ -60,11 +60,26 @@ impl<'a> Group<'a> {
         sim.heal_links_between(&self.members, &Link::with_delay(DELAY))?;
         for op in self.plan.healing() {
             let is_for_added = op.subjects().first().is_some_and(|subject| added.contains(subject));
-            if is_for_added && !matches!(op, Op::BreakLink { .. }) {
+
+            // A veto is a decision of the application. A leader outside the group would rightly follow it.
+            let admits_added = matches!(&op, Op::Admit { peer, .. } if added.contains(peer));
+            if admits_added || is_for_added && !matches!(op, Op::BreakLink { .. }) {
                 sim.apply(op)?;
             }
         }
         Ok(true)
+    }
+
+    /// Returns the members without the duplicates that wait for the id of another member. Such a process
+    /// rightly serves nothing (rule A2a).
+    pub(super) fn serving(&self, cluster: &Cluster<Node>) -> Vec<Index> {
+        let is_in = |index: Index, phase| cluster.node(index).is_some_and(|node| node.phase() == phase);
+        let waits_for_twin = |member: Index| {
+            let holds_id =
+                |other: &Index| cluster.id(*other) == cluster.id(member) && is_in(*other, Phase::Running);
+            is_in(member, Phase::Waiting) && self.members.iter().any(holds_id)
+        };
+        self.members.iter().copied().filter(|member| !waits_for_twin(*member)).collect()
     }
 
     fn is_quorum(&self, members: &[Index], cluster: &Cluster<Node>, disks: &Disks) -> bool {

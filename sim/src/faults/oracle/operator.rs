@@ -7,7 +7,6 @@ use bruit_core::{Command, Config, Node, Time};
 
 use super::disks::Disks;
 use super::group::Group;
-use crate::base::Index;
 use crate::kernel::{Op, Sim, Violation};
 
 /// The operator forces a roster once the disks have lacked a majority for this many leases. Until then, the
@@ -33,7 +32,7 @@ impl Operator {
         group: &Group<'_>,
         disks: &Disks,
     ) -> Result<(), Violation> {
-        introduce_strangers(sim, &group.members)?;
+        introduce_strangers(sim, group)?;
         if !group.needs_voters {
             return Ok(());
         }
@@ -91,10 +90,10 @@ impl Operator {
 
 /// Gives the first member's address to each member that lacks it, because all its seeds may be outside the
 /// group.
-fn introduce_strangers(sim: &mut Sim<Node>, members: &[Index]) -> Result<(), Violation> {
-    let Some((&peer, others)) = members.split_first() else { return Ok(()) };
+fn introduce_strangers(sim: &mut Sim<Node>, group: &Group<'_>) -> Result<(), Violation> {
+    let Some(&peer) = group.serving(sim.cluster()).first() else { return Ok(()) };
 
-    for &node in others {
+    for node in group.members.iter().copied().filter(|member| *member != peer) {
         let cluster = sim.cluster();
         let record = cluster.node(node).and_then(|node| node.member(cluster.id(peer)));
         if record.is_none_or(|record| !record.state.is_live() && record.addr != cluster.addr_for(node, peer))
