@@ -140,6 +140,7 @@ pub(crate) struct Kv {
     /// Anti-entropy is suspended until this time, because the table was full.
     table_full_until: Time,
     postponement: postpone::Postponement,
+    partner: postpone::Partner,
     /// The member whose entries are arriving, and when a payload last announced the end of its response.
     repair_source: Option<NodeId>,
     response_ended_at: Time,
@@ -180,6 +181,7 @@ impl Kv {
             continuation: None,
             table_full_until: Time::ZERO,
             postponement: postpone::Postponement::default(),
+            partner: postpone::Partner::default(),
             repair_source: None,
             response_ended_at: Time::ZERO,
             has_legacy_peers: false,
@@ -359,10 +361,11 @@ impl Kv {
         self.postponement.update(reason, now);
     }
 
-    /// Whether the entries of a member other than `id` are arriving. An exchange with `id` would make it send
-    /// them too (rule C17).
+    /// Whether the entries of a member other than `id` are arriving or expected. An exchange with `id` would
+    /// make it send them too (rule C17).
     pub(crate) fn is_repaired_by_another(&self, id: NodeId, now: Time) -> bool {
         self.postponement.is_for_repair(now) && self.repair_source != Some(id)
+            || self.partner.excludes(id, now)
     }
 
     fn is_postponed(&self, now: Time) -> bool {
@@ -372,8 +375,11 @@ impl Kv {
     pub(crate) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let is_postponed = self.is_postponed(cx.now);
         let is_requesting_sync = self.is_requesting_sync();
-        let is_compared =
-            |id| !is_postponed && peers.keeps_kv(id) && !(is_requesting_sync && peers.compares_recent(id));
+        let (partner, now) = (self.partner, cx.now);
+        let is_compared = |id| {
+            let is_available = !is_postponed && !partner.excludes(id, now);
+            is_available && peers.keeps_kv(id) && !(is_requesting_sync && peers.compares_recent(id))
+        };
         self.comparison.on_tick(|| peers.random_peer(&mut self.rng, is_compared), cx);
 
         while let Some(timer) = self.deadlines.pop_due(cx.now) {
@@ -434,7 +440,8 @@ impl Kv {
         // missing keys itself.
         if is_complete || root == self.comparison.root() || !self.completeness.is_complete() {
             let config = cx.config;
-            let peer = (!self.is_postponed(cx.now)).then_some(from);
+            let must_wait = self.is_postponed(cx.now) || self.partner.excludes(from.id, cx.now);
+            let peer = (!must_wait).then_some(from);
             self.comparison.on_root_hash(from.id, root, || peer, || peers.spread_time(config), cx);
         }
     }

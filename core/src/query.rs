@@ -334,7 +334,8 @@ impl Queries {
         for incoming in self.incoming.iter_mut().filter(|incoming| incoming.id.origin != self.me) {
             let MessageId { origin, epoch, seq } = incoming.id;
             let attempt = Attempt::retry_if(incoming.is_sent());
-            if let Some(response) = incoming.due(retry_interval, cx.now)
+            let interval = limit_retry_interval(retry_interval, incoming.deadline, cx);
+            if let Some(response) = incoming.due(interval, cx.now)
                 && let Some(addr) = peers.receiver(origin)
             {
                 let message = Response { epoch, seq, says: response_body(response) }.into();
@@ -374,6 +375,12 @@ impl Queries {
         assert!(self.outgoing.len() <= QUERIES_MAX, "outgoing queries are bounded");
         assert!(self.incoming.len() <= QUESTIONS_MAX, "incoming queries are bounded");
     }
+}
+
+/// Limits a retry interval so that several attempts fit before the deadline. The round-trip estimate stays high
+/// long after a delay has ended.
+fn limit_retry_interval(estimate: Duration, deadline: Time, cx: &Ctx<'_>) -> Duration {
+    estimate.min((deadline.since(cx.now) / 4).max(cx.config.membership.probe_timeout))
 }
 
 fn response_body(reply: &Reply) -> ResponseBody<'_> {

@@ -361,7 +361,12 @@ impl Registers {
         let takes_part = peers.is_running()
             && services.origin() != 0
             && !matches!(leave, Some(LeaveStage::RefusingUntil(_)));
-        let response_timeout = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
+        let request_timeout = cx.extended.registers.effective_timeout(cx.config);
+
+        // The estimate stays high long after a delay has ended. A request must still get several attempts.
+        let estimate = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
+        let response_timeout = estimate.min(request_timeout / 4);
+
         let mut env = Env {
             now: cx.now,
             me: services.roster.me,
@@ -378,7 +383,7 @@ impl Registers {
             directory: &services,
             settings: &cx.extended.registers,
             limits,
-            request_timeout: cx.extended.registers.effective_timeout(cx.config),
+            request_timeout,
             lease_duration: cx.config.election.lease,
             response_timeout: response_timeout + FLUSH_ALLOWANCE,
             rng,

@@ -406,7 +406,7 @@ impl Store {
             // start from the beginning (rule D1).
             let from = if from >= map.floor || floor == map.floor { from } else { 0 };
             let bytes = map.encode_segment(from, share, cx.now);
-            let id = StoreWrite::new(owner, epoch, self.rng.next_u64());
+            let id = StoreWrite::for_content(owner, epoch, self.rng.next_u64(), &bytes);
             self.outgoing.push_back(StorePayload { id, to: Some(to.id), bytes });
             cx.stats.maps_served += 1;
         }

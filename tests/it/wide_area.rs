@@ -134,6 +134,24 @@ fn thin_member_does_not_delay_the_others_and_reports_its_lag() -> Checked {
     Ok(())
 }
 
+// Rule C17. If several members repaired the thin one together, their copies would take most of its link.
+#[test]
+#[ignore = "long"]
+fn thin_member_of_a_larger_cluster_catches_up_on_an_import() -> Checked {
+    for seed in 1..=4 {
+        let mut site = Site::new(seed, Config::lan("c"), &link(millis(1), 0))?;
+        site.sim.spawn_many(11)?;
+        site.sim.run_for(secs(10))?;
+        site.sim.set_link_rate(REMOTE, 256, QUEUE_BYTES)?;
+
+        // The link needs 19 s.
+        site.import(SENDER, 600)?;
+        site.sim.run_for(secs(120))?;
+        assert_eq!(site.imported_keys(REMOTE, 600), 600, "seed {seed}");
+    }
+    Ok(())
+}
+
 #[test]
 fn short_broadcasts_cross_a_tunnel_that_drops_long_datagrams() -> Checked {
     let tunnel = Link { mtu: 1_252, ..link(millis(2), 0) };

@@ -15,6 +15,9 @@ use crate::membership::Peers;
 use crate::reconcile::Peer;
 use crate::wire::{KvPurpose, Reconcile};
 
+/// An exchange that asks about this many ranges or keys may fetch much data.
+const LARGE_DIFFERENCE: usize = 8;
+
 impl Kv {
     /// Handles an anti-entropy message about the KV store.
     pub(crate) fn on_reconcile(&mut self, from: Peer, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
@@ -27,7 +30,13 @@ impl Kv {
         }
 
         let requested = RequestedKeys::new(&self.table, |_| false);
-        self.comparison.on_message(&requested, from, message, cx);
+        let differences = self.comparison.on_message(&requested, from, message, cx);
+
+        // While acks are late, even a small difference is not worth fetching from several members.
+        if differences >= LARGE_DIFFERENCE || differences > 0 && cx.backoff > 1 {
+            self.partner.on_asked(from.id, cx.config.membership.probe_interval * cx.backoff, cx.now);
+        }
+
         let writers = self.pack_compared(&requested.into_entries(), cx.now);
         self.enqueue_repairs(from.id, writers, cx);
     }

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::id::NodeId;
 use crate::base::time::Time;
 
 /// Anti-entropy is postponed for at most this long. It then runs for [`FORCED_RUN_DURATION`], whatever the backlog.
@@ -44,6 +45,28 @@ impl Postponement {
     }
 }
 
+/// The member with which this node is resolving a difference, and until when.
+///
+/// On a congested link, the first entry arrives long after the request. Every member that this node compares
+/// with meanwhile would send the same entries.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Partner(Option<(NodeId, Time)>);
+
+impl Partner {
+    /// Records that this node has asked `id` for entries. Further requests do not extend the wait, so that a
+    /// member with a lasting difference cannot exclude all others.
+    pub(super) fn on_asked(&mut self, id: NodeId, wait: Duration, now: Time) {
+        if self.0.is_none_or(|(_, until)| now >= until) {
+            self.0 = Some((id, now + wait));
+        }
+    }
+
+    /// Whether an exchange with `id` must wait.
+    pub(super) fn excludes(self, id: NodeId, now: Time) -> bool {
+        self.0.is_some_and(|(partner, until)| partner != id && now < until)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,5 +81,19 @@ mod tests {
             postponement.reason(Time::from_secs(*second)).is_none()
         });
         assert!(runs.eq([30, 31, 62, 63]));
+    }
+
+    // Rule C17.
+    #[test]
+    fn a_request_excludes_other_members_for_a_limited_time() {
+        let (first, second) = (NodeId(1), NodeId(2));
+        let wait = Duration::from_secs(2);
+        let mut partner = Partner::default();
+
+        partner.on_asked(first, wait, Time::ZERO);
+        partner.on_asked(first, wait, Time::from_secs(1));
+        assert!(partner.excludes(second, Time::from_secs(1)));
+        assert!(!partner.excludes(first, Time::from_secs(1)));
+        assert!(!partner.excludes(second, Time::from_secs(2)));
     }
 }

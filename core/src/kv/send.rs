@@ -195,8 +195,9 @@ impl Kv {
     /// Sends a store payload under this node's id, regardless of who wrote its entries, so that receivers do
     /// not wait for the record of a departed writer.
     fn enqueue(&mut self, writer: KvWriter, to: Option<NodeId>) {
-        let id = StoreWrite::new(self.me, self.epoch, self.rng.next_u64());
-        self.outgoing.push_back(StorePayload { id, to, bytes: writer.finish() });
+        let bytes = writer.finish();
+        let id = StoreWrite::for_content(self.me, self.epoch, self.rng.next_u64(), &bytes);
+        self.outgoing.push_back(StorePayload { id, to, bytes });
     }
 }
 

@@ -82,7 +82,7 @@ impl Peers<'_> {
         let is_throttled = attempt == Attempt::Retry && cx.backoff > 1 && rng.below(cx.backoff as usize) > 0;
         let only = |id: Option<NodeId>| id.filter(|id| self.can_forward(*id, message)).into_iter().collect();
         let forwarders = match attempt {
-            Attempt::First => only(self.intermediary_for(to.id)),
+            Attempt::First => only(self.intermediary_for(to.id).or_else(|| self.guess_forwarder(to.id, rng))),
             Attempt::Detour => only(self.membership.forwarders.last_for(to.id)),
             Attempt::Retry if is_throttled => {
                 only(self.intermediary_for(to.id).or_else(|| self.last_forwarder_if_silent(to.id, cx)))
@@ -96,6 +96,18 @@ impl Peers<'_> {
                 cx.send_through(addr, id, to.id, message);
             }
         }
+    }
+
+    /// Picks a forwarder for a member that fails its direct probes, although no intermediary is known. In a
+    /// ring of one-way links, no member acknowledges this node's probes, but each can forward.
+    fn guess_forwarder(self, to: NodeId, rng: &mut Rng) -> Option<NodeId> {
+        let entry = self.membership.members.table.get(to)?;
+        if entry.reach().failed_probes < 2 {
+            return None;
+        }
+
+        let responsive = self.random_peer(rng, |id| self.is_responsive(id));
+        responsive.or_else(|| self.random_peer(rng, |id| id != to)).map(|peer| peer.id)
     }
 
     /// Returns the last forwarder of a member from which nothing arrives directly. Such a link is broken rather
@@ -122,6 +134,12 @@ impl Peers<'_> {
         chosen.dedup();
         let random = self.random_peer(rng, |id| is_usable(id) && !chosen.contains(&id));
         chosen.extend(random.map(|peer| peer.id));
+
+        // The results of the probes may be outdated, or only the acks may be lost.
+        if chosen.is_empty() {
+            let any = self.random_peer(rng, |id| id != to && self.can_forward(id, message));
+            chosen.extend(any.map(|peer| peer.id));
+        }
         chosen
     }
 

@@ -312,7 +312,9 @@ impl Membership {
     pub(super) fn learn_path_from_join_answer(&mut self, source: &Source) {
         let id = source.sender;
         let at = source.from;
-        let is_elsewhere = |entry: Entry<'_>| entry.is_live() && !entry.is_at(at);
+
+        // The entry may still be Down, because the sender refutes only after this node has accused it.
+        let is_elsewhere = |entry: Entry<'_>| !entry.is_at(at);
         let was_asked =
             self.join_targets.all_with_temporary().any(|asked| (asked.addr, asked.member) == (at, id));
         if was_asked && self.members.table.get(id).is_some_and(is_elsewhere) {

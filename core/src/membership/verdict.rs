@@ -221,9 +221,15 @@ impl Members {
         }
 
         self.table.set_verdict(id, claim, timestamp);
-        if claim.state != MemberState::Suspect && self.suspicions.remove(&id).is_some() {
+        if claim.state != MemberState::Suspect
+            && let Some(suspicion) = self.suspicions.remove(&id)
+        {
             self.deadlines.cancel(Timer::Suspicion(id));
             self.deadlines.cancel(Timer::ConfirmSuspicion(id));
+
+            if claim.state == MemberState::Alive && claim.incarnation.epoch == before.incarnation.epoch {
+                self.slow_refutation = suspicion.slow_refutation(id, cx).or(self.slow_refutation);
+            }
         }
 
         if claim.state.is_live() {

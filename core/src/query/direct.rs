@@ -125,11 +125,12 @@ impl Queries {
 
     /// Sends each direct query whose transmission is due. Members that have already responded are skipped.
     pub(super) fn send_direct(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let retry_interval = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
+        let estimate = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
         for index in 0..self.outgoing.len() {
             let outgoing = &mut self.outgoing[index];
             let id = outgoing.id;
             let within = outgoing.deadline.since(cx.now);
+            let retry_interval = super::limit_retry_interval(estimate, outgoing.deadline, cx);
             let Some(mut request) = outgoing.request.take_if(|request| request.next <= cx.now) else {
                 continue;
             };

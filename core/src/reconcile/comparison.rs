@@ -117,15 +117,15 @@ impl Comparison {
         self.sync.on_root_hash(&self.tree, sender, root, peer, spread_time, cx);
     }
 
-    /// Handles a message of an exchange. `table` has the items.
+    /// Handles a message of an exchange, as [`Sync::on_message`] does. `table` has the items.
     pub(crate) fn on_message(
         &mut self,
         table: &impl Table,
         from: Peer,
         message: &Reconcile<'_>,
         cx: &mut Ctx<'_>,
-    ) {
-        self.sync.on_message(&self.tree, table, from, message, cx);
+    ) -> usize {
+        self.sync.on_message(&self.tree, table, from, message, cx)
     }
 
     /// Starts an exchange if one is due. `peer` picks a random member.

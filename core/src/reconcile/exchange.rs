@@ -110,7 +110,8 @@ impl Exchange {
         parts
     }
 
-    /// Handles a message of an exchange, whichever node has started the exchange.
+    /// Handles a message of an exchange, whichever node has started the exchange. Returns the number of
+    /// differing ranges and items that the response asks about.
     pub(crate) fn on_message(
         &mut self,
         tree: &impl Fingerprints,
@@ -118,13 +119,16 @@ impl Exchange {
         from: Peer,
         message: &Reconcile<'_>,
         cx: &mut Ctx<'_>,
-    ) {
+    ) -> usize {
         match message {
             Reconcile::Compare(compare) => self.on_compare(tree, table, from, compare, cx),
             Reconcile::Items(items) => self.on_items(tree, table, from, items, cx),
-            Reconcile::Want(want) => self.on_want(tree, table, from, want, cx),
+            Reconcile::Want(want) => {
+                self.on_want(tree, table, from, want, cx);
+                0
+            }
             // The subsystem that owns the table handles the messages that follow a `Delta`.
-            Reconcile::Delta(_) => {}
+            Reconcile::Delta(_) => 0,
         }
     }
 
@@ -137,7 +141,7 @@ impl Exchange {
         from: Peer,
         compare: &Compare<'_>,
         cx: &mut Ctx<'_>,
-    ) {
+    ) -> usize {
         let mut credit = self.open_credit(from.id, compare.credit, cx);
         let mut steps = core::mem::take(&mut self.steps);
         steps.clear();
@@ -166,7 +170,9 @@ impl Exchange {
         self.send_items(table, from, to_transfer, &mut credit, cx);
 
         self.close_credit(from.id, &credit);
+        let asked = steps.iter().filter(|step| step.handed_over().is_none()).count();
         self.steps = steps;
+        asked
     }
 
     /// Responds to an item list: sends the local items that the list omits or contradicts, and requests the
@@ -178,7 +184,7 @@ impl Exchange {
         from: Peer,
         items: &Items<'_>,
         cx: &mut Ctx<'_>,
-    ) {
+    ) -> usize {
         tree.prefetch(items.ranges().flat_map(|listed| listed.iter()).map(|(id, _)| id));
         let mut to_send = Vec::with_capacity(IDS_CAPACITY);
         let mut want = Vec::with_capacity(IDS_CAPACITY);
@@ -215,6 +221,7 @@ impl Exchange {
             to_send[before].iter().copied().chain(tree.items(range).map(|(id, _)| id))
         });
         self.serve(table, from, ids.chain(to_send[assigned..].iter().copied()), items.credit, cx);
+        want.len()
     }
 
     fn on_want(

@@ -9,6 +9,7 @@ use super::exchange::Exchange;
 use super::{Fingerprints, Peer, Table};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::config::MembershipConfig;
 use crate::context::Ctx;
 use crate::wire::Reconcile;
 
@@ -21,6 +22,31 @@ const DIFFERING_MEMBERS_MAX: usize = 1_024;
 /// For this many probe intervals after a member returns, every difference starts an exchange.
 const EAGER_PERIODS: u32 = 5;
 
+/// The longest pause between exchanges that a member does not answer, in probe intervals.
+const RETRY_PERIODS_MAX: u32 = 4;
+
+/// A member whose root hash differs from the local one.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Difference {
+    since: Time,
+    /// The number of exchanges that the member has not answered, and the time of the last one.
+    unanswered: u8,
+    asked_at: Time,
+}
+
+impl Difference {
+    /// Returns when the next exchange may start. A member that is busy with a repair answers none, and its link
+    /// has no room for the requests of all other members.
+    fn retry_at(self, settings: &MembershipConfig) -> Time {
+        if self.unanswered == 0 {
+            return Time::ZERO;
+        }
+
+        let pause = settings.reconcile_interval.saturating_mul(1 << (self.unanswered - 1).min(16));
+        self.asked_at + pause.min(settings.probe_interval * RETRY_PERIODS_MAX)
+    }
+}
+
 /// The anti-entropy schedule of one table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Sync {
@@ -28,9 +54,8 @@ pub(crate) struct Sync {
     /// The time since which all received root hashes have differed from the local one. `None` if the last
     /// matched.
     mismatch_since: Option<Time>,
-    /// For each member, the time since which its root hash has differed from the local one. This detects a
-    /// single divergent member among many that match.
-    differing: BTreeMap<NodeId, Time>,
+    /// The members whose root hashes differ. This detects a single divergent member among many that match.
+    differing: BTreeMap<NodeId, Difference>,
     /// This node starts no exchange before this time.
     not_before: Time,
     /// Until this time every difference starts an exchange, because the node has just started.
@@ -126,7 +151,11 @@ impl Sync {
         let all_since = *self.mismatch_since.get_or_insert(cx.now);
         let Some(peer) = peer() else { return };
         self.converged |= cx.now >= self.startup_until;
-        let waited = cx.now.since(self.note_difference(sender, cx.now).min(all_since));
+        let difference = self.note_difference(sender, cx.now);
+        let waited = cx.now.since(difference.since.min(all_since));
+        if cx.now < difference.retry_at(&cx.config.membership) {
+            return;
+        }
 
         // At the first mismatch no time has passed, so skip computing the spread time.
         if cx.now < self.startup_until.max(self.eager_until) || !waited.is_zero() && waited > spread_time() {
@@ -134,16 +163,13 @@ impl Sync {
         }
     }
 
-    /// Records that the root of `sender` differs. Returns the time since which all its roots have differed.
-    fn note_difference(&mut self, sender: NodeId, now: Time) -> Time {
-        match self.differing.get(&sender) {
-            Some(since) => *since,
-            None => {
-                if self.differing.len() < DIFFERING_MEMBERS_MAX {
-                    self.differing.insert(sender, now);
-                }
-                now
-            }
+    /// Records that the root of `sender` differs, and returns what is known about that difference.
+    fn note_difference(&mut self, sender: NodeId, now: Time) -> Difference {
+        let new = Difference { since: now, unanswered: 0, asked_at: Time::ZERO };
+        if self.differing.len() < DIFFERING_MEMBERS_MAX {
+            *self.differing.entry(sender).or_insert(new)
+        } else {
+            self.differing.get(&sender).copied().unwrap_or(new)
         }
     }
 
@@ -162,10 +188,15 @@ impl Sync {
         // far shorter (rule B27).
         self.not_before = cx.now + cx.config.membership.reconcile_interval * cx.backoff.pow(2);
         self.found_difference = false;
+        if let Some(difference) = self.differing.get_mut(&with.id) {
+            difference.unanswered = difference.unanswered.saturating_add(1);
+            difference.asked_at = cx.now;
+        }
+
         self.exchange.begin(tree, with, cx);
     }
 
-    /// Handles a message of an exchange, whichever node has started the exchange.
+    /// Handles a message of an exchange, as [`Exchange::on_message`] does.
     pub(crate) fn on_message(
         &mut self,
         tree: &impl Fingerprints,
@@ -173,8 +204,12 @@ impl Sync {
         from: Peer,
         message: &Reconcile<'_>,
         cx: &mut Ctx<'_>,
-    ) {
-        self.exchange.on_message(tree, table, from, message, cx);
+    ) -> usize {
+        if let Some(difference) = self.differing.get_mut(&from.id) {
+            difference.unanswered = 0;
+        }
+
+        self.exchange.on_message(tree, table, from, message, cx)
     }
 
     /// Records that an exchange, started by either node, found a difference. Another exchange follows after

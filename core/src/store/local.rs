@@ -177,7 +177,7 @@ impl Store {
             let bytes = replica.map.encode_segment(self.local.sent, SEGMENT_BYTES, cx.now);
             self.local.sent = Segment::read(&bytes).expect("the segment was just encoded").to;
             self.local.unsent = self.local.sent < replica.map.version;
-            let id = StoreWrite::new(self.me, self.local.epoch, self.rng.next_u64());
+            let id = StoreWrite::for_content(self.me, self.local.epoch, self.rng.next_u64(), &bytes);
             self.outgoing.push_back(StorePayload { id, to: None, bytes });
         }
         if self.local.unsent {

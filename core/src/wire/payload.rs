@@ -7,7 +7,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::id::{Incarnation, MessageId, NodeId};
+use crate::base::id::{Incarnation, MessageId, NodeId, hash64};
 
 /// The id of a relayed payload. It is serialised as a [`MessageId`], as on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,12 @@ impl StoreWrite {
     /// 2⁶³.
     pub(crate) const fn new(owner: NodeId, epoch: u64, random: u64) -> Self {
         Self { owner, epoch, number: random >> 1 | 1 }
+    }
+
+    /// Creates the id of a payload with this content. A process that resumes from a snapshot repeats its random
+    /// numbers, and a receiver would combine the fragments of two payloads with one id (rule C8).
+    pub(crate) fn for_content(owner: NodeId, epoch: u64, random: u64, content: &[u8]) -> Self {
+        Self::new(owner, epoch, random ^ hash64(content))
     }
 }
 

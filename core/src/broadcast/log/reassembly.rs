@@ -49,15 +49,15 @@ impl Reassembly {
 
     /// Adds a fragment, and returns the whole item once none of its fragments is missing.
     ///
-    /// A duplicate fragment has no effect. A fragment whose count contradicts earlier fragments restarts the
-    /// reassembly, so that an invalid fragment cannot block the item.
+    /// A duplicate fragment has no effect. A fragment that contradicts earlier fragments restarts the reassembly,
+    /// so that an invalid fragment cannot block the item, and two items with one id are not combined.
     pub(in crate::broadcast) fn add(
         &mut self,
         id: Payload,
         fragment: &Fragment<'_>,
         now: Time,
     ) -> Option<Vec<u8>> {
-        let known = |partial: &PartialItem| partial.id == id && partial.count == fragment.count;
+        let known = |partial: &PartialItem| partial.id == id && partial.agrees_with(fragment);
         let index = match self.oldest_first.iter().rposition(known) {
             Some(index) => index,
             None => self.begin(id, fragment, now)?,
@@ -148,6 +148,12 @@ impl Reassembly {
 }
 
 impl PartialItem {
+    fn agrees_with(&self, fragment: &Fragment<'_>) -> bool {
+        let is_new = self.received_mask & 1 << fragment.index == 0;
+        let start = usize::from(fragment.index) * FRAGMENT_BYTES;
+        self.count == fragment.count && (is_new || self.bytes[start..].starts_with(fragment.bytes))
+    }
+
     const fn missing(&self) -> u128 {
         !self.received_mask & (u128::MAX >> (u128::BITS - self.count as u32))
     }
@@ -186,6 +192,19 @@ mod tests {
 
         assert!(fragments(&[]).is_none());
         assert!(fragments(&[0; 73 * 1_024]).is_none());
+    }
+
+    #[test]
+    fn a_fragment_with_other_content_restarts_the_item() {
+        let (earlier, later) = ([1; 3_000], [2; 3_000]);
+        let mut reassembly = Reassembly::new();
+        for fragment in fragments(&earlier).expect("short enough").take(2) {
+            reassembly.add(id(1), &fragment, NOW);
+        }
+
+        let later_fragments: Vec<_> = fragments(&later).expect("short enough").collect();
+        let results = [0, 2, 1].map(|index| reassembly.add(id(1), &later_fragments[index], NOW));
+        assert_eq!(results, [None, None, Some(later.to_vec())]);
     }
 
     const fn first_of(count: u8) -> Fragment<'static> {

@@ -92,7 +92,24 @@ pub(in crate::membership) struct Suspicion {
     max: Duration,
 }
 
+/// The member that has most recently been slow to refute a suspicion (rule B27).
+///
+/// Its link is probably full. If all members pinged it about each new suspicion, they would keep it full.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(in crate::membership) struct SlowRefutation {
+    id: NodeId,
+    took: Duration,
+    applies_until: Time,
+}
+
 impl Suspicion {
+    /// Describes the refutation that has just ended this suspicion, if it was slow.
+    pub(in crate::membership) fn slow_refutation(&self, id: NodeId, cx: &Ctx<'_>) -> Option<SlowRefutation> {
+        let took = cx.now.since(self.timeout_start);
+        let applies_until = cx.now + self.max * 2;
+        (took > cx.config.membership.probe_interval).then_some(SlowRefutation { id, took, applies_until })
+    }
+
     /// Starts a suspicion in a cluster of size `members`. Each of the member's recent `returns` doubles the
     /// minimum timeout, up to the maximum (rule B14).
     fn new(
@@ -395,7 +412,9 @@ impl Detector {
             Suspicion::new(incarnation, author, cx.config, members.cluster_size(), returns, cx.now);
 
         // While acks are delayed, a refutation is delayed too (rule B27).
-        suspicion.min = (suspicion.min * cx.backoff).min(suspicion.max);
+        let slow = members.slow_refutation.filter(|slow| slow.id == id && cx.now < slow.applies_until);
+        let refutation_time = slow.map_or(Duration::ZERO, |slow| slow.took * 2);
+        suspicion.min = (suspicion.min * cx.backoff).max(refutation_time).min(suspicion.max);
         if is_min_timeout {
             suspicion.use_min_timeout();
         }
@@ -408,7 +427,7 @@ impl Detector {
 
         if is_min_timeout {
             self.ping_suspect(members, id, cx);
-        } else if members.should_ping_to_confirm(author, cx) {
+        } else if slow.is_none() && members.should_ping_to_confirm(author, cx) {
             self.ping_to_confirm(members, id, cx);
         }
     }

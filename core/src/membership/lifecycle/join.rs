@@ -24,6 +24,7 @@ use crate::api::boot::Phase;
 use crate::base::id::{MemberState, NodeId, is_multicast_or_broadcast, is_reachable};
 use crate::context::Ctx;
 use crate::error::Field;
+use crate::membership::id_claim::identity::UpdateWithBoot;
 use crate::membership::sender::UNANSWERED_INTRODUCTIONS_MAX;
 use crate::membership::source::Challenge;
 use crate::membership::table::Entry;
@@ -55,6 +56,17 @@ impl Members {
         seen == self.local.addr
             || matches!(name, NameState::Held(holder) if holder.state.is_live())
             || self.local.unanswered_introductions > UNANSWERED_INTRODUCTIONS_MAX
+    }
+
+    /// Returns whether an unsolicited JoinEcho shows that a member has forgotten this node, and that a NAT has
+    /// mapped the learned address to another port. The member accepts a Join only with that port (rule B18).
+    fn is_forgotten_behind_nat(&self, seen: SocketAddr, name: NameState) -> bool {
+        let local = &self.local;
+        local.has_learned_addr
+            && local.unanswered_introductions > UNANSWERED_INTRODUCTIONS_MAX
+            && !matches!(name, NameState::Held(holder) if holder.state.is_live())
+            && seen.ip() == local.addr.ip()
+            && seen != local.addr
     }
 
     /// Informs a joiner that its entry in the local table has a higher incarnation, or is Down or Left. The
@@ -363,6 +375,8 @@ impl Membership {
             // another echo, with a cookie for the advertised address.
             self.join_targets
                 .update(from, |join_target| join_target.awaits_join_echo |= join_target.uses_new_port);
+        } else if !was_asked && self.members.is_forgotten_behind_nat(seen, name) {
+            self.members.adopt_address(seen, cx);
         } else if omitted_configured_addr || !was_asked && self.members.is_observation(seen, name) {
             self.on_observed_addr(source.sender, seen, cx);
         }
@@ -370,6 +384,9 @@ impl Membership {
         self.join_targets.update(from, |join_target| join_target.cookie = cookie);
         if self.members.phase == Phase::Waiting {
             return self.on_id_usage_report(from, seen, name, cx);
+        }
+        if was_asked && self.reseed_if_cloned(name, source, cx) {
+            return;
         }
         if seen != self.members.local.addr {
             self.challenge_self(cx);
@@ -393,6 +410,23 @@ impl Membership {
         // Use the temporary port only if the echo responds to a Join from that port.
         self.join_targets.update(to, |join_target| join_target.uses_new_port &= was_asked);
         self.write_join(to, cookie, cx);
+    }
+
+    /// Reseeds if a JoinEcho shows this node's boot number at an incarnation that it has not reached, and returns
+    /// whether it does (rule A2c). With encryption, the echo is the only response that such a clone gets, because
+    /// its datagrams look like replays.
+    fn reseed_if_cloned(&mut self, name: NameState, source: &Source, cx: &mut Ctx<'_>) -> bool {
+        let NameState::Held(Holder { state, incarnation, boot, .. }) = name else { return false };
+        let is_cloned = boot == self.members.local.boot()
+            && incarnation > self.members.local.incarnation()
+            && self.members.is_plausible_for_local(incarnation);
+
+        if is_cloned {
+            let route = self.route(source, None);
+            let update = UpdateWithBoot { boot, incarnation, rank: None, state, differs: false, route };
+            self.on_update_with_boot(update, cx);
+        }
+        is_cloned
     }
 
     /// Repeats a rejected Join once this node has raised its incarnation. The next healing round would be too

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{RosterEvent, Rosters, Timer};
-use crate::api::roster::Roster;
+use crate::api::roster::{Roster, RosterVersion};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::config::ElectionMode;
@@ -56,9 +56,27 @@ impl Rosters {
     /// unconfirmed roster that nobody else advertises, so it gives way to another cluster's roster.
     pub(super) fn roster_to_compare(&self, peers: Peers<'_>) -> RosterRef {
         let local = self.local.roster_ref;
+        if let Some(RosterVersion(latest)) = self.fallback_version(peers) {
+            return RosterRef { version: RosterVersion(latest - 1), ..local };
+        }
+
         let is_shared =
             || peers.live_roster_refs().any(|(_, theirs)| theirs.is_some() && theirs.has_same_origin(local));
         RosterRef { is_verified: local.is_verified && (self.local.is_confirmed || is_shared()), ..local }
+    }
+
+    /// Returns the latest version that live members of this generation advertise, if it is earlier than the
+    /// unconfirmed local roster. The author of that roster was lost, so nobody could confirm it. This node has
+    /// neither voted with it nor stored it, and may therefore forget it, as a restart would.
+    fn fallback_version(&self, peers: Peers<'_>) -> Option<RosterVersion> {
+        if self.local.is_confirmed {
+            return None;
+        }
+
+        let local = self.local.roster_ref;
+        let others = peers.live_roster_refs().map(|(_, theirs)| theirs);
+        let same_generation = others.filter(|theirs| theirs.is_some() && local.is_same_generation(*theirs));
+        same_generation.map(|theirs| theirs.version).max().filter(|latest| *latest < local.version)
     }
 
     /// Rejects a first or forced roster whose voters could never be confirmed, because too few are running.
@@ -85,6 +103,10 @@ impl Rosters {
     pub(super) fn try_confirm(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.local.is_confirmed || !peers.is_running() {
             return;
+        }
+
+        if self.fetch.is_none() && self.fallback_version(peers).is_some() {
+            return self.fetch_newer(peers, cx);
         }
 
         let ours = self.local.roster_ref;

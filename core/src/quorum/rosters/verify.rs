@@ -45,7 +45,12 @@ impl Rosters {
         let tally = local.count_reconnected(peers);
         let has_majority = tally.has_quorum() || tally.voters == 0;
 
-        if knows_all_rosters && has_majority && !local.has_foreign_non_voter(peers) || has_verified_peer() {
+        // A roster of an earlier release has no generation. Deriving one before all records are known could
+        // create a second generation beside that of the members with a newer roster.
+        let may_trust_peer = knows_all_rosters || !local.roster_ref.known_generation().is_unknown();
+        let is_reconnected = knows_all_rosters && has_majority && !local.has_foreign_non_voter(peers);
+
+        if is_reconnected || may_trust_peer && has_verified_peer() {
             self.mark_verified(peers);
         } else if knows_all_rosters {
             // Look for a newer roster. Members whose release predates generations use their restored roster
