@@ -65,6 +65,20 @@ impl CheckContext<'_> {
         Some(reachable_since)
     }
 
+    /// Returns the time since which two members have been in reach at known addresses. If each has moved without
+    /// the other learning its address, they are in reach only through a third member (rule B18).
+    pub(super) fn can_find(&self, observer: Index, subject: Index) -> Option<Time> {
+        let world = &self.world;
+        let direct = world.in_reach(observer, subject)?;
+        if self.knows_address(observer, subject) || self.knows_address(subject, observer) {
+            return Some(direct);
+        }
+
+        let is_third = |node: &Index| ![observer, subject].contains(node) && world.joined(*node).is_some();
+        let through = |third| Some(world.in_reach(observer, third)?.max(world.in_reach(third, subject)?));
+        Some(direct.max(world.indices().filter(is_third).filter_map(through).min()?))
+    }
+
     /// Returns whether final conditions apply: the oracle requires them, or nothing has changed for `bound`.
     pub(super) fn is_settled(&self, bound: Duration) -> bool {
         self.must_agree || self.world.stable_since().is_some_and(|since| since + bound <= self.at)

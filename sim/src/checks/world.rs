@@ -488,8 +488,13 @@ impl World {
     /// Returns the time from which a process must receive broadcasts (rule C4). That is when it first reached
     /// a peer after joining, or its join time if it has reached none.
     pub(crate) fn in_cluster_since(&self, node: Index) -> Option<Time> {
-        let joined = self.joined(node)?;
-        Some(self.histories[node.get()].contacted.map_or(joined, |contacted| contacted.max(joined)))
+        self.entered_cluster(node).filter(|_| self.is_up(node))
+    }
+
+    /// Like [`in_cluster_since`](Self::in_cluster_since), but also for a process that is leaving.
+    pub(crate) fn entered_cluster(&self, node: Index) -> Option<Time> {
+        let history = &self.histories[node.get()];
+        history.joined.map(|joined| history.contacted.map_or(joined, |contacted| contacted.max(joined)))
     }
 
     /// Returns whether a process is running, has received a join command, and has neither left nor been

@@ -18,6 +18,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use bruit_core::broadcast::Order;
 use bruit_core::{Config, ElectionMode, Node, Notice, Time};
 
 use super::Plan;
@@ -79,7 +80,17 @@ impl Oracle {
     fn timeout(&self) -> Duration {
         let has_election = self.config.election.mode != ElectionMode::Off;
         let grants = if has_election { DEADLINE_GRANTS } else { 0 };
-        self.state.borrow().checks.bounds().agreement + self.config.election.grant() * grants
+        let state = self.state.borrow();
+        let bounds = state.checks.bounds();
+
+        // With per-origin order, a fresh broadcast waits until earlier messages are found or reported as lost.
+        let settings = &self.config.broadcast;
+        let gap_wait = if settings.order == Order::Origin {
+            settings.lost_after + bounds.broadcast.poll
+        } else {
+            Duration::ZERO
+        };
+        (bounds.agreement + self.config.election.grant() * grants).max(gap_wait)
     }
 
     /// Runs the first stage if the plan has one, and then heals all faults.

@@ -117,9 +117,11 @@ impl Gaps {
 
         // An origin that has lost its disk may have used a higher epoch before the node joined. The node has
         // skipped those messages, but they keep their place in the order.
-        let has_lost_disk = |origin: &Index| cx.messages.receiver(*origin).has_lost_disk();
+        let sent_at = |epoch, seq| cx.messages.get(MessageId { epoch, seq, ..id }).map(|sent| sent.at);
+        let was_sent_earlier =
+            |mark: &Mark| sent_at(mark.epoch, 1).is_some_and(|at| Some(at) < sent_at(id.epoch, id.seq));
         let has_skipped = cx.config.broadcast.history == History::SinceJoin
-            && cx.world.processes(id.origin).iter().any(has_lost_disk);
+            && marks.iter().filter(is_later).any(was_sent_earlier);
 
         let had_later_epoch = cx.config.broadcast.order == Order::Origin
             && (cx.messages.receiver(node).restored_at().is_some() || awaits_disk || has_skipped)
@@ -186,7 +188,7 @@ impl Gaps {
 fn may_skip(node: Index, id: MessageId, cx: &CheckContext<'_>) -> bool {
     // A query takes a sequence number, but is never delivered as a message.
     let Some(sent) = cx.messages.get(id).map(|sent| sent.at) else { return cx.messages.is_query(id) };
-    let predates = cx.world.in_cluster_since(node).is_some_and(|since| sent <= since + JOIN_TOLERANCE);
+    let predates = cx.world.entered_cluster(node).is_some_and(|since| sent <= since + JOIN_TOLERANCE);
     predates || cx.messages.receiver(node).restored_at().is_some_and(|since| sent <= since)
 }
 

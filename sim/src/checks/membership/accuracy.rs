@@ -41,7 +41,9 @@ impl Accuracy {
     ) -> Result<(), Violation> {
         let id = member.id;
         let Some(subject) = cx.world.sole_process(id) else { return Ok(()) };
-        let Some(reachable_since) = cx.in_reach(observer, subject) else { return Ok(()) };
+        let Some(undisturbed_since) = cx.in_reach(observer, subject) else { return Ok(()) };
+        let Some(findable_since) = cx.can_find(observer, subject) else { return Ok(()) };
+        let reachable_since = undisturbed_since.max(findable_since);
 
         let suspected_later = suspected.is_some_and(|since| since > reachable_since);
         let is_excused =

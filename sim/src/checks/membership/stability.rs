@@ -38,19 +38,6 @@ pub(crate) struct Stability {
 /// that is shorter than this may be missed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns the time since which two members have been in reach. If each has moved without the other learning
-/// its address, they are in reach only through a third member (rule B18).
-fn in_reach(observer: Index, subject: Index, cx: &CheckContext<'_>) -> Option<Time> {
-    let direct = cx.world.in_reach(observer, subject)?;
-    if cx.knows_address(observer, subject) || cx.knows_address(subject, observer) {
-        return Some(direct);
-    }
-
-    let is_third = |node: &Index| ![observer, subject].contains(node) && cx.world.joined(*node).is_some();
-    let through = |third| Some(cx.world.in_reach(observer, third)?.max(cx.world.in_reach(third, subject)?));
-    Some(direct.max(cx.world.indices().filter(is_third).filter_map(through).min()?))
-}
-
 impl Stability {
     fn on_return(&mut self, observer: Index, id: NodeId, cx: &CheckContext<'_>) -> Result<(), Violation> {
         if self.is_needed_during_fault(observer, id, cx) {
@@ -98,7 +85,7 @@ impl Stability {
             let Some(subject) = subject else { continue };
 
             let is_healthy = |observer: &Index| {
-                let reachable_since = in_reach(*observer, subject, cx);
+                let reachable_since = cx.can_find(*observer, subject);
                 *observer != subject
                     && cx.world.joined(*observer).is_some()
                     && reachable_since.is_some_and(|reachable_since| {
@@ -109,7 +96,7 @@ impl Stability {
 
             let is_overdue = |observer: &Index| {
                 let since = down.get(observer).filter(|since| is_old(since));
-                let reachable_since = in_reach(*observer, subject, cx);
+                let reachable_since = cx.can_find(*observer, subject);
                 since.zip(reachable_since).is_some_and(|(since, reachable_since)| {
                     let is_from_disturbance =
                         reachable_since > Time::ZERO && *since <= reachable_since + cx.bounds.doubt;

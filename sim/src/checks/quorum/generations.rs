@@ -116,7 +116,7 @@ fn predates_generations(node: &Node) -> bool {
 }
 
 /// Returns whether a member whose release predates generations follows this roster.
-fn is_followed_by_old_release(roster: &Roster, cx: &CheckContext<'_>) -> bool {
+pub(super) fn is_followed_by_old_release(roster: &Roster, cx: &CheckContext<'_>) -> bool {
     let mut nodes = cx.world.indices().filter_map(|index| cx.node(index));
     nodes.any(|node| predates_generations(node) && node.quorum().roster() == Some(roster))
 }

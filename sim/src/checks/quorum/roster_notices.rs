@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bruit_core::quorum::RosterVersion;
 use bruit_core::{Life, Notice, Phase, Time};
 
+use super::generations::is_followed_by_old_release;
 use super::is_same_cluster;
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -46,7 +47,16 @@ impl RosterNotices {
             .last_roster
             .replace((generation, version))
             .filter(|(generation, _)| !generation.is_unknown());
-        if let Some((before, _)) = last.filter(|last| !is_same_cluster(*last, (generation, version))) {
+
+        // A node can fetch a roster from an old release, and learn its generation in the same call.
+        let is_from_old_release =
+            || node.quorum().roster().is_some_and(|roster| is_followed_by_old_release(roster, cx));
+        let has_moved = |(before, before_version): &(Life, RosterVersion)| {
+            let compared =
+                if *before != generation && is_from_old_release() { version } else { *before_version };
+            !is_same_cluster((*before, compared), (generation, version))
+        };
+        if let Some((before, _)) = last.filter(has_moved) {
             cx.count_evaluation();
             if !archived.contains(&before) {
                 let text = format!("moved from generation {before} to {generation} without a notice");
