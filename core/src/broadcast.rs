@@ -466,8 +466,9 @@ impl Broadcast {
         self.process_events(peers, cx);
     }
 
-    pub(crate) fn on_member_returned(&mut self, cx: &Ctx<'_>) {
-        self.repair.marks.sync.on_member_returned(cx);
+    pub(crate) fn on_member_returned(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let (parts, bcx) = &mut self.parts(peers, cx);
+        parts.repair.on_member_returned(bcx);
     }
 
     pub(crate) fn on_member_gone(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {

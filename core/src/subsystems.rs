@@ -610,7 +610,7 @@ impl Subsystems {
                     queries.on_member_gone(id, cx);
                 }
                 Signal::MemberBack => {
-                    broadcast.on_member_returned(cx);
+                    broadcast.on_member_returned(membership.peers(), cx);
                     store.on_member_returned(cx);
                     kv.on_member_returned(cx);
                 }

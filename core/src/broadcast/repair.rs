@@ -159,6 +159,17 @@ impl Repairs {
         }
     }
 
+    /// Resumes the requests for messages that no member knew, because a returning member may have them.
+    pub(super) fn on_member_returned(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
+        self.marks.sync.on_member_returned(bcx.cx);
+
+        let suspended = self.schedules.iter().filter(|(_, schedule)| schedule.due == Time::MAX);
+        let origins: Vec<NodeId> = suspended.map(|((origin, _), _)| *origin).collect();
+        for origin in origins {
+            self.schedule_requests(origin, bcx);
+        }
+    }
+
     /// Records a received message that cannot be accepted now. A peer has it, so it must not be declared
     /// lost.
     pub(super) fn on_rejected(&mut self, id: MessageId) {
@@ -391,12 +402,14 @@ impl Repairs {
         let known = if others == 0 { received } else { poll.known };
         let lost: Vec<(u64, u64)> = poll.unavailable.within(1, known).collect();
 
-        // Messages that no member knows are requested again only after an update about their origin.
+        // Messages that no member knows are requested again only after an update about their origin, or when a
+        // member returns. A poll without any response proves nothing.
+        let is_unanswered = others == 0 || poll.responded.is_empty();
         let is_available = poll.unavailable.is_empty();
         let is_unknown_to_all = lost.is_empty() && !poll.unavailable.is_empty();
         schedule.poll = None;
         schedule.due = match is_unknown_to_all {
-            true if others == 0 => bcx.cx.now + lost_after,
+            true if is_unanswered => bcx.cx.now + lost_after,
             true => Time::MAX,
             // A member has the messages, so they should arrive soon.
             false if is_available => bcx.cx.now + bcx.settings().request_timeout,

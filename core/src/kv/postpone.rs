@@ -53,10 +53,11 @@ impl Postponement {
 pub(super) struct Partner(Option<(NodeId, Time)>);
 
 impl Partner {
-    /// Records that this node has asked `id` for entries. Further requests do not extend the wait, so that a
-    /// member with a lasting difference cannot exclude all others.
+    /// Records that this node has asked `id` for entries. The same member cannot take the next turn, so that a
+    /// lasting difference with it does not exclude all others.
     pub(super) fn on_asked(&mut self, id: NodeId, wait: Duration, now: Time) {
-        if self.0.is_none_or(|(_, until)| now >= until) {
+        let free_at = |(partner, until): (NodeId, Time)| if partner == id { until + wait } else { until };
+        if self.0.is_none_or(|current| now >= free_at(current)) {
             self.0 = Some((id, now + wait));
         }
     }
@@ -94,6 +95,8 @@ mod tests {
         partner.on_asked(first, wait, Time::from_secs(1));
         assert!(partner.excludes(second, Time::from_secs(1)));
         assert!(!partner.excludes(first, Time::from_secs(1)));
+
+        partner.on_asked(first, wait, Time::from_secs(2));
         assert!(!partner.excludes(second, Time::from_secs(2)));
     }
 }

@@ -57,6 +57,8 @@ struct InboundDatagram {
     key: KeyId,
     /// Whether the datagram was encrypted for this process and is not a replay.
     is_fresh_for_this_process: bool,
+    /// Whether the node relays the datagram to another process with the sender's id, whose keys may differ.
+    is_relayed: bool,
 }
 
 /// An accepted inbound datagram.
@@ -176,7 +178,8 @@ impl Seal {
         };
 
         let (sender, boot) = wire::sender(bytes);
-        self.inbound = Some(InboundDatagram { sender, boot, key, is_fresh_for_this_process });
+        self.inbound =
+            Some(InboundDatagram { sender, boot, key, is_fresh_for_this_process, is_relayed: false });
         Ok(opened)
     }
 
@@ -249,6 +252,13 @@ impl Seal {
         self.notice_limiter.should_report_rejected(sender, key, now).then_some(notice)
     }
 
+    /// Makes the datagrams for the current sender's id use all keys, because they go to a duplicate process.
+    pub(crate) const fn relay_to_duplicate(&mut self) {
+        if let Some(inbound) = &mut self.inbound {
+            inbound.is_relayed = true;
+        }
+    }
+
     /// Returns the indexes of the keyring entries to use for a datagram, and the receiver's boot number.
     fn select_keys(
         &mut self,
@@ -262,7 +272,8 @@ impl Seal {
         if let Some(inbound) = self.inbound.filter(|inbound| inbound.sender == to)
             && let Some(index) = local.iter().position(|key_entry| key_entry.id() == inbound.key)
         {
-            return (index..index + 1, inbound.boot);
+            let keys = if inbound.is_relayed { 0..local.len() } else { index..index + 1 };
+            return (keys, inbound.boot);
         }
 
         let receiver = find_receiver(to);

@@ -159,6 +159,17 @@ impl ChallengeRelays {
     }
 }
 
+/// Sends a message from one process with the id `id` on to another one, which may have other keys.
+fn relay_to_duplicate(to: SocketAddr, id: NodeId, message: &Message<'_>, cx: &mut Ctx<'_>) {
+    if let Some(seal) = &mut cx.link.seal {
+        seal.relay_to_duplicate();
+    }
+
+    let mut datagram = cx.datagram(to, id);
+    datagram.push(message);
+    datagram.send_alone();
+}
+
 impl Members {
     fn id_challenge_message(&self, nonce: u64) -> Ask {
         let mut rank = self.local.identity.rank();
@@ -540,9 +551,7 @@ impl Membership {
             return;
         }
 
-        let mut datagram = cx.datagram(to, sender);
-        datagram.push(&ask.into());
-        datagram.send_alone();
+        relay_to_duplicate(to, sender, &ask.into(), cx);
     }
 
     /// Handles the response to a local challenge, or relays the response to the challenger.
@@ -553,9 +562,7 @@ impl Membership {
                 return;
             }
             let Some(to) = self.id_claim.relays.requester(id, nonce, cx.now) else { return };
-            let mut datagram = cx.datagram(to, id);
-            datagram.push(&claim.into());
-            return datagram.send_alone();
+            return relay_to_duplicate(to, id, &claim.into(), cx);
         }
 
         // Ignore a response that matches no pending challenge. It may be a replay, which must not advance the

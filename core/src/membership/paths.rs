@@ -92,7 +92,7 @@ impl ObservedAddr {
 
     /// Returns whether the backoff permits an address change, or a notice that recommends one. If so, doubles
     /// the backoff and clears the observations.
-    fn try_change(&mut self, now: Time) -> bool {
+    pub(super) fn try_change(&mut self, now: Time) -> bool {
         let is_allowed = now >= self.next_change_at;
         if is_allowed {
             self.backoff = (self.backoff * 2).clamp(ADDR_BACKOFF_MIN, ADDR_BACKOFF_MAX);

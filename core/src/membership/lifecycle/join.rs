@@ -376,7 +376,9 @@ impl Membership {
             self.join_targets
                 .update(from, |join_target| join_target.awaits_join_echo |= join_target.uses_new_port);
         } else if !was_asked && self.members.is_forgotten_behind_nat(seen, name) {
-            self.members.adopt_address(seen, cx);
+            if self.members.local.observed_addr.try_change(cx.now) {
+                self.members.adopt_address(seen, cx);
+            }
         } else if omitted_configured_addr || !was_asked && self.members.is_observation(seen, name) {
             self.on_observed_addr(source.sender, seen, cx);
         }
@@ -416,8 +418,11 @@ impl Membership {
     /// whether it does (rule A2c). With encryption, the echo is the only response that such a clone gets, because
     /// its datagrams look like replays.
     fn reseed_if_cloned(&mut self, name: NameState, source: &Source, cx: &mut Ctx<'_>) -> bool {
-        let NameState::Held(Holder { state, incarnation, boot, .. }) = name else { return false };
+        let NameState::Held(Holder { state, incarnation, boot, addr, .. }) = name else { return false };
+
+        // With this node's address, the record is its own, and a duplicate has raised the incarnation.
         let is_cloned = boot == self.members.local.boot()
+            && addr != self.members.local.addr
             && incarnation > self.members.local.incarnation()
             && self.members.is_plausible_for_local(incarnation);
 

@@ -43,6 +43,12 @@ impl Rosters {
     /// generation. An earlier generation may still have a majority, so its confirmation proves nothing about
     /// a later one.
     pub(super) fn doubt_if_first(&mut self, theirs: RosterRef, cx: &Ctx<'_>) {
+        // A node that returns to the generation on its disk has lost nothing, as after a restart.
+        if self.disk.has_predecessor_of(theirs) {
+            self.local.is_confirmed = true;
+            return;
+        }
+
         let local = self.local.roster_ref;
         let is_forced = theirs.known_generation().precedence() > local.known_generation().precedence();
         if cx.extended.election.confirm_roster

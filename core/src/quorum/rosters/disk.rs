@@ -82,6 +82,16 @@ impl Disk {
         self.durable.0 == version
     }
 
+    /// Returns whether a restart would restore this roster, or an earlier one of its generation.
+    pub(super) fn has_predecessor_of(&self, roster_ref: RosterRef) -> bool {
+        let (version, generation) = self.durable;
+        self.step == Step::Idle
+            && version != RosterVersion::NONE
+            && version <= roster_ref.version
+            && !generation.is_unknown()
+            && generation == roster_ref.known_generation()
+    }
+
     /// Returns the generation that a restart would restore.
     pub(crate) const fn generation(&self) -> Life {
         self.durable.1

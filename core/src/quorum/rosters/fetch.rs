@@ -22,6 +22,9 @@ use crate::wire::{Founders, RosterAsk, RosterPart};
 /// The maximum number of parts in the response to one request.
 const PARTS_PER_RESPONSE: usize = 8;
 
+/// The highest backoff exponent.
+const FAILURES_MAX: u32 = 5;
+
 /// A roster fetch in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fetch {
@@ -94,7 +97,7 @@ impl Rosters {
             return cx.stats.count_misbehavior(Misbehavior::Roster);
         }
 
-        if theirs.version == local.version {
+        if theirs.version == self.local.roster_ref.version {
             self.archive_if_foreign(theirs, id, cx);
             self.doubt_if_first(theirs, cx);
             self.founders = Founders::default();
@@ -155,7 +158,7 @@ impl Rosters {
         let Some(fetch) = &mut self.fetch else { return };
         fetch.first_requested = fetch.first_missing();
         let offset = u32::try_from(fetch.first_requested * FRAGMENT_BYTES).expect("roster size is bounded");
-        let wait = cx.config.broadcast.request_timeout * (1 << fetch.failures.min(5));
+        let wait = cx.config.broadcast.request_timeout * (1 << fetch.failures.min(FAILURES_MAX));
         self.deadlines.arm(Timer::Fetch, cx.now + wait, cx.now);
 
         if let Some(addr) = peers.live_addr(fetch.from) {
@@ -210,9 +213,17 @@ impl Rosters {
         let roster = if matches_version { Roster::read(&bytes).ok() } else { None };
         let Some(roster) = roster else {
             // The fetch timer retries with a random member and the maximum backoff.
-            fetch.failures = 5;
+            fetch.failures = FAILURES_MAX;
             return cx.stats.count_misbehavior(Misbehavior::Roster);
         };
+
+        // A source that advertises an earlier version may only be waiting for its disk (rule E33). The fetch
+        // timer tries again.
+        if !self.local.is_confirmed && version == local.version && local.is_same_generation(fetch.roster_ref)
+        {
+            fetch.failures = FAILURES_MAX;
+            return;
+        }
 
         // Prefer the roster details that the sender advertises now, because they may have been updated during
         // the fetch.

@@ -119,7 +119,8 @@ impl Rosters {
     /// Archives the local roster if `theirs`, the roster of the member `to`, belongs to a different cluster.
     pub(super) fn archive_if_foreign(&mut self, theirs: RosterRef, to: NodeId, cx: &mut Ctx<'_>) {
         if theirs.is_foreign_to(self.local.roster_ref) {
-            self.archived = Some((self.local.clone(), to));
+            // One datagram can reveal several generations. The first roster is the one that has state.
+            self.archived.get_or_insert_with(|| (self.local.clone(), to));
             cx.signals.push(Signal::GenerationReplaced);
         }
     }
