@@ -109,6 +109,8 @@ pub(crate) struct World {
     above_declared_loss: LossHistory,
     /// The history of packet loss above the rate that failure detection must tolerate.
     above_tolerated_loss: LossHistory,
+    /// The history of the process that is handling a join command, from before that command.
+    before_join: Option<History>,
     /// When `RemovePeer` was last issued for each id.
     removals: BTreeMap<NodeId, Time>,
     /// For each process that has changed its address, the senders that have reached it since then. A sender
@@ -143,6 +145,7 @@ impl World {
             changed: Time::ZERO,
             above_declared_loss: loss(declared_loss_ppm),
             above_tolerated_loss: loss(declared_loss_ppm.max(TOLERATED_LOSS_PPM)),
+            before_join: None,
             removals: BTreeMap::new(),
             reached: BTreeMap::new(),
             moved_at: BTreeMap::new(),
@@ -231,8 +234,14 @@ impl World {
                 // Two members with outdated addresses can reply to each other, but learn no address from it.
                 let advertises_own_addr =
                     || nodes.node(from).is_some_and(|node| nodes.owner(node.addr()) == Some(from));
+
+                // A member that considers the receiver Down only replies to the source, and stores no address.
+                let receiver = self.id(to);
+                let is_seen_as_live = || nodes.view(from, receiver).is_some_and(|state| state.is_live());
+
                 if let Some(senders) = self.reached.get_mut(&to)
                     && !senders.contains(&from)
+                    && is_seen_as_live()
                     && self
                         .moved_at
                         .get(&from)
@@ -243,6 +252,12 @@ impl World {
                 }
             }
             Happening::Command { node, command } => self.on_command(at, node, command, nodes),
+            // A node rejects a join until its leave has ended.
+            Happening::Answered { node, answer } if self.before_join.is_some() => {
+                if let (Some(history), Err(Rejected::Leaving)) = (self.before_join.take(), answer) {
+                    self.histories[node.get()] = history;
+                }
+            }
             // A node that was told to leave rejects admission decisions, and keeps the earlier ones.
             Happening::Answered { node, answer: Err(Rejected::Leaving | Rejected::Stopped) }
                 if !self.is_up(node) =>
@@ -302,6 +317,7 @@ impl World {
             Command::Join { .. } if self.histories[node.get()].ended.is_some() => {}
             Command::Join { .. } => {
                 let history = &mut self.histories[node.get()];
+                self.before_join = Some(history.clone());
                 if history.left.take().is_some() {
                     history.disturbed = Some(at);
                     history.join_requested = None;

@@ -111,9 +111,8 @@ impl Gaps {
         let is_later = |mark: &&Mark| mark.origin == id.origin && mark.epoch > id.epoch;
         let marks = cx.nodes.marks(node);
         // If the node restored its record of deliveries from disk, per-origin order also covers its earlier
-        // boots. It also covers messages whose delivery only waits for a failing disk.
-        let awaits_disk = cx.config.broadcast.persist_seen == PersistSeen::BeforeDelivery
-            && cx.world.changes.failing_disks.contains(&node);
+        // boots. It also covers messages whose delivery only waits for the disk.
+        let awaits_disk = cx.config.broadcast.persist_seen == PersistSeen::BeforeDelivery;
 
         // An origin that has lost its disk may have used a higher epoch before the node joined. The node has
         // skipped those messages, but they keep their place in the order.

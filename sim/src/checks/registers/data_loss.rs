@@ -63,6 +63,10 @@ impl DataLoss {
             Happening::Restarted { memory: Memory::Snapshot, .. } => return Some(Exemption::RestOfRun),
             Happening::Cloned { node, .. } if nodes.has_begun(node) => return Some(Exemption::RestOfRun),
             Happening::Restarted { node, memory } => return self.on_restart(nodes.node(node)?, memory),
+            // On a slow disk, the member can be in another generation by the time that the write completes.
+            Happening::Storing { node, slot: Slot::RegistersLog, .. } => {
+                self.origins.insert(nodes.node(node)?.quorum().life().origin());
+            }
             Happening::Durable { node, slot: Slot::RegistersLog, .. } => _ = self.stored.insert(node),
             Happening::Handled { node } => {
                 if self.stored.remove(&node) {
