@@ -2,7 +2,7 @@
 //! SEED --plans basic` reproduces the run.
 
 use core::sync::atomic::{AtomicUsize, Ordering};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use bruit_sim::faults::trial::{self, Verdict};
@@ -89,11 +89,9 @@ fn every_fault_kind_has_an_effect() {
     panic!("kinds of fault without any effect: {missing:?}");
 }
 
-/// Replays the stored plans, in the format of `bruit-sim replay SEED --plan`. Each file is named after the
-/// bug that it found.
-#[test]
-#[ignore = "long"]
-fn regression_plans_pass() {
+/// Returns the stored plans, in the format of `bruit-sim replay SEED --plan`. Each file is named after the bug
+/// that it found.
+fn regression_plans() -> Vec<(PathBuf, Plan)> {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/it/plans");
     let mut files: Vec<_> = std::fs::read_dir(directory)
         .expect("the directory is part of the repository")
@@ -102,24 +100,51 @@ fn regression_plans_pass() {
         .collect();
     files.sort();
 
+    let read = |path: PathBuf| {
+        let text = std::fs::read_to_string(&path).expect("a readable file");
+        (path, serde_json::from_str(&text).expect("a plan"))
+    };
+    files.into_iter().map(read).collect()
+}
+
+/// Returns whether a plan is quick enough without optimisation.
+const fn is_short(plan: &Plan) -> bool {
+    plan.nodes <= 5 && plan.acts.len() <= 10
+}
+
+#[test]
+fn short_regression_plans_pass() {
+    let mut plans = regression_plans();
+    plans.retain(|(_, plan)| is_short(plan));
+
+    assert!(!plans.is_empty());
+    for (path, plan) in &plans {
+        assert_plan_passes(path, plan);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn long_regression_plans_pass() {
+    let mut plans = regression_plans();
+    plans.retain(|(_, plan)| !is_short(plan));
+
     // This test takes as long as all other scenarios together, so it uses every core.
     let next = AtomicUsize::new(0);
     thread::scope(|scope| {
         for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
-                while let Some(path) = files.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    assert_plan_passes(path);
+                while let Some((path, plan)) = plans.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    assert_plan_passes(path, plan);
                 }
             });
         }
     });
 }
 
-fn assert_plan_passes(path: &Path) {
-    let text = std::fs::read_to_string(path).expect("a readable file");
-    let plan: Plan = serde_json::from_str(&text).expect("a plan");
+fn assert_plan_passes(path: &Path, plan: &Plan) {
     assert_eq!(plan.validate(), Ok(()), "{}", path.display());
-    let verdict = trial::run(&plan, Vec::new()).verdict;
+    let verdict = trial::run(plan, Vec::new()).verdict;
     assert!(!matches!(verdict, Verdict::Violated(_)), "{}: {verdict:?}", path.display());
 }
 

@@ -497,7 +497,10 @@ impl Repairs {
             if !has_missing(state) {
                 schedule.patience.on_progress(from);
             } else if let Some(poll) = &mut schedule.poll {
-                if let Some(fragment_at) = *self.offering.entry(from).or_default() {
+                // Under a rate limit, the response can wait behind those to all other members.
+                let is_rate_limited = bcx.cx.config.broadcast.rate_bytes_max < u32::MAX;
+                let last_fragment_at = *self.offering.entry(from).or_default();
+                if let Some(fragment_at) = if is_rate_limited { Some(now) } else { last_fragment_at } {
                     schedule.patience.on_queued(from, fragment_at);
                 }
 

@@ -148,9 +148,18 @@ impl DirtyKeys {
             writer.push(&entry.item(key, now));
         }
 
+        Some(self.finish_changes(writer))
+    }
+
+    /// Encodes an empty set of changes, and returns it with the serial number for its write.
+    pub(super) fn encode_no_changes(&mut self) -> (u64, Vec<u8>) {
+        self.finish_changes(KvWriter::new(KvPurpose::Fresh))
+    }
+
+    fn finish_changes(&mut self, writer: KvWriter) -> (u64, Vec<u8>) {
         self.last += 1;
         let tables = self.tables.iter().map(|table| table.hash);
-        Some((self.last, KvChanges::bytes(tables, &writer.finish())))
+        (self.last, KvChanges::bytes(tables, &writer.finish()))
     }
 
     /// Handles the confirmation of a write.

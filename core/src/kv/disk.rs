@@ -281,6 +281,20 @@ impl Kv {
             dirty.on_table_write(self.disk.serial, KvChanges::hash_of(&bytes));
         }
         cx.out.store(Slot::Kv, self.disk.serial, &bytes);
+
+        if self.table.len() + self.table.tombstone_count() == 0 {
+            self.overwrite_small_slots(cx);
+        }
+    }
+
+    /// Replaces the changes on disk. They name their table by its hash, so those for an earlier empty table would
+    /// apply to a new empty table too, and bring removed keys back.
+    fn overwrite_small_slots(&mut self, cx: &mut Ctx<'_>) {
+        let Some(dirty) = &mut self.disk.dirty else { return };
+        for slot in [Slot::KvRecent, Slot::KvLatest] {
+            let (serial, bytes) = dirty.encode_no_changes();
+            cx.out.store(slot, serial, &bytes);
+        }
     }
 
     /// Handles the confirmation of a write.

@@ -551,7 +551,13 @@ impl Membership {
             return;
         }
 
-        relay_to_duplicate(to, sender, &ask.into(), cx);
+        if stored.and_then(Entry::boot) == Some(ask.rank.boot) {
+            let mut datagram = cx.datagram(to, sender);
+            datagram.push(&ask.into());
+            datagram.send_alone();
+        } else {
+            relay_to_duplicate(to, sender, &ask.into(), cx);
+        }
     }
 
     /// Handles the response to a local challenge, or relays the response to the challenger.

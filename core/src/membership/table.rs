@@ -288,7 +288,18 @@ impl Table {
             let has_answered =
                 reach.uses_path && reach.failed_probes == 0 && reach.path == Some(record.addr());
             self.rows.head_mut(row).set(Flags::ANSWERED, has_answered);
-            if reach != Reachability::default() {
+
+            // A host with both IP versions can switch to one that this node lacks, so the working address becomes
+            // the path until the new one responds (rule B16).
+            let was_working =
+                before.has(Flags::ANSWERED) && before.boot == record.boot() && reach.failed_probes == 0;
+            let other_version = addr.filter(|addr| addr.is_ipv4() != record.addr().is_ipv4());
+            if was_working && !reach.uses_path && other_version.is_some() {
+                self.rows.set_reachability(
+                    row,
+                    Reachability { path: other_version, uses_path: true, ..Reachability::default() },
+                );
+            } else if reach != Reachability::default() {
                 self.rows.set_reachability(row, reach.moved_to(record.addr()));
             }
         }

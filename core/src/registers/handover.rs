@@ -18,9 +18,11 @@ const SLOWNESS_FACTOR: u32 = 3;
 const TRANSFER_HANDOVER_LEASES: u32 = 24;
 
 /// Limits the handovers of a leader whose link passes votes, but not the data of the table.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct FailedTransfers {
     next_handover_at: Time,
+    /// The earlier successors. Two leaders with such links would otherwise choose each other forever.
+    tried: Vec<NodeId>,
 }
 
 impl FailedTransfers {
@@ -31,7 +33,17 @@ impl FailedTransfers {
         }
 
         let others = rounds.responsive().filter(|id| *id != env.me && env.reachable_boot(*id).is_some());
-        let successor = best_candidate(&others.collect::<Vec<_>>(), env)?;
+        let others: Vec<NodeId> = others.collect();
+        let best = best_candidate(&others, env)?;
+
+        let untried = others.iter().filter(|id| env.voters.contains(id) && !self.tried.contains(id));
+        let successor = highest_priority(untried, env).unwrap_or_else(|| {
+            self.tried.clear();
+            best
+        });
+        self.tried.retain(|id| env.voters.contains(id));
+        self.tried.push(successor);
+
         self.next_handover_at = env.now + env.lease_duration * TRANSFER_HANDOVER_LEASES;
         Some(successor)
     }
@@ -73,5 +85,9 @@ pub(super) fn best_candidate(members: &[NodeId], env: &Env<'_>) -> Option<NodeId
     if voters.clone().count() <= env.voters.len() / 2 {
         return None;
     }
+    highest_priority(voters, env)
+}
+
+fn highest_priority<'a>(voters: impl Iterator<Item = &'a NodeId>, env: &Env<'_>) -> Option<NodeId> {
     voters.filter_map(|id| Some((env.directory.candidate_priority(*id)?, *id))).max().map(|(_, id)| id)
 }

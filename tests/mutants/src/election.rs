@@ -190,7 +190,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "stands: self.candidacy.stands && !self.lacks_quorum",
             "stands: self.candidacy.stands",
         )],
-        by: By::Scenario("sweep::regression_plans_pass"),
+        by: By::Scenario("sweep::long_regression_plans_pass"),
     },
     Mutant {
         name: "priorities-do-not-count",

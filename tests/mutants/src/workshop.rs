@@ -166,6 +166,7 @@ impl Workshop {
     fn store_plan(&self, plans: &str, seed: u64, mutant: &Mutant) -> Result<(), String> {
         let path = self.stored_plan(mutant);
         let seed = seed.to_string();
+        fs::create_dir_all(path.with_file_name("")).map_err(|error| error.to_string())?;
 
         let mut shrink = Command::new(self.simulator());
         shrink.args(["shrink", &seed, "--plans", plans, "--limit", SHRINK_LIMIT, "--out"]).arg(&path);

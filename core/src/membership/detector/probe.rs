@@ -461,8 +461,14 @@ impl Detector {
         });
 
         for probe in ended.iter().copied() {
-            let acks = probe.acks_for(members.table.get(probe.target).and_then(Entry::addr));
-            self.on_probe_result(members, probe.target, acks, probe.helper, cx);
+            let addr = members.table.get(probe.target).and_then(Entry::addr);
+
+            // An ack from the previous address must not end the use of a path. The new address is untested.
+            if probe.acks.record && probe.addr != addr {
+                self.prober.probe_soon(probe.target);
+            } else {
+                self.on_probe_result(members, probe.target, probe.acks_for(addr), probe.helper, cx);
+            }
         }
 
         ended.retain(|probe| !probe.is_acked());
