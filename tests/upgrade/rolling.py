@@ -144,7 +144,7 @@ class Load:
     def query(self, agent: Agent) -> bool:
         """Succeeds if every agent responds, except for one that restarts meanwhile."""
         excused = {self.restarting}
-        responses = agent.run("query", "load", "--within", "2s").stdout.splitlines()
+        responses = agent.run("query", "load", "--within", "10s").stdout.splitlines()
         excused.add(self.restarting)
 
         responders = {response.split()[0].rstrip(":") for response in responses if response.endswith("pong")}

@@ -237,7 +237,7 @@ impl World {
 
                 // A member that considers the receiver Down only replies to the source, and stores no address.
                 let receiver = self.id(to);
-                let is_seen_as_live = || nodes.view(from, receiver).is_some_and(|state| state.is_live());
+                let is_seen_as_live = || nodes.view(from, receiver).is_none_or(|state| state.is_live());
 
                 if let Some(senders) = self.reached.get_mut(&to)
                     && !senders.contains(&from)
