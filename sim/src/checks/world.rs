@@ -234,14 +234,8 @@ impl World {
                 // Two members with outdated addresses can reply to each other, but learn no address from it.
                 let advertises_own_addr =
                     || nodes.node(from).is_some_and(|node| nodes.owner(node.addr()) == Some(from));
-
-                // A member that considers the receiver Down only replies to the source, and stores no address.
-                let receiver = self.id(to);
-                let is_seen_as_live = || nodes.view(from, receiver).is_none_or(|state| state.is_live());
-
                 if let Some(senders) = self.reached.get_mut(&to)
                     && !senders.contains(&from)
-                    && is_seen_as_live()
                     && self
                         .moved_at
                         .get(&from)
