@@ -377,8 +377,8 @@ impl Queries {
     }
 }
 
-/// Limits a retry interval so that several attempts fit before the deadline. The round-trip estimate stays high
-/// long after a delay has ended.
+/// Limits a retry interval so that several attempts fit before the deadline. The round-trip estimate stays
+/// high long after a delay has ended.
 fn limit_retry_interval(estimate: Duration, deadline: Time, cx: &Ctx<'_>) -> Duration {
     estimate.min((deadline.since(cx.now) / 4).max(cx.config.membership.probe_timeout))
 }

@@ -402,8 +402,8 @@ impl Repairs {
         let known = if others == 0 { received } else { poll.known };
         let lost: Vec<(u64, u64)> = poll.unavailable.within(1, known).collect();
 
-        // Messages that no member knows are requested again only after an update about their origin, or when a
-        // member returns. A poll without any response proves nothing.
+        // Messages that no member knows are requested again only after an update about their origin, or when
+        // a member returns. A poll without any response proves nothing.
         let is_unanswered = others == 0 || poll.responded.is_empty();
         let is_available = poll.unavailable.is_empty();
         let is_unknown_to_all = lost.is_empty() && !poll.unavailable.is_empty();

@@ -287,8 +287,8 @@ impl Kv {
         }
     }
 
-    /// Replaces the changes on disk. They name their table by its hash, so those for an earlier empty table would
-    /// apply to a new empty table too, and bring removed keys back.
+    /// Replaces the changes on disk. They name their table by its hash, so those for an earlier empty table
+    /// would apply to a new empty table too, and bring removed keys back.
     fn overwrite_small_slots(&mut self, cx: &mut Ctx<'_>) {
         let Some(dirty) = &mut self.disk.dirty else { return };
         for slot in [Slot::KvRecent, Slot::KvLatest] {

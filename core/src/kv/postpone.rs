@@ -53,8 +53,8 @@ impl Postponement {
 pub(super) struct Partner(Option<(NodeId, Time)>);
 
 impl Partner {
-    /// Records that this node has asked `id` for entries. The same member cannot take the next turn, so that a
-    /// lasting difference with it does not exclude all others.
+    /// Records that this node has asked `id` for entries. The same member cannot take the next turn, so that
+    /// a lasting difference with it does not exclude all others.
     pub(super) fn on_asked(&mut self, id: NodeId, wait: Duration, now: Time) {
         let free_at = |(partner, until): (NodeId, Time)| if partner == id { until + wait } else { until };
         if self.0.is_none_or(|current| now >= free_at(current)) {

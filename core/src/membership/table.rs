@@ -289,8 +289,8 @@ impl Table {
                 reach.uses_path && reach.failed_probes == 0 && reach.path == Some(record.addr());
             self.rows.head_mut(row).set(Flags::ANSWERED, has_answered);
 
-            // A host with both IP versions can switch to one that this node lacks, so the working address becomes
-            // the path until the new one responds (rule B16).
+            // A host with both IP versions can switch to one that this node lacks, so the working address
+            // becomes the path until the new one responds (rule B16).
             let was_working =
                 before.has(Flags::ANSWERED) && before.boot == record.boot() && reach.failed_probes == 0;
             let other_version = addr.filter(|addr| addr.is_ipv4() != record.addr().is_ipv4());

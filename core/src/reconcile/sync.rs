@@ -35,8 +35,8 @@ struct Difference {
 }
 
 impl Difference {
-    /// Returns when the next exchange may start. A member that is busy with a repair answers none, and its link
-    /// has no room for the requests of all other members.
+    /// Returns when the next exchange may start. A member that is busy with a repair answers none, and its
+    /// link has no room for the requests of all other members.
     fn retry_at(self, settings: &MembershipConfig) -> Time {
         if self.unanswered == 0 {
             return Time::ZERO;

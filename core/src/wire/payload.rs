@@ -38,8 +38,8 @@ impl StoreWrite {
         Self { owner, epoch, number: random >> 1 | 1 }
     }
 
-    /// Creates the id of a payload with this content. A process that resumes from a snapshot repeats its random
-    /// numbers, and a receiver would combine the fragments of two payloads with one id (rule C8).
+    /// Creates the id of a payload with this content. A process that resumes from a snapshot repeats its
+    /// random numbers, and a receiver would combine the fragments of two payloads with one id (rule C8).
     pub(crate) fn for_content(owner: NodeId, epoch: u64, random: u64, content: &[u8]) -> Self {
         Self::new(owner, epoch, random ^ hash64(content))
     }

@@ -65,8 +65,8 @@ impl CheckContext<'_> {
         Some(reachable_since)
     }
 
-    /// Returns the time since which two members have been in reach at known addresses. If each has moved without
-    /// the other learning its address, they are in reach only through a third member (rule B18).
+    /// Returns the time since which two members have been in reach at known addresses. If each has moved
+    /// without the other learning its address, they are in reach only through a third member (rule B18).
     pub(super) fn can_find(&self, observer: Index, subject: Index) -> Option<Time> {
         let world = &self.world;
         let direct = world.in_reach(observer, subject)?;

@@ -83,7 +83,8 @@ impl Oracle {
         let state = self.state.borrow();
         let bounds = state.checks.bounds();
 
-        // With per-origin order, a fresh broadcast waits until earlier messages are found or reported as lost.
+        // With per-origin order, a fresh broadcast waits until earlier messages are found or reported as
+        // lost.
         let settings = &self.config.broadcast;
         let gap_wait = if settings.order == Order::Origin {
             settings.lost_after + bounds.broadcast.poll

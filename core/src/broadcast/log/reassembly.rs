@@ -49,8 +49,8 @@ impl Reassembly {
 
     /// Adds a fragment, and returns the whole item once none of its fragments is missing.
     ///
-    /// A duplicate fragment has no effect. A fragment that contradicts earlier fragments restarts the reassembly,
-    /// so that an invalid fragment cannot block the item, and two items with one id are not combined.
+    /// A duplicate fragment has no effect. A fragment that contradicts earlier fragments restarts the
+    /// reassembly, so that an invalid fragment cannot block the item, and two items with one id rarely mix.
     pub(in crate::broadcast) fn add(
         &mut self,
         id: Payload,

@@ -58,8 +58,9 @@ impl Members {
             || self.local.unanswered_introductions > UNANSWERED_INTRODUCTIONS_MAX
     }
 
-    /// Returns whether an unsolicited JoinEcho shows that a member has forgotten this node, and that a NAT has
-    /// mapped the learned address to another port. The member accepts a Join only with that port (rule B18).
+    /// Returns whether an unsolicited JoinEcho shows that a member has forgotten this node, and that a NAT
+    /// has mapped the learned address to another port. The member accepts a Join only with that port (rule
+    /// B18).
     fn is_forgotten_behind_nat(&self, seen: SocketAddr, name: NameState) -> bool {
         let local = &self.local;
         local.has_learned_addr
@@ -414,9 +415,9 @@ impl Membership {
         self.write_join(to, cookie, cx);
     }
 
-    /// Reseeds if a JoinEcho shows this node's boot number at an incarnation that it has not reached, and returns
-    /// whether it does (rule A2c). With encryption, the echo is the only response that such a clone gets, because
-    /// its datagrams look like replays.
+    /// Reseeds if a JoinEcho shows this node's boot number at an incarnation that it has not reached, and
+    /// returns whether it does (rule A2c). With encryption, the echo is the only response that such a clone
+    /// gets, because its datagrams look like replays.
     fn reseed_if_cloned(&mut self, name: NameState, source: &Source, cx: &mut Ctx<'_>) -> bool {
         let NameState::Held(Holder { state, incarnation, boot, addr, .. }) = name else { return false };
 

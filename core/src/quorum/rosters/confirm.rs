@@ -72,8 +72,8 @@ impl Rosters {
     }
 
     /// Returns the latest version that live members of this generation advertise, if it is earlier than the
-    /// unconfirmed local roster. The author of that roster was lost, so nobody could confirm it. This node has
-    /// neither voted with it nor stored it, and may therefore forget it, as a restart would.
+    /// unconfirmed local roster. The author of that roster was lost, so nobody could confirm it. This node
+    /// has neither voted with it nor stored it, and may therefore forget it, as a restart would.
     fn fallback_version(&self, peers: Peers<'_>) -> Option<RosterVersion> {
         if self.local.is_confirmed {
             return None;

@@ -68,8 +68,9 @@ impl CachedMessage<'_> {
         let receiver = cx.messages.receiver(node);
         let cached = cx.config.broadcast.history == History::Cached;
 
-        // A member does not report the loss of a message that was sent between its join command and just after
-        // its first contact. Such a message is therefore required only if the member could have requested it.
+        // A member does not report the loss of a message that was sent between its join command and just
+        // after its first contact. Such a message is therefore required only if the member could have
+        // requested it.
         let is_after_command = cx.world.joined(node).is_some_and(|joined| joined <= self.sent.at);
         let is_near_join = |contacted: Time| is_after_command && self.sent.at < contacted + JOIN_TOLERANCE;
         if cx.world.in_cluster_since(node).is_some_and(is_near_join) && !self.could_request(node, cx) {

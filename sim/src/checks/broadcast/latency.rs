@@ -15,8 +15,8 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Latency;
 
-/// Returns how long a delivery may wait for the disk. It needs the write after the one in progress, and each of
-/// the two may queue behind a write of every other slot.
+/// Returns how long a delivery may wait for the disk. It needs the write after the one in progress, and each
+/// of the two may queue behind a write of every other slot.
 fn disk_wait(sent_at: Time, cx: &CheckContext<'_>) -> Duration {
     if cx.config.broadcast.persist_seen != PersistSeen::BeforeDelivery {
         return Duration::ZERO;

@@ -65,7 +65,8 @@ impl WriteProgress {
         let before = Time::ZERO + write.at.since(Time::ZERO).saturating_sub(SETTLE_TIME);
         let Some(steady) = cx.steady_since(before) else { return Ok(()) };
 
-        // A member that imitates a release without the KV store sees no other writes, so its own can be outdated.
+        // A member that imitates a release without the KV store sees no other writes, so its own can be
+        // outdated.
         if cx.node(writer).is_some_and(|node| !node.kv().is_kept()) {
             return Ok(());
         }

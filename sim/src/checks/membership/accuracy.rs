@@ -25,8 +25,8 @@ pub(crate) struct Accuracy {
 }
 
 impl Accuracy {
-    /// Returns whether a fault has made the observer miss a member's return, so that it learns of the return and
-    /// of another member's verdict together. It has then never considered the member live (rule B1).
+    /// Returns whether a fault has made the observer miss a member's return, so that it learns of the return
+    /// and of another member's verdict together. It has then never considered the member live (rule B1).
     fn has_missed_return(&self, observer: Index, id: NodeId, cx: &CheckContext<'_>) -> bool {
         let had_fault = |subject: Index| cx.in_reach(observer, subject) != Some(Time::ZERO);
         self.last_up == Some((observer, id, cx.at)) && cx.world.sole_process(id).is_some_and(had_fault)

@@ -58,8 +58,8 @@ impl Stability {
         Ok(())
     }
 
-    /// Returns whether an observer without a quorum needs this voter, whose link had a fault in the last minute.
-    /// Such a voter is not damped (rule B14).
+    /// Returns whether an observer without a quorum needs this voter, whose link had a fault in the last
+    /// minute. Such a voter is not damped (rule B14).
     fn is_needed_during_fault(&self, observer: Index, id: NodeId, cx: &CheckContext<'_>) -> bool {
         let is_recent = |since: Time| since > Time::ZERO && since + MINUTE > cx.at;
         let had_fault = |subject: &Index| cx.world.undisturbed(observer, *subject).is_none_or(is_recent);

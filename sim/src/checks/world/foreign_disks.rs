@@ -34,7 +34,8 @@ impl ForeignDisks {
             }
             Happening::Handled { node } if self.holders.contains(&node) => {
                 let shows_roster = |other: &Index| {
-                    // With `election.durable`, a member advertises its roster only once it is stored (rule E2).
+                    // With `election.durable`, a member advertises its roster only once it is stored (rule
+                    // E2).
                     let is_advertised = |node: &Node| {
                         voters.is_confirmed(node)
                             && (!node.config().election.durable || self.stored_rosters.contains(other))
