@@ -116,6 +116,8 @@ pub(crate) struct World {
     /// For each process that has changed its address, the senders that have reached it since then. A sender
     /// is removed when its own address changes.
     reached: BTreeMap<Index, BTreeSet<Index>>,
+    /// The links that currently work in only one direction, as pairs of sender and receiver.
+    one_way_links: Vec<(Index, Index)>,
     /// When each of those processes last changed its address.
     moved_at: BTreeMap<Index, Time>,
     pub(super) changes: Changes,
@@ -148,6 +150,7 @@ impl World {
             before_join: None,
             removals: BTreeMap::new(),
             reached: BTreeMap::new(),
+            one_way_links: Vec::new(),
             moved_at: BTreeMap::new(),
             changes: Changes::default(),
             delays: DelayHistory::default(),
@@ -205,6 +208,8 @@ impl World {
                 history.crashed = None;
                 if memory == Memory::Snapshot {
                     self.resume_snapshot(node, at, nodes);
+                } else {
+                    history.contacted = None;
                 }
             }
             Happening::Paused { node } | Happening::Resumed { node } => {
@@ -234,8 +239,12 @@ impl World {
                 // Two members with outdated addresses can reply to each other, but learn no address from it.
                 let advertises_own_addr =
                     || nodes.node(from).is_some_and(|node| nodes.owner(node.addr()) == Some(from));
+
+                // A stranger only replies to the source of a Join, and the moved process never contacts it again.
+                let sender = self.id(from);
                 if let Some(senders) = self.reached.get_mut(&to)
                     && !senders.contains(&from)
+                    && nodes.view(to, sender).is_some()
                     && self
                         .moved_at
                         .get(&from)
@@ -415,11 +424,17 @@ impl World {
         }
 
         self.was_partitioned = false;
+        self.one_way_links.clear();
         for (a, row) in self.partitioned_until.iter_mut().enumerate() {
             for b in 0..a {
                 let one = Index::new(a);
                 let other = Index::new(b);
-                if !nodes.connected(one, other) || !nodes.connected(other, one) {
+                let (has_forward, has_backward) = (nodes.connected(one, other), nodes.connected(other, one));
+                if has_forward != has_backward {
+                    self.one_way_links.push(if has_forward { (one, other) } else { (other, one) });
+                }
+
+                if !has_forward || !has_backward {
                     row.resize(row.len().max(b + 1), Time::ZERO);
                     row[b] = Time::MAX;
                     self.was_partitioned = true;
@@ -499,6 +514,11 @@ impl World {
     /// a peer after joining, or its join time if it has reached none.
     pub(crate) fn in_cluster_since(&self, node: Index) -> Option<Time> {
         self.entered_cluster(node).filter(|_| self.is_up(node))
+    }
+
+    /// Returns whether a process has reached another member in its current boot.
+    pub(crate) fn has_made_contact(&self, node: Index) -> bool {
+        self.histories[node.get()].contacted.is_some()
     }
 
     /// Like [`in_cluster_since`](Self::in_cluster_since), but also for a process that is leaving.
@@ -670,6 +690,20 @@ impl World {
                         .all(|other| side.iter().all(|node| !self.is_connected(*node, *other)))
                 });
 
-        is_consistent.then_some(sides)
+        (is_consistent && !self.has_one_way_cycle(&sides)).then_some(sides)
+    }
+
+    /// Returns whether one-way links lead from a side through others back to it. Suspicions and refutations
+    /// then circulate, so these sides are not partitioned from each other.
+    fn has_one_way_cycle(&self, sides: &[Vec<Index>]) -> bool {
+        let side_of = |node: Index| sides.iter().position(|side| side.contains(&node));
+        let mut links: Vec<(usize, usize)> =
+            self.one_way_links.iter().filter_map(|(from, to)| side_of(*from).zip(side_of(*to))).collect();
+
+        // Only a cycle remains after all links that lead to a dead end are removed.
+        while let Some(index) = links.iter().position(|(_, to)| links.iter().all(|(from, _)| from != to)) {
+            links.swap_remove(index);
+        }
+        !links.is_empty()
     }
 }

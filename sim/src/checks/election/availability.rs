@@ -65,7 +65,7 @@ fn tolerable_delays(since: Time, cx: &CheckContext<'_>) -> Option<Delays> {
 fn may_hand_over_for_slow_disk(leader: Index, cx: &CheckContext<'_>) -> bool {
     let voters = cx.node(leader).map(voters_of).unwrap_or_default();
     let processes = voters.iter().filter_map(|id| cx.world.sole_process(*id));
-    let faster = processes.filter(|voter| cx.world.delays.awaits_slower_disk(leader, *voter));
+    let faster = processes.filter(|voter| cx.world.delays.awaits_slower_disk(leader, *voter, cx.at));
     faster.count() > voters.len() / 2
 }
 

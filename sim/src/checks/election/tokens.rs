@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
-use bruit_core::{ElectionMode, Life, Notice};
+use bruit_core::quorum::RosterChange;
+use bruit_core::{Command, ElectionMode, Life, Notice};
 
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
@@ -12,6 +13,8 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tokens {
     highest: BTreeMap<Life, u64>,
+    /// Whether a roster was forced. That starts a generation, which the oldest releases do not report.
+    has_forced_roster: bool,
 }
 
 impl Check<CheckContext<'_>> for Tokens {
@@ -22,11 +25,22 @@ impl Check<CheckContext<'_>> for Tokens {
         }
 
         match *event {
+            Happening::Command {
+                command:
+                    Command::ChangeRoster(RosterChange::Force(_))
+                    | Command::ChangeRosterChecked(RosterChange::Force(_)),
+                ..
+            } => self.has_forced_roster = true,
             Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { token }) }
                 if !cx.world.voters.may_have_forgotten(cx.config) =>
             {
+                let generation = super::generation_of(node, cx);
+                if generation.is_unknown() && self.has_forced_roster {
+                    return Ok(());
+                }
+
                 cx.count_evaluation();
-                let highest = self.highest.entry(super::generation_of(node, cx)).or_default();
+                let highest = self.highest.entry(generation).or_default();
                 if *token <= *highest {
                     let text = format!(
                         "fencing token did not increase: leads with token {token}, but an earlier one was \

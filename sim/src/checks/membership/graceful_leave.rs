@@ -75,6 +75,13 @@ impl Check<CheckContext<'_>> for GracefulLeave {
 
         let Some(subject) = cx.world.sole_process(member.id) else { return Ok(()) };
         let Some(left) = cx.world.left(subject) else { return Ok(()) };
+
+        // A process that leaves before its first contact tells nobody, and its predecessor has crashed.
+        let is_predecessor = cx.node(subject).is_some_and(|node| node.boot() != member.boot);
+        if is_predecessor && !cx.world.has_made_contact(subject) {
+            return Ok(());
+        }
+
         let undisturbed_since = cx.world.undisturbed(observer, subject);
         // A member that joined after the leave can learn of it only from peers, which may all have missed it.
         let was_member = cx.world.joined(observer).is_some_and(|joined| joined < left);

@@ -28,6 +28,8 @@ pub(crate) struct DelayHistory {
     disks: BTreeMap<Index, Duration>,
     /// The processes with an incomplete write of the registers, each with the delay of its disk at the start.
     register_writes: BTreeMap<Index, Duration>,
+    /// The incomplete writes of all slots, each with its start.
+    writes: BTreeMap<(Index, Slot), Time>,
     current: Delays,
     /// The earlier delays, each with the completion time of the last datagram or write that it affected.
     past: Vec<(Delays, Time)>,
@@ -35,6 +37,7 @@ pub(crate) struct DelayHistory {
 
 impl DelayHistory {
     pub(super) fn observe(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
+        self.track_writes(at, event);
         self.track_register_writes(event);
 
         match *event {
@@ -48,6 +51,15 @@ impl DelayHistory {
             core::mem::replace(&mut self.current, Delays { round_trip: nodes.round_trips().1, write });
         if before != self.current {
             self.past.push((before, at + before.round_trip.max(before.write)));
+        }
+    }
+
+    fn track_writes(&mut self, at: Time, event: &Happening<'_>) {
+        match *event {
+            Happening::Storing { node, slot, .. } => _ = self.writes.entry((node, slot)).or_insert(at),
+            Happening::Durable { node, slot, .. } => _ = self.writes.remove(&(node, slot)),
+            Happening::Crashed { node } => self.writes.retain(|(writer, _), _| *writer != node),
+            _ => {}
         }
     }
 
@@ -67,8 +79,17 @@ impl DelayHistory {
     }
 
     /// Returns whether a register write of `node` is waiting for a disk that is slower than that of `other`.
-    pub(crate) fn awaits_slower_disk(&self, node: Index, other: Index) -> bool {
-        self.register_writes.get(&node).is_some_and(|delay| *delay > self.disk_delay(other))
+    ///
+    /// A delayed disk is also slower if its queue holds a write back for more than four writes of `other`. After a
+    /// wipe, for example, a process must write all its slots.
+    pub(crate) fn awaits_slower_disk(&self, node: Index, other: Index, now: Time) -> bool {
+        let other_delay = self.disk_delay(other);
+        let mut own_writes = self.writes.iter().filter(|((writer, _), _)| *writer == node);
+        let has_backlog = own_writes.any(|(_, since)| now.since(*since) > other_delay * 4);
+
+        self.register_writes
+            .get(&node)
+            .is_some_and(|delay| *delay > other_delay || !delay.is_zero() && has_backlog)
     }
 
     /// Returns the longest delays that have had an effect since this time.

@@ -45,8 +45,8 @@ impl ForeignDisks {
                         .is_some_and(|node| node.quorum().roster().is_some() && is_advertised(node));
                     has_roster && !self.holders.contains(other) && nodes.connected(*other, node)
                 };
-                let mut others = (0..).take(nodes.len()).map(Index);
-                self.was_unopposed |= !others.any(|other| shows_roster(&other));
+                let opponents: Vec<Index> = (0..).take(nodes.len()).map(Index).filter(shows_roster).collect();
+                self.was_unopposed |= opponents.is_empty() || has_joined_other_group(node, &opponents, nodes);
             }
             _ => {}
         }
@@ -56,4 +56,16 @@ impl ForeignDisks {
     pub(crate) fn explains(&self, value: &[u8]) -> bool {
         self.was_unopposed && value == foreign::VALUE.as_bytes()
     }
+}
+
+/// Returns whether `holder` has joined members that know none of `opponents`. Members that start together behind
+/// a load balancer can form such a separate group, until a heal round merges it with the others.
+fn has_joined_other_group(holder: Index, opponents: &[Index], nodes: &dyn Nodes) -> bool {
+    let knows = |observer: Index, subject: Index| {
+        nodes.node(subject).is_some_and(|subject| nodes.view(observer, subject.id()).is_some())
+    };
+    let processes = (0..).take(nodes.len()).map(Index);
+    let group: Vec<Index> = processes.filter(|other| *other == holder || knows(holder, *other)).collect();
+
+    group.len() > 1 && !group.iter().any(|member| opponents.iter().any(|opponent| knows(*member, *opponent)))
 }

@@ -81,6 +81,10 @@ impl Operator {
         };
         let best = disks.0.iter().min_by_key(|disk| (disk.was_foreign, !confirms(disk.index)));
         let author = best.unwrap_or(&disks.0[0]).index;
+        if !confirms(author) && disks.0.iter().any(|disk| confirms(disk.index)) {
+            return sim.apply(Op::Upgrade);
+        }
+
         let forced_before = sim.applied().forced_rosters;
         sim.command(author, Command::ChangeRoster(change))?;
         self.has_forced_roster = sim.applied().forced_rosters > forced_before;
