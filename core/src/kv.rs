@@ -271,6 +271,7 @@ impl Kv {
 
         self.arm_expiry_timer(cx);
         self.arm_persist(cx);
+        self.clear_outdated_slots(cx);
         if self.table.tombstones.earlier().next().is_some() {
             self.deadlines.arm(Timer::LegacyPeers, cx.now, cx.now);
         }

@@ -418,7 +418,13 @@ impl Subsystems {
             Slot::SeenSet => upper.broadcast.on_stored(serial, self.membership.peers(), cx),
             Slot::Ballot => upper.election.on_stored(serial, self.membership.peers(), cx),
             Slot::Map | Slot::Roster | Slot::Life => upper.quorum.rosters.on_stored(slot, serial, cx),
-            Slot::Kv | Slot::KvRecent | Slot::KvLatest => upper.kv.on_stored(slot, serial, cx),
+            Slot::Kv | Slot::KvRecent | Slot::KvLatest => {
+                upper.kv.on_stored(slot, serial, cx);
+                // A node that has stopped starts no further write.
+                if !matches!(self.membership.peers().phase(), Phase::Left | Phase::Ended) {
+                    upper.kv.clear_outdated_slots(cx);
+                }
+            }
             Slot::Registers | Slot::RegistersLog => {
                 let (registers, services) = upper.register_services(self.membership.peers());
                 registers.on_stored(slot, serial, services, cx)

@@ -144,7 +144,9 @@ class Load:
     def query(self, agent: Agent) -> bool:
         """Succeeds if every agent responds, except for one that restarts meanwhile."""
         excused = {self.restarting}
-        responses = agent.run("query", "load", "--within", "10s").stdout.splitlines()
+        # A query to all members would wait for the shard workers, which never respond.
+        targets = [f"--to={other.name}" for other in self.agents]
+        responses = agent.run("query", "load", "--within", "10s", *targets).stdout.splitlines()
         excused.add(self.restarting)
 
         responders = {response.split()[0].rstrip(":") for response in responses if response.endswith("pong")}

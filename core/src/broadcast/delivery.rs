@@ -80,7 +80,7 @@ impl Broadcast {
                     }
                 }
 
-                match whole.as_deref().map(Item::read) {
+                match whole.as_deref().map(Item::read_reassembled) {
                     Some(Ok(item)) => self.on_received(&Received { from, id, hops, task, item }, peers, cx),
                     Some(Err(error)) => cx.stats.count_undecodable(error),
                     None => {}

@@ -17,7 +17,7 @@ use crate::error::{ConfigError, Field, Rejected};
 use crate::lan::{Lan, addr, with_ctx};
 use crate::wire::{
     self, AckCount, Content, ForwardTask, Gossip, Header, Item, Message, Progress, Publish, RingArc,
-    encode_item,
+    encode_broadcast_item, encode_item,
 };
 
 #[test]
@@ -40,7 +40,7 @@ fn message_size_limit_is_exact() {
     config.broadcast.payload_bytes_max = u32::try_from(max).expect("the number fits");
     let max = usize::try_from(max).expect("the number fits");
     let topic = "t".repeat(TOPIC_BYTES_MAX);
-    assert_eq!(encode_item(&topic, &vec![0; max]).len().div_ceil(FRAGMENT_BYTES), FRAGMENTS_MAX);
+    assert_eq!(encode_broadcast_item(&topic, &vec![0; max]).len().div_ceil(FRAGMENT_BYTES), FRAGMENTS_MAX);
 
     let mut lan = Lan::with(2, &config);
     lan.run(3_000);

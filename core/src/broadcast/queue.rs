@@ -211,7 +211,7 @@ impl Queue {
             (peer.payload_sent_at, if is_high_load { HIGH_LOAD_COALESCE_INTERVAL } else { COALESCE_INTERVAL })
         });
         let at = peer.due;
-        peer.transmissions.push_back(Some(transmission));
+        peer.push(transmission, cache);
         self.transmissions += 1;
         transmission.pin(cache);
         at

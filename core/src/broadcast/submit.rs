@@ -11,7 +11,7 @@ use crate::config::{Config, FirstPhase};
 use crate::context::Ctx;
 use crate::error::{Field, Rejected};
 use crate::membership::Peers;
-use crate::wire::{ForwardTask, Payload, encode_item};
+use crate::wire::{ForwardTask, Payload, encode_broadcast_item};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -46,7 +46,7 @@ impl Broadcast {
         cx: &mut Ctx<'_>,
     ) -> Result<MessageId, Rejected> {
         self.validate(message, peers, cx)?;
-        let item = encode_item(&message.topic, &message.payload);
+        let item = encode_broadcast_item(&message.topic, &message.payload);
         self.check_capacity(item.len(), peers, cx)?;
 
         let id = self.log.next_id();

@@ -6,9 +6,9 @@
 //! ```
 //!
 //! Each slot holds all changes since the next larger slot was written. When a slot is full, the larger one is
-//! written instead. Slots are never cleared, and on loading the later write of a key wins, so a crash between
-//! any two writes loses nothing. The small slots identify the tables that they extend, because another
-//! program may replace or remove only the table.
+//! written instead. A slot is cleared only after a durable table contains its changes, and on loading the later
+//! write of a key wins, so a crash between any two writes loses nothing. The small slots identify the tables
+//! that they extend, because another program may replace or remove only the table.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -46,9 +46,13 @@ pub(super) struct DirtyKeys {
     last: u64,
     /// The serial of the latest durable write of [`Slot::KvRecent`].
     recent: u64,
+    /// The serial of the latest write that clears [`Slot::KvRecent`].
+    recent_cleared: u64,
     /// Evicted tombstones of dirty keys. They must still be written, because the disk may have an older
     /// value.
     evicted: BTreeMap<Key, Entry>,
+    /// The small slots that contain changes, each with the serial of its latest write.
+    used_slots: BTreeMap<Slot, u64>,
 }
 
 /// A table that has been submitted to the disk.
@@ -72,7 +76,17 @@ pub(super) enum ChangesSince {
 impl DirtyKeys {
     /// Starts tracking against a restored table with this hash.
     pub(super) fn restored(hash: u64) -> Self {
-        Self { tables: Vec::from([TableWrite { serial: 0, hash, number: 0 }]), ..Self::default() }
+        Self { tables: Vec::from([TableWrite { serial: 0, hash, number: 1 }]), last: 1, ..Self::default() }
+    }
+
+    /// Records that a small slot contains changes, up to the latest one.
+    pub(super) fn on_slot_used(&mut self, slot: Slot) {
+        self.used_slots.insert(slot, self.last);
+    }
+
+    /// Records that a restored slot contains the changes of another table.
+    pub(super) fn on_slot_outdated(&mut self, slot: Slot) {
+        self.used_slots.insert(slot, 0);
     }
 
     /// Records that all changes so far are in [`Slot::KvRecent`].
@@ -126,6 +140,9 @@ impl DirtyKeys {
         if self.tables.len() == TABLES_MAX {
             self.tables.remove(1);
         }
+
+        // The table gets its own number, which serves as the serial for clearing the small slots.
+        self.last += 1;
         self.tables.push(TableWrite { serial, hash, number: self.last });
     }
 
@@ -148,18 +165,35 @@ impl DirtyKeys {
             writer.push(&entry.item(key, now));
         }
 
-        Some(self.finish_changes(writer))
-    }
-
-    /// Encodes an empty set of changes, and returns it with the serial number for its write.
-    pub(super) fn encode_no_changes(&mut self) -> (u64, Vec<u8>) {
-        self.finish_changes(KvWriter::new(KvPurpose::Fresh))
-    }
-
-    fn finish_changes(&mut self, writer: KvWriter) -> (u64, Vec<u8>) {
         self.last += 1;
-        let tables = self.tables.iter().map(|table| table.hash);
-        (self.last, KvChanges::bytes(tables, &writer.finish()))
+        Some((self.last, self.finish_changes(writer)))
+    }
+
+    /// Returns the write that clears a small slot, if the slot has only changes from before the durable table.
+    ///
+    /// The serial precedes all later changes, so that they do not count as written to [`Slot::KvRecent`].
+    pub(super) fn clear_if_outdated(&mut self, slot: Slot) -> Option<(u64, Vec<u8>)> {
+        let durable = *self.tables.first().filter(|table| table.serial <= self.durable)?;
+
+        // If all changes were discarded, the table that is being written is on the disk already.
+        let repeated =
+            self.tables[1..].last().filter(|last| last.hash == durable.hash && !self.has_changes());
+        let table = repeated.copied().unwrap_or(durable);
+        self.used_slots.get(&slot).filter(|serial| **serial < table.number)?;
+
+        // The smaller slot goes last, because its tombstones may hide values in the larger one.
+        if slot == Slot::KvRecent {
+            self.recent_cleared = table.number;
+        } else if repeated.is_none() && self.recent < self.recent_cleared {
+            return None;
+        }
+
+        self.used_slots.remove(&slot);
+        Some((table.number, self.finish_changes(KvWriter::new(KvPurpose::Fresh))))
+    }
+
+    fn finish_changes(&self, writer: KvWriter) -> Vec<u8> {
+        KvChanges::bytes(self.tables.iter().map(|table| table.hash), &writer.finish())
     }
 
     /// Handles the confirmation of a write.

@@ -66,6 +66,12 @@ impl Disk {
         }
     }
 
+    fn on_slot_outdated(&mut self, slot: Slot) {
+        if let Some(dirty) = &mut self.dirty {
+            dirty.on_slot_outdated(slot);
+        }
+    }
+
     pub(super) fn check(&self) {
         if let Some(dirty) = &self.dirty {
             dirty.check();
@@ -100,7 +106,15 @@ impl Kv {
         self.disk.dirty =
             (has_small_slots && config.store.persist_after > Duration::ZERO).then(DirtyKeys::default);
 
-        let Some(table) = content(Slot::Kv) else { return Ok(()) };
+        // An empty slot was never written.
+        let written = small
+            .into_iter()
+            .filter_map(|(slot, bytes)| Some((slot, bytes.filter(|bytes| !bytes.is_empty())?)));
+        let Some(table) = content(Slot::Kv) else {
+            written.for_each(|(slot, _)| self.disk.on_slot_outdated(slot));
+            return Ok(());
+        };
+
         self.disk.is_withheld = content(Slot::Roster).is_some();
         let entries = KvEntries::read(table).map_err(|_| ConfigError::Restored { slot: Slot::Kv })?;
         check_timestamps(Slot::Kv, entries)?;
@@ -110,31 +124,51 @@ impl Kv {
 
         let hash = KvChanges::hash_of(table);
         self.disk.dirty = self.disk.dirty.take().map(|_| DirtyKeys::restored(hash));
-        for (slot, bytes) in small {
-            // An empty slot was never written.
-            let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { continue };
-            let changes = KvChanges::read(bytes).map_err(|_| ConfigError::Restored { slot })?;
-            if changes.belong_to(hash) {
-                check_timestamps(slot, changes.entries)?;
-                for item in changes.entries.iter() {
-                    self.restore_entry(&item, config, now);
-                    if let Some(dirty) = &mut self.disk.dirty {
-                        dirty.mark_dirty(&item.key.into());
-                    }
-                }
-            }
-
-            if slot == Slot::KvRecent {
-                self.disk.recent_bytes = if changes.belong_to(hash) { bytes.len() } else { 0 };
-                if let Some(dirty) = &mut self.disk.dirty {
-                    dirty.on_recent_slot_restored();
-                }
-            }
+        for (slot, bytes) in written {
+            self.restore_changes(slot, bytes, hash, config, now)?;
         }
 
         self.evict_tombstones(now);
         // No timer may be armed before the node starts.
         self.deadlines.clear();
+        Ok(())
+    }
+
+    /// Restores the changes in a small slot, if they belong to the table with this hash.
+    fn restore_changes(
+        &mut self,
+        slot: Slot,
+        bytes: &[u8],
+        table_hash: u64,
+        config: &Config,
+        now: Time,
+    ) -> Result<(), ConfigError> {
+        let changes = KvChanges::read(bytes).map_err(|_| ConfigError::Restored { slot })?;
+        if changes.entries.iter().next().is_none() {
+            return Ok(());
+        }
+        if !changes.belong_to(table_hash) {
+            self.disk.on_slot_outdated(slot);
+            return Ok(());
+        }
+
+        check_timestamps(slot, changes.entries)?;
+        for item in changes.entries.iter() {
+            self.restore_entry(&item, config, now);
+            if let Some(dirty) = &mut self.disk.dirty {
+                dirty.mark_dirty(&item.key.into());
+            }
+        }
+
+        if slot == Slot::KvRecent {
+            self.disk.recent_bytes = bytes.len();
+        }
+        if let Some(dirty) = &mut self.disk.dirty {
+            dirty.on_slot_used(slot);
+            if slot == Slot::KvRecent {
+                dirty.on_recent_slot_restored();
+            }
+        }
         Ok(())
     }
 
@@ -260,6 +294,7 @@ impl Kv {
             return self.write_table(cx);
         };
 
+        dirty.on_slot_used(slot);
         self.disk.has_changed = false;
         cx.out.store(slot, serial, &bytes);
     }
@@ -280,20 +315,21 @@ impl Kv {
         if let Some(dirty) = &mut self.disk.dirty {
             dirty.on_table_write(self.disk.serial, KvChanges::hash_of(&bytes));
         }
-        cx.out.store(Slot::Kv, self.disk.serial, &bytes);
 
-        if self.table.len() + self.table.tombstone_count() == 0 {
-            self.overwrite_small_slots(cx);
-        }
+        self.clear_outdated_slots(cx);
+        cx.out.store(Slot::Kv, self.disk.serial, &bytes);
     }
 
-    /// Replaces the changes on disk. They name their table by its hash, so those for an earlier empty table
-    /// would apply to a new empty table too, and bring removed keys back.
-    fn overwrite_small_slots(&mut self, cx: &mut Ctx<'_>) {
+    /// Clears the small slots whose changes precede the table on disk.
+    ///
+    /// The changes name their table by its hash. A later table can have the same bytes as that one, for example
+    /// if both are empty, and the changes would then bring removed keys back.
+    pub(crate) fn clear_outdated_slots(&mut self, cx: &mut Ctx<'_>) {
         let Some(dirty) = &mut self.disk.dirty else { return };
         for slot in [Slot::KvRecent, Slot::KvLatest] {
-            let (serial, bytes) = dirty.encode_no_changes();
-            cx.out.store(slot, serial, &bytes);
+            if let Some((serial, bytes)) = dirty.clear_if_outdated(slot) {
+                cx.out.store(slot, serial, &bytes);
+            }
         }
     }
 

@@ -235,6 +235,7 @@ impl Members {
         if claim.state.is_live() {
             if before.state == MemberState::Down {
                 self.flap_counts.note(id, cx.config.membership.flap_half_life, cx.now);
+                self.repeat_outdated_final_pings();
             }
             self.table.add_to_probe_order(id, &mut self.rng);
         }

@@ -47,12 +47,19 @@ struct PendingRequest {
 impl PendingRequest {
     fn send(&mut self, leader: NodeId, term: Ballot, floor: u64, polls_before: u64, env: &mut Env<'_>) {
         // A repeated request is also forwarded, because the direct link may work only towards this node.
-        let attempt = Attempt::retry_if(self.binding.is_some());
+        let attempt = self.escalate(Attempt::retry_if(self.binding.is_some()), env);
         self.binding = Some(Binding { leader, term, sent_at: env.now, polls_before, gives_up_at: Time::MAX });
 
         let request = self.request.clone();
         let message = Message::Request { boot: env.boot, seq: self.seq, floor, term, request };
         env.send_attempt(leader, message, attempt);
+    }
+
+    /// Makes a retry urgent in the second half of this request's time. Late acks throttle the forwarding of
+    /// other retries, so that none might pass a broken link before the deadline (rule B27).
+    fn escalate(&self, attempt: Attempt, env: &Env<'_>) -> Attempt {
+        let is_late = self.deadline.since(env.now) <= env.request_timeout / 2;
+        if attempt == Attempt::Retry && is_late { Attempt::Urgent } else { attempt }
     }
 }
 
@@ -253,7 +260,7 @@ impl Client {
             } else if let Some(attempt) = self.state_poll.next_attempt(env) {
                 let poll =
                     Message::Poll { boot: env.boot, number: 0, term: Ballot::default(), seqs: Vec::new() };
-                env.send_attempt(leader, poll, attempt);
+                env.send_attempt(leader, poll, self.pending[0].escalate(attempt, env));
             }
         }
         self.poll_overdue(env);
@@ -355,6 +362,7 @@ impl Client {
             return;
         }
         let Some(attempt) = self.result_poll.next_attempt(env) else { return };
+        let attempt = self.pending[0].escalate(attempt, env);
         self.poll_count += 1;
 
         let mut overdue: Vec<_> =

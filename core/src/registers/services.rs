@@ -113,6 +113,11 @@ impl<'a> Services<'a> {
             let batch = RegisterBatch { origin: self.origin(), bytes };
             self.peers.send(Peer { id, addr }, &batch.into(), attempt, rng, cx);
         }
+
+        // A probe finds an intermediary, which then forwards first attempts too.
+        if attempt == Attempt::Urgent {
+            cx.signals.push(Signal::MemberSilent(id));
+        }
     }
 }
 

@@ -74,6 +74,10 @@ pub(super) struct PeerQueue {
     pub(super) acks: Vec<(u32, Progress)>,
     /// The queued transmissions. A cancelled one becomes `None`, so that later ones keep their numbers.
     pub(super) transmissions: VecDeque<Option<Transmission>>,
+    /// The number of a short store payload that is sent ahead of the queued broadcasts.
+    overtaking: Option<u64>,
+    /// The number of the last store payload that waits for its turn.
+    last_store_payload: u64,
     pub(super) transfers: VecDeque<TransferBatch>,
     /// Whether a transfer has used the previous datagram, so that the next one is for the transmissions.
     has_served_transfer: bool,
@@ -123,6 +127,24 @@ impl PeerQueue {
     /// Returns the number of the last transmission that was queued.
     pub(super) fn last(&self) -> u64 {
         self.path.transmissions() + self.transmissions.len() as u64
+    }
+
+    /// Queues a transmission. A short store payload overtakes the broadcasts, so that a write does not wait
+    /// behind a flood (rule C13). It never overtakes another store payload, because member maps apply in order.
+    pub(super) fn push(&mut self, transmission: Transmission, cache: &Cache) {
+        let is_behind_others = !self.transmissions.is_empty();
+        self.transmissions.push_back(Some(transmission));
+
+        let Some(cached) = cache.get(transmission.handle).filter(|cached| !cached.id.is_broadcast()) else {
+            return;
+        };
+        let is_only_store_payload =
+            self.overtaking.is_none() && self.last_store_payload <= self.path.transmissions();
+        if is_behind_others && is_only_store_payload && cached.len() <= FRAGMENT_BYTES {
+            self.overtaking = Some(self.last());
+        } else {
+            self.last_store_payload = self.last();
+        }
     }
 
     /// Returns the next send time, assuming that the member echoes no marker before then.
@@ -195,23 +217,15 @@ impl PeerQueue {
             return;
         }
 
-        while let Some(next) = self.transmissions.front_mut() {
-            let mut push_counted = |publish: Publish<'_>| {
-                let fits = push(&publish.into());
-
-                // A multicast group does not answer probes, so it has no congestion window.
-                if fits && to != NodeId::NOBODY {
-                    self.path.on_sent(publish_bytes(&publish), now);
-                }
-                fits
-            };
-
-            if let Some(next) = next {
-                if cache.get(next.handle).is_some_and(|cached| !next.pack(cached, now, &mut push_counted)) {
-                    break;
-                }
-                next.unpin(cache);
+        if let Some(number) = self.overtaking {
+            let index = usize::try_from(number - self.path.transmissions() - 1).expect("it is a queue index");
+            if !self.pack_transmission(index, to, cache, now, push) {
+                return;
             }
+            self.overtaking = None;
+        }
+
+        while !self.transmissions.is_empty() && self.pack_transmission(0, to, cache, now, push) {
             self.transmissions.pop_front();
             self.path.on_transmitted();
             self.payload_sent_at = now;
@@ -223,9 +237,38 @@ impl PeerQueue {
         }
     }
 
+    /// Adds the transmission at `index` to a datagram. Returns whether it is complete, and then empties its slot.
+    fn pack_transmission(
+        &mut self,
+        index: usize,
+        to: NodeId,
+        cache: &mut Cache,
+        now: Time,
+        push: &mut impl FnMut(&Message<'_>) -> bool,
+    ) -> bool {
+        let Some(next) = &mut self.transmissions[index] else { return true };
+        let mut push_counted = |publish: Publish<'_>| {
+            let fits = push(&publish.into());
+
+            // A multicast group does not answer probes, so it has no congestion window.
+            if fits && to != NodeId::NOBODY {
+                self.path.on_sent(publish_bytes(&publish), now);
+            }
+            fits
+        };
+
+        if cache.get(next.handle).is_some_and(|cached| !next.pack(cached, now, &mut push_counted)) {
+            return false;
+        }
+        next.unpin(cache);
+        self.transmissions[index] = None;
+        true
+    }
+
     /// Drops all queued transmissions. Repair delivers their messages if the member returns.
     pub(super) fn abandon(&mut self, cache: &mut Cache) {
         self.transfers.clear();
+        self.overtaking = None;
         self.abandoned = self.last();
         for transmission in self.transmissions.drain(..) {
             if let Some(transmission) = transmission {

@@ -328,6 +328,31 @@ fn incremental_writes_are_ignored_if_they_belong_to_another_table() {
     assert_eq!(values(&host.restored()), Values::new());
 }
 
+// Rule D14.
+#[test]
+fn outdated_changes_do_not_apply_to_a_later_table_with_the_same_bytes() {
+    let mut host = Host::new(config());
+    host.write(Vec::from([Write::put("kept", "1")]));
+    host.now = host.now + SECOND;
+    host.handle(Event::Tick);
+    let first_table = host.pending[&Slot::Kv].bytes.clone();
+
+    // The table is still being written, so this change goes to a small slot.
+    host.write(Vec::from([Write::put("removed", "1")]));
+    host.now = host.now + SECOND;
+    host.handle(Event::Tick);
+    assert!(host.pending.contains_key(&Slot::KvLatest));
+    host.sync_all();
+    host.run(10 * SECOND);
+
+    host.write(Vec::from([Write::delete("removed")]));
+    host.run(10 * SECOND);
+
+    // Once the tombstone has expired, a new table has the bytes of the first one.
+    host.disk.insert(Slot::Kv, first_table);
+    assert_eq!(Vec::from_iter(values(&host.restored()).into_keys()), ["kept"]);
+}
+
 #[test]
 fn table_above_16_mib_is_stored_with_its_tombstones() {
     let mut config = config();

@@ -341,10 +341,20 @@ impl Members {
         let members = u32::try_from(self.table.members()).unwrap_or(u32::MAX).max(self.cluster_size());
         let earliest = cx.now + suspicion_min(cx.config, members);
         for suspicion in self.suspicions.values_mut() {
+            // Neither the final pings nor the gossip may have reached anyone.
             suspicion.final_pings = None;
+            suspicion.is_regossiped = false;
             suspicion.not_before = suspicion.not_before.max(earliest);
         }
         self.deadlines.delay_until(earliest, |timer| matches!(timer, Timer::Suspicion(_)));
+    }
+
+    /// Repeats the last final pings that lateness has spread out, because a Down member has returned. A partition
+    /// may have healed since those pings (rule B7).
+    pub(in crate::membership) fn repeat_outdated_final_pings(&mut self) {
+        for suspicion in self.suspicions.values_mut().filter(|suspicion| suspicion.has_restarted_pings) {
+            suspicion.final_pings = suspicion.final_pings.map(|sent| sent.min(LAST_FINAL_PING));
+        }
     }
 
     /// Restarts every suspicion, because the node has not been running (rule B12).
@@ -474,6 +484,11 @@ impl Detector {
         cx: &mut Ctx<'_>,
     ) {
         if let Some(until) = self.health.verdicts_postponed_until(cx.config, members.cluster_size(), cx.now) {
+            // The final pings and their gossip prove nothing if this node was isolated when it sent them.
+            if let Some(suspicion) = members.suspicions.get_mut(&id) {
+                suspicion.final_pings = None;
+                suspicion.is_regossiped = false;
+            }
             cx.stats.verdicts_postponed += 1;
             return members.deadlines.arm(Timer::Suspicion(id), until, cx.now);
         }

@@ -143,6 +143,11 @@ impl Rosters {
         }
         for (id, addr) in live {
             cx.signals.push(Signal::PingVoter { id, addr });
+
+            // There may be no direct link. A probe also asks helpers, but its regular turn can be minutes away.
+            if self.confirmation.attempts > 0 {
+                cx.signals.push(Signal::MemberSilent(id));
+            }
         }
 
         let wait = cx.config.membership.probe_interval * (1 << self.confirmation.attempts);
