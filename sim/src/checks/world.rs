@@ -208,8 +208,6 @@ impl World {
                 history.crashed = None;
                 if memory == Memory::Snapshot {
                     self.resume_snapshot(node, at, nodes);
-                } else {
-                    history.contacted = None;
                 }
             }
             Happening::Paused { node } | Happening::Resumed { node } => {
@@ -514,11 +512,6 @@ impl World {
     /// a peer after joining, or its join time if it has reached none.
     pub(crate) fn in_cluster_since(&self, node: Index) -> Option<Time> {
         self.entered_cluster(node).filter(|_| self.is_up(node))
-    }
-
-    /// Returns whether a process has reached another member in its current boot.
-    pub(crate) fn has_made_contact(&self, node: Index) -> bool {
-        self.histories[node.get()].contacted.is_some()
     }
 
     /// Like [`in_cluster_since`](Self::in_cluster_since), but also for a process that is leaving.

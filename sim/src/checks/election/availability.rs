@@ -26,6 +26,9 @@ pub(crate) struct Availability {
     leadership_periods: Vec<LeadershipPeriod>,
     /// The latest time at which any process is known to have had the lease.
     last_leader_at: Time,
+    /// The token of each process's latest lease, and the highest token of all leases.
+    tokens: BTreeMap<Index, u64>,
+    highest_token: u64,
     /// The TTL of the latest request of each process for each lock.
     ttls: BTreeMap<(Index, String), Duration>,
 }
@@ -141,7 +144,14 @@ impl Availability {
         let since = cx.at - cx.config.election.grant() * 2;
         let term = cx.node(node).and_then(|node| node.extended_config().election.lease_term);
         let fits_term = |delays: Delays| term.is_none_or(|term| delays.exchange() < term / 2);
+
+        // Voters that forgot their promises can grant a lower round than that of a paused leader. Its messages
+        // then raise the promises again, which ends the lease (rule E5).
+        let has_fallen_token = cx.world.voters.may_have_forgotten(cx.config)
+            && self.tokens.get(&node).is_some_and(|token| *token < self.highest_token);
+
         if has_tiny_limits(node, cx)
+            || has_fallen_token
             || cx.world.changes.outdated_lease_ended == Some(cx.at)
             || may_hand_over_for_slow_disk(node, cx)
             || may_hand_over_for_other_history(node, cx)
@@ -229,7 +239,9 @@ impl Check<CheckContext<'_>> for Availability {
                 if self.end_leadership(node, LeadershipEnd::StepDown, cx.at) {
                     self.on_lease_lost(node, cx)?;
                 }
-                if matches!(leadership, Leadership::Leading { .. }) {
+                if let Leadership::Leading { token } = *leadership {
+                    self.tokens.insert(node, token);
+                    self.highest_token = self.highest_token.max(token);
                     self.leadership_periods.push(LeadershipPeriod { leader: node, since: cx.at, end: None });
                 }
             }

@@ -76,9 +76,9 @@ impl Check<CheckContext<'_>> for GracefulLeave {
         let Some(subject) = cx.world.sole_process(member.id) else { return Ok(()) };
         let Some(left) = cx.world.left(subject) else { return Ok(()) };
 
-        // A process that leaves before its first contact tells nobody, and its predecessor has crashed.
+        // A process that has never learned of the observer cannot tell it, and its predecessor has crashed.
         let is_predecessor = cx.node(subject).is_some_and(|node| node.boot() != member.boot);
-        if is_predecessor && !cx.world.has_made_contact(subject) {
+        if is_predecessor && cx.nodes.view(subject, cx.world.id(observer)).is_none() {
             return Ok(());
         }
 
