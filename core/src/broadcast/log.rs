@@ -270,8 +270,12 @@ impl Log {
             self.close_epoch(origin, oldest.epoch, cx);
             let epochs = &mut self.origins.get_or_default(origin).epochs;
             epochs.remove(0);
-            epochs[0].blocked_until = None;
-            self.release(origin, cx);
+
+            // If the new epoch precedes the remaining one, that one must keep waiting for its predecessor.
+            if epochs[0].epoch < epoch {
+                epochs[0].blocked_until = None;
+                self.release(origin, cx);
+            }
         }
 
         let epochs = &mut self.origins.get_or_default(origin).epochs;

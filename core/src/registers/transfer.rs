@@ -163,8 +163,13 @@ struct PartialBlob {
     path: Path,
     last_tag: u32,
     requested_at: Time,
+    /// Whether the latest request was an empty one, after a timeout.
+    is_polling: bool,
     /// Whether the latest echo has come through another member, so that the direct link is probably broken.
     is_detoured: bool,
+    /// Whether the first requests were all lost. The link may then work only towards this node, which the
+    /// echoes do not show, because their direct copies arrive first.
+    has_lost_first_requests: bool,
 }
 
 impl PartialBlob {
@@ -180,8 +185,14 @@ impl PartialBlob {
             path: Path::default(),
             last_tag: 0,
             requested_at: Time::ZERO,
+            is_polling: false,
             is_detoured: false,
+            has_lost_first_requests: false,
         }
+    }
+
+    fn has_no_part(&self) -> bool {
+        self.missing_count == self.has_part.len()
     }
 
     /// Stores a part, and returns whether it is new.
@@ -243,11 +254,17 @@ impl PartialBlob {
         self.path.on_marker(self.last_tag, env.now);
         self.requested_at = env.now;
 
-        let attempt = if self.is_detoured && !parts.is_empty() {
+        let attempt = if self.has_lost_first_requests && self.has_no_part() {
+            Attempt::Urgent
+        } else if parts.is_empty() {
+            Attempt::Retry
+        } else if self.is_detoured || self.has_lost_first_requests {
             Attempt::Detour
         } else {
-            Attempt::retry_if(parts.is_empty())
+            Attempt::First
         };
+        self.is_polling = parts.is_empty();
+
         let fetch = Transfer::Fetch { handle: self.handle, tag: self.last_tag, parts };
         env.send_attempt(source, Message::Transfer(fetch), attempt);
         env.wake_at(self.timeout_at(env));
@@ -315,6 +332,8 @@ impl Download {
             }
             (DownloadState::Fetching(blob), Transfer::Echo { handle, tag }) if *handle == blob.handle => {
                 blob.is_detoured = env.is_forwarded;
+                blob.has_lost_first_requests |=
+                    blob.is_polling && *tag == blob.last_tag && blob.has_no_part();
                 blob.path.seed_round_trip(|| env.directory.unloaded_round_trip(self.source));
                 blob.path.on_marker_echo(*tag, 1, env.now);
             }

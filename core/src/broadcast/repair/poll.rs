@@ -35,14 +35,22 @@ pub(super) struct Poll {
     pub(super) attempts: BTreeMap<NodeId, u8>,
     /// The highest sequence number that a polled member knows. Higher ones may never have been sent.
     pub(super) known: u64,
+    /// Whether this poll repeats one in which members were silent.
+    is_repeated: bool,
 }
 
 impl Poll {
     /// Starts a poll for these messages. Members that were `silent` in the previous poll get one more
     /// attempt.
     pub(super) fn new(unavailable: Ranges, silent: impl Iterator<Item = NodeId>, now: Time) -> Self {
-        let attempts = collect_by_insertion(silent.map(|id| (id, POLL_ATTEMPTS - 1)));
-        Self { started_at: now, unavailable, responded: Vec::new(), attempts, known: 0 }
+        let attempts: BTreeMap<_, _> = collect_by_insertion(silent.map(|id| (id, POLL_ATTEMPTS - 1)));
+        let is_repeated = !attempts.is_empty();
+        Self { started_at: now, unavailable, responded: Vec::new(), attempts, known: 0, is_repeated }
+    }
+
+    /// Whether this poll has waited for all attempts of a silent member.
+    pub(super) fn has_awaited_silent_member(&self) -> bool {
+        !self.is_repeated && self.silent().any(|id| self.attempts[&id] >= POLL_ATTEMPTS)
     }
 
     /// Whether a member may still report that it has some of the messages.
