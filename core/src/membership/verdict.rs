@@ -282,7 +282,7 @@ impl Membership {
             if id != source.sender {
                 cx.stats.ignored_unknown_sender += 1;
             } else if !is_elsewhere {
-                reply.challenge = Some(self.challenge(record, source.from, cx));
+                reply.challenge = Some(self.challenge_introduction(record, source.from, cx));
             }
             return;
         }

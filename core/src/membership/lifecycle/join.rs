@@ -39,6 +39,9 @@ use crate::wire::{
 /// may be going to an unreachable address.
 const TRIES_WITH_ADDRESS: u32 = 3;
 
+/// Marks the cookie for the source of an introduction. Unlike that of a Join, its port is never temporary.
+const MAIN_PORT_MASK: u64 = 0x6d61_696e_706f_7274;
+
 impl Members {
     /// Returns whether this node has no address yet, or only a learned loopback address that `other` cannot
     /// reach.
@@ -244,7 +247,33 @@ impl Membership {
         let other = Some(source).filter(|source| source.ip() != advertised.ip());
         let is_validated =
             |at: &SocketAddr| self.join_targets.is_valid_cookie(join.cookie, *at, join.record, cx.now);
-        [Some(advertised), other].into_iter().flatten().find(is_validated)
+        let is_main_port =
+            || self.join_targets.is_valid_cookie(join.cookie ^ MAIN_PORT_MASK, source, join.record, cx.now);
+
+        [Some(advertised), other]
+            .into_iter()
+            .flatten()
+            .find(is_validated)
+            .or_else(|| is_main_port().then_some(source))
+    }
+
+    /// Returns the challenge for a member that has introduced itself with its record.
+    ///
+    /// A symmetric NAT gives that member another port for each peer, so its advertised port may be closed to this
+    /// node. A node that has not joined has no other way to learn of it, and uses the source port (rule B18).
+    pub(in crate::membership) fn challenge_introduction(
+        &self,
+        record: Record<'_>,
+        from: SocketAddr,
+        cx: &Ctx<'_>,
+    ) -> Challenge {
+        let has_other_port = record.addr().ip() == from.ip() && record.addr() != from;
+        if self.join_targets.joined || !has_other_port {
+            return self.challenge(record, from, cx);
+        }
+
+        let Challenge { to, cookie } = self.challenge_at(from, record, cx);
+        Challenge { to, cookie: cookie ^ MAIN_PORT_MASK }
     }
 
     /// Returns the cookie that the record's subject must echo from its advertised address. If that address is
