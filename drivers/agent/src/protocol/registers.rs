@@ -88,7 +88,8 @@ impl ReplicaView {
     fn new(node: &Node, id: NodeId, status: Option<&ReplicaStatus>) -> Self {
         let state = match status {
             None => "no response",
-            Some(_) if !is_live(node, id) => "not running",
+            // Flap damping shows a member as Down, but its copy still takes part (rule B14).
+            Some(_) if !is_live(node, id) && node.probation(id).is_none() => "not running",
             Some(status) if status.version.is_none() => "no copy",
             Some(status) if status.is_foreign => "other generation",
             // Only this member knows whether its own copy has caught up, which `bruit health` reports too.
