@@ -102,8 +102,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB3"],
         patches: &[(
             REPAIR,
-            "        if now.since(poll.started_at) > duration_max {\n",
-            "        if now.since(poll.started_at) > duration_max * 10_000 {\n",
+            "        if now.since(poll.started_at) > duration_max || poll.has_awaited_silent_member() {\n",
+            "        if now.since(poll.started_at) > duration_max * 10_000 && poll.has_awaited_silent_member() {\n",
         )],
         by: By::Unit("broadcast::tests::polls::message_is_not_declared_lost_on_outdated_responses"),
     },
