@@ -148,7 +148,7 @@ mod tests {
     fn refutation_is_required_once_the_observer_reaches_the_new_address() {
         let marked_down = |found: bool| {
             let mut history = Fixture::new(3, "CM6");
-            history.after(Duration::from_secs(1)).moves_silently(1);
+            history.all_members_up().after(Duration::from_secs(1)).moves_silently(1);
             if found {
                 history.delivers(0, 1, &datagram_to_n2());
             }
