@@ -325,7 +325,8 @@ impl Harness {
         let pending = self.node.pending();
         let settings = &self.node.config().broadcast;
         assert!(usage.cached_bytes <= settings.cache_bytes_max as usize, "{usage:?}");
-        assert!(pending.bytes <= settings.pending_bytes_max as usize, "{pending:?}");
+        // A message is accepted if no other is pending, even if its encoding exceeds the limit.
+        assert!(pending.bytes <= settings.pending_bytes_max as usize || pending.messages == 1, "{pending:?}");
         assert!(usage.reassemblies <= REASSEMBLIES_MAX && usage.queued <= QUEUE_MAX, "{usage:?}");
         // The node may track missing messages for at most two epochs per member. It must not track them for
         // non-members.
