@@ -6,9 +6,9 @@
 //! ```
 //!
 //! Each slot holds all changes since the next larger slot was written. When a slot is full, the larger one is
-//! written instead. A slot is cleared only after a durable table contains its changes, and on loading the later
-//! write of a key wins, so a crash between any two writes loses nothing. The small slots identify the tables
-//! that they extend, because another program may replace or remove only the table.
+//! written instead. A slot is cleared only after a durable table contains its changes, and on loading the
+//! later write of a key wins, so a crash between any two writes loses nothing. The small slots identify the
+//! tables that they extend, because another program may replace or remove only the table.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -169,7 +169,8 @@ impl DirtyKeys {
         Some((self.last, self.finish_changes(writer)))
     }
 
-    /// Returns the write that clears a small slot, if the slot has only changes from before the durable table.
+    /// Returns the write that clears a small slot, if the slot has only changes from before the durable
+    /// table.
     ///
     /// The serial precedes all later changes, so that they do not count as written to [`Slot::KvRecent`].
     pub(super) fn clear_if_outdated(&mut self, slot: Slot) -> Option<(u64, Vec<u8>)> {

@@ -322,8 +322,8 @@ impl Kv {
 
     /// Clears the small slots whose changes precede the table on disk.
     ///
-    /// The changes name their table by its hash. A later table can have the same bytes as that one, for example
-    /// if both are empty, and the changes would then bring removed keys back.
+    /// The changes name their table by its hash. A later table can have the same bytes as that one, for
+    /// example if both are empty, and the changes would then bring removed keys back.
     pub(crate) fn clear_outdated_slots(&mut self, cx: &mut Ctx<'_>) {
         let Some(dirty) = &mut self.disk.dirty else { return };
         for slot in [Slot::KvRecent, Slot::KvLatest] {

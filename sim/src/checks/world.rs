@@ -238,7 +238,8 @@ impl World {
                 let advertises_own_addr =
                     || nodes.node(from).is_some_and(|node| nodes.owner(node.addr()) == Some(from));
 
-                // A stranger only replies to the source of a Join, and the moved process never contacts it again.
+                // A stranger only replies to the source of a Join, and the moved process never contacts it
+                // again.
                 let sender = self.id(from);
                 if let Some(senders) = self.reached.get_mut(&to)
                     && !senders.contains(&from)

@@ -130,7 +130,8 @@ impl PeerQueue {
     }
 
     /// Queues a transmission. A short store payload overtakes the broadcasts, so that a write does not wait
-    /// behind a flood (rule C13). It never overtakes another store payload, because member maps apply in order.
+    /// behind a flood (rule C13). It never overtakes another store payload, because member maps apply in
+    /// order.
     pub(super) fn push(&mut self, transmission: Transmission, cache: &Cache) {
         let is_behind_others = !self.transmissions.is_empty();
         self.transmissions.push_back(Some(transmission));
@@ -237,7 +238,8 @@ impl PeerQueue {
         }
     }
 
-    /// Adds the transmission at `index` to a datagram. Returns whether it is complete, and then empties its slot.
+    /// Adds the transmission at `index` to a datagram. Returns whether it is complete, and then empties its
+    /// slot.
     fn pack_transmission(
         &mut self,
         index: usize,

@@ -349,8 +349,8 @@ impl Members {
         self.deadlines.delay_until(earliest, |timer| matches!(timer, Timer::Suspicion(_)));
     }
 
-    /// Repeats the last final pings that lateness has spread out, because a Down member has returned. A partition
-    /// may have healed since those pings (rule B7).
+    /// Repeats the last final pings that lateness has spread out, because a Down member has returned. A
+    /// partition may have healed since those pings (rule B7).
     pub(in crate::membership) fn repeat_outdated_final_pings(&mut self) {
         for suspicion in self.suspicions.values_mut().filter(|suspicion| suspicion.has_restarted_pings) {
             suspicion.final_pings = suspicion.final_pings.map(|sent| sent.min(LAST_FINAL_PING));

@@ -259,8 +259,9 @@ impl Membership {
 
     /// Returns the challenge for a member that has introduced itself with its record.
     ///
-    /// A symmetric NAT gives that member another port for each peer, so its advertised port may be closed to this
-    /// node. A node that has not joined has no other way to learn of it, and uses the source port (rule B18).
+    /// A symmetric NAT gives that member another port for each peer, so its advertised port may be closed to
+    /// this node. A node that has not joined has no other way to learn of it, and uses the source port (rule
+    /// B18).
     pub(in crate::membership) fn challenge_introduction(
         &self,
         record: Record<'_>,

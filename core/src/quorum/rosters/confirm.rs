@@ -144,7 +144,8 @@ impl Rosters {
         for (id, addr) in live {
             cx.signals.push(Signal::PingVoter { id, addr });
 
-            // There may be no direct link. A probe also asks helpers, but its regular turn can be minutes away.
+            // There may be no direct link. A probe also asks helpers, but its regular turn can be minutes
+            // away.
             if self.confirmation.attempts > 0 {
                 cx.signals.push(Signal::MemberSilent(id));
             }

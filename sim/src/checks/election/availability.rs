@@ -145,8 +145,8 @@ impl Availability {
         let term = cx.node(node).and_then(|node| node.extended_config().election.lease_term);
         let fits_term = |delays: Delays| term.is_none_or(|term| delays.exchange() < term / 2);
 
-        // Voters that forgot their promises can grant a lower round than that of a paused leader. Its messages
-        // then raise the promises again, which ends the lease (rule E5).
+        // Voters that forgot their promises can grant a lower round than that of a paused leader. Its
+        // messages then raise the promises again, which ends the lease (rule E5).
         let has_fallen_token = cx.world.voters.may_have_forgotten(cx.config)
             && self.tokens.get(&node).is_some_and(|token| *token < self.highest_token);
 

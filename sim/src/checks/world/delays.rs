@@ -80,8 +80,8 @@ impl DelayHistory {
 
     /// Returns whether a register write of `node` is waiting for a disk that is slower than that of `other`.
     ///
-    /// A delayed disk is also slower if its queue holds a write back for more than four writes of `other`. After a
-    /// wipe, for example, a process must write all its slots.
+    /// A delayed disk is also slower if its queue holds a write back for more than four writes of `other`.
+    /// After a wipe, for example, a process must write all its slots.
     pub(crate) fn awaits_slower_disk(&self, node: Index, other: Index, now: Time) -> bool {
         let other_delay = self.disk_delay(other);
         let mut own_writes = self.writes.iter().filter(|((writer, _), _)| *writer == node);

@@ -58,8 +58,8 @@ impl ForeignDisks {
     }
 }
 
-/// Returns whether `holder` has joined members that know none of `opponents`. Members that start together behind
-/// a load balancer can form such a separate group, until a heal round merges it with the others.
+/// Returns whether `holder` has joined members that know none of `opponents`. Members that start together
+/// behind a load balancer can form such a separate group, until a heal round merges it with the others.
 fn has_joined_other_group(holder: Index, opponents: &[Index], nodes: &dyn Nodes) -> bool {
     let knows = |observer: Index, subject: Index| {
         nodes.node(subject).is_some_and(|subject| nodes.view(observer, subject.id()).is_some())
