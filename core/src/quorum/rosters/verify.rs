@@ -46,7 +46,7 @@ impl Rosters {
         let has_majority = tally.has_quorum() || tally.voters == 0;
 
         // A roster of an earlier release has no generation. Deriving one before all records are known could
-        // create a second generation, which would conflict with that of the newer rosters.
+        // create a second generation, because the newer rosters already have one.
         let may_trust_peer = knows_all_rosters || !local.roster_ref.known_generation().is_unknown();
         let is_reconnected = knows_all_rosters && has_majority && !local.has_foreign_non_voter(peers);
 
