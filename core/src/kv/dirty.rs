@@ -46,8 +46,10 @@ pub(super) struct DirtyKeys {
     last: u64,
     /// The serial of the latest durable write of [`Slot::KvRecent`].
     recent: u64,
-    /// The serial of the latest write that clears [`Slot::KvRecent`].
-    recent_cleared: u64,
+    /// The serial of the latest write of [`Slot::KvRecent`], whether or not it is durable.
+    recent_submitted: u64,
+    /// Whether the durable table has the same bytes as its predecessor, whose changes thus still apply to it.
+    is_table_repeated: bool,
     /// Evicted tombstones of dirty keys. They must still be written, because the disk may have an older
     /// value.
     evicted: BTreeMap<Key, Entry>,
@@ -82,6 +84,9 @@ impl DirtyKeys {
     /// Records that a small slot contains changes, up to the latest one.
     pub(super) fn on_slot_used(&mut self, slot: Slot) {
         self.used_slots.insert(slot, self.last);
+        if slot == Slot::KvRecent {
+            self.recent_submitted = self.last;
+        }
     }
 
     /// Records that a restored slot contains the changes of another table.
@@ -102,6 +107,11 @@ impl DirtyKeys {
     /// Whether a table is being written.
     pub(super) fn awaits_table(&self) -> bool {
         self.tables.last().is_some_and(|table| table.serial > self.durable)
+    }
+
+    /// Whether [`Slot::KvRecent`] is being written.
+    const fn awaits_recent(&self) -> bool {
+        self.recent < self.recent_submitted
     }
 
     /// Whether the table on disk is missing any change.
@@ -147,7 +157,7 @@ impl DirtyKeys {
     }
 
     /// Encodes an incremental disk write. Returns its serial and its bytes, or `None` if it exceeds `max`
-    /// bytes.
+    /// bytes or if its slot must not be overwritten yet.
     pub(super) fn encode_changes(
         &mut self,
         since: ChangesSince,
@@ -155,6 +165,11 @@ impl DirtyKeys {
         max: usize,
         now: Time,
     ) -> Option<(u64, Vec<u8>)> {
+        // The smaller slot may have the only tombstone for a value that is still in the larger one.
+        if since == ChangesSince::Recent && self.is_table_repeated && self.awaits_recent() {
+            return None;
+        }
+
         let first = if since == ChangesSince::Table { 0 } else { self.recent };
         let mut writer = KvWriter::new(KvPurpose::Fresh);
         for (_, key) in self.keys.range(first..) {
@@ -184,8 +199,8 @@ impl DirtyKeys {
 
         // The smaller slot goes last, because its tombstones may hide values in the larger one.
         if slot == Slot::KvRecent {
-            self.recent_cleared = table.number;
-        } else if repeated.is_none() && self.recent < self.recent_cleared {
+            self.recent_submitted = table.number;
+        } else if repeated.is_none() && self.awaits_recent() {
             return None;
         }
 
@@ -207,7 +222,9 @@ impl DirtyKeys {
         }
 
         let Some(index) = self.tables.iter().position(|table| table.serial == serial) else { return };
+        let hash = self.tables[index].hash;
         self.durable = serial;
+        self.is_table_repeated = self.tables[..index].iter().any(|earlier| earlier.hash == hash);
         self.tables.drain(..index);
 
         // Only the keys that changed after the table was encoded stay dirty.
@@ -221,5 +238,56 @@ impl DirtyKeys {
     pub(super) fn check(&self) {
         assert_eq!(self.keys.len(), self.numbers.len(), "each changed key has one number");
         assert!(self.evicted.keys().all(|key| self.numbers.contains_key(key)), "evicted keys are dirty");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HASH: u64 = 7;
+
+    /// Returns the serial of an incremental write, or `None` if it is refused.
+    fn write(dirty: &mut DirtyKeys, slot: Slot) -> Option<u64> {
+        let since = if slot == Slot::KvRecent { ChangesSince::Table } else { ChangesSince::Recent };
+        let (serial, _) = dirty.encode_changes(since, &Table::default(), usize::MAX, Time::ZERO)?;
+        dirty.on_slot_used(slot);
+        Some(serial)
+    }
+
+    /// Returns the state after a durable write of each small slot.
+    fn with_used_slots() -> DirtyKeys {
+        let mut dirty = DirtyKeys::restored(HASH);
+        for slot in [Slot::KvRecent, Slot::KvLatest] {
+            let serial = write(&mut dirty, slot).expect("the slot may be written");
+            dirty.on_stored(slot, serial);
+        }
+        dirty
+    }
+
+    // Rule D14.
+    #[test]
+    fn smaller_slot_is_kept_until_the_changes_of_a_repeated_table_are_cleared() {
+        let mut dirty = with_used_slots();
+        dirty.on_table_write(1, HASH);
+        dirty.on_stored(Slot::Kv, 1);
+        let (clearing, _) = dirty.clear_if_outdated(Slot::KvRecent).expect("the slot is outdated");
+        assert_eq!(write(&mut dirty, Slot::KvLatest), None);
+
+        dirty.on_stored(Slot::KvRecent, clearing);
+        assert!(write(&mut dirty, Slot::KvLatest).is_some());
+    }
+
+    // Rule D14.
+    #[test]
+    fn smaller_slot_is_not_cleared_while_the_larger_one_is_rewritten() {
+        let mut dirty = with_used_slots();
+        dirty.on_table_write(1, HASH);
+        let rewrite = write(&mut dirty, Slot::KvRecent).expect("the slot may be written");
+        dirty.on_stored(Slot::Kv, 1);
+        assert_eq!(dirty.clear_if_outdated(Slot::KvLatest), None);
+
+        dirty.on_stored(Slot::KvRecent, rewrite);
+        assert!(dirty.clear_if_outdated(Slot::KvLatest).is_some());
     }
 }
