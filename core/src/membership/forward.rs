@@ -45,7 +45,8 @@ impl Forwarders {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Attempt {
     First,
-    /// A first transmission, whose predecessor was answered through another member. That member forwards it.
+    /// A first transmission over a link that seems broken. The member that forwarded the last response
+    /// forwards it, or else the intermediary.
     Detour,
     Retry,
     /// A retry near a deadline. It is forwarded even while delayed acks throttle other retries.
@@ -83,7 +84,9 @@ impl Peers<'_> {
         let only = |id: Option<NodeId>| id.filter(|id| self.can_forward(*id, message)).into_iter().collect();
         let forwarders = match attempt {
             Attempt::First => only(self.intermediary_for(to.id).or_else(|| self.guess_forwarder(to.id, rng))),
-            Attempt::Detour => only(self.membership.forwarders.last_for(to.id)),
+            Attempt::Detour => {
+                only(self.membership.forwarders.last_for(to.id).or_else(|| self.intermediary_for(to.id)))
+            }
             Attempt::Retry if is_throttled => {
                 only(self.intermediary_for(to.id).or_else(|| self.last_forwarder_if_silent(to.id, cx)))
             }
