@@ -61,8 +61,13 @@ fn update_is_gossiped_a_limited_number_of_times() -> Result<(), Violation> {
     sim.command(Index(0), Command::SetMeta(vec![7]))?;
 
     let copies = count_messages(&mut sim, |passing| {
-        let Message::Swim(Swim::Alive(Alive(record))) = passing.message else { return None };
-        (record.id() == NodeId(1) && passing.from != Index(0)).then_some(passing.from)
+        // A member that has sent a record often enough gossips only a verdict about it.
+        let subject = match passing.message {
+            Message::Swim(Swim::Alive(Alive(record))) => record.id(),
+            Message::Swim(Swim::Verdict(verdict)) => verdict.id,
+            _ => return None,
+        };
+        (subject == NodeId(1) && passing.from != Index(0)).then_some(passing.from)
     })?;
     let most = copies.into_values().max().expect("the update is gossiped");
     assert!(most <= Estimate::new(&config(), MEMBERS).transmissions, "{most} copies");

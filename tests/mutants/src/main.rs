@@ -101,7 +101,9 @@ const MUTANTS: &[Mutant] = &[
             "} else if state != MemberState::Alive && incarnation == self.incarnation {",
             "} else if state != MemberState::Alive {",
         )],
-        by: By::Unit("membership::tests::suspicion::refuted_accusation_raises_the_incarnation_only_once"),
+        by: By::Unit(
+            "membership::id_claim::identity::tests::accusation_that_names_the_process_is_refuted_only_once",
+        ),
     },
     Mutant {
         name: "the-last-record-wins",

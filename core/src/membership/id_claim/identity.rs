@@ -755,6 +755,17 @@ mod tests {
     }
 
     #[test]
+    fn accusation_that_names_the_process_is_refuted_only_once() {
+        let mut identity = identity(5, 1);
+        let own = record(identity.rank(), identity.incarnation());
+        let accusation = UpdateWithBoot { state: MemberState::Suspect, differs: false, ..own };
+        assert_eq!(identity.on_update_with_boot(accusation, addr(1), NOW), Reaction::Refute);
+
+        identity.advance();
+        assert_eq!(identity.on_update_with_boot(accusation, addr(1), NOW), Reaction::Nothing);
+    }
+
+    #[test]
     fn clone_is_recognised_by_a_different_record_with_the_same_incarnation() {
         let mut identity = identity(5, 1);
         let other = record(identity.rank(), identity.incarnation());
