@@ -103,7 +103,9 @@ impl Playground {
             Ok(()) => serde_json::to_string(&Frame::of(&self.sim, &self.run)),
             Err(error) => serde_json::to_string(&ErrorResponse { error }),
         };
-        response.expect("numbers and strings can be serialized")
+
+        // Discard the error, because the code that prints it would enlarge the page.
+        response.map_err(drop).expect("numbers and strings can be serialized")
     }
 
     fn now(&self) -> Duration {

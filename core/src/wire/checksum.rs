@@ -3,18 +3,21 @@
 //! In software, the checksum takes half of the CPU time of a ping. The `std` feature therefore uses the CPU's
 //! CRC instruction if available. Both implementations give the same result.
 
-#[cfg(feature = "std")]
+#[cfg(all(feature = "std", not(target_family = "wasm")))]
 mod imp {
     pub(super) fn extend(checksum: u32, bytes: &[u8]) -> u32 {
         crc32c::crc32c_append(checksum, bytes)
     }
 }
 
-#[cfg(not(feature = "std"))]
+#[cfg(any(not(feature = "std"), target_family = "wasm"))]
 mod imp {
     use crc::{CRC_32_ISCSI, Crc, Table};
 
-    static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
+    /// The number of lookup tables. Each adds an incompressible KiB to the download of a WebAssembly module.
+    const TABLES: usize = if cfg!(target_family = "wasm") { 1 } else { 16 };
+
+    static CRC: Crc<u32, Table<TABLES>> = Crc::<u32, Table<TABLES>>::new(&CRC_32_ISCSI);
 
     pub(super) fn extend(checksum: u32, bytes: &[u8]) -> u32 {
         // Recover the CRC's internal state by undoing the final bitwise NOT. Reverse the bits as well,

@@ -22,7 +22,7 @@ const GROUP: (usize, u32) = (13, 15);
 /// The encoder fails.
 pub fn pack(bytes: &[u8]) -> io::Result<String> {
     let mut options = LzmaOptions::with_preset(9);
-    (options.lc, options.lp, options.pb) = (4, 0, 0);
+    (options.lc, options.lp, options.pb) = (6, 0, 0);
     (options.dict_size, options.nice_len) = (1 << 21, 273);
     let mut writer = LzmaWriter::new_use_header(Vec::new(), &options, Some(bytes.len() as u64))?;
     writer.write_all(bytes)?;

@@ -50,12 +50,31 @@ fn build(here: &Path) -> Result<PathBuf, Box<dyn Error>> {
     // The linker leaves five bytes for each number of a function, unless it is told otherwise.
     let short = "-Clink-args=--compress-relocations --strip-all";
     let build = ["rustc", "--release", "--example", "module", "--target", TARGET, "--", short];
-    let status =
-        Command::new(cargo).args(build).current_dir(here).env("CARGO_TARGET_DIR", &target).status()?;
+    let status = Command::new(cargo)
+        .args(build)
+        .current_dir(here)
+        .env("CARGO_TARGET_DIR", &target)
+        .env("CARGO_ENCODED_RUSTFLAGS", path_flags(here)?)
+        .status()?;
     if !status.success() {
         return Err(
             format!("cannot build the module; install its target with: rustup target add {TARGET}").into()
         );
     }
     Ok(target.join(TARGET).join("release/examples/module.wasm"))
+}
+
+/// Returns the compiler flags that remove this machine's directories from the panic messages in the module.
+fn path_flags(here: &Path) -> Result<String, Box<dyn Error>> {
+    let default_home = || env::home_dir().map(|home| home.join(".cargo"));
+    let cargo_home = env::var_os("CARGO_HOME").map(PathBuf::from).or_else(default_home);
+    let registries = cargo_home.and_then(|home| fs::read_dir(home.join("registry/src")).ok());
+
+    let mut directories = vec![here.join("../..").canonicalize()?];
+    for registry in registries.into_iter().flatten() {
+        directories.push(registry?.path());
+    }
+
+    let flag = |directory: &PathBuf| format!("--remap-path-prefix={}=", directory.display());
+    Ok(directories.iter().map(flag).collect::<Vec<_>>().join("\x1f"))
 }

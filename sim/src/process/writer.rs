@@ -62,7 +62,7 @@ impl Writer {
 
         let urgency =
             |slot| URGENT_SLOTS.iter().position(|urgent| *urgent == slot).unwrap_or(URGENT_SLOTS.len());
-        self.waiting.sort_by_key(|write| (write.position, urgency(write.slot), write.slot));
+        self.waiting.sort_unstable_by_key(|write| (write.position, urgency(write.slot), write.slot));
         let next = self.choose();
         self.last_started = Some(self.waiting.get(next)?.slot);
 
