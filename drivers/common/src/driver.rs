@@ -79,7 +79,6 @@ pub struct SendAnew {
 type PingResult = Option<Duration>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers stop after a leave"))]
 enum RunState {
     Running,
     /// The node stops when its leave has completed.

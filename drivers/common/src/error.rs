@@ -18,6 +18,7 @@ use crate::text::harmless;
 pub(crate) const REQUEST_QUEUE_MAX: usize = 1_024;
 
 /// Formats an error with all its sources.
+#[cfg(feature = "udp")]
 pub(crate) fn with_sources(error: &dyn Error) -> String {
     let sources = std::iter::successors(error.source(), |error| (*error).source());
     sources.fold(error.to_string(), |text, source| format!("{text}: {source}"))
