@@ -138,7 +138,7 @@ pub(crate) enum CliCommand {
         #[arg(long, value_name = "NAME")]
         cluster: Option<String>,
         /// Print the archived value of this key instead of the listing. You can pipe the value to
-        /// `bruit put KEY -`.
+        /// `bruit put KEY -`, or for a KV key to `bruit kv put KEY -`.
         #[arg(long)]
         key: Option<String>,
         /// Print the registers of the archive with this tag, such as replaced-1 or damaged, in the format of

@@ -410,8 +410,8 @@ pub(crate) enum Keys {
     /// Do not use this command after a key has leaked: an attacker with an old key could read the new one.
     /// Instead, add a new key to every key file with `bruit keygen --add`.
     Rotate {
-        /// Stop accepting the old keys as soon as all live members have the new key. Offline members then
-        /// need a copy of another member's key file.
+        /// Stop accepting the old keys as soon as all live members have the new key, and this agent has been in
+        /// contact with them for ten minutes. Offline members then need a copy of another member's key file.
         #[arg(long)]
         now: bool,
         /// How long to wait for all members to receive the key. After a timeout the exit code is 1, but the

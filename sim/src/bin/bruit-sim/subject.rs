@@ -52,6 +52,10 @@ impl Subject {
 pub(super) fn read_plan(path: &Path) -> Result<Plan, Failure> {
     let usage_error = |reason: String| Failure::Usage(format!("{}: {reason}", path.display()));
     let text = super::read_text(path).map_err(usage_error)?;
+    if !text.trim_start().starts_with('{') {
+        return Err(usage_error("not a plan in JSON; to run a scenario, use `bruit-sim run`".to_owned()));
+    }
+
     let plan: Plan = serde_json::from_str(&text).map_err(|error| usage_error(error.to_string()))?;
     plan.validate().map_err(usage_error)?;
     Ok(plan)
