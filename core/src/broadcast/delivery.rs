@@ -56,6 +56,9 @@ impl Broadcast {
 
         if self.log.has(id) {
             cx.stats.broadcasts_duplicate += increment;
+            if let Payload::Broadcast(id) = id {
+                self.log.on_duplicate(id);
+            }
             return self.run_forward_task(from, id, task, None, peers, cx);
         }
 

@@ -725,6 +725,14 @@ impl Log {
         self.epochs(origin).last().filter(|last| !last.published).map(|last| last.epoch)
     }
 
+    /// Handles a message that is not needed. The origin may still be using a superseded epoch, because the
+    /// report of the higher one was lost.
+    pub(super) fn on_duplicate(&mut self, id: MessageId) {
+        if self.epoch_above_record(id.origin).is_some_and(|latest| latest > id.epoch) {
+            self.events.push_back(Event::EpochRegressed(id.origin));
+        }
+    }
+
     /// Emits an event if an origin uses a lower epoch than an earlier process with its id.
     fn check_epoch_regression(&mut self, origin: NodeId) {
         if self.epoch_above_record(origin).is_some() {
