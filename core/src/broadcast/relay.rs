@@ -200,11 +200,12 @@ impl Relay {
     fn start_in_window(&mut self, all: bool, bcx: &mut BroadcastCtx<'_, '_>) {
         while let Some(WaitingMessage { id, handle, parts, .. }) = self.waiting.front().copied() {
             let len = bcx.log.cache.get(handle).map_or(0, Cached::len);
-            if !all && (!self.window.has_room(len) || self.len() >= OPEN_MAX) {
+            let ahead_max = u64::from(bcx.settings().cache_bytes_max) / 2;
+            let has_room = self.window.has_room(len) && !self.window.is_ahead_by(ahead_max);
+            if !all && (!has_room || self.len() >= OPEN_MAX) {
                 return;
             }
 
-            let ahead_max = u64::from(bcx.settings().cache_bytes_max) / 2;
             if let Some(until) = self.window.waits_until(ahead_max, bcx.cx.now)
                 && !all
             {
@@ -532,7 +533,7 @@ impl Relay {
             // A relay tree is up to three round trips deep.
             let in_transit = bcx.peers.timeout().unwrap_or_default().max(self.window.longest_distance()) * 3;
             let waited = bcx.cx.now.since(since).saturating_sub(in_transit);
-            self.window.close(len, waited, bcx.settings().pending_bytes_max as usize);
+            self.window.close(task.offset, len, waited, bcx.settings().pending_bytes_max as usize);
         }
 
         if sent.is_some() || window_entry.is_some() {

@@ -3,7 +3,7 @@
 //! The congestion windows protect the network. This window only keeps the send queues in front of them short,
 //! so that a new message or write does not wait behind a long backlog there.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use core::ops::Range;
 use core::time::Duration;
 
@@ -30,6 +30,8 @@ pub(in crate::broadcast) struct Window {
     used: usize,
     /// The bytes of all messages so far.
     offset: u64,
+    /// The offsets of the messages in the window, in ascending order.
+    open: VecDeque<u64>,
     /// For each message that a slow member still lacks, the period in which it must stay cached. Keyed by the
     /// message's byte offset.
     late: BTreeMap<u64, Range<Time>>,
@@ -43,6 +45,7 @@ impl Default for Window {
             size: SIZE_INITIAL,
             used: 0,
             offset: 0,
+            open: VecDeque::new(),
             late: BTreeMap::new(),
             longest_distance: Duration::ZERO,
         }
@@ -60,9 +63,16 @@ impl Window {
         self.used == 0 || self.used + cost(len) <= self.size
     }
 
-    pub(in crate::broadcast) const fn open(&mut self, len: usize) {
+    /// Whether more than `bytes` were sent after a message that is still in the window. If that message turns
+    /// out to be lost, the later ones must not have displaced it from the cache.
+    pub(in crate::broadcast) fn is_ahead_by(&self, bytes: u64) -> bool {
+        self.open.front().is_some_and(|oldest| self.offset - oldest > bytes)
+    }
+
+    pub(in crate::broadcast) fn open(&mut self, len: usize) {
         self.used += cost(len);
         self.offset += cost(len) as u64;
+        self.open.push_back(self.offset);
     }
 
     /// Records the round trip to a delegate. An earlier maximum decays over some thousand acknowledgements.
@@ -115,9 +125,15 @@ impl Window {
         self.late.remove(&offset);
     }
 
-    /// Records that a message has arrived or was given up, after it has `waited` in queues. `size_max` is the
-    /// maximum size of the window.
-    pub(in crate::broadcast) fn close(&mut self, len: usize, waited: Duration, size_max: usize) {
+    /// Records that the message at `offset` has arrived or was given up, after it has `waited` in queues.
+    /// `size_max` is the maximum size of the window.
+    pub(in crate::broadcast) fn close(&mut self, offset: u64, len: usize, waited: Duration, size_max: usize) {
+        if self.open.front() == Some(&offset) {
+            self.open.pop_front();
+        } else if let Ok(index) = self.open.binary_search(&offset) {
+            self.open.remove(index);
+        }
+
         if waited > BACKLOG_MAX {
             self.size = self.size.saturating_sub(cost(len) / 2).max(SIZE_MIN);
         } else if self.used >= self.size / 2 || self.size < SIZE_INITIAL {
@@ -140,7 +156,7 @@ mod tests {
                 while window.has_room(1_000) {
                     window.open(1_000);
                 }
-                window.close(1_000, waited, 1 << 20);
+                window.close(window.open[0], 1_000, waited, 1 << 20);
             }
             assert_eq!(window.size, size);
         }
@@ -159,6 +175,22 @@ mod tests {
         window.on_ended(oldest);
         window.open(SIZE_INITIAL);
         assert_eq!(window.waits_until(0, Time::ZERO + LATE_GRACE), Some(Time::ZERO + LATE_GRACE_MAX));
+    }
+
+    // Rule C13.
+    #[test]
+    fn flood_does_not_run_ahead_of_an_unacknowledged_message() {
+        let mut window = Window::default();
+        window.open(1_000);
+        let unacknowledged = window.offset();
+        for _ in 0..10 {
+            window.open(1_000);
+            window.close(window.offset(), 1_000, Duration::ZERO, SIZE_INITIAL);
+        }
+        assert!(window.is_ahead_by(10_000));
+
+        window.close(unacknowledged, 1_000, Duration::ZERO, SIZE_INITIAL);
+        assert!(!window.is_ahead_by(0));
     }
 
     #[test]
