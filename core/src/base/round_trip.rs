@@ -1,6 +1,6 @@
 //! Estimates round-trip times, and derives response timeouts from them (Jacobson, SIGCOMM 1988; rule C10).
 
-use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -48,9 +48,9 @@ impl RoundTrip {
     }
 }
 
-/// The round trips to the members that have most recently answered a probe.
+/// The round trips to the members that have most recently answered a probe, oldest first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RecentRoundTrips(VecDeque<MemberRoundTrips>);
+pub(crate) struct RecentRoundTrips(Vec<MemberRoundTrips>);
 
 /// The round trip without queueing and the longest recent one, in microseconds.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -65,17 +65,18 @@ impl RecentRoundTrips {
 
     /// Adds a sample. The estimate falls immediately, but at most doubles, because the ping may have queued.
     pub(crate) fn measure(&mut self, member: NodeId, sample: Duration) {
-        let sample = u32::try_from(sample.as_micros()).unwrap_or(u32::MAX);
+        let sample = u32::try_from(nanos(sample) / 1_000).unwrap_or(u32::MAX);
         let mut updated = MemberRoundTrips { id: member, unloaded: sample, longest: sample };
-        if let Some(known) =
-            self.0.iter().position(|known| known.id == member).and_then(|index| self.0.remove(index))
-        {
+
+        // Members are probed in turn, so this one is probably among the oldest.
+        if let Some(index) = self.0.iter().position(|known| known.id == member) {
+            let known = self.0.remove(index);
             updated.unloaded = sample.min(known.unloaded.saturating_mul(2).max(1));
             updated.longest += known.longest.saturating_sub(sample) / 8 * 7;
+        } else if self.0.len() >= Self::MEMBERS {
+            self.0.remove(0);
         }
-
-        self.0.truncate(Self::MEMBERS - 1);
-        self.0.push_front(updated);
+        self.0.push(updated);
     }
 
     /// Returns the estimate for a member. That of another member would say nothing about its distance.
