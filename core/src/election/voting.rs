@@ -182,8 +182,9 @@ impl Election {
 
         // The highest round goes first, so that only one candidate continues.
         let mut awaiting_disk = core::mem::take(&mut self.awaiting_disk);
-        awaiting_disk
-            .sort_by_key(|request| core::cmp::Reverse((request.vote_request.round, request.owner.id)));
+        awaiting_disk.sort_unstable_by_key(|request| {
+            core::cmp::Reverse((request.vote_request.round, request.owner.id))
+        });
         for request in awaiting_disk {
             let is_abandoned = request.from.is_none() && self.proposer.stage == Stage::Idle;
             if peers.is_running() && !is_abandoned {

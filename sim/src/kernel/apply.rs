@@ -313,9 +313,12 @@ impl<P: Process> Sim<P> {
         };
 
         let indices = (first..first + voters + others).filter(|index| (*index as usize) < self.cluster.len());
-        let nodes = indices.map(seat).collect();
         let rule = if domains > 0 { Rule::ActiveDomains } else { Rule::Majority };
-        Roster { rule, nodes, ..Roster::default() }
+        let mut roster = Roster { rule, ..Roster::default() };
+
+        // `collect` would add a sort routine to the playground's module.
+        roster.nodes.extend(indices.map(seat));
+        roster
     }
 
     /// Generates one write with a unique value for each key, or a deletion if `bytes` is zero.
