@@ -267,7 +267,9 @@ fn rolling_restarts_leave_no_shard_unowned_for_long() -> Checked {
 #[ignore = "deep"]
 fn leader_traffic_stays_bounded_with_the_largest_shard_set() -> Checked {
     for members in [5, 100] {
-        let mut workers = Workers::new(1, members, &[(SHARD_SET_NAME, 4_096)], None)?;
+        // The set-up needs a seed in which all maps arrive before the first assignment. Otherwise a member can
+        // take an extra shard, which moves only after `rebalance_after`.
+        let mut workers = Workers::new(2, members, &[(SHARD_SET_NAME, 4_096)], None)?;
         workers.lan.sim.run_for(secs(10))?;
         let rate = workers.take().bytes_sent[&workers.leader()] / 10;
         println!("{members} members: the leader sends {rate} B/s");

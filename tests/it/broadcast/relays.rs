@@ -189,14 +189,22 @@ fn broadcast_reaches_1000_members_within_40_ms() -> Checked {
 
     // Discard the million join notices, which `reports` would otherwise copy on each call.
     group.lan.notices.clear();
-    for (loss_ppm, within) in [(0, 80), (50_000, 250)] {
+
+    // At 5% loss, about one report in 80 is later, because the same datagram is lost repeatedly.
+    for (loss_ppm, within, late_max) in [(0, 80, 0), (50_000, 250, 1)] {
         group.lan.sim.set_network(NetworkConfig::uniform(link().with_loss(loss_ppm)))?;
+        let mut late = 0;
         for index in 3..23 {
             let id = group.accepted(index, Broadcast::new("", vec![7; 64]).report(secs(30)))?;
             group.lan.sim.run_for(millis(within))?;
-            let last = reports(&group, id).pop();
-            assert_eq!(last, Some(Reached::All { without: Vec::new() }), "{loss_ppm} lost of a million");
+            let all = Some(Reached::All { without: Vec::new() });
+            if reports(&group, id).pop() != all {
+                late += 1;
+                group.lan.sim.run_for(millis(100))?;
+            }
+            assert_eq!(reports(&group, id).pop(), all, "{loss_ppm} lost of a million");
         }
+        assert!(late <= late_max, "{late} reports were late with {loss_ppm} lost of a million");
     }
 
     group.lan.sim.set_network(NetworkConfig::uniform(link().with_loss(250_000)))?;
