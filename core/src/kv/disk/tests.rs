@@ -17,6 +17,7 @@ use crate::base::time::Time;
 use crate::config::Config;
 use crate::lan::boot;
 use crate::node::Node;
+use crate::wire::KvChanges;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -99,10 +100,15 @@ impl Host {
     fn sync(&mut self, slot: Slot) -> Option<(Slot, u64)> {
         let PendingWrite { serial, bytes, values, at } = self.pending.remove(&slot)?;
         self.written += bytes.len();
-        self.disk.insert(slot, bytes);
-        if at >= self.saved.1 {
+
+        // A write that clears an outdated slot saves nothing, and must not change what a restart restores.
+        let is_clearing = slot != Slot::Kv
+            && KvChanges::read(&bytes).is_ok_and(|changes| changes.entries.iter().next().is_none());
+        if at >= self.saved.1 && !is_clearing {
             self.saved = (values, at);
         }
+
+        self.disk.insert(slot, bytes);
         Some((slot, serial))
     }
 

@@ -499,8 +499,8 @@ fn flap_damping_reduces_down_notices() {
         downs.sum::<usize>()
     };
 
-    // The result depends on how the outages align with the probes, so sum over several phases.
-    let all = |half_life| (0..4).map(|phase| downs(half_life, phase * 73)).sum::<usize>();
+    // The result depends on how the outages align with the probes, so sum over many phases.
+    let all = |half_life| (0..24).map(|phase| downs(half_life, phase * 73)).sum::<usize>();
     let damped = all(Duration::from_secs(120));
     let undamped = all(Duration::ZERO);
     assert!(damped * 3 <= undamped, "{damped} Downs with damping, {undamped} without");
