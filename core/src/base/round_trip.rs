@@ -68,8 +68,8 @@ impl RecentRoundTrips {
         let sample = u32::try_from(nanos(sample) / 1_000).unwrap_or(u32::MAX);
         let mut updated = MemberRoundTrips { id: member, unloaded: sample, longest: sample };
 
-        // Members are probed in turn, so this one is probably among the oldest.
-        if let Some(index) = self.0.iter().position(|known| known.id == member) {
+        // Search from the newest entry, because the ring successor is probed far more often than the others.
+        if let Some(index) = self.0.iter().rposition(|known| known.id == member) {
             let known = self.0.remove(index);
             updated.unloaded = sample.min(known.unloaded.saturating_mul(2).max(1));
             updated.longest += known.longest.saturating_sub(sample) / 8 * 7;

@@ -213,7 +213,8 @@ impl Prober {
             // A ping is retried long before this limit, so a longer sample measures a pause of this node.
             let settings = &cx.config.membership;
             let sample = cx.now.since(sent);
-            if sample <= settings.probe_interval * settings.health_max.into() {
+            let interval = settings.probe_interval;
+            if sample <= interval || sample <= interval * settings.health_max.into() {
                 self.round_trip.measure(sample);
                 self.recent_round_trips.measure(author, sample);
             }
