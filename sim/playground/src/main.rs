@@ -24,8 +24,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let module = fs::read(build(&here)?)?;
     let manifest = fs::read_to_string(here.join("../../Cargo.toml"))?;
     let version = manifest.lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
+
+    // This script cannot be packed, so omit its comments and indentation.
+    let unpack: Vec<&str> =
+        UNPACK.lines().map(str::trim_start).filter(|line| !line.starts_with("/**")).collect();
     let page = FRAME
-        .replace("{{unpack}}", UNPACK)
+        .replace("{{unpack}}", &unpack.join("\n"))
         .replace("{{version}}", version.ok_or("Cargo.toml contains no version")?)
         .replace("{{example}}", &EXAMPLE.replace('&', "&amp;").replace('<', "&lt;"))
         .replace("{{style}}", &pack(STYLE.as_bytes())?)
