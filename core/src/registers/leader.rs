@@ -158,6 +158,12 @@ impl Leader {
         self.previous_sessions = Sessions::default();
     }
 
+    /// Stops repeating the results of earlier terms, so that their outcomes remain unknown.
+    pub(super) fn withhold_results(&mut self) {
+        self.sessions.withhold_results();
+        self.previous_sessions.withhold_results();
+    }
+
     /// Ends the term without finishing its round.
     pub(super) fn abandon_term(&mut self, env: &mut Env<'_>) {
         self.sessions.close(env);

@@ -25,6 +25,8 @@ pub(super) struct Protocol {
     uploads: Uploads,
     /// The bound that the latest implausible ballot round exceeded.
     exceeded_round_limit: u64,
+    /// The origin of the latest verified roster, which remains while a roster is unverified.
+    verified_origin: u64,
     /// The state of the registers as of the last step, if this member knows it.
     pub(super) state: Option<RegisterState>,
 }
@@ -73,6 +75,13 @@ impl Protocol {
         if is_new_boot || is_new_origin {
             self.leader.abandon_term(env);
             self.replica.forget_leader();
+        }
+
+        // A message carries the current origin, so a result from the previous generation would pass for one of
+        // this generation.
+        if env.origin != 0 && core::mem::replace(&mut self.verified_origin, env.origin) != env.origin {
+            self.leader.withhold_results();
+            self.uploads = Uploads::default();
         }
     }
 

@@ -141,6 +141,13 @@ impl Sessions {
         }
     }
 
+    /// Forgets all results, but not their requests, which must never be reported as not executed.
+    pub(super) fn withhold_results(&mut self) {
+        for session in self.by_client.values_mut() {
+            session.results.values_mut().for_each(|result| *result = None);
+        }
+    }
+
     /// Sends the results of the round that has just committed.
     pub(super) fn release_results(&mut self, env: &mut Env<'_>) {
         for (client, seq, outcome) in core::mem::take(&mut self.uncommitted) {
