@@ -152,14 +152,14 @@ fn multicast(handle: Handle, bcx: &mut BroadcastCtx<'_, '_>) {
 }
 
 /// Returns the queue length above which a member is far behind: the median length, plus the number of
-/// messages of this size that fit in an eighth of `pending_bytes_max`.
+/// messages of this size that fit in an eighth of `pending_bytes_max`, and at least two.
 fn backlog_max(handle: Handle, bcx: &BroadcastCtx<'_, '_>) -> usize {
     let mut backlogs: Vec<usize> = bcx.peers.receivers().map(|to| bcx.queue.backlog(to)).collect();
     backlogs.sort_unstable();
     let median = backlogs.get(backlogs.len().saturating_sub(1) / 2).copied().unwrap_or(0);
 
     let len = bcx.log.cache.get(handle).map_or(0, Cached::len) + ENTRY_BYTES;
-    median + bcx.settings().pending_bytes_max as usize / 8 / len
+    median + (bcx.settings().pending_bytes_max as usize / 8 / len).max(2)
 }
 
 const fn at_most(what: Field, len: usize, max: usize) -> Result<(), Rejected> {
