@@ -4,6 +4,7 @@
 mod admissions;
 mod delays;
 mod foreign_disks;
+mod forgeries;
 mod voters;
 
 use core::time::Duration;
@@ -19,6 +20,7 @@ use crate::kernel::{Happening, Memory};
 use admissions::Admissions;
 use delays::DelayHistory;
 use foreign_disks::ForeignDisks;
+use forgeries::Forgeries;
 use voters::VoterHistory;
 pub(super) use voters::voters_of;
 
@@ -95,6 +97,7 @@ pub(crate) struct World {
     /// The ids for which a process has resumed from a snapshot.
     resumed_ids: BTreeSet<NodeId>,
     admissions: Admissions,
+    pub(crate) forgeries: Forgeries,
     /// For each pair of processes, the time until which they were partitioned, or `Time::MAX` while they are.
     /// The greater index selects the row. A row ends after its last pair that was ever partitioned.
     partitioned_until: Vec<Vec<Time>>,
@@ -140,6 +143,7 @@ impl World {
             by_id: BTreeMap::new(),
             resumed_ids: BTreeSet::new(),
             admissions: Admissions::default(),
+            forgeries: Forgeries::default(),
             partitioned_until: Vec::new(),
             partition_count: 0,
             was_partitioned: false,
@@ -167,6 +171,7 @@ impl World {
         self.changes.observe(at, event, nodes);
         self.delays.observe(at, event, nodes);
         self.voters.observe(event, nodes);
+        self.forgeries.observe(event);
         self.foreign_disks.observe(event, &self.voters, nodes);
 
         match *event {
@@ -639,10 +644,10 @@ impl World {
         has_duplicates && self.voters.ids.iter().any(|id| self.has_duplicate(*id))
     }
 
-    /// Returns whether a fault has voided the guarantee of a single leader: a voter has a duplicate, or has
-    /// lost its disk and returned to an outdated roster.
+    /// Returns whether a fault has voided the guarantee of a single leader: a spoofer has voted, or a voter
+    /// has a duplicate, or has lost its disk and returned to an outdated roster.
     pub(crate) fn may_have_two_leaders(&self) -> bool {
-        self.voters.has_outdated_leader || self.has_duplicate_voter()
+        self.forgeries.has_vote || self.voters.has_outdated_leader || self.has_duplicate_voter()
     }
 
     /// Returns whether a process with this id has resumed from a snapshot. That process may learn of actions

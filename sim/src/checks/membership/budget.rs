@@ -7,7 +7,7 @@ use core::time::Duration;
 use std::collections::{BTreeSet, HashMap};
 
 use bruit_core::wire::{Alive, Described, Kind, Message, Swim, cluster_tag, describe, open};
-use bruit_core::{Notice, Time, broadcast::Repair};
+use bruit_core::{Command, Notice, Time, broadcast::Repair};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -25,6 +25,8 @@ pub(crate) struct Budget {
     joining: BTreeSet<Index>,
     /// The boot and sequence number of each process's latest datagram.
     latest: HashMap<Index, (u64, u64)>,
+    /// When a process last got new keys. That changes its record, also when a rotation retires the old key.
+    keys_changed_at: Time,
 }
 
 #[derive(Clone, Debug)]
@@ -59,7 +61,8 @@ impl Budget {
         let stable_since = if cx.world.is_fully_connected() { cx.world.stable_since() } else { None };
         // The traffic estimate excludes broadcasts, so it applies only after broadcast traffic has ended.
         let stable_since = stable_since.map(|stable_since| {
-            (stable_since + cx.bounds.agreement).max(cx.broadcast_idle_deadline(stable_since))
+            let agreed_at = stable_since.max(self.keys_changed_at) + cx.bounds.agreement;
+            agreed_at.max(cx.broadcast_idle_deadline(stable_since))
         });
         if stable_since.is_none_or(|stable_since| stable_since > cx.at) {
             self.discard_window();
@@ -195,6 +198,9 @@ fn budgeted_bytes(bytes: &[u8], cx: &CheckContext<'_>) -> usize {
 impl Check<CheckContext<'_>> for Budget {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         self.track_joins(event);
+        if let Happening::Command { command: Command::SetKeyring(_), .. } = event {
+            self.keys_changed_at = cx.at;
+        }
 
         let Happening::Sent { from, to, bytes, port: BRUIT_PORT, .. } = *event else {
             return Ok(());

@@ -128,8 +128,10 @@ impl Check<CheckContext<'_>> for Linearizable {
                 (None, Ok(Answer::Requested(_))) => self.has_stopped_recording = true,
                 _ => {}
             },
-            // Two processes of one voter can attend two different quorums.
-            Happening::Notice { notice: Notice::Register { .. }, .. } if cx.world.has_duplicate_voter() => {
+            // Two processes of one voter can attend two different quorums, and so can a spoofer.
+            Happening::Notice { notice: Notice::Register { .. }, .. }
+                if cx.world.has_duplicate_voter() || cx.world.forgeries.has_register_message =>
+            {
                 self.has_stopped_recording = true;
             }
             Happening::Notice { node, notice: Notice::Register { id, result } } => {

@@ -93,12 +93,16 @@ impl Operator {
 }
 
 /// Gives the first member's address to each member that lacks it, because all its seeds may be outside the
-/// group.
+/// group. A member in another network gets the address of the first member that it can reach.
 fn introduce_strangers(sim: &mut Sim<Node>, group: &Group<'_>) -> Result<(), Violation> {
-    let Some(&peer) = group.serving(sim.cluster()).first() else { return Ok(()) };
+    let serving = group.serving(sim.cluster());
+    let Some(&first) = serving.first() else { return Ok(()) };
 
-    for node in group.members.iter().copied().filter(|member| *member != peer) {
+    for node in group.members.iter().copied().filter(|member| *member != first) {
         let cluster = sim.cluster();
+        let is_linked = |peer| cluster.network.topology().is_none_or(|topology| topology.link(node, peer));
+        let peer = serving.iter().copied().find(|peer| *peer != node && is_linked(*peer)).unwrap_or(first);
+
         let record = cluster.node(node).and_then(|node| node.member(cluster.id(peer)));
         if record.is_none_or(|record| !record.state.is_live() && record.addr != cluster.addr_for(node, peer))
         {
