@@ -135,13 +135,11 @@ fn hash_of_broadcasts(seed: u64) -> Result<u64, Violation> {
 }
 
 #[test]
-#[ignore = "long"]
 fn membership_traces_match_their_golden_hashes() -> Checked {
     golden("golden.txt", 600..624, hash)
 }
 
 #[test]
-#[ignore = "long"]
 fn broadcast_traces_match_their_golden_hashes() -> Checked {
     golden("golden-broadcast.txt", 700..740, hash_of_broadcasts)
 }

@@ -57,6 +57,13 @@ impl Check<CheckContext<'_>> for Refutation {
             return Ok(());
         }
 
+        // A NAT blocks a new process until the member behind it has heard of that process, which a broken link
+        // to the other members can delay.
+        let is_new = cx.world.joined(observer).is_some_and(|joined| since < joined + cx.bounds.agreement);
+        if is_new && cx.nodes.is_translated() && !cx.world.is_fully_connected() {
+            return Ok(());
+        }
+
         let believes = cx.config.membership.hearsay == Hearsay::Believe;
         let doubt = if believes { cx.bounds.doubt } else { Duration::ZERO };
         let reachable_since = cx.in_reach(observer, subject);
