@@ -62,12 +62,10 @@ fn update_is_gossiped_a_limited_number_of_times() -> Result<(), Violation> {
 
     let copies = count_messages(&mut sim, |passing| {
         // A member that has sent a record often enough gossips only a verdict about it.
-        let subject = match passing.message {
-            Message::Swim(Swim::Alive(Alive(record))) => record.id(),
-            Message::Swim(Swim::Verdict(verdict)) => verdict.id,
-            _ => return None,
-        };
-        (subject == NodeId(1) && passing.from != Index(0)).then_some(passing.from)
+        let Message::Swim(message) = passing.message else { return None };
+        let is_update = matches!(message, Swim::Alive(Alive(record)) if record.id() == NodeId(1))
+            || matches!(message, Swim::Verdict(verdict) if verdict.id == NodeId(1));
+        (is_update && passing.from != Index(0)).then_some(passing.from)
     })?;
     let most = copies.into_values().max().expect("the update is gossiped");
     assert!(most <= Estimate::new(&config(), MEMBERS).transmissions, "{most} copies");

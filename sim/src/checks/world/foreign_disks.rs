@@ -61,11 +61,17 @@ impl ForeignDisks {
 /// Returns whether `holder` has joined members that know none of `opponents`. Members that start together
 /// behind a load balancer can form such a separate group, until a heal round merges it with the others.
 fn has_joined_other_group(holder: Index, opponents: &[Index], nodes: &dyn Nodes) -> bool {
+    let processes = || (0..).take(nodes.len()).map(Index);
     let knows = |observer: Index, subject: Index| {
-        nodes.node(subject).is_some_and(|subject| nodes.view(observer, subject.id()).is_some())
+        let Some(record) = nodes.node(subject).and_then(|node| nodes.member(observer, node.id())) else {
+            return false;
+        };
+
+        // The record may describe a duplicate, which has another disk.
+        let has_record = |node: &Node| (node.id(), node.boot()) == (record.id, record.boot);
+        !processes().any(|other| other != subject && nodes.node(other).is_some_and(has_record))
     };
-    let processes = (0..).take(nodes.len()).map(Index);
-    let group: Vec<Index> = processes.filter(|other| *other == holder || knows(holder, *other)).collect();
+    let group: Vec<Index> = processes().filter(|other| *other == holder || knows(holder, *other)).collect();
 
     group.len() > 1 && !group.iter().any(|member| opponents.iter().any(|opponent| knows(*member, *opponent)))
 }
