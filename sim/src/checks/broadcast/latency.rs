@@ -29,7 +29,8 @@ fn disk_wait(sent_at: Time, cx: &CheckContext<'_>) -> Duration {
 impl Latency {
     fn check(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(sent) = cx.messages.get(id) else { return Ok(()) };
-        let bound = cx.bounds.broadcast.everywhere + cx.transfer() + disk_wait(sent.at, cx);
+        let injected_delay = disk_wait(sent.at, cx) + cx.world.excess_round_trip_since(sent.at);
+        let bound = cx.bounds.broadcast.everywhere + cx.transfer() + injected_delay;
         let latency = cx.at.since(sent.at);
 
         let joined = cx.world.joined(node).is_some_and(|joined| joined <= sent.at);
