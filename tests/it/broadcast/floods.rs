@@ -177,7 +177,9 @@ fn frequently_paused_member_loses_nothing_in_flood() -> Checked {
 #[test]
 #[ignore = "deep"]
 fn survivors_stay_within_resource_limits_after_a_crash_during_a_flood() -> Checked {
-    let mut group = low_latency_cluster(3, BroadcastConfig::relay())?;
+    // With the default cache, the flood would wait for the cache before it reached the limit on forward tasks.
+    let mut group =
+        low_latency_cluster(3, BroadcastConfig { cache_bytes_max: 32 << 20, ..BroadcastConfig::relay() })?;
     let mut accepted = flood_from_first(&mut group, 8, 10)?;
     group.lan.sim.crash(Index(2))?;
     accepted.extend(flood_from_first(&mut group, 8, 300)?);
