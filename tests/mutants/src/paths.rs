@@ -15,7 +15,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.failed_probes > 0\n            || self.is_late\n            || !self.uses_path && (self.path.is_none() || self.prefers_advertised)",
             "true",
         )],
-        by: By::RoadsSweep,
+        by: By::Unit(
+            "membership::table::reach::tests::alternative_address_is_used_only_while_the_advertised_address_is_unresponsive",
+        ),
     },
     Mutant {
         name: "a-silent-member-is-not-probed-at-its-path",
