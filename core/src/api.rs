@@ -10,6 +10,7 @@ pub(crate) mod expect;
 pub(crate) mod keyring;
 pub(crate) mod life;
 pub(crate) mod register;
+pub(crate) mod register_use;
 pub(crate) mod reply;
 pub(crate) mod roster;
 pub(crate) mod roster_ref;

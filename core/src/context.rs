@@ -7,6 +7,7 @@ use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::api::register::Fence;
+use crate::api::register_use::UseOfOrigin;
 use crate::api::stats::Stats;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -126,7 +127,9 @@ pub(crate) enum Signal {
     MemberBack,
     /// This node has its first copy of the registers, which its member record must advertise.
     RegisterTableCreated,
-    /// The registers contain a fencing token of another lease that reaches this node's lease.
+    /// There is evidence that an origin has had registers.
+    RegisterUse(UseOfOrigin),
+    /// The registers or a lock claim contain a fencing token that is ahead of those that this leader has issued.
     TokenUsed(u64),
     /// The registers have refused a request of this node, because its token is too low.
     Fenced(Fence),
@@ -134,7 +137,7 @@ pub(crate) enum Signal {
     HandOver(NodeId),
     /// Like `CheckLiveness`, but the ack may take as long as a vote.
     PingVoter { id: NodeId, addr: SocketAddr },
-    /// A change of the voters needs fresh votes on a renewal.
+    /// A change of the voters needs fresh votes on a renewal, and fresh writes of the registers.
     RollCall,
     /// A voter has granted a renewal that was sent during the roll call.
     VoterPresent(NodeId),

@@ -8,11 +8,12 @@ use alloc::vec::Vec;
 
 use crate::base::id::{MemberState, NodeId};
 use crate::base::text::join_names;
+use crate::config::ElectionMode;
 use crate::election::Leadership;
 use crate::error::Rejected;
 use crate::node::Node;
-use crate::quorum::{NodeStatus, Reason};
-use crate::registers::History;
+use crate::quorum::{NodeStatus, Reason, RegisterReplicas};
+use crate::registers::{History, View};
 use crate::registers::{RegisterError, RegisterState};
 
 impl Node {
@@ -50,6 +51,13 @@ impl Node {
                 _ => format!("{text}, and there is none; start the voters, or force a new roster first"),
             },
             Rejected::RosterUnsettled => self.explain_unsettled_replicas().unwrap_or(text),
+            Rejected::AwaitingVoters | Rejected::TooFewVoters => match self.explain_failed_replicas() {
+                Some(failed) => format!("{text}. {failed}"),
+                None => text,
+            },
+            Rejected::NoLeases if self.config().election.mode == ElectionMode::Lease => {
+                format!("{text}, but the roster has no leases; set the roster again on the leader")
+            }
             Rejected::UnknownMember(id)
             | Rejected::Unlisted(id)
             | Rejected::ChangesQuorum(id)
@@ -84,14 +92,54 @@ impl Node {
             if let Some(histories) = self.explain_register_histories() {
                 return format!("recovery needed: {histories}");
             }
-            if !self.registers().is_in_use() {
-                return "recovery needed: no voter has a copy, but a former voter may have one; on the leader, recover \
-                        from that member (`bruit register recover --from MEMBER`), or start without data \
-                        (`bruit register recover --empty`)"
-                    .into();
+            if !self.registers().has_copy() {
+                let evidence = if self.registers().is_in_use() {
+                    "the cluster has had registers"
+                } else {
+                    "a former voter may have one"
+                };
+                return format!(
+                    "recovery needed: no voter has a copy, but {evidence}; on the leader, recover from a member \
+                     that has a copy (`bruit register recover --from MEMBER`), or start without data \
+                     (`bruit register recover --empty`)"
+                );
             }
         }
-        state.describe(&|id| self.name_of(id))
+
+        let text = state.describe(&|id| self.name_of(id));
+        let RegisterState::WaitingFor(missing) = state else { return text };
+        text + &self.explain_needed_minority(missing).unwrap_or_default()
+    }
+
+    /// Explains why the registers wait for a minority of the voters, as a suffix for the description of that
+    /// state.
+    fn explain_needed_minority(&self, missing: &[NodeId]) -> Option<String> {
+        let registers = self.registers();
+        let voters: Vec<NodeId> = self.quorum().roster()?.usable_voters().collect();
+        let is_minority = 2 * missing.len() < voters.len() && missing.iter().all(|id| voters.contains(id));
+        if !is_minority || !registers.has_copy() {
+            return None;
+        }
+
+        // Only the leader knows the other members' copies.
+        let replicas = registers.replicas();
+        let uncounted =
+            replicas.iter().filter(|replica| !replica.is_admitted && voters.contains(&replica.id));
+        let names: Vec<String> = uncounted
+            .filter(|replica| !missing.contains(&replica.id))
+            .map(|replica| self.name_of(replica.id))
+            .collect();
+        let holders = if names.is_empty() { "another voter".into() } else { join_names(&names) };
+
+        let cause = if self.extended_config().registers.trust_disk {
+            "a torn, damaged or lost log"
+        } else {
+            "a restart without `registers.trust_disk`"
+        };
+        Some(format!(
+            ". The other voters are no majority: the copy on {holders} does not count yet, probably because of \
+             {cause}. If a missing voter is permanently lost, remove it and recover the registers"
+        ))
     }
 
     /// Describes the conflicting [histories](crate::registers::View::histories) of the registers, if there
@@ -129,6 +177,28 @@ impl Node {
             format!(
                 "the previous change of voters is not committed yet: the registers have not reached {}; retry in a \
                  few seconds, or undo that change",
+                join_names(&names)
+            )
+        })
+    }
+
+    /// Names the replicas that run, but do not store the latest entry. They do not count for a change of the
+    /// voters.
+    fn explain_failed_replicas(&self) -> Option<String> {
+        let View { registers, services } = self.registers();
+        let RegisterReplicas::Serving { replica_set, working } =
+            registers.replicas(services, self.config(), self.now())
+        else {
+            return None;
+        };
+
+        let is_live = |id: NodeId| self.member(id).is_some_and(|member| member.state.is_live());
+        let failed =
+            replica_set.into_iter().filter(|id| is_live(*id) && working.iter().all(|(other, _)| other != id));
+        let names: Vec<String> = failed.map(|id| self.name_of(id)).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "The latest change of the registers is not stored on {}; check the disk",
                 join_names(&names)
             )
         })

@@ -248,7 +248,7 @@ impl Lan {
                 Action::Notify(notice) => self.record_notice(id, notice),
                 Action::Answer(answer) => self.answers.push((id, answer)),
                 Action::Store { slot, serial, bytes } => {
-                    if matches!(slot, Slot::Registers | Slot::RegistersLog) {
+                    if matches!(slot, Slot::Registers | Slot::RegistersLog | Slot::RegisterUse) {
                         if !self.stalled_register_disks.contains(&id) {
                             durable.push((slot, serial));
                         }

@@ -22,6 +22,7 @@ mod handover;
 mod leader;
 mod lineage;
 mod message;
+mod prior_use;
 mod protocol;
 mod quorum;
 mod read;
@@ -47,20 +48,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::Answer;
+use crate::api::life::Life;
+use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::broadcast::TransferBatch;
+use crate::config::Config;
 use crate::context::{Ctx, Signal};
 use crate::error::{ConfigError, Field, Rejected};
 use crate::quorum::RegisterReplicas;
 use crate::wire::RegisterBatch;
 use codec::Codec as _;
 use disk::Disk;
-use env::{Env, Limits, Output};
+use env::{Directory as _, Env, Limits, Output};
 use message::{Message, ReplicaSet};
+use prior_use::PriorUse;
 use protocol::Protocol;
 use replica::Replica;
 
@@ -124,6 +129,9 @@ impl ActiveState {
 pub(crate) struct Registers {
     /// `None` until the first use, so that unused registers take no memory (rule I11).
     active: Option<Box<ActiveState>>,
+    prior_use: PriorUse,
+    /// The generation for which the members' records were last searched for earlier registers.
+    searched_generation: Life,
     /// The seed of the random number generator that is created at the first use.
     seed: u64,
     has_disk: bool,
@@ -133,26 +141,39 @@ pub(crate) struct Registers {
 }
 
 impl Registers {
-    pub(crate) fn new(boot: &Boot) -> Result<Self, ConfigError> {
+    /// Restores the registers. `generation` is that of the stored roster.
+    pub(crate) fn new(boot: &Boot, generation: Life) -> Result<Self, ConfigError> {
         let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
         let slots = slot(Slot::Registers).zip(slot(Slot::RegistersLog));
         let mut rng = Rng::new(boot.seed, Stream::Registers);
         let seed = rng.next_u64();
 
+        let invalid = |slot| ConfigError::Restored { slot };
+        let mut prior_use = PriorUse::restore(slot(Slot::RegisterUse), generation).map_err(invalid)?;
+
         let mut active = None;
         if let Some((snapshot, log)) = slots.filter(|(snapshot, log)| !snapshot.is_empty() || !log.is_empty())
         {
-            let replica = Replica::restore(snapshot, log, rng.next_u64())
-                .map_err(|slot| ConfigError::Restored { slot })?;
+            let mut replica = Replica::restore(snapshot, log, rng.next_u64()).map_err(invalid)?;
+            replica.report_restored_use(&mut prior_use, generation);
             active = Some(Box::new(ActiveState::new(replica, rng)));
         }
 
-        Ok(Self { active, seed, has_disk: slots.is_some(), is_supported: true, has_tiny_limits: false })
+        Ok(Self {
+            active,
+            prior_use,
+            searched_generation: Life::UNKNOWN,
+            seed,
+            has_disk: slots.is_some(),
+            is_supported: true,
+            has_tiny_limits: false,
+        })
     }
 
     pub(crate) fn disable(&mut self) {
         self.is_supported = false;
         self.active = None;
+        self.prior_use = PriorUse::default();
     }
 
     pub(crate) const fn shrink_limits(&mut self) {
@@ -165,6 +186,50 @@ impl Registers {
 
     pub(crate) fn has_table(&self) -> bool {
         self.active.as_ref().is_some_and(|active| active.protocol.replica.table.exists())
+    }
+
+    /// Returns whether a voter has a table, or the cluster has had one that may now be lost.
+    fn is_in_use(&self, services: Services<'_>) -> bool {
+        self.known_use().level_in(services.generation()) == RegisterUse::Certain
+            || services.has_voter_with_table()
+    }
+
+    /// Returns what the local record should say about earlier registers.
+    pub(crate) fn known_use(&self) -> UseOfOrigin {
+        self.prior_use.known()
+    }
+
+    /// Handles evidence of earlier registers, which counts only in its own origin (rule I7).
+    pub(crate) fn on_use_reported(&mut self, fact: UseOfOrigin, generation: Life) {
+        if self.is_supported {
+            self.prior_use.learn(generation, fact.level_in(generation));
+        }
+        if let Some(active) = &mut self.active {
+            active.inputs = None;
+        }
+    }
+
+    /// Catches up on the members' records after a change of the generation. Later records arrive as signals.
+    pub(crate) fn follow_generation(&mut self, services: Services<'_>) {
+        let generation = services.generation();
+        if core::mem::replace(&mut self.searched_generation, generation) != generation {
+            let level = services.peers.register_use(generation);
+            self.on_use_reported(UseOfOrigin { generation, level }, generation);
+        }
+    }
+
+    /// Starts to store what this member knows about earlier registers, if that has changed.
+    pub(crate) fn store_use(&mut self, cx: &mut Ctx<'_>) {
+        if let Some((serial, bytes)) = self.prior_use.next_write() {
+            cx.out.store(Slot::RegisterUse, serial, &bytes);
+        }
+    }
+
+    /// Makes the replicas store another entry, if this node leads them (rule E32).
+    pub(crate) fn call_roll(&mut self) {
+        if self.is_active() {
+            self.activate().protocol.leader.call_roll();
+        }
     }
 
     pub(crate) fn next_wake(&self) -> Option<Time> {
@@ -190,16 +255,37 @@ impl Registers {
     }
 
     /// Returns the replica set that this leader must consider before it changes the voters (rule I6).
-    pub(crate) fn replicas(&self, services: Services<'_>) -> RegisterReplicas {
-        if !self.is_supported || !services.has_voter_with_table() {
+    pub(crate) fn replicas(&self, services: Services<'_>, config: &Config, now: Time) -> RegisterReplicas {
+        if !self.is_supported || !self.is_in_use(services) {
             return RegisterReplicas::Unused;
         }
+        let Some(leader) = self.active.as_ref().map(|active| &active.protocol.leader) else {
+            return RegisterReplicas::Unsettled;
+        };
 
-        let ids = self.replica_set();
-        let committed =
-            self.active.as_ref().map_or(&[][..], |active| active.protocol.leader.committed_sets());
-        let is_settled = !committed.is_empty() && committed.iter().all(|set| set.keys().eq(&ids));
-        if is_settled { RegisterReplicas::Committed(ids) } else { RegisterReplicas::Unsettled }
+        let replica_set = self.replica_set();
+        let committed = leader.committed_sets();
+        let is_settled = !committed.is_empty() && committed.iter().all(|set| set.keys().eq(&replica_set));
+
+        match (&leader.state, leader.rounds()) {
+            (Some(RegisterState::NeedsRecovery(_)), _) => RegisterReplicas::NeedsRecovery,
+            _ if !is_settled => RegisterReplicas::Unsettled,
+            (Some(RegisterState::Serving), Some(rounds)) => {
+                let stored_at = |&id: &NodeId| {
+                    let boot = if id == services.roster.me {
+                        Some(services.peers.boot())
+                    } else {
+                        services.live_boot(id)
+                    };
+                    Some((id, rounds.working(id, boot, config.election.lease, now)?.stored_at))
+                };
+                RegisterReplicas::Serving {
+                    working: replica_set.iter().filter_map(stored_at).collect(),
+                    replica_set,
+                }
+            }
+            _ => RegisterReplicas::Stalled(replica_set),
+        }
     }
 
     /// Returns the state for a change, and makes the next [`Self::follow`] take a step.
@@ -319,6 +405,9 @@ impl Registers {
     }
 
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, services: Services<'_>, cx: &mut Ctx<'_>) {
+        if slot == Slot::RegisterUse {
+            self.prior_use.on_stored(serial);
+        }
         if self.is_active() {
             self.step(services, cx, &mut |protocol, env| protocol.on_stored(slot, serial, env));
         }
@@ -329,7 +418,7 @@ impl Registers {
         let inputs = Inputs::new(services, cx);
         let has_work = match &self.active {
             Some(active) => active.inputs != Some(inputs) || active.next_wake.is_some_and(|at| at <= cx.now),
-            None => self.is_supported && inputs.lease.is_some() && services.has_voter_with_table(),
+            None => self.is_supported && inputs.lease.is_some() && self.is_in_use(services),
         };
 
         if has_work {
@@ -353,10 +442,12 @@ impl Registers {
     ) {
         let limits = if self.has_tiny_limits { &Limits::TINY } else { &Limits::DEFAULT };
         let had_table = self.has_table();
+        let is_in_use = self.is_in_use(services);
+        let mut prior_use = core::mem::take(&mut self.prior_use);
         let ActiveState { protocol, rng, inputs, next_wake, leave, transfers } = self.activate();
         let peers = services.peers;
 
-        let generation = services.roster.roster_ref.known_generation();
+        let generation = services.generation();
         let voters: Vec<NodeId> = services.voters().collect();
         let takes_part = peers.is_running()
             && services.origin() != 0
@@ -374,12 +465,13 @@ impl Registers {
             origin: services.origin(),
             // Only `durable` obliges a driver to confirm the writes of the roster.
             is_origin_unstored: cx.config.election.durable && services.stored_origin != generation.origin(),
-            has_dropped_voters: generation.has_dropped_voters(),
+            generation,
+            prior_use: &mut prior_use,
             view: peers.version(),
             is_forwarded: cx.forwarded.is_some(),
             leader: if takes_part { services.election.leader(peers, cx) } else { None },
             voters: &voters,
-            is_in_use: services.has_voter_with_table(),
+            is_in_use,
             directory: &services,
             settings: &cx.extended.registers,
             limits,
@@ -401,6 +493,7 @@ impl Registers {
         *inputs = Some(Inputs::new(services, cx));
         *next_wake = out.next_wake;
         services.perform(out, transfers, rng, cx);
+        self.prior_use = prior_use;
         if !had_table && self.has_table() {
             cx.signals.push(Signal::RegisterTableCreated);
         }

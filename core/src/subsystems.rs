@@ -22,7 +22,7 @@ use crate::base::deadlines::soonest;
 use crate::base::id::Slot;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
-use crate::config::{Config, ElectionMode};
+use crate::config::{Config, ElectionMode, ExtendedConfig};
 use crate::context::{Ctx, Signal};
 use crate::error::{ConfigError, Rejected};
 use crate::link::{Packed, Shares};
@@ -57,13 +57,22 @@ impl Class {
 }
 
 impl Subsystems {
-    pub(crate) fn new(boot: Boot, config: &Config, now: Time) -> Result<Self, ConfigError> {
+    pub(crate) fn new(
+        boot: Boot,
+        config: &Config,
+        extended: &ExtendedConfig,
+        now: Time,
+    ) -> Result<Self, ConfigError> {
         let epoch = boot.epoch(Rng::new(boot.seed, Stream::Epoch).next_u64())?;
         let upper = CachedUpperLayers::new(&boot, epoch, config, now)?;
         let mut membership = Membership::new(boot, epoch, config, now);
         if upper.get().registers.has_table() {
             membership.members.add_capability(Capability::RegisterTable);
         }
+        if extended.election.confirm_roster {
+            membership.members.add_capability(Capability::ConfirmsRoster);
+        }
+        membership.members.set_register_use(upper.get().registers.known_use());
 
         let shares = Shares::new(Class::ALL.len());
         Ok(Self { upper, membership, unconfirmed: UnconfirmedWrites::default(), shares })
@@ -246,8 +255,12 @@ impl Subsystems {
             return;
         }
 
+        // Every member stores whether there are registers, but only a voter's commits wait for that.
+        let is_voter = || self.upper.get().quorum.rosters.local.is_voter();
         for (slot, serial) in cx.out.writes(before) {
-            if needs_disk || matches!(slot, Slot::Registers | Slot::RegistersLog) {
+            let delays_commits = matches!(slot, Slot::Registers | Slot::RegistersLog)
+                || slot == Slot::RegisterUse && is_voter();
+            if needs_disk || delays_commits {
                 self.unconfirmed.on_write(slot, serial, cx.now);
             }
         }
@@ -425,7 +438,7 @@ impl Subsystems {
                     upper.kv.clear_outdated_slots(cx);
                 }
             }
-            Slot::Registers | Slot::RegistersLog => {
+            Slot::Registers | Slot::RegistersLog | Slot::RegisterUse => {
                 let (registers, services) = upper.register_services(self.membership.peers());
                 registers.on_stored(slot, serial, services, cx)
             }
@@ -458,6 +471,8 @@ impl Subsystems {
         }
         if self.upper.get().quorum.has_roster() {
             self.follow_quorum(cx);
+            let (registers, services) = self.upper.get_mut().register_services(self.membership.peers());
+            registers.follow_generation(services);
         }
 
         if self.upper.get().kv.awaits_first_contact() {
@@ -479,6 +494,7 @@ impl Subsystems {
         }
         self.follow_registers(cx);
         if self.upper.get().quorum.has_roster() {
+            self.publish_register_use(cx);
             self.upper.get_mut().follow_leader(false, self.membership.peers(), cx);
         }
 
@@ -530,6 +546,16 @@ impl Subsystems {
             self.follow_election(cx);
         }
         self.drain_signals(cx);
+    }
+
+    /// Stores and advertises whether the cluster has had registers (rule I7).
+    fn publish_register_use(&mut self, cx: &mut Ctx<'_>) {
+        let registers = &mut self.upper.get_mut().registers;
+        registers.store_use(cx);
+        if self.membership.members.set_register_use(registers.known_use()) {
+            self.membership.members.publish_change(cx);
+            self.drain_signals(cx);
+        }
     }
 
     fn follow_election(&mut self, cx: &mut Ctx<'_>) {
@@ -651,7 +677,14 @@ impl Subsystems {
                 Signal::TokenUsed(token) => election.on_token_used(token, membership.peers(), cx),
                 Signal::Fenced(fence) => upper.locks_mut(cx).on_fenced(fence, cx),
                 Signal::HandOver(successor) => upper.hand_over(successor, membership.peers(), cx),
-                Signal::RollCall => election.call_roll(membership.peers(), cx),
+                Signal::RegisterUse(fact) => {
+                    let generation = quorum.rosters.local.roster_ref.known_generation();
+                    upper.registers.on_use_reported(fact, generation);
+                }
+                Signal::RollCall => {
+                    election.call_roll(membership.peers(), cx);
+                    upper.registers.call_roll();
+                }
                 Signal::VoterPresent(id) => quorum.rosters.on_present(id),
                 Signal::AckRelayed(id) => quorum.rosters.on_probe_answered(id),
                 Signal::SoleVoterForced => membership.stand_alone(),

@@ -95,7 +95,8 @@ impl Boot {
     /// Returns the content to restore for a slot that was never written. The slots for recent KV changes and
     /// for registers get empty content, which tells the node that the driver supports those slots.
     pub(crate) fn default_content(slot: Slot) -> Option<Vec<u8>> {
-        matches!(slot, Slot::KvRecent | Slot::KvLatest | Slot::Registers | Slot::RegistersLog).then(Vec::new)
+        let is_for_registers = matches!(slot, Slot::Registers | Slot::RegistersLog | Slot::RegisterUse);
+        (is_for_registers || matches!(slot, Slot::KvRecent | Slot::KvLatest)).then(Vec::new)
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {

@@ -18,9 +18,9 @@ use crate::wire::{Put as _, Reader};
 /// The number of low bits that hold the force count: how often an operator has forced a roster.
 const FORCE_COUNT_BITS: u32 = 16;
 
-/// The highest of those bits is set once a forced roster has dropped a voter (rule I7). Earlier releases take
-/// it for a part of the count, so they store it, pass it on, and order the generations in the same way.
-const DROPPED_VOTERS_BIT: u64 = 1 << (FORCE_COUNT_BITS - 1);
+/// The highest of those bits. Release 0.1.4 sets it once a forced roster has dropped a voter, and every release
+/// orders generations by all 16 bits. Each forced roster therefore sets it, or it would outrank the count.
+const FORCED_BIT: u64 = 1 << (FORCE_COUNT_BITS - 1);
 
 /// The bit that is set if a generation's origin is random rather than derived from a roster. The origin is
 /// the part of a generation that identifies the cluster.
@@ -50,7 +50,7 @@ impl Life {
     /// Returns how many times an operator has forced a roster.
     #[must_use]
     pub const fn turn(self) -> u64 {
-        self.0 & (DROPPED_VOTERS_BIT - 1)
+        self.0 & (FORCED_BIT - 1)
     }
 
     /// Returns the number by which a forced generation takes precedence, even over one with another origin.
@@ -58,14 +58,9 @@ impl Life {
         self.0 & ((1 << FORCE_COUNT_BITS) - 1)
     }
 
-    /// Returns whether a forced roster has dropped a voter, in this generation or an earlier one of its
-    /// origin.
-    pub(crate) const fn has_dropped_voters(self) -> bool {
-        self.0 & DROPPED_VOTERS_BIT != 0
-    }
-
-    pub(crate) const fn with_dropped_voters(self) -> Self {
-        Self(self.0 | DROPPED_VOTERS_BIT)
+    /// Returns whether this generation has the bit of a forced roster, which some releases omit.
+    pub(crate) const fn has_forced_bit(self) -> bool {
+        self.0 & FORCED_BIT != 0
     }
 
     /// Returns whether the generation is unknown.
@@ -94,7 +89,7 @@ impl Life {
     /// Returns the next generation, which starts when an operator forces a new roster. Returns `None` if the
     /// counter of forced rosters would overflow.
     pub(crate) fn forced(self) -> Option<Self> {
-        self.0.checked_add(1).map(Self).filter(|next| next.turn() > 0)
+        (self.0 | FORCED_BIT).checked_add(1).map(Self).filter(|next| next.turn() > 0)
     }
 }
 

@@ -243,7 +243,7 @@ impl From<Rejected> for RegisterError {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RegisterState {
-    /// No voter has any registers. The first write or fenced read creates them.
+    /// The cluster has no registers. The first write or fenced read creates them.
     #[default]
     Unused,
     /// The leader serves requests.
@@ -256,7 +256,7 @@ pub enum RegisterState {
     WaitingFor(Vec<NodeId>),
     /// Acknowledged writes may be lost, because these replicas have lost their data or have
     /// [another history](crate::registers::History), or because the only copies belong to an earlier
-    /// generation, to unreachable members, or to voters that a forced roster has dropped. See
+    /// generation, to unreachable members or to former voters. See
     /// [`Command::RecoverRegisters`](crate::Command::RecoverRegisters).
     NeedsRecovery(Vec<NodeId>),
     /// The registers cannot be created, because there are more than `limits::REPLICAS_MAX` (15) voters.

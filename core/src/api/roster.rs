@@ -30,8 +30,9 @@ pub struct Roster {
     pub rule: Rule,
     /// Whether the local view hides members that are not in the roster.
     pub closed: bool,
-    /// Whether the voters grant leases, in which case only the leader can change the roster. A member in
-    /// [`Lease`](crate::ElectionMode::Lease) mode sets this flag with every change.
+    /// Whether the voters grant leases, in which case only the leader can change the roster. Every change
+    /// sets this flag if a voter is in [`Lease`](crate::ElectionMode::Lease) mode. Only a forced change clears
+    /// it, once all voters run in another mode.
     pub leased: bool,
     /// The nodes, by id.
     pub nodes: BTreeMap<NodeId, Seat>,

@@ -279,6 +279,10 @@ pub enum Slot {
     /// The changes since [`Slot::Registers`] was written, with the disk's id and the promised ballot. Commits
     /// wait for this slot. Keep or remove both slots together.
     RegistersLog,
+    /// Whether the cluster has had registers. If so, lost copies need a
+    /// [recovery](crate::Command::RecoverRegisters), instead of starting empty. A voter's first commit waits for
+    /// this slot.
+    RegisterUse,
 }
 
 impl Slot {
@@ -297,6 +301,7 @@ impl Slot {
         Self::Locks,
         Self::Registers,
         Self::RegistersLog,
+        Self::RegisterUse,
     ];
 
     /// Returns the file name that bruit's drivers use for this slot. Those files contain a header before the
@@ -317,6 +322,7 @@ impl Slot {
             Self::Locks => "locks.slot",
             Self::Registers => "registers.slot",
             Self::RegistersLog => "registers-log.slot",
+            Self::RegisterUse => "register-use.slot",
         }
     }
 }

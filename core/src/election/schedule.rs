@@ -117,7 +117,7 @@ impl Election {
         }
     }
 
-    fn stand(&mut self, ended: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn stand(&mut self, ended: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let vote_request = self.proposer.stand(ended, cx.now);
         self.begin_step(vote_request, peers, cx);
     }

@@ -8,7 +8,7 @@ use super::counters::Reservation;
 use super::table::{QueueEntry, Requester};
 use super::{Batches, Locks, Timer};
 use crate::base::id::NodeId;
-use crate::context::Ctx;
+use crate::context::{Ctx, Signal};
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Peer;
 use crate::wire::{Lock, LockEntries, LockEntry, LockOp, LockSummary};
@@ -57,6 +57,15 @@ impl Locks {
                 let skip = usize::try_from(entry.wish).unwrap_or(usize::MAX);
                 let listed = self.table.list(entry.name, skip, Batches::new(cx.config).room, cx.now);
                 return self.respond(requester, LockEntries::of(&listed), peers, cx);
+            }
+
+            // The leader of an earlier generation may have issued the token. Tokens of another cluster say
+            // nothing about this one (rule E34).
+            if entry.says == LockOp::Holds
+                && entry.number > self.table.token
+                && !peers.roster_ref(requester.id).is_foreign_to(peers.roster_ref(self.me))
+            {
+                cx.signals.push(Signal::TokenUsed(entry.number));
             }
 
             let Some(entry) = self.table.on_request(requester, entry, reservation, cx.now) else {

@@ -20,6 +20,7 @@ impl Members {
     /// Notifies the application and the other subsystems of a member's change from the state `before`.
     pub(super) fn announce(&mut self, id: NodeId, before: MemberState, cx: &mut Ctx<'_>) {
         self.signal_roster_difference(id, cx);
+        self.signal_register_use(id, cx);
         self.report_change(id, before, cx);
         if self.table.get(id).is_some_and(|entry| entry.shown_state().is_live()) {
             self.obituaries.remove(&id);

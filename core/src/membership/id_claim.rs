@@ -21,11 +21,11 @@ use super::{Members, Membership, Source, Timer};
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer as CommandResult;
-use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Rank, is_multicast_or_broadcast};
 use crate::base::limits::{NAME_RELAYS_MAX, RIVALS_TOLD_MAX};
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
+use crate::config::ElectionMode;
 use crate::context::{Ctx, Signal};
 use crate::error::{Misbehavior, Rejected};
 use crate::reconcile::Peer;
@@ -284,10 +284,11 @@ impl Membership {
         }
 
         // A rejoining node takes a new boot number. Its earlier leave may still be spreading, and would
-        // cancel any lease or lock held under the old number (rule E28). Without a roster there are no leases
-        // or locks, so a new number would needlessly look like a restart.
+        // cancel any lease or lock held under the old number (rule E28). A node that can get neither keeps
+        // its number, because a new one would needlessly look like a restart.
         let was_replaced = ![0, self.members.local.boot()].contains(&holder_boot);
-        if rejoins && (was_replaced || self.members.local.roster_ref != RosterRef::NONE) {
+        let uses_leases = cx.config.election.mode == ElectionMode::Lease || self.members.has_roster();
+        if rejoins && (was_replaced || uses_leases) {
             self.members.local.identity.renew(boot_number);
             cx.link.set_boot(boot_number);
         }

@@ -37,7 +37,8 @@ impl Boot {
     /// Declares that a file of the [registers](crate::registers) was damaged, and was restored as missing.
     /// Call this after restoring all slots.
     ///
-    /// If no member has another copy, the registers then need a recovery, instead of starting empty.
+    /// If no member has another copy, the registers then need a recovery, instead of starting empty. That does
+    /// not apply if [`Slot::RegisterUse`] shows that the files had no data.
     pub fn mark_registers_damaged(&mut self) {
         let has_snapshot =
             self.restored.iter().any(|(slot, bytes)| *slot == Slot::Registers && !bytes.is_empty());
@@ -108,13 +109,14 @@ impl Disk {
         waiting.push((to, ack));
     }
 
-    /// Starts the next write, if a response waits for it.
-    pub(super) fn flush(&mut self, header: LogHeader, table: &Table, env: &mut Env<'_>) {
+    /// Returns whether the disk is idle, and something waits for another write.
+    pub(super) const fn is_write_due(&self) -> bool {
         let is_awaited = !self.acks_after_next_write.is_empty() || self.header_at_snapshot.is_some();
-        if self.writing.is_some() || !(is_awaited || self.is_write_forced) {
-            return;
-        }
+        self.writing.is_none() && (is_awaited || self.is_write_forced)
+    }
 
+    /// Starts the write that is due.
+    pub(super) fn start_write(&mut self, header: LogHeader, table: &Table, env: &mut Env<'_>) {
         let snapshot_cost = table.snapshot_bytes().max(table.bytes().saturating_mul(SNAPSHOT_COST_FACTOR));
         let snapshot_after = snapshot_cost.max(env.limits.log_bytes_per_snapshot);
         let needs_snapshot = self.needs_snapshot || self.bytes_written_since_snapshot > snapshot_after;

@@ -9,8 +9,11 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::message::Message;
+use super::prior_use::PriorUse;
 use crate::api::action::Notice;
+use crate::api::life::Life;
 use crate::api::register::{Fence, RegisterError, RegisterResponse, RequestId};
+use crate::api::register_use::RegisterUse;
 use crate::base::deadlines::soonest;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::FENCES_MAX;
@@ -118,8 +121,9 @@ pub(super) struct Env<'a> {
     pub(super) origin: u64,
     /// Whether the generation is not on the disk yet. After a crash, a table would count as foreign.
     pub(super) is_origin_unstored: bool,
-    /// Whether a forced roster has dropped voters, which may have had the only copies of a table.
-    pub(super) has_dropped_voters: bool,
+    /// The generation of the local roster, even if it is unverified.
+    pub(super) generation: Life,
+    pub(super) prior_use: &'a mut PriorUse,
     /// A number that changes whenever the members in `directory` do.
     pub(super) view: u64,
     /// Whether the message that this step handles has come through another member.
@@ -127,7 +131,7 @@ pub(super) struct Env<'a> {
     /// The leader and the token of its lease.
     pub(super) leader: Option<(NodeId, u64)>,
     pub(super) voters: &'a [NodeId],
-    /// Whether a voter advertises a table.
+    /// Whether a voter advertises a table, or the cluster has certainly had one.
     pub(super) is_in_use: bool,
     pub(super) directory: &'a dyn Directory,
     pub(super) settings: &'a RegistersConfig,
@@ -144,6 +148,11 @@ impl Env<'_> {
     /// Returns the token of this node's lease, if it is the leader.
     pub(super) fn lease(&self) -> Option<u64> {
         self.leader.filter(|(id, _)| *id == self.me).map(|(_, token)| token)
+    }
+
+    /// Returns what this member knows about earlier registers of its origin.
+    pub(super) fn register_use(&self) -> RegisterUse {
+        self.prior_use.known().level_in(self.generation)
     }
 
     /// Returns the boot number of a member that is live and supports registers.

@@ -12,6 +12,7 @@ use super::env::{Env, RetryTimer};
 use super::handover::{FailedTransfers, best_candidate};
 use super::message::{Ack, Ballot, ReplicaSet, Reply};
 use super::replica::{Replica, Source};
+use super::rounds::Rounds;
 use super::sessions::{ClientId, Sessions};
 use super::survey::SURVEY_BALLOT;
 use super::table::Table;
@@ -86,6 +87,17 @@ impl Leader {
         self.term.as_ref().map_or(&[], |term| &term.committed_sets)
     }
 
+    pub(super) fn rounds(&self) -> Option<&Rounds> {
+        self.term.as_ref().map(|term| &term.rounds)
+    }
+
+    /// Makes the replicas store another entry, because a change of the voters needs to know which of them work.
+    pub(super) const fn call_roll(&mut self) {
+        if let Some(term) = &mut self.term {
+            term.needs_entry = true;
+        }
+    }
+
     pub(super) const fn download(&mut self) -> Option<&mut Download> {
         if let Some(Term { stage: Stage::Downloading(_, download), .. }) = &mut self.term {
             Some(download)
@@ -132,7 +144,7 @@ impl Leader {
         env.complete(recovery.seq, if is_uncertain { Err(RegisterError::Unknown) } else { result });
     }
 
-    pub(super) fn on_ack(&mut self, from: NodeId, ack: Ack) {
+    pub(super) fn on_ack(&mut self, from: NodeId, ack: Ack, now: Time) {
         let Some(term) = &mut self.term else { return };
         if ack.ballot == SURVEY_BALLOT {
             return term.survey.on_ack(from, ack);
@@ -148,7 +160,7 @@ impl Leader {
         if ack.status.promised > ack.ballot || has_later_table {
             term.is_ending = true;
         } else {
-            term.rounds.on_ack(from, ack);
+            term.rounds.on_ack(from, ack, now);
         }
     }
 
@@ -379,7 +391,7 @@ impl Leader {
     }
 
     /// Asks for a new lease if the table has a token of another lease that reaches this one. That happens
-    /// after a forced roster, or if all voters lose their ballots and the clocks go back (rules E5 and I9).
+    /// after a forced roster, or if all voters lose their ballots and the clocks go back (rule E34).
     fn exceed_stored_tokens(&self, table: &Table, env: &mut Env<'_>) {
         let stored = table.highest_token();
         if stored > self.highest_token && env.lease().is_some_and(|lease| stored >= lease) {

@@ -35,7 +35,7 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
-    /// The stamp of the placeholder for a table that was lost. No leader uses round 0.
+    /// The stamp that a replica reports and logs in place of a table that may be lost. No leader uses round 0.
     pub(super) const LOST: Self = Self { era: 0, ballot: Ballot { round: 0, boot: 0 }, index: 1 };
 
     /// Returns whether this stamp belongs to a real table, and not to a placeholder.

@@ -141,7 +141,7 @@ impl Protocol {
             Message::Accept(accept) => self.replica.on_accept(from, accept, env),
             Message::Ack(ack) => {
                 let table_id = ack.table_id.or_else(|| self.replica.refused_id(ack.status.stamp.ballot));
-                self.leader.on_ack(from, Ack { table_id, ..ack });
+                self.leader.on_ack(from, Ack { table_id, ..ack }, env.now);
             }
             Message::Transfer(message) => self.on_transfer(from, &message, env),
         }

@@ -58,12 +58,12 @@ pub(super) fn count_responses(sets: &[ReplicaSet], response: impl Fn(NodeId) -> 
     if needed.is_empty() { Quorum::Majority } else { Quorum::NeedsAll(needed) }
 }
 
-/// Returns the replica sets to commit next, if they must change (rule I6). `caught_up` returns a member's
-/// current process if it has stored an entry of this term.
+/// Returns the replica sets to commit next, if they must change (rule I6). `working` returns a member's
+/// current process if it has stored the latest entry.
 pub(super) fn next_sets(
     sets: &[ReplicaSet],
     voters: &[NodeId],
-    caught_up: impl Fn(NodeId) -> Option<Process>,
+    working: impl Fn(NodeId) -> Option<Process>,
 ) -> Option<Vec<ReplicaSet>> {
     let current = sets.last()?;
     if sets.len() > 1 {
@@ -72,7 +72,7 @@ pub(super) fn next_sets(
 
     // A new voter that has not caught up would count as a wiped disk, so the set omits it. Until all
     // have caught up, the set also keeps its former voters.
-    let process = |id: NodeId| caught_up(id).or_else(|| current.get(&id).copied());
+    let process = |id: NodeId| working(id).or_else(|| current.get(&id).copied());
     let follows_voters = voters.len() <= REPLICAS_MAX && voters.iter().all(|id| process(*id).is_some());
     let kept = current.keys().filter(|_| !follows_voters);
 
@@ -83,6 +83,6 @@ pub(super) fn next_sets(
         }
     }
 
-    let has_majority = next.keys().filter(|id| caught_up(**id).is_some()).count() > next.len() / 2;
+    let has_majority = next.keys().filter(|id| working(**id).is_some()).count() > next.len() / 2;
     (next != *current && has_majority).then(|| vec![current.clone(), next])
 }

@@ -51,9 +51,15 @@ pub struct History {
 }
 
 impl View<'_> {
-    /// Returns whether this member or a voter has a copy of the registers.
+    /// Returns whether the cluster has registers, even if all copies are lost.
     #[must_use]
     pub fn is_in_use(self) -> bool {
+        self.registers.has_table() || self.registers.is_in_use(self.services)
+    }
+
+    /// Returns whether this member or a voter has a copy of the registers.
+    #[must_use]
+    pub fn has_copy(self) -> bool {
         self.registers.has_table() || self.services.has_voter_with_table()
     }
 

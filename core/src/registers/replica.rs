@@ -11,9 +11,12 @@ use super::disk::{Disk, LogHeader};
 use super::env::{Env, Limits};
 use super::lineage::Lineage;
 use super::message::{Accept, Ack, Ballot, COUNTER_END, Entry, Message, Process, Stamp, Status};
+use super::prior_use::PriorUse;
 use super::table::{Table, decode_entries};
 use super::transfer::Download;
 use crate::api::action::Notice;
+use crate::api::life::Life;
+use crate::api::register_use::RegisterUse;
 use crate::base::id::{NodeId, Slot, hash64};
 use crate::wire::Reader;
 
@@ -59,6 +62,9 @@ pub(super) struct Replica {
     /// Whether this process has reached a leader's table since its start.
     pub(super) has_caught_up: bool,
     pub(super) disk: Option<Disk>,
+    /// The stamp of a table that the restored files refer to, but do not contain. It is [`Stamp::LOST`] if
+    /// the files were damaged.
+    missing_table: Option<Stamp>,
     /// The latest encoded entries, each with the stamp that precedes it.
     tail: VecDeque<(Stamp, Vec<u8>)>,
     tail_bytes: usize,
@@ -81,6 +87,9 @@ impl Replica {
         if !snapshot.is_empty() {
             replica.table = Table::decode(snapshot).filter(Table::is_valid).ok_or(Slot::Registers)?;
         }
+        if replica.table.stamp == Stamp::LOST {
+            replica.drop_placeholder();
+        }
 
         if !log.is_empty() {
             let mut reader = Reader::new(log);
@@ -97,7 +106,7 @@ impl Replica {
             if is_same_generation && replica.table.stamp >= header.stamp {
                 replica.process.disk = header.disk_id;
             } else if !replica.table.exists() {
-                replica.mark_table_lost();
+                replica.missing_table = Some(header.stamp);
             }
         }
 
@@ -105,14 +114,33 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Installs an empty placeholder that belongs to no generation. Like any foreign table, it counts as a
-    /// wiped disk, and keeps a leader from creating the registers again (rule I7).
-    fn mark_table_lost(&mut self) {
-        self.table.origin = u64::MAX;
-        self.table.stamp = Stamp::LOST;
+    /// Converts the snapshot that earlier releases store in place of a lost table.
+    fn drop_placeholder(&mut self) {
+        self.table = Table::default();
+        self.missing_table = Some(Stamp::LOST);
         if let Some(disk) = &mut self.disk {
             disk.require_snapshot();
         }
+    }
+
+    /// Passes on what the restored files show about the use of registers. `generation` is that of the stored
+    /// roster.
+    pub(super) fn report_restored_use(&mut self, prior_use: &mut PriorUse, generation: Life) {
+        // Damaged files hide no loss if they are known to have had no data.
+        let stored = prior_use.stored();
+        let had_no_data = stored.is_some_and(|stored| stored.level < RegisterUse::Certain);
+        self.missing_table.take_if(|stamp| had_no_data && !stamp.has_data());
+
+        let has_same_origin = stored.is_none_or(|stored| stored.generation.origin() == generation.origin());
+        let is_lost = self.missing_table.is_some() && has_same_origin;
+        prior_use
+            .learn(generation, if is_lost { RegisterUse::Certain } else { self.evidence_of_use(generation) });
+    }
+
+    /// Returns what this replica's table shows about the use of registers in a generation.
+    fn evidence_of_use(&self, generation: Life) -> RegisterUse {
+        let is_stored_here = self.disk.is_some() && self.table.origin == generation.origin();
+        if is_stored_here && self.table.is_established() { RegisterUse::Certain } else { RegisterUse::None }
     }
 
     /// Handles a reseed. The memory may come from an old snapshot, and then lacks acknowledged writes.
@@ -205,7 +233,19 @@ impl Replica {
 
     pub(super) fn on_prepare(&mut self, from: NodeId, ballot: Ballot, ticket: u64, env: &mut Env<'_>) {
         self.promise(ballot);
-        self.respond(from, Ack { sets: self.table.sets.clone(), ..self.ack(ballot, ticket) }, env);
+        let mut ack = Ack { sets: self.table.sets.clone(), ..self.ack(ballot, ticket) };
+
+        // No leader, of any release, creates a table after a response with a foreign one (rule I7).
+        if !self.table.exists() {
+            // Like a foreign table, the lost table of another origin needs an operator's decision.
+            if self.missing_table.is_some() {
+                env.prior_use.learn(env.generation, RegisterUse::Possible);
+            }
+            if env.register_use() > RegisterUse::None {
+                ack.status = Status { stamp: Stamp::LOST, is_foreign: true, ..ack.status };
+            }
+        }
+        self.respond(from, ack, env);
     }
 
     pub(super) fn on_accept(&mut self, from: NodeId, accept: Accept, env: &mut Env<'_>) {
@@ -380,21 +420,23 @@ impl Replica {
             self.may_be_rolled_back = false;
         }
 
+        // No response may precede the generation on the disk, or a crash would make the table foreign (rule
+        // I4). Nor may it precede the fact that this origin has registers (rule I7).
+        let may_write = self.disk.as_ref().is_some_and(Disk::is_write_due)
+            && !env.is_origin_unstored
+            && env.prior_use.require_stored(env.generation, self.evidence_of_use(env.generation));
+        let Some(disk) = self.disk.as_mut().filter(|_| may_write) else { return };
+
+        // After a downgrade, only the log can show that a table is lost.
+        let is_lost = !self.table.exists() && env.register_use() == RegisterUse::Certain;
         let header = LogHeader {
             disk_id: self.process.disk,
             may_be_rolled_back: self.may_be_rolled_back,
             promised: self.promised,
             origin: self.table.origin,
-            stamp: self.table.stamp,
+            stamp: if is_lost { Stamp::LOST } else { self.table.stamp },
         };
-
-        // No response may precede the generation on the disk, or a crash would make the table foreign (rule
-        // I4).
-        if let Some(disk) = &mut self.disk
-            && !env.is_origin_unstored
-        {
-            disk.flush(header, &self.table, env);
-        }
+        disk.start_write(header, &self.table, env);
     }
 
     pub(super) fn check(&self) {

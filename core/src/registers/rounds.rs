@@ -6,6 +6,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +34,19 @@ struct Follower {
     /// The ticket and the size of each request that has no response yet.
     in_flight: VecDeque<(u64, usize)>,
     retry: RetryTimer,
+    /// When the replica last reported that it had stored a further entry.
+    stored_at: Time,
+    /// Since when the replica has been behind the latest entry without any progress.
+    stuck_since: Option<Time>,
+}
+
+/// What a working replica has stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Progress {
+    pub(super) process: Process,
+    /// The index of its latest entry, and the time at which it reported that entry.
+    pub(super) index: u64,
+    pub(super) stored_at: Time,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -57,7 +71,11 @@ impl Rounds {
         Self { ballot, ticket: 1, ..Self::default() }
     }
 
-    pub(super) fn push(&mut self, entry: Entry) {
+    pub(super) fn push(&mut self, entry: Entry, now: Time) {
+        for follower in self.followers.values_mut() {
+            follower.stuck_since.get_or_insert(now);
+        }
+
         let bytes = entry.changes.encode().len();
         self.head = Some(entry.stamp);
         self.unsent_bytes += bytes;
@@ -86,7 +104,7 @@ impl Rounds {
         self.followers.retain(|id, _| keeps(*id));
     }
 
-    pub(super) fn on_ack(&mut self, from: NodeId, ack: Ack) {
+    pub(super) fn on_ack(&mut self, from: NodeId, ack: Ack, now: Time) {
         let Some(follower) = self.followers.get_mut(&from) else { return };
         let progress = |ack: &Ack| (ack.ticket, ack.status.current_stamp());
         match &follower.latest_ack {
@@ -98,6 +116,13 @@ impl Rounds {
                 }
             }
             Some(_) | None => follower.first_seen_ticket = self.ticket,
+        }
+
+        let stamp = ack.status.current_stamp();
+        let before = follower.latest_ack.as_ref().map(|known| known.status.current_stamp());
+        if before != Some(stamp) {
+            follower.stored_at = now;
+            follower.stuck_since = (Some(stamp) != self.head).then_some(now);
         }
 
         follower.in_flight.retain(|(ticket, _)| *ticket > ack.ticket);
@@ -166,11 +191,28 @@ impl Rounds {
         self.followers.keys().copied().filter(|id| self.response(*id).is_none()).collect()
     }
 
-    /// Returns a member's current process if that process has stored an entry of this term.
-    pub(super) fn caught_up(&self, id: NodeId, env: &Env<'_>) -> Option<Process> {
-        let status = self.latest_status(id)?;
-        let is_current = env.reachable_boot(id) == Some(status.process.boot);
-        (is_current && status.current_stamp().ballot == self.ballot).then_some(status.process)
+    /// Returns the progress of the process `boot` if it works: it has stored the latest entry (rule I6).
+    ///
+    /// Under constant writes, only the fastest majority ever has that entry. A replica therefore also works
+    /// for half a lease after the entry was appended, or after it has stored an earlier one of this term.
+    pub(super) fn working(
+        &self,
+        id: NodeId,
+        boot: Option<u64>,
+        lease: Duration,
+        now: Time,
+    ) -> Option<Progress> {
+        let follower = self.followers.get(&id)?;
+        let status = follower.latest_ack.as_ref()?.status;
+        let stamp = status.current_stamp();
+
+        let keeps_up = follower.stuck_since.is_none_or(|since| now < since + lease / 2);
+        let works = keeps_up && boot == Some(status.process.boot) && stamp.ballot == self.ballot;
+        works.then_some(Progress {
+            process: status.process,
+            index: stamp.index,
+            stored_at: follower.stored_at,
+        })
     }
 
     /// Returns whether all these members have responded from processes that ran when the request was issued.

@@ -7,6 +7,7 @@ use core::time::Duration;
 use super::codec::Codec as _;
 use super::env::{Directory, Output};
 use super::message::Message;
+use crate::api::life::Life;
 use crate::api::register::Fence;
 use crate::api::roster::Roster;
 use crate::base::id::NodeId;
@@ -53,7 +54,12 @@ impl<'a> Services<'a> {
 
     /// Returns the origin of the current generation, or 0 if there is no usable roster.
     pub(super) fn origin(self) -> u64 {
-        self.leased_roster().map_or(0, |_| self.roster.roster_ref.known_generation().origin())
+        self.leased_roster().map_or(0, |_| self.generation().origin())
+    }
+
+    /// Returns the generation of the local roster, even if it is unverified.
+    pub(super) fn generation(self) -> Life {
+        self.roster.roster_ref.known_generation()
     }
 
     pub(super) fn has_voter_with_table(self) -> bool {

@@ -52,6 +52,16 @@ impl Table {
         self.stamp.exists()
     }
 
+    /// Returns whether this table is past its creation. An interrupted creation has acknowledged nothing, and
+    /// can simply be repeated (rule I7).
+    ///
+    /// A set admits processes only after all voters have stored the first one. That usually precedes the first
+    /// write.
+    pub(super) fn is_established(&self) -> bool {
+        let has_admission = self.sets.iter().flat_map(ReplicaSet::values).any(|process| process.boot != 0);
+        has_admission || self.stamp.era > 0 || self.keys() > 0 || self.highest_token() > 0
+    }
+
     pub(super) fn keys(&self) -> usize {
         self.rows.len()
     }

@@ -10,6 +10,7 @@ use super::message::{Process, ReplicaSet, Stamp, Status};
 use super::quorum::{Quorum, count_responses};
 use super::rounds::Rounds;
 use crate::api::register::{Recovery, RegisterState};
+use crate::api::register_use::RegisterUse;
 use crate::base::id::NodeId;
 use crate::base::limits::REPLICAS_MAX;
 use crate::error::Rejected;
@@ -183,7 +184,7 @@ fn continue_table(
     Ok(Takeover { source, stamp, era: stamp.era, first_set: None })
 }
 
-/// Creates an empty table, unless any member may have the only copy of an earlier table (rule I7).
+/// Creates an empty table, unless there may be an earlier one (rule I7).
 fn create_table(rounds: &mut Rounds, env: &Env<'_>) -> Result<Takeover, Obstacle> {
     let holders = env.directory.table_holders();
     for id in &holders {
@@ -191,9 +192,12 @@ fn create_table(rounds: &mut Rounds, env: &Env<'_>) -> Result<Takeover, Obstacle
     }
     let first_set = first_set(rounds, env)?;
 
-    let has_foreign_table = rounds.latest_acks().any(|(_, ack)| ack.status.stamp.exists());
-    if has_foreign_table || env.has_dropped_voters || holders.iter().any(|id| rounds.response(*id).is_none())
-    {
+    // A voter that knows of earlier registers reports them like a foreign table. The records matter for the
+    // tables that the fact omits: those without a disk, and those of another origin.
+    let has_earlier_table = env.register_use() > RegisterUse::None
+        || rounds.latest_acks().any(|(_, ack)| ack.status.stamp.exists())
+        || holders.iter().any(|id| rounds.response(*id).is_none());
+    if has_earlier_table {
         let has_no_table = |id: &NodeId| rounds.response(*id).is_some_and(|status| !status.stamp.has_data());
         let empty: Vec<NodeId> = env.voters.iter().copied().filter(has_no_table).collect();
         let lacking = if empty.is_empty() { env.voters.to_vec() } else { empty };

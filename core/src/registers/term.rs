@@ -59,6 +59,10 @@ pub(super) struct Term {
     pub(super) committed_sets: Vec<ReplicaSet>,
     /// The removed replicas that do not know of their removal yet, each with the stamp that contains it.
     removed: Vec<(NodeId, Stamp)>,
+    /// Whether the next round must contain an entry, which shows whose disks work.
+    pub(super) needs_entry: bool,
+    /// The index of the entry that the remaining replicas must store before the set drops a former voter.
+    trial_index: Option<u64>,
 }
 
 impl Term {
@@ -75,6 +79,8 @@ impl Term {
             sets: Vec::new(),
             committed_sets: Vec::new(),
             removed: Vec::new(),
+            needs_entry: false,
+            trial_index: None,
         }
     }
 
@@ -167,7 +173,8 @@ impl Term {
         let stamp = Stamp { era, ballot: self.rounds.ballot, index: previous.index + 1 };
         let entry = Entry { previous, stamp, changes };
 
-        self.rounds.push(entry.clone());
+        self.needs_entry = false;
+        self.rounds.push(entry.clone(), env.now);
         replica.apply(entry, env.limits);
     }
 
@@ -215,7 +222,7 @@ impl Term {
         uploads: &mut Uploads,
         env: &mut Env<'_>,
     ) {
-        if let Some(sets) = next_sets(&self.sets, env.voters, |id| self.rounds.caught_up(id, env)) {
+        if let Some(sets) = self.sets_to_propose(replica.table.stamp, env) {
             self.append(replica.table.stamp.era, vec![Change::Sets(sets)], replica, env);
             return self.start_round(replica, env);
         }
@@ -230,10 +237,34 @@ impl Term {
             }
         }
 
+        if self.needs_entry {
+            self.append(replica.table.stamp.era, Vec::new(), replica, env);
+            return self.start_round(replica, env);
+        }
+
         // Reads and refusals need a round too, because a later leader may have changed the table (rule I5).
         if !sessions.uncommitted.is_empty() {
             self.start_round(replica, env);
         }
+    }
+
+    /// Returns the replica sets that follow the voters, once a majority of the next set works (rule I6).
+    fn sets_to_propose(&mut self, latest: Stamp, env: &Env<'_>) -> Option<Vec<ReplicaSet>> {
+        // A proposed set cannot be withdrawn, and a disk may have failed since the latest entry. A removal
+        // therefore waits for a new entry.
+        let has_former_voter =
+            matches!(&self.sets[..], [set] if set.keys().any(|id| !env.voters.contains(id)));
+        if !has_former_voter {
+            self.trial_index = None;
+        } else if self.trial_index.is_none() {
+            self.trial_index = Some(latest.index + 1);
+            self.needs_entry = true;
+        }
+
+        next_sets(&self.sets, env.voters, |id| {
+            let progress = self.rounds.working(id, env.reachable_boot(id), env.lease_duration, env.now)?;
+            (Some(progress.index) >= self.trial_index).then_some(progress.process)
+        })
     }
 
     /// Executes a request on the local table. Returns `None`, without any effect, if a list must wait for memory.

@@ -1,12 +1,14 @@
 //! Tests of the registers. This file has the shared set-up for tests with whole nodes.
 
 mod availability;
+mod creation_model;
 mod failures;
 mod fences;
 mod formats;
 mod histories;
 mod history;
 mod model;
+mod prior_use;
 mod random;
 mod requests;
 mod voters;

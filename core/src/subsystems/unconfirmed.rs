@@ -77,8 +77,10 @@ impl UnconfirmedWrites {
 
     /// Whether a write of the registers has had no confirmation for `limit`.
     pub(super) fn has_stalled_registers(&self, limit: Duration, now: Time) -> bool {
-        let mut writes =
-            self.0.iter().filter(|write| matches!(write.slot, Slot::Registers | Slot::RegistersLog));
+        let mut writes = self
+            .0
+            .iter()
+            .filter(|write| matches!(write.slot, Slot::Registers | Slot::RegistersLog | Slot::RegisterUse));
         writes.any(|write| write.overdue_at + limit <= now + OVERDUE_AFTER)
     }
 

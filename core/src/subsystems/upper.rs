@@ -71,15 +71,17 @@ struct IdleSummary {
 
 impl CachedUpperLayers {
     pub(super) fn new(boot: &Boot, epoch: u64, config: &Config, now: Time) -> Result<Self, ConfigError> {
+        let quorum = Quorum::new(boot, &config.cluster)?;
+        let generation = quorum.rosters.local.roster_ref.known_generation();
         let layers = UpperLayers {
             broadcast: Broadcast::new(boot, epoch, config)?,
             store: Store::new(boot, epoch, config)?,
             kv: Kv::new(boot, epoch, config, now)?,
             queries: Queries::new(boot),
-            quorum: Quorum::new(boot, &config.cluster)?,
+            quorum,
             election: Election::new(boot, epoch, config, now)?,
             shards: Shards::default(),
-            registers: Registers::new(boot)?,
+            registers: Registers::new(boot, generation)?,
             leave: None,
             locks: Locks::new(boot),
             supports_lock_summaries: true,
@@ -319,7 +321,7 @@ impl UpperLayers {
 
         if self.lease(cx).is_some() {
             let (registers, services) = self.register_services(peers);
-            self.quorum.rosters.register_replicas = registers.replicas(services);
+            self.quorum.rosters.register_replicas = registers.replicas(services, cx.config, cx.now);
         }
     }
 

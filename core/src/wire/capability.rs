@@ -1,38 +1,42 @@
-//! Capability flags: the bits of a record that announce features which older releases do not have.
+//! Capabilities: the bits of a record that announce features which older releases do not have, and facts
+//! about the member that others need.
 //!
-//! To add a capability, append it to the list below with the next free bit of the flags byte. Every node
-//! then advertises it, and `Peers::supports` reports it for other members.
+//! The first bits are in the record's flags byte, which is full. Its last bit announces an extension with
+//! further bits. To add a capability, give it the next bit, and add it to [`Capabilities::INITIAL`] if every
+//! node has it. `Peers::supports` then reports it for other members.
+
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-/// Defines [`Capability`] and [`Capabilities::ALL`] from one list, so that they cannot diverge.
-macro_rules! capabilities {
-    ($($(#[$doc:meta])* $name:ident = $bit:literal,)*) => {
-        /// An optional feature of a member. The value is its bit in the record's flags byte.
-        #[derive(Clone, Copy, Debug)]
-        #[repr(u8)]
-        pub(crate) enum Capability {
-            $($(#[$doc])* $name = $bit,)*
-        }
+use super::codec::Put as _;
+use super::sizes::CAPABILITY_BYTES_MAX;
 
-        impl Capabilities {
-            /// The capabilities of this release.
-            pub(crate) const ALL: Self = Self($($bit)|*);
-        }
-    };
-}
+pub(super) const CAPABILITIES_TAG: u8 = 6;
 
-capabilities! {
+/// An optional feature of a member. The variants are in the order of their bits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Capability {
     /// The member has a KV store (rule D13).
-    Kv = 4,
+    Kv = 2,
     /// The member includes its recently changed keys when anti-entropy compares KV stores (rule D12).
-    RecentKvKeys = 8,
+    RecentKvKeys,
     /// The member responds to direct queries (rule C15).
-    DirectQuery = 16,
+    DirectQuery,
     /// The member supports registers (rule I11).
-    Registers = 32,
-    /// The member has a copy of the registers. A member without a copy does not advertise this flag.
-    RegisterTable = 64,
+    Registers,
+    /// The member has a copy of the registers.
+    RegisterTable,
+    /// The member reports the following capabilities. If it has none of them, it omits their extension.
+    Extended,
+    /// The origin of the member's roster may have had registers (rule I7).
+    RegistersPossiblyUsed,
+    /// The origin of the member's roster has had registers on a disk (rule I7).
+    RegistersUsed,
+    /// The member's `election.mode` is `Lease`.
+    GrantsLeases,
+    /// The member has `election.confirm_roster` (rule E33).
+    ConfirmsRoster,
 }
 
 impl Capability {
@@ -41,22 +45,107 @@ impl Capability {
 
     /// The member takes a new boot number when it rejoins. Release 0.1.3 added this and the registers.
     pub(crate) const NEW_BOOT_AT_REJOIN: Self = Self::Registers;
+
+    /// Returns the capability's bit in the flags byte, or `None` if it is in the extension.
+    pub(super) const fn flag(self) -> Option<u8> {
+        1_u8.checked_shl(self as u32)
+    }
+
+    const fn bit(self) -> u64 {
+        1 << self as u32
+    }
 }
 
-/// A set of capabilities, as bits of the flags byte.
+/// A set of capabilities. The lowest byte belongs in the flags byte, and the rest in the extension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Capabilities(pub(super) u8);
+pub(crate) struct Capabilities(u64);
 
 impl Capabilities {
-    /// The flags that a node advertises from its start.
-    pub(crate) const INITIAL: Self = Self(Self::ALL.0 & !(Capability::RegisterTable as u8));
+    pub(super) const NONE: Self = Self(0);
 
-    pub(crate) const fn insert(&mut self, capability: Capability) {
-        self.0 |= capability as u8;
+    /// The capabilities that every node of this release has.
+    pub(crate) const INITIAL: Self = Self(
+        Capability::Kv.bit()
+            | Capability::RecentKvKeys.bit()
+            | Capability::DirectQuery.bit()
+            | Capability::Registers.bit()
+            | Capability::Extended.bit(),
+    );
+
+    /// Decodes the value of the extension. Later releases may append further bytes.
+    pub(super) fn of_extension(value: &[u8]) -> Self {
+        let known = value.iter().take(CAPABILITY_BYTES_MAX).rev();
+        Self(known.fold(0, |bits, byte| (bits | u64::from(*byte)) << 8))
+    }
+
+    pub(super) const fn contains(self, capability: Capability) -> bool {
+        self.0 & capability.bit() != 0
+    }
+
+    /// Returns this set with the capability added if `is_present`.
+    pub(crate) const fn with(self, capability: Capability, is_present: bool) -> Self {
+        if is_present { Self(self.0 | capability.bit()) } else { self }
     }
 
     /// Removes the capability `first` and all newer capabilities, to emulate an older release.
     pub(crate) const fn remove_since(&mut self, first: Capability) {
-        self.0 &= first as u8 - 1;
+        self.0 &= first.bit() - 1;
+    }
+
+    pub(super) const fn flags(self) -> u8 {
+        self.0.to_le_bytes()[0]
+    }
+
+    /// Appends the extension to the bytes of a record, without its trailing zeros.
+    pub(super) fn append_to(self, record: &mut Vec<u8>) {
+        let [_, value @ ..] = self.0.to_le_bytes();
+        let len = value.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+
+        if len > 0 && self.contains(Capability::Extended) {
+            record.put_u8(CAPABILITIES_TAG);
+            record.put_u8(u8::try_from(len).expect("the value has at most seven bytes"));
+            record.put(&value[..len]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::{Incarnation, NodeId};
+    use crate::lan::addr;
+    use crate::wire::{Record, RecordFields};
+
+    fn record(capabilities: Capabilities) -> Vec<u8> {
+        RecordFields::new(NodeId(1), Incarnation::first(1), addr(1)).encode_with(capabilities)
+    }
+
+    fn supports(record: &[u8], capability: Capability) -> bool {
+        Record::read(record).expect("the record is valid").profile().supports(capability)
+    }
+
+    #[test]
+    fn released_flags_keep_their_bits() {
+        assert_eq!(Capabilities::INITIAL.flags(), 4 | 8 | 16 | 32 | 128);
+        assert_eq!(Capability::RegisterTable.flag(), Some(64));
+    }
+
+    #[test]
+    fn extension_is_present_only_if_it_has_a_bit() {
+        let plain = record(Capabilities::INITIAL);
+        let extended = record(Capabilities::INITIAL.with(Capability::GrantsLeases, true));
+
+        assert_eq!(extended, [&plain[..], &[CAPABILITIES_TAG, 1, 0b100]].concat());
+        assert!(supports(&extended, Capability::GrantsLeases) && !supports(&plain, Capability::GrantsLeases));
+        assert!(!supports(&extended, Capability::ConfirmsRoster));
+    }
+
+    // Rule G5.
+    #[test]
+    fn bits_of_later_releases_are_ignored() {
+        let mut later = record(Capabilities::INITIAL);
+        later.extend([CAPABILITIES_TAG, 9, 0b1111_1000, 255, 255, 255, 255, 255, 255, 255, 255]);
+
+        assert!(supports(&later, Capability::ConfirmsRoster) && !supports(&later, Capability::GrantsLeases));
     }
 }

@@ -5,11 +5,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::codec::Put as _;
+use super::sizes::{FOUNDER_BYTES, FOUNDERS_MAX};
 
 pub(super) const FOUNDERS_TAG: u8 = 4;
-
-/// Boot numbers are random, so their lowest bytes identify a process.
-const PREFIX_BYTES: usize = 4;
 
 /// The processes of the voters that were running when this member created or forced its roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,20 +15,20 @@ pub(crate) struct Founders(Vec<u8>);
 
 impl Founders {
     /// The number of processes that fit into the record. With the author, they are a majority of 19 voters.
-    pub(crate) const MAX: usize = 9;
+    pub(crate) const MAX: usize = FOUNDERS_MAX;
 
     pub(crate) fn of(boots: impl Iterator<Item = u64>) -> Self {
         Self(
             boots
                 .take(Self::MAX)
-                .flat_map(|boot| boot.to_le_bytes().into_iter().take(PREFIX_BYTES))
+                .flat_map(|boot| boot.to_le_bytes().into_iter().take(FOUNDER_BYTES))
                 .collect(),
         )
     }
 
     /// Returns whether the value of an extension lists a process.
     pub(super) fn lists(value: &[u8], boot: u64) -> bool {
-        value.chunks_exact(PREFIX_BYTES).any(|prefix| boot.to_le_bytes().starts_with(prefix))
+        value.chunks_exact(FOUNDER_BYTES).any(|prefix| boot.to_le_bytes().starts_with(prefix))
     }
 
     pub(crate) fn append_to(&self, record: &mut Vec<u8>) {

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::capability::Capability;
+use super::capability::{CAPABILITIES_TAG, Capabilities, Capability};
 use super::codec::{Put, Reader, read_prefixed, utf8};
 use super::election::Candidacy;
 use super::error::DecodeError;
@@ -85,8 +85,12 @@ impl<'a> Profile<'a> {
     }
 
     /// Returns whether the member advertises a capability.
-    pub(crate) const fn supports(self, capability: Capability) -> bool {
-        self.fixed[18] & capability as u8 != 0
+    #[inline]
+    pub(crate) fn supports(self, capability: Capability) -> bool {
+        match capability.flag() {
+            Some(flag) => self.fixed[18] & flag != 0,
+            None => Capabilities::of_extension(self.extensions().capabilities).contains(capability),
+        }
     }
 
     /// Returns the roster extension, if the record has one.
@@ -178,6 +182,7 @@ struct Extensions<'a> {
     leader_token: u64,
     roster: Option<HeldRoster>,
     founders: &'a [u8],
+    capabilities: &'a [u8],
 }
 
 impl<'a> Extensions<'a> {
@@ -198,6 +203,7 @@ impl<'a> Extensions<'a> {
                 }
                 ROSTER_TAG => extensions.roster = HeldRoster::read(value),
                 FOUNDERS_TAG => extensions.founders = value,
+                CAPABILITIES_TAG => extensions.capabilities = value,
                 _ => {}
             }
         }

@@ -11,8 +11,8 @@ use super::error::DecodeError;
 use super::key_ids::KeyIds;
 use super::profile::{GIVES_UP_VOTE, HeldRoster, IS_CANDIDATE, LEADER_TAG, Profile, VALIDATED};
 use super::sizes::{
-    LEADER_EXTENSION_BYTES, PROFILE_FIXED_BYTES, RECORD_FIXED_BYTES, RESERVED_KEY_IDS_MAX,
-    ROSTER_EXTENSION_BYTES,
+    CAPABILITIES_EXTENSION_BYTES, LEADER_EXTENSION_BYTES, PROFILE_FIXED_BYTES, RECORD_FIXED_BYTES,
+    RESERVED_KEY_IDS_MAX, ROSTER_EXTENSION_BYTES,
 };
 use crate::base::id::{Incarnation, NodeId, Rank};
 use crate::base::limits::{
@@ -90,10 +90,11 @@ impl RecordFields<'_> {
     /// Encodes the record, without key ids.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let bits = flag(self.keeps_kv, Capability::Kv as u8)
-            | flag(self.compares_recent, Capability::RecentKvKeys as u8)
-            | flag(self.answers_direct, Capability::DirectQuery as u8);
-        self.encode_with(Capabilities(bits))
+        let capabilities = Capabilities::NONE
+            .with(Capability::Kv, self.keeps_kv)
+            .with(Capability::RecentKvKeys, self.compares_recent)
+            .with(Capability::DirectQuery, self.answers_direct);
+        self.encode_with(capabilities)
     }
 
     /// Encodes the record with the given `capabilities`, ignoring this struct's three capability booleans.
@@ -108,6 +109,7 @@ impl RecordFields<'_> {
                 + self.meta.len()
                 + self.tags.len()
                 + LEADER_EXTENSION_BYTES
+                + CAPABILITIES_EXTENSION_BYTES
                 + ROSTER_EXTENSION_BYTES,
         );
 
@@ -121,7 +123,7 @@ impl RecordFields<'_> {
         out.put_u8(self.protocol.1);
 
         let roles = flag(self.candidacy.stands, IS_CANDIDATE) | flag(self.gives_up_vote, GIVES_UP_VOTE);
-        out.put_u8(roles | capabilities.0);
+        out.put_u8(roles | capabilities.flags());
 
         out.put_addr(self.addr);
         put_prefixed(&mut out, self.name.as_bytes());
@@ -137,6 +139,7 @@ impl RecordFields<'_> {
             out.put_u8(8);
             out.put_u64(self.candidacy.leads);
         }
+        capabilities.append_to(&mut out);
         out
     }
 }

@@ -80,14 +80,28 @@ pub(super) const ROSTER_EXTENSION_BYTES: usize = 2 + 8 + 4 + 4;
 const KEY_IDS_BYTES: usize = 2 + 4 * KEY_IDS_MAX;
 /// The maximum number of key ids that are decoded from the extension.
 pub(super) const KEY_IDS_MAX: usize = 5;
-/// The extension space that is reserved for further roster data.
-const RESERVED_BYTES: usize = 8;
-/// The extension space that must remain unused.
-const SPARE_BYTES: usize = 32;
+/// The longest founders extension of a record: tag, length, four bytes of each boot number.
+const FOUNDERS_EXTENSION_BYTES: usize = 2 + FOUNDER_BYTES * FOUNDERS_MAX;
+/// Boot numbers are random, so their lowest bytes identify a founder's process.
+pub(super) const FOUNDER_BYTES: usize = 4;
+pub(super) const FOUNDERS_MAX: usize = 9;
+/// The space that is reserved for extension 5: tag, length, the boot number of an ended predecessor.
+const PREDECESSOR_EXTENSION_BYTES: usize = 2 + 8;
+/// The longest capability extension of a record: tag, length, bits.
+pub(super) const CAPABILITIES_EXTENSION_BYTES: usize = 2 + CAPABILITY_BYTES_MAX;
+pub(super) const CAPABILITY_BYTES_MAX: usize = 4;
+/// The extension space that is still free.
+const FREE_EXTENSION_BYTES: usize = 24;
 // Members drop a record whose extensions exceed `EXTENSION_BYTES_MAX`.
 const _: () = assert!(
-    LEADER_EXTENSION_BYTES + ROSTER_EXTENSION_BYTES + KEY_IDS_BYTES + RESERVED_BYTES + SPARE_BYTES
-        <= EXTENSION_BYTES_MAX
+    LEADER_EXTENSION_BYTES
+        + ROSTER_EXTENSION_BYTES
+        + KEY_IDS_BYTES
+        + FOUNDERS_EXTENSION_BYTES
+        + PREDECESSOR_EXTENSION_BYTES
+        + CAPABILITIES_EXTENSION_BYTES
+        + FREE_EXTENSION_BYTES
+        == EXTENSION_BYTES_MAX
 );
 
 /// The maximum number of entries in the unused list of key ids that precedes a record's extensions.

@@ -67,6 +67,7 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         lag(node, now),
         small_mtu(node),
         voters(node, voter_names),
+        roster_without_leases(node),
     ];
     warnings.into_iter().flatten().chain(registers::warnings(node)).collect()
 }
@@ -171,6 +172,19 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
         FirstRoster::Own(_) | FirstRoster::Other(_) | _ => return None,
     };
     Some(HealthWarning::new("voters", text))
+}
+
+/// Returns a warning if this voter grants leases, but its roster was made as if it did not. An earlier release
+/// can force such a roster.
+fn roster_without_leases(node: &Node) -> Option<HealthWarning> {
+    let is_unleased = node.quorum().roster().is_some_and(|roster| !roster.leased);
+    let grants_leases = node.config().election.mode == ElectionMode::Lease && node.quorum().votes(node.id());
+
+    (is_unleased && grants_leases).then(|| {
+        let text = "roster without leases: locks, shards and registers are disabled, although this voter grants \
+                    leases; run `bruit roster set` on the leader";
+        HealthWarning::new("leader", text.to_owned())
+    })
 }
 
 /// Explains why the running voters elect no leader, if the cause is known.

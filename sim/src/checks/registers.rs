@@ -1,4 +1,4 @@
-//! The checks of registers: CR1 to CR6.
+//! The checks of registers: CR1 to CR7.
 
 mod copies;
 mod data_loss;
@@ -7,6 +7,7 @@ mod linearizable;
 mod operation;
 mod outages;
 mod progress;
+mod removals;
 mod results;
 mod silence;
 #[cfg(test)]
@@ -19,6 +20,7 @@ pub(super) use linearizable::Linearizable;
 pub(crate) use operation::is_committed;
 pub(super) use outages::JustifiedOutages;
 pub(super) use progress::RegisterProgress;
+pub(super) use removals::SafeRemovals;
 pub(super) use results::OneResult;
 pub(super) use silence::RegisterSilence;
 pub(super) use traffic::has_register_messages;

@@ -11,6 +11,7 @@ mod outdated_roster;
 mod overload;
 mod registers;
 mod restarts;
+mod voter_removals;
 
 use core::time::Duration;
 
@@ -45,9 +46,8 @@ const FIRST_OVER_QUOTA_KEY: u32 = 40;
 
 pub(super) fn plan(seed: u64, size: Size) -> Plan {
     let mut random = Random::of(seed, Purpose::Mixed, 0);
-    // Other faults would rarely let all steps towards an outdated roster succeed.
-    let has_outdated_roster = Random::of(seed, Purpose::Mixed, 4).chance(60_000);
-    let has_faults = random.chance(800_000) && !has_outdated_roster;
+    let sequence = directed_sequence(seed);
+    let has_faults = random.chance(800_000) && sequence.is_none();
     let mut always = if has_faults { wide::optional_kinds(seed, &mut random) } else { Vec::new() };
     match random.below(10) {
         0..6 => always.extend([Kind::Elections, Kind::Locks]),
@@ -67,8 +67,8 @@ pub(super) fn plan(seed: u64, size: Size) -> Plan {
     }
 
     let mut builder = Builder { config: plan.config(), plan, size, random };
-    if has_outdated_roster && builder.has_leases() {
-        builder.outdated_roster();
+    if let Some(sequence) = sequence.filter(|_| builder.has_leases()) {
+        sequence(&mut builder);
     }
     builder.add_stress(has_faults);
     builder.name_voters();
@@ -79,6 +79,21 @@ pub(super) fn plan(seed: u64, size: Size) -> Plan {
 
     builder.plan.acts.sort_by_key(|act| act.at);
     builder.plan
+}
+
+/// Picks a sequence of faults for a few plans. They get no other faults, which would rarely let all its steps
+/// succeed.
+fn directed_sequence(seed: u64) -> Option<fn(&mut Builder)> {
+    let mut random = Random::of(seed, Purpose::Mixed, 4);
+    if random.chance(60_000) {
+        Some(Builder::outdated_roster)
+    } else if random.chance(20_000) {
+        Some(Builder::removal_of_last_copy)
+    } else if random.chance(20_000) {
+        Some(Builder::retirement_beside_full_disk)
+    } else {
+        None
+    }
 }
 
 /// Keeps only the workload and what the cluster needs to start.

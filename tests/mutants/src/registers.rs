@@ -188,8 +188,23 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "creation-discards-a-foreign-table",
         checks: &["I7"],
-        patches: &[("core/src/registers/takeover.rs", "if has_foreign_table ||", "if has_foreign_table &&")],
+        patches: &[("core/src/registers/takeover.rs", "|(_, ack)| ack.status.stamp.exists()", "|_| false")],
         by: By::Unit("registers::tests::failures::table_of_an_earlier_generation_is_adopted_only_on_request"),
+    },
+    Mutant {
+        name: "lost-registers-are-created-again",
+        checks: &["CR1"],
+        patches: &[
+            ("core/src/registers/takeover.rs", "env.register_use() > RegisterUse::None", "false"),
+            ("core/src/registers/replica.rs", "env.register_use() > RegisterUse::None", "false"),
+        ],
+        by: By::SmallSweep,
+    },
+    Mutant {
+        name: "a-removal-counts-full-disks",
+        checks: &["CR7"],
+        patches: &[("core/src/quorum/rosters/replicas.rs", "!removes_replica ||", "true || !removes_replica ||")],
+        by: By::SmallSweep,
     },
     Mutant {
         name: "a-duplicate-register-request-runs-again",

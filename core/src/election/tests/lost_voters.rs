@@ -194,3 +194,52 @@ fn member_is_not_ready_until_it_reaches_a_named_voter() {
         assert!(!lan.nodes[&id].kv().is_complete());
     }
 }
+
+#[test]
+fn forced_roster_has_leases_if_its_voters_grant_them() {
+    let mut lan = Lan::grown(|_| {});
+    lan.start_with_seeds(4, lan.boot_from_disk(4), &config(ElectionMode::Off), &[1]);
+    lan.run(5_000);
+    let is_leased = |lan: &Lan| lan.nodes[&1].quorum().roster().is_some_and(|roster| roster.leased);
+
+    lan.command(4, forced([1, 2]));
+    lan.run(5_000);
+    assert!(is_leased(&lan));
+
+    for id in [1, 2] {
+        lan.start_with_seeds(id, lan.boot_from_disk(id), &config(ElectionMode::Bully), &[3]);
+    }
+    lan.run(10_000);
+    lan.command(3, forced([1, 2]));
+    lan.run(5_000);
+    assert!(!is_leased(&lan), "the author's own mode does not count");
+}
+
+// Rule E33.
+#[test]
+fn member_without_the_setting_confirms_the_roster_that_it_forces() {
+    let mut lan = Lan::grown_with_confirmation();
+    lan.stored.retain(|(id, ..)| ![1, 2].contains(id));
+    lan.restart_durably(&[1, 2]);
+    lan.extended.election.confirm_roster = false;
+    lan.restart_durably(&[4]);
+    assert_eq!(lan.leaders().len(), 0);
+
+    lan.command(4, forced([1, 2, 3]));
+    lan.run(15_000);
+    assert_eq!(lan.leaders().len(), 1);
+}
+
+// Rule E28.
+#[test]
+fn member_that_may_lead_takes_a_new_boot_at_a_rejoin_without_a_roster() {
+    let mut lan = Lan::with(2, &config(ElectionMode::Lease));
+    lan.run(4_000);
+    let boot = lan.nodes[&2].boot();
+
+    lan.command(2, Command::Leave { within: Duration::from_secs(1) });
+    lan.run(2_000);
+    lan.command(2, Command::Join { seeds: std::vec![crate::lan::addr(1)] });
+    lan.run(4_000);
+    assert_ne!(lan.nodes[&2].boot(), boot);
+}

@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::action::{MemberChange, Notice};
 use crate::api::boot::{Boot, Phase};
+use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Slot, hash64};
 use crate::base::tags;
 use crate::base::time::Time;
-use crate::config::Config;
+use crate::config::{Config, ElectionMode};
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
 use crate::membership::id_claim::PendingReseed;
@@ -22,7 +23,7 @@ use crate::membership::rules::{self, Claim, Visibility};
 use crate::membership::table::Update;
 use crate::membership::{Members, Membership, Reply, Source};
 use crate::wire::{
-    Accused, Candidacy, Capabilities, Founders, KeyIds, Record, RecordBuffer, RecordFields, Trust,
+    Accused, Candidacy, Capabilities, Capability, Founders, KeyIds, Record, RecordBuffer, RecordFields, Trust,
 };
 
 /// The contents of the local record, and the identity of this process.
@@ -55,6 +56,8 @@ pub(in crate::membership) struct LocalMember {
     pub(in crate::membership) founders: Founders,
     /// The capabilities that this node advertises.
     pub(in crate::membership) capabilities: Capabilities,
+    /// Whether the cluster has had registers. It is advertised only with a roster of its origin.
+    pub(in crate::membership) register_use: UseOfOrigin,
     /// The ids of the encryption keys that this node accepts.
     pub(in crate::membership) key_ids: KeyIds,
     /// The serial number of the latest request to write the epoch to disk.
@@ -85,7 +88,9 @@ impl LocalMember {
             candidacy: config.election.candidacy(),
             gives_up_vote: false,
             founders: Founders::default(),
-            capabilities: Capabilities::INITIAL,
+            capabilities: Capabilities::INITIAL
+                .with(Capability::GrantsLeases, config.election.mode == ElectionMode::Lease),
+            register_use: UseOfOrigin::default(),
             key_ids: KeyIds::UNSEALED,
             epoch_write_serial: 0,
         }
@@ -101,6 +106,10 @@ impl LocalMember {
 
     pub(in crate::membership) const fn shared(&self) -> u64 {
         self.shared
+    }
+
+    pub(in crate::membership) fn advertised_register_use(&self) -> RegisterUse {
+        self.register_use.level_in(self.roster_ref.known_generation())
     }
 
     /// Encodes the local record.
@@ -124,7 +133,13 @@ impl LocalMember {
             ..RecordFields::new(self.id, self.incarnation().published(), addr)
         };
 
-        let mut record = fields.encode_with(self.capabilities);
+        let register_use = self.advertised_register_use();
+        let capabilities = self
+            .capabilities
+            .with(Capability::RegistersPossiblyUsed, register_use == RegisterUse::Possible)
+            .with(Capability::RegistersUsed, register_use == RegisterUse::Certain);
+
+        let mut record = fields.encode_with(capabilities);
         self.roster_ref.append_to(&mut record);
         self.key_ids.append_to(&mut record);
         self.founders.append_to(&mut record);

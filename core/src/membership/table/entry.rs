@@ -5,6 +5,8 @@ use core::net::SocketAddr;
 use super::head::{Flags, Head, KnownBoots};
 use super::reach::Reachability;
 use super::rows::Rows;
+use crate::api::life::Life;
+use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Rank};
 use crate::base::time::Time;
@@ -154,6 +156,21 @@ impl<'a> Entry<'a> {
     /// Returns whether the member advertises a capability.
     pub(in crate::membership) fn supports(self, capability: Capability) -> bool {
         self.profile().is_some_and(|profile| profile.supports(capability))
+    }
+
+    /// What the member knows about earlier registers in the origin of its roster.
+    pub(in crate::membership) fn register_use(self) -> UseOfOrigin {
+        let generation = self.roster_ref().map_or(Life::UNKNOWN, RosterRef::known_generation);
+        let level = if !self.supports(Capability::Extended) {
+            RegisterUse::implied_by_old_release(generation)
+        } else if self.supports(Capability::RegistersUsed) {
+            RegisterUse::Certain
+        } else if self.supports(Capability::RegistersPossiblyUsed) {
+            RegisterUse::Possible
+        } else {
+            RegisterUse::None
+        };
+        UseOfOrigin { generation, level }
     }
 
     /// The ids of the encryption keys that the member accepts.

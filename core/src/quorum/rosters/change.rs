@@ -6,13 +6,16 @@ use core::time::Duration;
 use super::{Evidence, RosterEvent, Rosters};
 use crate::api::command::Answer;
 use crate::api::life::Life;
+use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster::{Roster, RosterChange, RosterVersion, Rule, Seat};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
+use crate::base::time::Time;
 use crate::config::ElectionMode;
 use crate::context::{Ctx, Signal};
 use crate::error::Rejected;
 use crate::membership::Peers;
+use crate::wire::Capability;
 
 impl Rosters {
     /// Changes the roster. `token` is the fencing token if this node leads.
@@ -29,23 +32,15 @@ impl Rosters {
         let is_forced = matches!(change, RosterChange::Force(_));
         let empty = Roster::default();
         let mut roster = self.local.roster.as_ref().unwrap_or(&empty).with_change(change, self.local.me)?;
-        roster.leased = cx.config.election.mode == ElectionMode::Lease
-            || !is_forced && self.local.roster.as_ref().is_some_and(|current| current.leased);
+        roster.leased = self.needs_leases(&roster, peers, cx) || !is_forced && self.has_leases();
         if !is_forced && roster.leased {
             self.require_safe_change(&roster, token, peers, cx)?;
-
-            let changes_voters = self
-                .local
-                .roster
-                .as_ref()
-                .is_some_and(|current| !current.usable_voters().eq(roster.usable_voters()));
-            if changes_voters && evidence == Evidence::RollCall {
-                self.require_roll_call(&roster, peers, cx)?;
-            }
+            self.require_working_voters(&roster, evidence, peers, cx)?;
         }
 
         let is_founded = is_forced || self.local.roster.is_none();
-        if is_founded && roster.leased && cx.extended.election.confirm_roster {
+        let needs_confirmation = needs_confirmation(&roster, peers, cx);
+        if is_founded && roster.leased && needs_confirmation {
             self.require_founders(&roster, peers)?;
         }
 
@@ -60,23 +55,89 @@ impl Rosters {
 
         // Even with the same content, wiped voters need a new roster for their confirmation (rule E33), and an
         // unverified roster must outrank those of other origins (rule E17).
-        let needs_renewal = cx.extended.election.confirm_roster || self.local.roster_ref.is_unverified();
+        let needs_renewal = needs_confirmation || self.local.roster_ref.is_unverified();
         if self.local.roster.as_ref() != Some(&roster) || is_forced && needs_renewal {
             let generation = match &self.local.roster {
                 None => Life::from_random(self.rng.next_u64()),
-                Some(current) if is_forced => forced_generation(self.local.generation(), current, &roster)?,
+                Some(_) if is_forced => self.local.generation().forced().ok_or(Rejected::RosterFinal)?,
                 Some(_) => self.local.generation(),
             };
+            let may_hide_registers = is_forced && self.may_hide_registers(&roster, peers);
+
             self.publish(roster, generation, 1 + u32::from(is_forced), cx)?;
+            if may_hide_registers {
+                cx.signals
+                    .push(Signal::RegisterUse(UseOfOrigin { generation, level: RegisterUse::Possible }));
+            }
         }
 
         if is_founded {
-            self.confirm_founders(peers, cx);
+            self.local.is_confirmed = true;
+        }
+        if is_founded && needs_confirmation {
+            self.confirm_founders(peers);
         }
         if is_forced && self.local.is_last_voter() {
             cx.signals.push(Signal::SoleVoterForced);
         }
         Ok(Answer::Roster(self.local.roster_ref.version))
+    }
+
+    fn has_leases(&self) -> bool {
+        self.local.roster.as_ref().is_some_and(|current| current.leased)
+    }
+
+    /// Returns whether the voters of `next` grant leases. Their own modes decide, because the author may be any
+    /// member. If a voter's mode is unknown, the current roster or the author's mode stands in for it.
+    fn needs_leases(&self, next: &Roster, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
+        let is_lease_mode = cx.config.election.mode == ElectionMode::Lease;
+        let assumed = self.has_leases() || is_lease_mode;
+
+        let grants_leases = |(id, _)| {
+            if id == self.local.me {
+                is_lease_mode
+            } else if peers.live_addr(id).is_some() && peers.supports(id, Capability::Extended) {
+                peers.supports(id, Capability::GrantsLeases)
+            } else {
+                assumed
+            }
+        };
+        next.voters().map(grants_leases).max().unwrap_or(assumed)
+    }
+
+    /// Returns whether a forced roster may drop the only voters that know of the registers (rule I7).
+    ///
+    /// Every voter stores that fact before the first write is acknowledged. A dropped voter therefore matters
+    /// only if it has a copy, or if nothing shows that a remaining voter still has its disk.
+    fn may_hide_registers(&self, next: &Roster, peers: Peers<'_>) -> bool {
+        let next_voters: Vec<NodeId> = next.usable_voters().collect();
+        let current_voters = self.local.roster.iter().flat_map(Roster::usable_voters);
+        let (kept, dropped): (Vec<NodeId>, Vec<NodeId>) =
+            current_voters.partition(|id| next_voters.binary_search(id).is_ok());
+
+        let would_know = self.is_restored && kept.contains(&self.local.me);
+        dropped.into_iter().any(|id| {
+            kept.is_empty()
+                || peers.supports(id, Capability::RegisterTable)
+                || !peers.has_record(id) && !would_know
+        })
+    }
+
+    /// Rejects a change of the voters unless a majority of the next voters works (rules E32 and I6).
+    fn require_working_voters(
+        &mut self,
+        next: &Roster,
+        evidence: Evidence,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> Result<(), Rejected> {
+        let Some(current) = &self.local.roster else { return Ok(()) };
+        match evidence {
+            _ if current.usable_voters().eq(next.usable_voters()) => Ok(()),
+            Evidence::RollCall => self.require_roll_call(next, peers, cx),
+            Evidence::View if self.register_replicas.survive_change(next, Time::ZERO) => Ok(()),
+            Evidence::View => Err(Rejected::TooFewVoters),
+        }
     }
 
     /// Adopts a roster that this node has created. Its version number is the highest known number plus
@@ -193,12 +254,8 @@ impl Rosters {
     }
 }
 
-/// Returns the generation that a forced roster starts. It records whether voters were dropped, because they
-/// may have the only copies of the registers (rule I7).
-fn forced_generation(generation: Life, current: &Roster, next: &Roster) -> Result<Life, Rejected> {
-    let forced = generation.forced().ok_or(Rejected::RosterFinal)?;
-    let kept: Vec<NodeId> = next.usable_voters().collect();
-
-    let drops_voters = current.usable_voters().any(|id| kept.binary_search(&id).is_err());
-    Ok(if drops_voters { forced.with_dropped_voters() } else { forced })
+/// Returns whether the author of a first or forced roster must confirm it for its voters (rule E33).
+fn needs_confirmation(roster: &Roster, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
+    cx.extended.election.confirm_roster
+        || roster.voters().any(|(id, _)| peers.supports(id, Capability::ConfirmsRoster))
 }

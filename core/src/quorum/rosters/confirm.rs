@@ -94,15 +94,12 @@ impl Rosters {
         if is_confirmed_by(confirmed, roster.voters().count()) { Ok(()) } else { Err(Rejected::TooFewVoters) }
     }
 
-    /// Confirms a roster that this node has created or forced, also for the voters' processes that it sees.
-    /// They started before the roster existed, so they cannot have lost a successor of it.
-    pub(super) fn confirm_founders(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
-        self.local.is_confirmed = true;
-        if cx.extended.election.confirm_roster {
-            let running =
-                self.local.voters().filter(|(id, _)| *id != self.local.me && peers.live_addr(*id).is_some());
-            self.founders = Founders::of(running.filter_map(|(id, _)| peers.boot_of(id)));
-        }
+    /// Confirms a roster that this node has created or forced for the voters' processes that it sees. They
+    /// started before the roster existed, so they cannot have lost a successor of it.
+    pub(super) fn confirm_founders(&mut self, peers: Peers<'_>) {
+        let running =
+            self.local.voters().filter(|(id, _)| *id != self.local.me && peers.live_addr(*id).is_some());
+        self.founders = Founders::of(running.filter_map(|(id, _)| peers.boot_of(id)));
     }
 
     /// Confirms the roster if there is enough evidence, and otherwise asks for more.

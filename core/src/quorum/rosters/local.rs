@@ -72,7 +72,7 @@ impl LocalRoster {
     }
 
     /// Whether the roster, even if unverified, lists this node as a voter.
-    pub(super) fn is_voter(&self) -> bool {
+    pub(crate) fn is_voter(&self) -> bool {
         self.roster.as_ref().is_some_and(|roster| roster.is_voter(self.me))
     }
 

@@ -21,7 +21,7 @@ const ROLL_CALLS_MAX: usize = 4;
 /// What a roster change must know about the next voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
-    /// A majority of them is live in the local view.
+    /// A majority of them is live in the local view, and is not known to be behind with the registers.
     View,
     /// A majority of them has also responded since the change was requested.
     RollCall,
@@ -31,12 +31,13 @@ pub(crate) enum Evidence {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct RollCall {
     next_voters: Vec<NodeId>,
-    expires_at: Time,
+    started_at: Time,
     present: Vec<NodeId>,
 }
 
 impl Rosters {
-    /// Rejects a change until a majority of its voters has responded. The first call starts the roll call.
+    /// Rejects a change until a majority of its voters has responded, and works if the registers need
+    /// that. The first call starts the roll call.
     pub(super) fn require_roll_call(
         &mut self,
         next: &Roster,
@@ -45,15 +46,19 @@ impl Rosters {
     ) -> Result<(), Rejected> {
         let me = self.local.me;
         let next_voters: Vec<NodeId> = next.usable_voters().collect();
-        self.roll_calls.retain(|call| cx.now < call.expires_at);
+        self.roll_calls.retain(|call| cx.now < call.started_at + cx.config.election.lease / 2);
 
         let call = self.roll_calls.iter().find(|call| call.next_voters == next_voters);
         let present = call.map_or(&[][..], |call| &call.present);
         let responses = next_voters.iter().filter(|id| **id == me || present.contains(id)).count();
-        if responses > next.voters().count() / 2 {
+        let started_at = call.map_or(cx.now, |call| call.started_at);
+        if responses > next.voters().count() / 2 && self.register_replicas.survive_change(next, started_at) {
             return Ok(());
         }
-        if call.is_some() || self.roll_calls.len() == ROLL_CALLS_MAX {
+
+        // A voter that cannot store the latest entry would not store another one either.
+        let may_succeed = self.register_replicas.survive_change(next, Time::ZERO);
+        if call.is_some() || self.roll_calls.len() == ROLL_CALLS_MAX || !may_succeed {
             return Err(Rejected::AwaitingVoters);
         }
 
@@ -67,8 +72,7 @@ impl Rosters {
             }
         }
 
-        let expires_at = cx.now + cx.config.election.lease / 2;
-        self.roll_calls.push(RollCall { next_voters, expires_at, present: Vec::new() });
+        self.roll_calls.push(RollCall { next_voters, started_at, present: Vec::new() });
         Err(Rejected::AwaitingVoters)
     }
 

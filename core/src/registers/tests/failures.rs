@@ -6,7 +6,7 @@ use super::{Cluster, RegisterResult, config, node_ids, roster_of, unavailable};
 use crate::lan::{Lan, boot};
 use crate::quorum::RosterChange;
 use crate::registers::RegisterState::{NeedsRecovery, OldRelease, WaitingFor};
-use crate::registers::{Recovery, RegisterError, RegisterRequest, RegisterResponse};
+use crate::registers::{LogLoss, Recovery, RegisterError, RegisterRequest, RegisterResponse};
 use crate::wire::Kind;
 use crate::{Command, Event, Node, NodeId, Notice, Readiness, Rejected, Slot};
 
@@ -306,4 +306,21 @@ fn registers_survive_a_downgrade_of_all_voters() {
 
     cluster.restart(&[1, 2, 3]);
     assert_eq!(cluster.value(), "second");
+}
+
+#[test]
+fn error_names_the_torn_log_that_makes_a_missing_voter_necessary() {
+    let mut cluster = Cluster::new();
+    cluster.crash(3);
+    let log = cluster.lan.stored.iter_mut().rfind(|write| (write.0, write.1) == (1, Slot::RegistersLog));
+    let (.., log) = log.expect("the voter has a log");
+    *log = LogLoss::Possible.mark(log);
+    cluster.restart(&[1, 2]);
+
+    let error = cluster.get().expect_err("one of the two voters does not count");
+    for (id, holder) in [(1, "node-1"), (2, "node-1"), (4, "another voter")] {
+        let text = cluster.lan.nodes[&id].explain_register_error(&error);
+        let parts = ["waiting for node-3", &format!("the copy on {holder}"), "torn", "recover"];
+        assert!(parts.iter().all(|part| text.contains(part)), "{text}");
+    }
 }

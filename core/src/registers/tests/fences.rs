@@ -149,3 +149,25 @@ fn holder_under_a_forced_roster_fences_the_earlier_holders() {
     assert!(cluster.request(fenced_put("job", later)).is_ok());
     assert_eq!(cluster.request(fenced_put("job", earlier)), Err(RegisterError::Fenced { by: later }));
 }
+
+// Rule E34.
+#[test]
+fn forced_leader_takes_a_new_lease_above_a_claimed_token() {
+    for voters in [&[3][..], &[3, 5, 6]] {
+        let mut cluster = Cluster::unused(|_| {});
+        for id in [5, 6] {
+            cluster.start(id, |node| node);
+        }
+        cluster.lan.run(4_000);
+        cluster.lan.side.extend([(3, 1), (5, 1), (6, 1)]);
+        cluster.force(3, voters);
+
+        // The previous majority elects its leader later, and so with a higher token.
+        cluster.restart(&[1, 2]);
+        let held = cluster.acquire(4, "job");
+        cluster.lan.side.clear();
+        cluster.lan.run(60_000);
+
+        assert!(cluster.lease() > held);
+    }
+}

@@ -15,7 +15,7 @@ use crate::registers::rounds::Rounds;
 use crate::registers::table::Table;
 use crate::registers::{Fence, RegisterRequest, RegisterState};
 use crate::wire::REGISTER_BATCH_BYTES;
-use crate::{Expect, NodeId};
+use crate::{Expect, NodeId, Time};
 
 const BALLOT: Ballot = Ballot { round: 0xa1, boot: 0xa2 };
 const PROCESS: Process = Process { disk: 0xd1, boot: 0xd2 };
@@ -164,7 +164,11 @@ fn process_that_started_during_a_round_must_respond_again() {
     rounds.add_follower(NodeId(1));
     let mut is_confirmed = |ticket, boot| {
         let status = Status { process: Process { disk: 1, boot }, ..Status::default() };
-        rounds.on_ack(NodeId(1), Ack { ballot: BALLOT, ticket, status, sets: Vec::new(), table_id: None });
+        rounds.on_ack(
+            NodeId(1),
+            Ack { ballot: BALLOT, ticket, status, sets: Vec::new(), table_id: None },
+            Time::ZERO,
+        );
         rounds.confirm_attendance(&[NodeId(1)])
     };
 

@@ -158,15 +158,6 @@ fn forced_roster_without_a_copy_needs_a_recovery_that_can_be_undone() {
 }
 
 #[test]
-fn forced_roster_leaves_a_cluster_without_registers_ready() {
-    let mut cluster = Cluster::unused(|_| {});
-    cluster.force(1, &[1, 2]);
-
-    assert_eq!(cluster.get(), unavailable(NeedsRecovery(node_ids(&[1, 2]))));
-    assert!((1..=4).all(|id| cluster.readiness(id) == Readiness::Ready));
-}
-
-#[test]
 fn forced_roster_that_keeps_all_voters_creates_the_registers() {
     let mut cluster = Cluster::unused(|_| {});
     cluster.force(1, &[1, 2, 3, 4]);

@@ -13,12 +13,14 @@ use crate::base::rng::{Rng, Stream};
 use crate::registers::codec::Codec as _;
 use crate::registers::env::{Directory, Env, Limits, Output};
 use crate::registers::message::{Ballot, Message, ReplicaSet};
+use crate::registers::prior_use::PriorUse;
 use crate::registers::protocol::Protocol;
 use crate::registers::replica::Replica;
 use crate::registers::{Fence, RegisterError, RegisterRequest, RegisterResponse};
-use crate::{Expect, NodeId, Notice, RegistersConfig, Slot, Time};
+use crate::{Expect, Life, NodeId, Notice, RegistersConfig, Slot, Time};
 
 const MEMBERS: [NodeId; 5] = [NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
+const GENERATION: Life = Life::from_random(0);
 const KEYS: usize = 6;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
 
@@ -74,6 +76,7 @@ impl Directory for ClusterView {
 struct Host {
     protocol: Option<Protocol>,
     view: ClusterView,
+    prior_use: PriorUse,
     next_wake: Option<Time>,
     /// The contents of the snapshot slot and the log slot.
     slots: [Vec<u8>; 2],
@@ -161,6 +164,7 @@ impl World {
         let host = self.host(id);
         let replica = Replica::restore(&host.slots[0], &host.slots[1], boot).expect("the slots are valid");
         host.protocol = Some(Protocol::new(replica));
+        host.prior_use = PriorUse::default();
         self.update_view(id);
     }
 
@@ -174,14 +178,17 @@ impl World {
     }
 
     fn step(&mut self, me: NodeId, input: &mut dyn FnMut(&mut Protocol, &mut Env<'_>)) {
-        let Some(Host { protocol: Some(protocol), view, .. }) = self.hosts.get_mut(&me) else { return };
+        let Some(Host { protocol: Some(protocol), view, prior_use, .. }) = self.hosts.get_mut(&me) else {
+            return;
+        };
         let mut env = Env {
             now: self.now,
             me,
             boot: view.boots[&me],
-            origin: 1,
+            origin: GENERATION.origin(),
             is_origin_unstored: false,
-            has_dropped_voters: false,
+            generation: GENERATION,
+            prior_use,
             view: 0,
             is_forwarded: false,
             leader: view.leader,

@@ -143,3 +143,77 @@ fn sixteenth_voter_is_refused_while_registers_are_in_use() {
     let result = cluster.change_roster(&RosterChange::Replace(roster_of(&ids)));
     assert_eq!(result, Err(Rejected::TooMany { what: Field::Replicas, len: 16, max: 15 }));
 }
+
+#[test]
+fn vote_is_not_removed_beside_a_full_disk_until_that_disk_works() {
+    // Without a write since the disk filled up, only a new entry reveals it.
+    for has_written in [false, true] {
+        let mut cluster = Cluster::new();
+        cluster.lan.run(1_000);
+        cluster.lan.stalled_register_disks = vec![1];
+        if has_written {
+            cluster.put("second");
+        }
+        cluster.lan.command(2, Command::GiveUpVote);
+        cluster.lan.run(30_000);
+        assert!(cluster.lan.nodes[&3].quorum().votes(NodeId(2)));
+        cluster.put("third");
+
+        cluster.lan.stalled_register_disks.clear();
+        cluster.restart(&[1]);
+        assert_eq!(cluster.replica_set(), node_ids(&[1, 3]));
+    }
+}
+
+#[test]
+fn full_disk_blocks_the_removal_of_another_voter_but_not_its_own() {
+    let mut cluster = Cluster::new();
+    cluster.lan.stalled_register_disks = vec![1];
+    cluster.put("second");
+    cluster.lan.run(3_000);
+
+    let result = cluster.change_roster(&RosterChange::Replace(roster_of(&[1, 3])));
+    assert_eq!(result, Err(Rejected::TooFewVoters));
+    assert!(cluster.lan.nodes[&3].explain(&Rejected::TooFewVoters).contains("not stored on node-1"));
+
+    cluster.change_voters(&[2, 3]);
+    assert_eq!(cluster.replica_set(), node_ids(&[2, 3]));
+}
+
+#[test]
+fn unchecked_removal_beside_an_unnoticed_full_disk_can_be_undone() {
+    let mut cluster = Cluster::new();
+    cluster.lan.run(1_000);
+    cluster.lan.stalled_register_disks = vec![1];
+    cluster.change_voters(&[1, 3]);
+    cluster.put("second");
+
+    cluster.change_voters(&[1, 2, 3]);
+    cluster.put("third");
+}
+
+#[test]
+fn voter_that_stalls_the_registers_with_its_disk_can_be_removed() {
+    let mut cluster = Cluster::with_voters(&[1, 2], |_| {});
+    cluster.put("first");
+    cluster.lan.stalled_register_disks = vec![1];
+    cluster.lan.command(1, Command::GiveUpVote);
+    cluster.lan.run(30_000);
+    assert!(!cluster.lan.nodes[&2].quorum().votes(NodeId(1)));
+
+    cluster.crash(1);
+    cluster.lan.run(15_000);
+    assert_eq!(cluster.recover(Recovery::Latest), Ok(RegisterResponse::Recovered));
+    assert_eq!(cluster.value(), "first");
+}
+
+#[test]
+fn voter_can_be_added_while_the_registers_await_a_recovery() {
+    let mut cluster = Cluster::new();
+    cluster.roll_back_registers(&[1, 2], 0);
+    cluster.restart(&[1, 2]);
+
+    cluster.change_voters(&[1, 2, 3, 4]);
+    assert_eq!(cluster.recover(Recovery::Latest), Ok(RegisterResponse::Recovered));
+    assert_eq!(cluster.value(), "first");
+}

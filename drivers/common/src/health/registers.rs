@@ -28,7 +28,7 @@ pub fn remedy(node: &Node, state: &RegisterState) -> String {
             format!(", or run `bruit resign` on {}", node_label(node, leader))
         }
         (RegisterState::NeedsRecovery(_), Some(leader))
-            if !node.registers().is_in_use() || !node.registers().histories().is_empty() =>
+            if !node.registers().has_copy() || !node.registers().histories().is_empty() =>
         {
             format!("; the leader is {}", node_label(node, leader))
         }

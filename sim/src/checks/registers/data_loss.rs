@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::quorum::RosterChange;
 use bruit_core::registers::{RegisterError, RegisterResponse, RequestId};
-use bruit_core::{Answer, Command, MemberState, Node, NodeId, Notice, Slot};
+use bruit_core::{Answer, Command, Life, MemberState, Node, NodeId, Notice, Slot};
 
 use crate::base::Index;
 use crate::checks::nodes::Nodes;
@@ -34,6 +34,8 @@ pub(crate) struct DataLoss {
     damaged: BTreeMap<NodeId, Damage>,
     /// The members with a stored table, each with the origin of the table's generation.
     holders: BTreeMap<NodeId, u64>,
+    /// The members whose disks record that an origin has had registers, each with that origin.
+    witnesses: BTreeMap<NodeId, u64>,
     /// Every replica set that a member has stored, and the latest of them.
     replica_sets: BTreeSet<Vec<NodeId>>,
     latest_set: Vec<NodeId>,
@@ -62,7 +64,11 @@ impl DataLoss {
             // promises.
             Happening::Restarted { memory: Memory::Snapshot, .. } => return Some(Exemption::RestOfRun),
             Happening::Cloned { node, .. } if nodes.has_begun(node) => return Some(Exemption::RestOfRun),
-            Happening::Restarted { node, memory } => return self.on_restart(nodes.node(node)?, memory),
+            Happening::Restarted { node, memory } => {
+                self.update_witness(node, nodes);
+                return self.on_restart(nodes.node(node)?, memory);
+            }
+            Happening::Durable { node, slot: Slot::RegisterUse, .. } => self.update_witness(node, nodes),
             // On a slow disk, the member can be in another generation by the time that the write completes.
             Happening::Storing { node, slot: Slot::RegistersLog, .. } => {
                 self.origins.insert(nodes.node(node)?.quorum().life().origin());
@@ -125,6 +131,19 @@ impl DataLoss {
         self.has_damaged_majority || self.has_forced_roster || has_other_generation
     }
 
+    fn update_witness(&mut self, index: Index, nodes: &dyn Nodes) {
+        let Some(id) = nodes.node(index).map(Node::id) else { return };
+        let slot = nodes.disk(index).into_iter().flatten().find(|(slot, _)| *slot == Slot::RegisterUse);
+
+        // The slot has a generation, and then a byte that is 0 if there were no registers.
+        match slot.as_ref().and_then(|(_, bytes)| bytes.split_first_chunk()) {
+            Some((generation, [1 | 2])) => {
+                self.witnesses.insert(id, Life(u64::from_le_bytes(*generation)).origin())
+            }
+            Some(_) | None => self.witnesses.remove(&id),
+        };
+    }
+
     fn on_restart(&mut self, node: &Node, memory: Memory) -> Option<Exemption> {
         let damage = match memory {
             Memory::Disk => return None,
@@ -176,7 +195,8 @@ impl DataLoss {
     }
 
     /// Excuses a leader to which the cluster looks new, because faults have destroyed every copy that it
-    /// could know of: those of its voters, and those of the members that it has met.
+    /// could know of: those of its voters, and those of the members that it has met. Its own disk must not
+    /// record the registers either.
     fn excuse_uninformed_leader(&mut self, index: Index, nodes: &dyn Nodes) -> Option<Exemption> {
         if self.destroyed.is_empty() || self.may_have_two_tables {
             return None;
@@ -190,7 +210,8 @@ impl DataLoss {
             leader.quorum().votes(id) || shows_table && nodes.view(index, id) == Some(MemberState::Alive)
         };
         let mut survivors = self.holders.iter().filter(|(_, other)| **other == origin).map(|(id, _)| *id);
-        if !self.destroyed.contains(&origin) || survivors.clone().any(is_known) {
+        let is_witness = self.witnesses.get(&leader.id()) == Some(&origin) && !is_old_release(leader);
+        if !self.destroyed.contains(&origin) || is_witness || survivors.clone().any(is_known) {
             return None;
         }
 

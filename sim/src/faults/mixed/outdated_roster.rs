@@ -59,7 +59,7 @@ impl Builder {
         at
     }
 
-    const fn roster_change(&self, node: Index, voters: u32) -> Op {
+    pub(super) const fn roster_change(&self, node: Index, voters: u32) -> Op {
         Op::Roster { node, voters, others: self.plan.nodes - voters, domains: 0 }
     }
 }

@@ -1,0 +1,43 @@
+//! Whether a cluster has had registers. Members store and gossip this fact, so that lost copies never look
+//! like a new cluster (rule I7).
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::life::Life;
+
+/// What is known about earlier registers. Knowledge only grows, so the greater value wins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum RegisterUse {
+    /// No registers are known, so the first write creates them.
+    #[default]
+    None,
+    /// A forced roster has dropped the voters that would know. Only a recovery creates the registers, but a
+    /// cluster that does not use them stays ready.
+    Possible,
+    /// The registers have been on a disk. Only a recovery creates them again.
+    Certain,
+}
+
+impl RegisterUse {
+    /// Returns what a generation shows if release 0.1.4 may have forced it.
+    ///
+    /// This is the only special case for that release. It records dropped voters in the generation, and does
+    /// not know this fact.
+    pub(crate) const fn implied_by_old_release(generation: Life) -> Self {
+        if generation.has_forced_bit() { Self::Possible } else { Self::None }
+    }
+}
+
+/// A [`RegisterUse`], with the generation in which it was last confirmed. It holds for that whole origin.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UseOfOrigin {
+    pub(crate) generation: Life,
+    pub(crate) level: RegisterUse,
+}
+
+impl UseOfOrigin {
+    /// Returns what this fact says about a generation.
+    pub(crate) const fn level_in(self, generation: Life) -> RegisterUse {
+        if self.generation.origin() == generation.origin() { self.level } else { RegisterUse::None }
+    }
+}

@@ -1,0 +1,107 @@
+//! This member's knowledge of whether its cluster has had registers, and the slot that keeps it (rule I7).
+//!
+//! ```text
+//! the local table ──────────┐             ┌─► the local record
+//! other members' records ───┼─► `known` ──┼─► the slot, which the replica's responses wait for
+//! a forced roster ──────────┘             └─► the leader's decision to create a table
+//! ```
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::life::Life;
+use crate::api::register_use::{RegisterUse, UseOfOrigin};
+use crate::base::id::Slot;
+
+/// The slot contains the generation and the level.
+const SLOT_BYTES: usize = 8 + 1;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct PriorUse {
+    /// `None` while there is nothing to record, so that unused registers store nothing (rule I11).
+    known: Option<UseOfOrigin>,
+    /// The content of the slot.
+    stored: Option<UseOfOrigin>,
+    /// The content of the write in flight.
+    writing: Option<UseOfOrigin>,
+    serial: u64,
+    has_disk: bool,
+}
+
+impl PriorUse {
+    /// Restores the slot, which is `None` if the driver does not support it, and empty if it was never
+    /// written. `generation` is that of the stored roster.
+    pub(super) fn restore(slot: Option<&[u8]>, generation: Life) -> Result<Self, Slot> {
+        let written = slot.filter(|bytes| !bytes.is_empty());
+        let stored = written.map(|bytes| decode(bytes).ok_or(Slot::RegisterUse)).transpose()?;
+        let mut prior_use = Self { known: stored, stored, has_disk: slot.is_some(), ..Self::default() };
+
+        // This release updates the slot with each forced roster, so an earlier release has stored a later one.
+        let is_current = stored.is_some_and(|stored| {
+            stored.generation.origin() == generation.origin() && stored.generation >= generation
+        });
+        if !is_current {
+            prior_use.learn(generation, RegisterUse::implied_by_old_release(generation));
+        }
+        Ok(prior_use)
+    }
+
+    pub(super) fn known(&self) -> UseOfOrigin {
+        self.known.unwrap_or_default()
+    }
+
+    /// Returns the content of the slot.
+    pub(super) const fn stored(&self) -> Option<UseOfOrigin> {
+        self.stored
+    }
+
+    /// Adds evidence about the local generation. A fact about another origin is forgotten.
+    pub(super) fn learn(&mut self, generation: Life, level: RegisterUse) {
+        let level = level.max(self.known().level_in(generation));
+
+        // Without the slot, a restart would take the bit of a forced roster for evidence.
+        if !generation.is_unknown() && (level > RegisterUse::None || generation.has_forced_bit()) {
+            self.known = Some(UseOfOrigin { generation, level });
+        }
+    }
+
+    /// Records what the replica is about to store. Returns whether the slot has that already.
+    ///
+    /// The slot is needed even for [`RegisterUse::None`]: a missing slot means that an earlier release has
+    /// written the register files, whose damage must then count as a loss.
+    pub(super) fn require_stored(&mut self, generation: Life, level: RegisterUse) -> bool {
+        if generation.is_unknown() {
+            return true;
+        }
+
+        self.known = Some(UseOfOrigin { generation, level: level.max(self.known().level_in(generation)) });
+        !self.has_disk || self.stored.is_some_and(|stored| stored.level_in(generation) >= level)
+    }
+
+    /// Returns the serial number and the content of the next write, if one is due. One write is in flight at a
+    /// time.
+    pub(super) fn next_write(&mut self) -> Option<(u64, [u8; SLOT_BYTES])> {
+        let known =
+            self.known.filter(|_| self.has_disk && self.writing.is_none() && self.known != self.stored)?;
+        self.writing = Some(known);
+        self.serial += 1;
+        Some((self.serial, encode(known)))
+    }
+
+    pub(super) const fn on_stored(&mut self, serial: u64) {
+        if serial == self.serial && self.writing.is_some() {
+            self.stored = self.writing.take();
+        }
+    }
+}
+
+const fn encode(fact: UseOfOrigin) -> [u8; SLOT_BYTES] {
+    let [a, b, c, d, e, f, g, h] = fact.generation.0.to_le_bytes();
+    [a, b, c, d, e, f, g, h, fact.level as u8]
+}
+
+/// Decodes the slot. Later releases may append fields.
+fn decode(bytes: &[u8]) -> Option<UseOfOrigin> {
+    let [generation @ .., level] = *bytes.first_chunk::<SLOT_BYTES>()?;
+    let level = *[RegisterUse::None, RegisterUse::Possible, RegisterUse::Certain].get(usize::from(level))?;
+    Some(UseOfOrigin { generation: Life(u64::from_le_bytes(generation)), level })
+}
