@@ -1,8 +1,11 @@
 //! State directories of earlier releases. Each fixture has the directory of the voter `a` after a crash, with
-//! the output of that release's `bruit kv export`.
+//! the output of that release's `bruit kv export`. The fixture of 0.1.4 has all three voters, and the JSON
+//! output of further commands on `c`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
+
+use serde_json::Value;
 
 use crate::locks::lock;
 use crate::support::{Agent, bruit, wait_until};
@@ -92,11 +95,18 @@ fn registers_are_restored_from_the_write_ahead_log_of_0_1_3() {
         fs::read(fixture("ba185bb").join("kv-export.jsonl")).expect("read")
     );
 
+    assert_job_is_fenced_at(&b, 1_798_514_595_162_226_690);
+}
+
+/// Checks that the lock `job` has this fence, so that a write with a lower token is refused.
+fn assert_job_is_fenced_at(agent: &Agent, fence: u64) {
     let mut put = bruit();
-    put.args(["register", "put", "k", "v", "--fenced", "--control"]).arg(&b.control);
-    let stale =
-        put.env("BRUIT_LOCK", "job").env("BRUIT_TOKEN", "1798514595162226689").output().expect("it runs");
-    assert!(String::from_utf8_lossy(&stale.stderr).contains("1798514595162226690"), "{stale:?}");
+    put.args(["register", "put", "k", "v", "--fenced", "--control"]).arg(&agent.control);
+    put.env("BRUIT_LOCK", "job").env("BRUIT_TOKEN", (fence - 1).to_string());
+
+    let stale = put.output().expect("it runs");
+    assert!(!stale.status.success(), "{stale:?}");
+    assert!(String::from_utf8_lossy(&stale.stderr).contains(&fence.to_string()), "{stale:?}");
 }
 
 #[test]
@@ -139,4 +149,94 @@ fn the_siblings_of_a_missing_register_file_are_kept_listed_and_exported() {
         fs::copy(from, state.join(format!("{name}.replaced-1.slot"))).expect("copied");
     }
     assert_eq!(archived(&["--registers", "replaced-1"]), exported_registers());
+}
+
+/// Starts these voters on their state directories of 0.1.4, with a new encryption key.
+fn start_voters_of_0_1_4<const N: usize>(dir: &Path, names: [&str; N]) -> [Agent; N] {
+    let keyring = dir.join("keyring");
+    assert!(bruit().args(["keygen", "--add"]).arg(&keyring).output().expect("it runs").status.success());
+    let args = ["--cluster", "fixture", "--voters", "a,b,c", "--keyring", keyring.to_str().expect("UTF-8")];
+    let settings = format!("{SHORT_LEASE}[registers]\ntrust_disk = true\n");
+
+    let mut seed: Option<String> = None;
+    names.map(|name| {
+        copy_state_to(&dir.join(name), "79abdd6", &format!("state-{name}"));
+        // The stored addresses have fixed ports, which another process on this host may use.
+        fs::remove_file(dir.join(name).join("members.slot")).expect("removed");
+
+        let agent = Agent::start_with(dir, name, seed.as_deref().as_slice(), &args, &settings);
+        seed.get_or_insert_with(|| agent.addr.clone());
+        agent
+    })
+}
+
+fn output_of_0_1_4(file: &str) -> Vec<u8> {
+    fs::read(fixture("79abdd6").join(file)).expect("read")
+}
+
+#[test]
+fn any_two_voters_of_0_1_4_restore_the_registers_the_fences_and_the_kv_store() {
+    for names in [["a", "b"], ["b", "c"], ["c", "a"]] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [_first, agent] = &start_voters_of_0_1_4(dir.path(), names);
+
+        let registers = output_once_serving(agent, &["register", "export"]);
+        assert_eq!(registers, output_of_0_1_4("register-export.jsonl"), "{names:?}");
+        assert_eq!(output_once_serving(agent, &["kv", "export"]), output_of_0_1_4("kv-export.jsonl"));
+        for store in ["register", "kv"] {
+            assert!(!agent.cli(&[store, "get", "gone"]).status.success(), "{store} on {names:?}");
+        }
+        assert_job_is_fenced_at(agent, 1_798_611_383_323_983_873);
+    }
+}
+
+/// Returns whether `current` has every field of `released`, with the same type. One element of an array
+/// must have the fields of each released element.
+fn has_fields_of(current: &Value, released: &Value) -> bool {
+    match (current, released) {
+        (Value::Object(current), Value::Object(released)) => released.iter().all(|(name, released)| {
+            current.get(name).is_some_and(|current| has_fields_of(current, released))
+        }),
+        (Value::Array(current), Value::Array(released)) => {
+            released.iter().all(|released| current.iter().any(|current| has_fields_of(current, released)))
+        }
+        // Whether an optional field has a value depends on the moment.
+        _ => released.is_null() || std::mem::discriminant(current) == std::mem::discriminant(released),
+    }
+}
+
+#[test]
+fn json_output_has_every_field_of_0_1_4() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [_a, _b, c] = &start_voters_of_0_1_4(dir.path(), ["a", "b", "c"]);
+
+    for (file, command) in [
+        ("register-get", "register get cursor"),
+        ("register-put", "register put new value"),
+        ("register-status", "register status"),
+        ("health", "health"),
+        ("info", "info"),
+        ("leader", "leader"),
+        ("locks", "locks"),
+        ("members", "members"),
+        ("roster-show", "roster show"),
+        ("status", "status"),
+    ] {
+        let released = serde_json::from_slice(&output_of_0_1_4(&format!("{file}.json"))).expect("JSON");
+        let args: Vec<_> = command.split(' ').chain(["--json"]).collect();
+        wait_until(&format!("`bruit {command}` has the fields of {released}"), || {
+            let current = serde_json::from_slice(&c.cli(&args).stdout).ok()?;
+            has_fields_of(&current, &released).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_sole_voter_of_0_1_4_keeps_its_data() {
+    let dir = copy_state("79abdd6", "state-sole", "s");
+    let voter = Agent::start_with(dir.path(), "s", &[], &["--cluster", "sole", "--voters", "s"], SHORT_LEASE);
+
+    for store in ["register", "kv"] {
+        assert_eq!(output_once_serving(&voter, &[store, "get", "only"]).trim_ascii(), b"here", "{store}");
+    }
 }
