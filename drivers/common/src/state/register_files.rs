@@ -9,20 +9,31 @@ use super::file::{self, SpaceBudget};
 use super::{StateDir, StateError, io_error};
 
 impl StateDir {
-    /// Durably keeps all register files under the first free tag, and returns that tag. The files must not be
-    /// modified in place afterwards, because the copies may be hard links.
-    pub(super) fn keep_registers(&self, tag_of: fn(u32) -> String) -> Result<String, StateError> {
-        let mut number = 1;
+    /// Returns the number at which the search for a free tag starts. Reads no file.
+    ///
+    /// That is the last of the consecutive tags in use, because a crash may have left its copy incomplete.
+    pub(super) fn last_register_copy(&self, tag_of: fn(u32) -> String) -> u32 {
+        let is_used =
+            |number: &u32| self.register_paths(&tag_of(*number)).iter().any(|(_, kept)| self.fs.exists(kept));
+        (1..).take_while(is_used).last().unwrap_or(1)
+    }
+
+    /// Durably keeps all register files under the first free tag from `number` on, and returns its number.
+    /// The files must not be modified in place afterwards, because the copies may be hard links.
+    pub(super) fn keep_registers(
+        &self,
+        tag_of: fn(u32) -> String,
+        mut number: u32,
+    ) -> Result<u32, StateError> {
         while !self.can_keep_registers_as(&tag_of(number))? {
             number += 1;
         }
 
-        let tag = tag_of(number);
-        for (from, to) in self.register_paths(&tag) {
+        for (from, to) in self.register_paths(&tag_of(number)) {
             file::link_or_copy(&*self.fs, &from, &to).map_err(|source| io_error("write", &to, source))?;
         }
         self.flush()?;
-        Ok(tag)
+        Ok(number)
     }
 
     /// Returns whether a tag is unused, or has only the current files. A retry thus adds no further copy.
@@ -39,6 +50,11 @@ impl StateDir {
 
     fn register_paths(&self, tag: &str) -> [(PathBuf, PathBuf); 3] {
         REGISTER_FILES.map(|name| (self.path.join(name), tagged_path(&self.path, name, tag)))
+    }
+
+    /// Returns whether none of the register files exists.
+    pub(super) fn has_no_register_file(&self) -> bool {
+        !REGISTER_FILES.iter().any(|name| self.fs.exists(&self.path.join(name)))
     }
 
     /// Writes the log to its slot's file, and then removes the WAL. It always writes a new file, because an

@@ -116,7 +116,8 @@ impl Repair {
     /// Performs the remaining steps. If a crash interrupts them, the next start finds the fault or its mark.
     pub(super) fn apply(&mut self, dir: &StateDir) -> Result<(), StateError> {
         if !self.faults.is_empty() && self.kept_as.is_none() {
-            self.kept_as = Some(dir.keep_registers(damaged_tag)?);
+            let number = dir.keep_registers(damaged_tag, dir.last_register_copy(damaged_tag))?;
+            self.kept_as = Some(damaged_tag(number));
         }
         if let Some(log) = &self.log {
             dir.write_log_without_wal(log)?;

@@ -28,7 +28,7 @@ enum Location {
 }
 
 /// The writer of both register slots.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RegisterWriter {
     /// The rest of the repair that began at startup.
     repair: Repair,
@@ -36,11 +36,19 @@ pub(crate) struct RegisterWriter {
     log: Option<Vec<u8>>,
     location: Location,
     needs_backup: bool,
+    /// The first number to try for a backup. Commits wait for a backup, so it must skip the earlier ones.
+    backup_number: u32,
 }
 
 impl RegisterWriter {
     pub(crate) fn new(dir: &mut StateDir) -> Self {
-        Self { repair: std::mem::take(&mut dir.register_repair), ..Self::default() }
+        Self {
+            repair: std::mem::take(&mut dir.register_repair),
+            log: None,
+            location: Location::Unknown,
+            needs_backup: false,
+            backup_number: dir.last_register_copy(replaced_tag),
+        }
     }
 
     /// Keeps the current files as `registers[-log].replaced-N.slot`. Writes fail until that has succeeded.
@@ -53,13 +61,20 @@ impl RegisterWriter {
         self.repair.apply(dir)?;
         if self.needs_backup {
             self.checkpoint(dir)?;
-            dir.keep_registers(replaced_tag)?;
+            self.backup_number = dir.keep_registers(replaced_tag, self.backup_number)? + 1;
             self.needs_backup = false;
         }
 
         if slot == Slot::RegistersLog {
             return self.write_log(dir, content);
         }
+
+        // A voter that is added during a term writes a snapshot first. An empty log precedes it, so that a
+        // snapshot without a log always shows a loss. The node treats an empty log like a missing one.
+        if self.log.is_none() && dir.has_no_register_file() {
+            dir.write_log_without_wal(&[])?;
+        }
+
         match dir.write(slot, content) {
             // The next log write waits for this snapshot, so nothing else would free the WAL's space.
             Err(error) if error.is_full_disk() && self.checkpoint(dir).is_ok() => dir.write(slot, content),

@@ -353,3 +353,81 @@ fn a_failed_write_leaves_only_the_old_file() {
     assert!(!dir.fs.exists(Path::new("life.new")));
     assert_eq!(dir.restore().expect("readable"), restored.slots);
 }
+
+/// Writes a snapshot and then the first log, like a voter that is added during a term.
+fn join_during_a_term(path: &Path, crash_at: Option<usize>) -> Workload {
+    let mut workload = Workload { log: DISK_ID.to_vec(), ..Workload::default() };
+    workload.log.resize(ENTRIES_AT, 0);
+    workload.disk.state().crash_at = crash_at;
+
+    if let Some(mut process) = workload.start(path, CLUSTER)
+        && workload.write(&mut process, Slot::Registers, b"table".to_vec()).is_some()
+    {
+        workload.commit(&mut process, 1);
+    }
+    workload
+}
+
+#[test]
+fn a_crash_between_the_first_snapshot_and_the_first_log_is_no_damage() {
+    let temp = tempfile::tempdir().expect("a directory for the lock");
+    let mut rng = Rng(0);
+    let operations = join_during_a_term(temp.path(), None).disk.state().operations;
+
+    for crash_at in (0..=operations).flat_map(|at| [at; 8]) {
+        let workload = join_during_a_term(temp.path(), Some(crash_at));
+        let disk = FakeDisk::with(workload.disk.state().after_power_loss(&mut rng));
+        let (dir, restored) = start(&disk, temp.path(), CLUSTER).expect("it starts");
+        assert!(restored.damaged.is_empty() && !dir.has_damaged_registers(), "{crash_at}: {restored:?}");
+
+        // The node treats an empty slot as missing, and then draws a new disk id.
+        let log = restored.slots.iter().find(|(slot, log)| *slot == Slot::RegistersLog && !log.is_empty());
+        assert!(workload.allows(Slot::RegistersLog, log.map(|(_, log)| log)), "{crash_at}");
+    }
+}
+
+#[test]
+fn a_deleted_log_is_reported_even_after_a_further_snapshot() {
+    let temp = tempfile::tempdir().expect("a directory for the lock");
+    let mut files = join_during_a_term(temp.path(), None).disk.state().after_power_loss(&mut Rng(0));
+    files.remove(Slot::RegistersLog.file_name());
+    let disk = FakeDisk::with(files);
+
+    for _ in 0..2 {
+        let (mut dir, restored) = start(&disk, temp.path(), CLUSTER).expect("it starts");
+        assert!(matches!(restored.damaged[..], [Trouble::Damaged { .. }]), "{restored:?}");
+        assert!(restored.slots.iter().all(|(slot, _)| *slot != Slot::RegistersLog));
+        RegisterWriter::new(&mut dir).write(&dir, Slot::Registers, b"snapshot").expect("written");
+    }
+}
+
+#[test]
+fn earlier_archives_are_kept_and_add_no_work_to_a_backup() {
+    let temp = tempfile::tempdir().expect("a directory for the lock");
+    let cost_after = |archives: u32| {
+        let mut files = join_during_a_term(temp.path(), None).disk.state().after_power_loss(&mut Rng(0));
+        let archive = |number: u32| (format!("registers.replaced-{number}.slot"), number.to_string().into());
+        files.extend((1..=archives).map(archive));
+        let disk = FakeDisk::with(files);
+        let (mut dir, _) = start(&disk, temp.path(), CLUSTER).expect("it starts");
+        let mut writer = RegisterWriter::new(&mut dir);
+
+        let accesses = || {
+            let state = disk.state();
+            state.operations + state.lookups
+        };
+        let before = accesses();
+        for snapshot in [b"one", b"two"] {
+            writer.back_up_before_next_write();
+            writer.write(&dir, Slot::Registers, snapshot).expect("written");
+        }
+        let cost = accesses() - before;
+
+        let files = disk.state().after_power_loss(&mut Rng(0));
+        assert!((1..=archives).map(archive).all(|(name, bytes)| files[&name] == bytes));
+        assert!(files[&archive(archives + 2).0].windows(3).any(|bytes| bytes == b"one"));
+        cost
+    };
+
+    assert_eq!(cost_after(50), cost_after(1));
+}

@@ -68,6 +68,8 @@ pub(super) struct DiskState {
     unflushed: Vec<NameChange>,
     /// The number of operations so far.
     pub(super) operations: usize,
+    /// The number of checks whether a file exists, which cannot fail and so are no operations.
+    pub(super) lookups: usize,
     /// The operations that fail, and their error.
     pub(super) failure: Option<(Range<usize>, io::ErrorKind)>,
     /// The first operation that the host does not perform.
@@ -145,7 +147,9 @@ impl FakeDisk {
 
 impl FileSystem for FakeDisk {
     fn exists(&self, path: &Path) -> bool {
-        self.state().inode(path).is_ok()
+        let mut state = self.state();
+        state.lookups += 1;
+        state.inode(path).is_ok()
     }
 
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
