@@ -118,8 +118,26 @@ impl Table {
         let latest = self.rows.iter().max_by_key(|(_, row)| row.version);
         let lacks_latest = latest.is_some_and(|(key, _)| !next.rows.contains_key(key));
 
+        let is_longer = next.stamp.index < self.stamp.index && !self.is_contained_in(next);
         next.stamp.ballot != self.stamp.ballot
-            && (next.stamp.index < self.stamp.index || lacks_latest || self.rows.iter().any(is_set_back))
+            && (is_longer || lacks_latest || self.rows.iter().any(is_set_back))
+    }
+
+    /// Returns whether `next` has every value, deletion and fence of this copy. The entries that only this
+    /// copy has then contain nothing of a client, but for example the admission of a voter.
+    fn is_contained_in(&self, next: &Self) -> bool {
+        let has_row = |(key, row): (&String, &Register)| next.rows.get(key) == Some(row);
+        let is_deleted_here = |(key, row): (&String, &Register)| {
+            row.version <= self.stamp.version() && !self.rows.contains_key(key)
+        };
+        let has_fence = |(lock, fence): (&u64, &StoredFence)| {
+            next.fences.get(lock).is_some_and(|kept| kept.token >= fence.token)
+        };
+
+        self.rows.iter().all(has_row)
+            && !next.rows.iter().any(is_deleted_here)
+            && self.fences.range(..Fence::TABLE_ID).all(has_fence)
+            && self.evicted_token <= next.evicted_token
     }
 
     pub(super) fn apply(&mut self, entry: Entry) {
@@ -248,4 +266,46 @@ pub(super) fn decode_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
         entries.push(Entry::read(&mut reader).filter(Entry::is_valid)?);
     }
     Some(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::registers::message::Ballot;
+
+    impl Table {
+        /// Returns this table after one entry for each change, all in the term `round`.
+        fn after(&self, round: u64, changes: &[Change]) -> Self {
+            let mut table = self.clone();
+            for change in changes {
+                let stamp = Stamp { era: 0, ballot: Ballot { round, boot: 1 }, index: table.stamp.index + 1 };
+                table.apply(Entry { previous: table.stamp, stamp, changes: vec![change.clone()] });
+            }
+            table
+        }
+    }
+
+    /// A change that no client has requested, such as the admission of a voter.
+    const INTERNAL: Change = Change::Origin(0);
+
+    fn put(key: &str) -> Change {
+        Change::Row { key: key.into(), value: Some(Vec::new()) }
+    }
+
+    fn delete(key: &str) -> Change {
+        Change::Row { key: key.into(), value: None }
+    }
+
+    #[test]
+    fn a_longer_log_counts_only_if_it_has_a_change_of_a_client() {
+        let common = Table::default().after(1, &[put("old"), put("latest")]);
+        let next = common.after(2, &[put("other")]);
+        let copy_with = |change| common.after(1, &[change, INTERNAL]);
+
+        assert!(!copy_with(INTERNAL).has_changes_beyond(&next));
+        let fence = Change::Fence(Fence { lock: 7, token: LOCK_TOKENS });
+        for change in [put("old"), put("new"), put("other"), delete("old"), fence] {
+            assert!(copy_with(change.clone()).has_changes_beyond(&next), "{change:?}");
+        }
+    }
 }
