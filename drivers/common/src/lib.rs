@@ -50,6 +50,7 @@ mod oneshot;
 pub mod options;
 #[cfg(feature = "overlay")]
 pub mod overlay;
+mod path;
 mod peers;
 mod readers;
 mod register_call;
@@ -88,6 +89,8 @@ pub use metrics::{Metric, Metrics};
 pub use names::split_list;
 pub use names::{BadSeed, RESOLVE_INTERVAL, Seed};
 pub use notices::{DriverNotice, NOTICES_BYTES_MAX, NOTICES_MAX, NoticeSender, Notices, RecvError, notices};
+#[doc(hidden)]
+pub use path::anchored;
 pub use readers::Readers;
 pub use register_call::RegisterError;
 pub use responses::{QueryEnd, Response, Responses};

@@ -14,6 +14,7 @@ use bruit_core::Time;
 
 use crate::clock::Clock;
 use crate::names::{self, DnsCache, Seed};
+use crate::path::anchored;
 use crate::peers::PeersFile;
 use crate::trouble::Trouble;
 
@@ -104,7 +105,7 @@ impl Sources {
             shared: Arc::clone(&shared),
             clock: Clock::start(),
             names: DnsCache::default(),
-            file: peers_file.map(PeersFile::new),
+            file: peers_file.map(|path| PeersFile::new(anchored(&path))),
             published: Vec::new(),
             is_alone,
             feed,

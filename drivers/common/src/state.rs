@@ -19,6 +19,7 @@ use bruit_core::{NodeId, Slot};
 use crc::{CRC_32_ISCSI, Crc};
 
 use crate::lock::{DirLock, create_private_dir, try_lock};
+use crate::path::anchored;
 use file_system::{FileSystem, Os};
 use register_repair::Repair;
 
@@ -207,14 +208,14 @@ pub struct StateDir {
 
 impl StateDir {
     /// Opens and locks the directory, and creates it if it is missing. Removes temporary files from
-    /// interrupted writes.
+    /// interrupted writes. A relative path is resolved once, against the current working directory.
     ///
     /// # Errors
     ///
     /// Returns [`StateError::Locked`] if another process is using the directory, and [`StateError::Io`] if
     /// I/O fails.
     pub fn open(path: impl Into<PathBuf>, owner: NodeId) -> Result<Self, StateError> {
-        Self::open_on(Arc::new(Os), path.into(), owner)
+        Self::open_on(Arc::new(Os), anchored(&path.into()), owner)
     }
 
     fn open_on(fs: Arc<dyn FileSystem>, path: PathBuf, owner: NodeId) -> Result<Self, StateError> {

@@ -3,7 +3,7 @@
 
 use std::fs::DirBuilder;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -82,6 +82,14 @@ pub(crate) fn check_socket_path_len(path: &Path) -> Result<(), Failure> {
         "--control: socket path too long: {path} is {len} bytes, maximum {PATH_BYTES_MAX}; try a relative \
          path"
     )))
+}
+
+/// Returns the value of `--control` for a job, which may change its working directory. The value stays as it
+/// is if it is a member name, or if the absolute path is too long for a socket.
+pub(crate) fn socket_for_job(control: PathBuf) -> PathBuf {
+    let absolute = bruit_driver::anchored(&control);
+    let is_socket = absolute.metadata().is_ok_and(|file| file.file_type().is_socket());
+    if is_socket && check_socket_path_len(&absolute).is_ok() { absolute } else { control }
 }
 
 /// The sockets in the directory, sorted by name.

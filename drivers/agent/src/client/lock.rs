@@ -49,6 +49,7 @@ use crate::base::duration::millis;
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
 use crate::base::output::{flush_output, print};
+use crate::base::paths;
 use crate::cli::{EXIT_LOCK_REFUSED, LockArgs};
 use crate::protocol::locks::LockRequest;
 pub(crate) use dispatch::run_internal;
@@ -120,6 +121,7 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
     let variables =
         [("BRUIT_LOCK", &*args.name), ("BRUIT_TOKEN", token), (LOCK_TOKENS_VARIABLE, tokens.trim())];
     let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value.into()));
+    let control = control.map(paths::socket_for_job);
     let variables = variables.chain(control.map(|path| ("BRUIT_CONTROL".to_owned(), path.into()))).collect();
     let job = Job { command: args.command.clone(), variables };
 

@@ -11,6 +11,7 @@ use super::error::JournalError;
 use super::record::{EventRecord, Head, RunningHash};
 use super::{CRATE_VERSION, FORMAT, FRAME_HEADER_BYTES, MAGIC, file_name, segments};
 use crate::lock::{DirLock, create_private_dir, private_file, try_lock};
+use crate::path::anchored;
 use crate::state::{self, CRC, SpaceBudget, check_space};
 
 /// The number of bytes after which the writer checks again that the disk has space and the file exists.
@@ -178,6 +179,7 @@ pub(crate) struct PendingJournal {
 
 impl PendingJournal {
     pub(crate) fn new(settings: JournalSettings, boot: Boot, node: &Node, started: Time) -> Self {
+        let settings = JournalSettings { dir: anchored(&settings.dir), ..settings };
         let config: Config = node.config().clone();
         let head = Head { crate_version: CRATE_VERSION.to_owned(), boot, config, started, hash: 0 };
         Self { settings, head, has_gap: false }

@@ -178,7 +178,8 @@ macro_rules! builder_methods {
             self
         }
 
-        /// Persists state across restarts in this directory, which is created if it is missing.
+        /// Persists state across restarts in this directory, which is created if it is missing. A relative
+        /// path is resolved at the start, like those of the journal, the key file and the peers file.
         ///
         /// This also enables `election.durable`, so that fencing tokens keep increasing when voters restart.
         /// To opt out, call `durable_tokens(false)`.

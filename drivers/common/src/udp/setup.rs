@@ -13,6 +13,7 @@ use crate::keyring::{KeyFile, Keys};
 use crate::names::{BadSeed, Seed, look_up};
 use crate::notices::Notices;
 use crate::options::full_bind_address;
+use crate::path::anchored;
 use crate::runtime::{Runtime, Socket, look_up as look_up_in};
 use crate::udp::env_choices::EnvChoices;
 use crate::udp::multicast::Multicast;
@@ -165,7 +166,7 @@ impl Opened {
         let Some(keys) = keys else { return Ok(self) };
         let keyring = keys.read()?;
         self.started.driver.set_keyring(keyring.clone(), &mut Outbox::new());
-        let file = if let Keys::File(path) = keys { Some(KeyFile::new(path)) } else { None };
+        let file = if let Keys::File(path) = keys { Some(KeyFile::new(anchored(&path))) } else { None };
         self.keys = Some((file, keyring));
         Ok(self)
     }
