@@ -31,6 +31,7 @@ pub mod clock;
 mod driver;
 mod entropy;
 mod error;
+mod flaw;
 mod follow;
 #[doc(hidden)]
 pub mod health;

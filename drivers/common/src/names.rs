@@ -13,6 +13,8 @@ use std::{fmt, io};
 
 use bruit_core::Time;
 
+use crate::flaw::{Flaw, is_quote};
+
 /// The interval at which a successfully resolved DNS name is resolved again.
 pub const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -78,7 +80,7 @@ impl FromStr for Seed {
         }
 
         if text.contains(is_quote) {
-            return Err(bad("remove the quotes"));
+            return Err(bad(Flaw::Quotes.remedy()));
         }
         if text.contains("//") {
             return Err(bad("remove the URL scheme and any /"));
@@ -137,11 +139,6 @@ impl FromStr for Seed {
 }
 
 const PORT_ZERO_REASON: &str = "port 0 cannot be reached";
-
-/// Returns whether `c` is a quotation mark, including the typographic forms that editors substitute.
-const fn is_quote(c: char) -> bool {
-    matches!(c, '"' | '\'' | '`' | '«' | '»' | '\u{2018}'..='\u{201f}')
-}
 
 /// Splits a list of seeds at commas, semicolons and spaces, and skips empty items.
 pub fn split_list(text: &str) -> impl Iterator<Item = &str> {

@@ -15,6 +15,11 @@ use crate::keyring::Keys;
 use crate::names::{BadSeed, Seed, split_list};
 use crate::text::shortened;
 
+mod spelling;
+
+pub use crate::flaw::plain_name;
+pub use spelling::{Spelling, trim_variable, voter_list_flaw};
+
 /// The default port. Docker Swarm uses the same port.
 pub const DEFAULT_PORT: u16 = 7_946;
 /// The environment variable with the path of the key file.
@@ -131,6 +136,7 @@ pub fn host_name() -> String {
 
 /// Parses a member id, with or without the prefix `n` that the agent prints.
 pub fn id(text: &str) -> Result<u64, String> {
+    let text = text.trim();
     let number = text.strip_prefix('n').unwrap_or(text).parse().ok();
     number
         .filter(|id| *id > 0)
@@ -139,7 +145,7 @@ pub fn id(text: &str) -> Result<u64, String> {
 
 /// Parses an election priority.
 pub fn priority(text: &str) -> Result<u32, String> {
-    text.parse().map_err(|_| {
+    text.trim().parse().map_err(|_| {
         "a priority must be a non-negative integer, such as 10; the highest priority wins".to_owned()
     })
 }

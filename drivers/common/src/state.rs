@@ -368,6 +368,13 @@ pub(crate) fn exists_in(dir: &Path) -> bool {
     Slot::ALL.iter().any(|slot| dir.join(slot.file_name()).exists())
 }
 
+/// Returns whether a directory contains a roster, or an archived one that a start in `cluster` restores.
+pub(crate) fn has_roster_in(dir: &Path, cluster: &str) -> bool {
+    let archived =
+        archive_names::archive_path(dir, Slot::Roster, &archive_names::cluster_archive_tag(cluster));
+    dir.join(Slot::Roster.file_name()).exists() || archived.exists()
+}
+
 fn io_error(what: &'static str, path: &Path, source: io::Error) -> StateError {
     StateError::Io { what, path: path.to_owned(), source }
 }

@@ -116,6 +116,8 @@ impl Builder {
     /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name
     /// for longer than `membership.name_wait`.
     pub async fn connect(self) -> Result<Bruit, StartError> {
+        self.setup.check_voters(self.voters.as_deref())?;
+
         let seeds = self.setup.contacts();
         let (bruit, _) = match self.setup.bind_address() {
             Some(addr) => self.start(addr).await?,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 
+use bruit_driver::options::plain_name;
 use bruit_udp::core::NodeId;
 use bruit_udp::core::limits::NAME_BYTES_MAX;
 use bruit_udp::core::quorum::{Roster, Rule, Seat};
@@ -212,27 +213,12 @@ fn parse_name_list(text: &str) -> Option<Result<Vec<String>, String>> {
     let names = names.filter(|(_, name)| !name.trim_matches(['"', '\'']).is_empty());
     Some(
         names
-            .map(|(line, name)| parse_plain_name(name).map_err(|error| format!("line {line}: {error}")))
+            .map(|(line, name)| {
+                plain_name(name)
+                    .map_err(|error| format!("line {line}: {error}, or write nodes.\"NAME\".voter = true"))
+            })
             .collect(),
     )
-}
-
-/// Parses one name in a plain list. Most punctuation is rejected, so that a file in another format cannot
-/// produce voters that do not exist.
-fn parse_plain_name(text: &str) -> Result<String, String> {
-    let name = text.trim_matches(['"', '\'']);
-    let is_plain = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
-    let Some(invalid) = name.chars().find(|c| !is_plain(*c)) else { return Ok(name.to_owned()) };
-
-    let advice = match invalid {
-        ' ' if name.starts_with("- ") => "remove the leading '-'".to_owned(),
-        c if c.is_whitespace() || c == ';' => "separate names with commas".to_owned(),
-        ':' => "remove the ':' and everything after it".to_owned(),
-        c => format!("remove the {c:?}"),
-    };
-    Err(format!(
-        "{name:?} is not valid in a plain list of names: {advice}, or write nodes.\"NAME\".voter = true"
-    ))
 }
 
 /// Formats a TOML error, with a hint if a name needs quotes.

@@ -4,7 +4,7 @@
 
 use std::error::Error as _;
 
-use bruit_driver::options::{split_pairs, switch};
+use bruit_driver::options::{split_pairs, switch, trim_variable};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, CommandFactory, ValueHint};
 use toml::de::{DeArray, DeTable, DeValue};
@@ -131,6 +131,7 @@ impl AgentOption {
             return Ok(Some(vec![switch(text).map_err(with_variable)?.to_string()]));
         }
 
+        let text = trim_variable(&self.variable(), text);
         let values = if self.is_comma_separated() { split_pairs(text) } else { vec![text.to_owned()] };
         let mut parser = Cli::command();
         for value in &values {

@@ -2,15 +2,17 @@
 //! which override the `--config` file.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
 
+use bruit_driver::options::Spelling;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
 use crate::base::failure::Failure;
 use crate::cli::Cli;
 
-use super::file::ConfigFile;
+use super::file::{ConfigFile, FileOption};
 use super::options::{AgentOption, options_of};
 
 /// The environment variables for encryption keys. This module skips them, because `key_source` reads them and
@@ -38,6 +40,7 @@ pub(crate) struct ResolvedOptions {
     pub(crate) file: Option<ConfigFile>,
     /// The values of each option by its long name.
     pub(super) values: BTreeMap<String, (Vec<String>, Source)>,
+    pub(crate) spelling: Spelling,
 }
 
 /// An error in parsing or resolving the command line.
@@ -75,27 +78,53 @@ pub(crate) fn read(
         return Ok((cli, ResolvedOptions::default()));
     };
 
-    let config = flags.get_one::<std::path::PathBuf>("config").cloned();
-    let config = config.or_else(|| variables("BRUIT_CONFIG").filter(|path| !path.is_empty()).map(Into::into));
-    let file = config.as_deref().map(ConfigFile::read).transpose()?;
+    let file = read_file(flags, variables)?;
 
     // Values from other sources become additional arguments, so that clap parses all values in the same way.
     let mut all_args = args;
     let mut values = BTreeMap::new();
+    let mut spelling = Spelling::default();
     for option in options_of(name) {
         if name == "estimate" && !ESTIMATE_OPTIONS.contains(&option.name()) {
             continue;
         }
         if flags.value_source(option.id()) == Some(ValueSource::CommandLine) {
+            let raw: Vec<OsString> =
+                flags.get_raw(option.id()).into_iter().flatten().map(Into::into).collect();
+            check_spelling(&mut spelling, &option, &format!("--{}", option.name()), &raw)?;
             values.insert(option.name().to_owned(), (flag_values(flags, &option), Source::Flag));
-        } else if let Some((fallback, source)) = fallback_value(&option, file.as_ref(), variables)? {
+        } else if let Some((fallback, source)) =
+            fallback_value(&option, file.as_ref(), variables, &mut spelling)?
+        {
             all_args.extend(option.to_args(&fallback).into_iter().map(OsString::from));
             values.insert(option.name().to_owned(), (fallback, source));
         }
     }
 
     let cli = Cli::from_arg_matches(&Cli::command().try_get_matches_from(all_args)?)?;
-    Ok((cli, ResolvedOptions { file, values }))
+    Ok((cli, ResolvedOptions { file, values, spelling }))
+}
+
+/// Reads the configuration file, if a flag or a variable names one.
+fn read_file(flags: &ArgMatches, variables: Variables<'_>) -> Result<Option<ConfigFile>, Failure> {
+    const VARIABLE: &str = "BRUIT_CONFIG";
+    let flag = flags.get_one::<PathBuf>("config").map(|path| ("--config", path.clone()));
+    let variable = || variables(VARIABLE).filter(|path| !path.is_empty()).map(|path| (VARIABLE, path.into()));
+    let Some((source, path)) = flag.or_else(variable) else { return Ok(None) };
+
+    // A warning is recorded later, together with those of the other options.
+    Spelling::default().check(VARIABLE, source, &path).map_err(Failure::Usage)?;
+    ConfigFile::read(&path).map(Some)
+}
+
+/// Checks the values of an option. The items of a list are checked together, because they form one value.
+fn check_spelling(
+    spelling: &mut Spelling,
+    option: &AgentOption,
+    source: &str,
+    values: &[OsString],
+) -> Result<(), Failure> {
+    spelling.check(&option.variable(), source, values.join(OsStr::new(","))).map_err(Failure::Usage)
 }
 
 /// Looks up an option in the environment, and then in the configuration file.
@@ -103,21 +132,31 @@ fn fallback_value(
     option: &AgentOption,
     file: Option<&ConfigFile>,
     variables: Variables<'_>,
+    spelling: &mut Spelling,
 ) -> Result<Option<(Vec<String>, Source)>, Failure> {
+    let variable = option.variable();
+    let text = variables(&variable);
+    if let Some(text) = text.as_ref().filter(|text| !text.to_string_lossy().trim().is_empty()) {
+        spelling.check(&variable, &variable, text).map_err(Failure::Usage)?;
+    }
+
     if option.name() == "keyring" && KEY_VARIABLES.iter().any(|name| variables(name).is_some()) {
         return Ok(None);
     }
 
-    if let Some(text) = variables(&option.variable()) {
+    if let Some(text) = text {
         let text = text.into_string();
-        let text = text.map_err(|_| Failure::Usage(format!("{} is not valid UTF-8", option.variable())))?;
+        let text = text.map_err(|_| Failure::Usage(format!("{variable} is not valid UTF-8")))?;
         if let Some(values) = option.parse_variable(&text).map_err(Failure::Usage)? {
             return Ok(Some((values, Source::Variable)));
         }
     }
 
-    let file_option = file.and_then(|file| file.options.get(option.name()));
-    Ok(file_option.map(|file_option| (file_option.values.clone(), Source::File(file_option.line))))
+    let Some(file) = file else { return Ok(None) };
+    let Some(FileOption { values, line }) = file.options.get(option.name()) else { return Ok(None) };
+    let source = format!("{}: line {line}: {}", file.path.display(), option.name());
+    check_spelling(spelling, option, &source, &values.iter().map(OsString::from).collect::<Vec<_>>())?;
+    Ok(Some((values.clone(), Source::File(*line))))
 }
 
 fn flag_values(flags: &ArgMatches, option: &AgentOption) -> Vec<String> {

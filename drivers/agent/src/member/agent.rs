@@ -202,9 +202,10 @@ fn start(
     tags: &Tags,
     keys: Option<(Keys, String)>,
 ) -> Result<(Bruit, Notices), Failure> {
-    let StartupPlan { config, extended, bind, multicast, identity, voters, .. } = plan.clone();
+    let StartupPlan { config, extended, bind, multicast, identity, voters, spelling, .. } = plan.clone();
     let mut builder = Builder::new(&identity.name, config)
         .extended_config(extended)
+        .spelling(spelling)
         .zone(shortened(&args.zone, ZONE_BYTES_MAX))
         .meta(args.meta.as_bytes())
         .gso(!args.no_gso);
@@ -332,8 +333,8 @@ fn log_startup_notes(
             format!("the environment variable {name} has no effect: it matches no option"),
         );
     }
-    if let Some(tags_warning) = tags_warning {
-        log_line(Level::WARN, "trouble", tags_warning);
+    for warning in plan.spelling.warnings.iter().cloned().chain(tags_warning) {
+        log_line(Level::WARN, "trouble", warning);
     }
     if !args.join.is_empty() && plan.seeds.is_empty() {
         let text = "--join is empty: this member contacts no seeds, and starts a new cluster unless another \

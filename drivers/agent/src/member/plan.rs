@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use bruit_driver::{options, split_list};
+use bruit_driver::options::{self, Spelling};
+use bruit_driver::split_list;
 use bruit_udp::Interface;
 use bruit_udp::core::broadcast::FirstPhase;
 use bruit_udp::core::{Config, ElectionMode, ExtendedConfig};
@@ -33,6 +34,7 @@ pub(crate) struct StartupPlan {
     pub(crate) preset: String,
     /// The voter names, which must be the same on all agents.
     pub(crate) voters: Vec<String>,
+    pub(crate) spelling: Spelling,
 }
 
 impl StartupPlan {
@@ -68,7 +70,14 @@ impl StartupPlan {
         if args.priority.is_some() && config.election.mode == ElectionMode::Off {
             return Err(Failure::Usage("--priority needs --elect or --voters".to_owned()));
         }
-        Ok(Self { config, extended, bind, multicast, identity, seeds, preset, voters })
+
+        let spelling = options.spelling.clone();
+        if seeds.is_empty() && multicast.is_none() && args.peers_file.is_none() {
+            spelling
+                .check_lone_start(&voters, &config.cluster, args.state.as_deref())
+                .map_err(Failure::Usage)?;
+        }
+        Ok(Self { config, extended, bind, multicast, identity, seeds, preset, voters, spelling })
     }
 }
 

@@ -52,7 +52,7 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     let mut settings = config::effective_settings(&options, &plan.preset, &plan.config, &plan.extended, &[]);
     settings.retain(|setting| !setting.default);
     if json {
-        print(json!({ "valid": true, "settings": settings }));
+        print(json!({ "valid": true, "settings": settings, "warnings": plan.spelling.warnings }));
         return Ok(());
     }
 
@@ -66,6 +66,9 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in variables.filter(|name| bruit_driver::options::is_unknown_variable(name)) {
         print(format_args!("# the environment variable {name} has no effect: it matches no option"));
+    }
+    for warning in &plan.spelling.warnings {
+        print(format_args!("# {warning}"));
     }
     print_raw(&config::text(&settings));
     Ok(())

@@ -188,7 +188,8 @@ fn text_log_lines_have_a_timestamp_and_an_escaped_agent_name() {
     for line in printed.lines() {
         let (time, rest) = line.split_once(' ').expect("a time");
         assert!(time.len() == 24 && time.ends_with('Z') && time.as_bytes()[10] == b'T', "{line}");
-        assert!(rest.starts_with(&format!("info  {escaped}")), "{line}");
+        let level = if line.contains("--name: ") { "warn" } else { "info" };
+        assert!(rest.starts_with(&format!("{level}  {escaped}")), "{line}");
     }
 }
 

@@ -31,7 +31,8 @@ fn oversized_input_gets_a_short_refusal() {
 #[test]
 fn escaping_of_output_preserves_unicode_combining_marks() {
     let dir = tempfile::tempdir().expect("a directory");
-    let a = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "मुंबई,\u{1b}[31m"]);
+    let (_socket, seed) = crate::support::silent_socket();
+    let a = Agent::start_with_args(dir.path(), "a", &[&seed], &["--voters", "मुंबई,\u{1b}[31m"]);
     let status = a.cli_ok(&["status"]);
     assert!(status.contains("मुंबई, \\u{1b}[31m"), "{status}");
     let refusal = String::from_utf8(a.cli(&["get", "मुंबई\u{1b}"]).stderr).expect("valid UTF-8");

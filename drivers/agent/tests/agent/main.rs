@@ -26,6 +26,7 @@ mod rotation;
 mod service;
 mod shards;
 mod signals;
+mod spelling;
 mod store;
 #[cfg(target_os = "linux")]
 mod supervisor;

@@ -27,6 +27,17 @@ impl Driver {
         }
     }
 
+    /// Works like [`name_voters`](Self::name_voters), but this member never creates the first roster.
+    #[cfg(feature = "udp")]
+    pub(crate) fn await_roster_of(&mut self, names: Vec<String>) {
+        // Only a member that is in its own list creates a roster. The rest of the list still makes lock
+        // requests wait for a roster, instead of failing.
+        let has_roster = self.node().quorum().roster().is_some();
+        let is_kept = |name: &&String| has_roster || bruit_core::NodeId::from_name(name) != self.node().id();
+        self.name_voters(names.iter().filter(is_kept).cloned().collect());
+        self.monitoring.voters = names;
+    }
+
     /// Records that DNS names or the peers file are being resolved for the first time. A node that joins
     /// waits for [`peers_are_found`](Self::peers_are_found). See [`Discovery`].
     pub const fn look_for_peers(&mut self) {

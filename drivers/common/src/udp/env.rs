@@ -16,7 +16,9 @@ use crate::error::{StartError, with_sources};
 use crate::journal::JournalSettings;
 use crate::keyring::Keys;
 use crate::names::split_list;
-use crate::options::{self, AGENT_VARIABLES, DEV_NAME, FILE_VARIABLE, MEMBER_VARIABLES, TEXT_VARIABLE};
+use crate::options::{
+    self, AGENT_VARIABLES, DEV_NAME, FILE_VARIABLE, MEMBER_VARIABLES, Spelling, TEXT_VARIABLE,
+};
 use crate::runtime::Runtime;
 use crate::state::StateDir;
 use crate::text::shortened;
@@ -87,21 +89,34 @@ impl EnvSetup {
         for name in names.filter(|name| options::is_unknown_variable(name)) {
             tracing::warn!(target: "bruit::driver", "the environment variable {name} has no effect: it matches no option");
         }
-        Self::of(defaults, &|name| std::env::var_os(name))
+
+        let env = Self::of(defaults, &|name| std::env::var_os(name))?;
+        for warning in &env.setup.env.spelling.warnings {
+            tracing::warn!(target: "bruit::driver", "{warning}");
+        }
+        Ok(env)
     }
 
     fn of(defaults: BTreeMap<String, String>, lookup: Lookup<'_>) -> Result<Self, StartError> {
         let mut variables = Variables { lookup, defaults };
         variables.reject_unsupported()?;
+
+        // `BRUIT_DEV` decides which defaults apply, so it is checked before the others.
+        let mut spelling = Spelling::default();
+        variables.check_spelling("BRUIT_DEV", &mut spelling)?;
         let is_dev = variables.switch("BRUIT_DEV")?;
         if is_dev {
             variables.use_dev_defaults()?;
+        }
+        for name in MEMBER_VARIABLES {
+            variables.check_spelling(name, &mut spelling)?;
         }
 
         let mut setup = identity(&variables, config(&variables)?, is_dev)?;
         read_network(&variables, &mut setup)?;
         setup.settings.journal = variables.text("BRUIT_JOURNAL")?.map(JournalSettings::new);
         setup.env.confirm_roster = variables.switch("BRUIT_CONFIRM_ROSTER")?;
+        setup.env.spelling = spelling;
 
         let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());
         let voters = if is_dev { Some(vec![setup.settings.name.clone()]) } else { voters };
@@ -113,6 +128,30 @@ impl EnvSetup {
 }
 
 impl NodeSetup {
+    /// Records the flaws in the options that the caller has read itself.
+    #[doc(hidden)]
+    pub fn set_spelling(&mut self, spelling: Spelling) {
+        self.env.spelling = spelling;
+    }
+
+    /// Checks that `connect` does not start a new cluster with a flawed list of voters.
+    ///
+    /// # Errors
+    /// The list is flawed, and the member has neither a stored roster nor a way to find other members.
+    #[doc(hidden)]
+    pub fn check_voters(&self, voters: Option<&[String]>) -> Result<(), StartError> {
+        if !self.contacts().is_empty() || self.peers_file.is_some() {
+            return Ok(());
+        }
+
+        let cluster = &self.settings.config.cluster;
+        let state = self.settings.state_dir.as_deref();
+        self.env
+            .spelling
+            .check_lone_start(voters.unwrap_or_default(), cluster, state)
+            .map_err(StartError::Variable)
+    }
+
     /// Applies the environment's choices to the final settings.
     pub(super) fn apply_env_choices(&mut self) -> Result<(), StartError> {
         let settings = &mut self.settings;
@@ -179,6 +218,14 @@ impl Variables<'_> {
         Ok(self.parse(name, options::switch)?.unwrap_or(false))
     }
 
+    fn check_spelling(&self, name: &str, spelling: &mut Spelling) -> Result<(), StartError> {
+        let value = match name {
+            FILE_VARIABLE => self.key_variables()[0].take(),
+            _ => self.text(name)?.map(OsString::from),
+        };
+        value.map_or(Ok(()), |value| spelling.check(name, name, value).map_err(StartError::Variable))
+    }
+
     fn reject_unsupported(&self) -> Result<(), StartError> {
         if let Some(name) = self.defaults.keys().find(|name| !MEMBER_VARIABLES.contains(&name.as_str())) {
             return Err(invalid(
@@ -211,14 +258,18 @@ impl Variables<'_> {
         Ok(())
     }
 
-    /// Returns the keys. Here an empty variable is an error, so that a missing secret disables no encryption.
-    fn keys(&self) -> Result<Option<Keys>, StartError> {
+    /// Returns the key file and the text of the keys. Either variable overrides both defaults.
+    fn key_variables(&self) -> [Option<OsString>; 2] {
         let names = [FILE_VARIABLE, TEXT_VARIABLE];
-        let [file, text] = match names.map(self.lookup) {
+        match names.map(self.lookup) {
             [None, None] => names.map(|name| self.defaults.get(name).map(OsString::from)),
             given => given,
-        };
+        }
+    }
 
+    /// Returns the keys. Here an empty variable is an error, so that a missing secret disables no encryption.
+    fn keys(&self) -> Result<Option<Keys>, StartError> {
+        let [file, text] = self.key_variables();
         let selected = options::select_keys(None, file, text).map_err(StartError::Variable)?;
         let Some((keys, _)) = selected else { return Ok(None) };
         keys.read().map_err(|error| invalid(FILE_VARIABLE, with_sources(&error)))?;
@@ -251,7 +302,7 @@ fn identity(variables: &Variables<'_>, config: Config, is_dev: bool) -> Result<N
     let env = EnvChoices {
         derives_name: name.is_none(),
         dev_cluster: is_dev.then(|| config.cluster.clone()),
-        confirm_roster: false,
+        ..EnvChoices::default()
     };
 
     let mut setup = NodeSetup { bind, env, ..Setup::new(name.unwrap_or_default(), config).into() };
@@ -329,7 +380,8 @@ macro_rules! env_methods {
         /// # Errors
         ///
         /// Fails if a variable is invalid, if the key file is unusable, or if only the agent supports a
-        /// variable that is set, such as `BRUIT_CONFIG` or `BRUIT_HTTP`.
+        /// variable that is set, such as `BRUIT_CONFIG` or `BRUIT_HTTP`. A path with quotes, a comment or a
+        /// control character is invalid unless it exists. Such a voter list never creates the first roster.
         #[doc(alias = "environment")]
         pub fn from_env() -> Result<Self, $crate::StartError> {
             Self::from_env_or([("", ""); 0])
@@ -351,6 +403,13 @@ macro_rules! env_methods {
 
             let unset = Self::new("", setup.settings.config.clone());
             Ok($finish(Self { setup, keys, voters, new_cluster, gso, ..unset }))
+        }
+
+        /// Passes the flaws that the agent has found in its options.
+        #[doc(hidden)]
+        pub fn spelling(mut self, spelling: $crate::options::Spelling) -> Self {
+            self.setup.set_spelling(spelling);
+            self
         }
 
         /// Changes the settings, for example those of the preset that [`from_env`](Self::from_env) has chosen.
@@ -414,6 +473,9 @@ mod tests {
             ("BRUIT_PRIORITY", "3"),
             ("BRUIT_NO_GSO", "maybe"),
             ("BRUIT_TAG", "role"),
+            ("BRUIT_STATE", "\"/var/lib/bruit\""),
+            ("BRUIT_JOURNAL", "/no/such/journal\r"),
+            ("BRUIT_PEERS_FILE", "~/peers"),
         ];
         for (name, value) in cases {
             let error = read(&[(name, value)], CLUSTER).expect_err(name);
@@ -421,6 +483,18 @@ mod tests {
         }
         assert!(read(&[], &[]).expect_err("no cluster").contains("BRUIT_CLUSTER"));
         assert!(read(CLUSTER, &[("BRUIT_VOTER", "a")]).expect_err("mistyped").starts_with("BRUIT_VOTER:"));
+    }
+
+    #[test]
+    fn a_flawed_voter_list_is_refused_only_if_the_member_starts_a_new_cluster() {
+        let connect = |seeds| {
+            let env = read(&[("BRUIT_VOTERS", "\"a,b,c\""), ("BRUIT_JOIN", seeds)], CLUSTER).expect("valid");
+            assert!(env.setup.env.spelling.warnings[0].starts_with("BRUIT_VOTERS: "));
+            env.setup.check_voters(env.voters.as_deref()).map_err(|error| error.to_string())
+        };
+
+        assert!(connect("").expect_err("a new cluster").starts_with("BRUIT_VOTERS: "));
+        assert_eq!(connect("127.0.0.1:7946"), Ok(()));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::error::StartError;
 use crate::keyring::{KeyFile, Keys};
 use crate::names::{BadSeed, Seed, look_up};
 use crate::notices::Notices;
-use crate::options::full_bind_address;
+use crate::options::{Spelling, full_bind_address};
 use crate::path::anchored;
 use crate::runtime::{Runtime, Socket, look_up as look_up_in};
 use crate::udp::env_choices::EnvChoices;
@@ -130,7 +130,14 @@ impl NodeSetup {
         } else {
             self.settings.start_extended(self.extended, runtime)?
         };
-        Ok(Opened { socket, receivers, started, peers_file: self.peers_file, keys: None })
+        Ok(Opened {
+            socket,
+            receivers,
+            started,
+            peers_file: self.peers_file,
+            keys: None,
+            spelling: self.env.spelling,
+        })
     }
 
     /// Returns the multicast group in `broadcast.first`. Every member must join it to receive broadcasts.
@@ -155,6 +162,7 @@ pub struct Opened {
     peers_file: Option<PathBuf>,
     /// The keys, and the file that they came from.
     keys: Option<(Option<KeyFile>, Keyring)>,
+    spelling: Spelling,
 }
 
 impl Opened {
@@ -174,8 +182,11 @@ impl Opened {
     /// Sets the initial voters. All members must use the same list.
     #[must_use]
     pub fn with_voters(mut self, names: Option<Vec<String>>) -> Self {
-        if let Some(names) = names {
-            self.started.driver.name_voters(names);
+        let driver = &mut self.started.driver;
+        match names {
+            Some(names) if self.spelling.voters_error(&names).is_some() => driver.await_roster_of(names),
+            Some(names) => driver.name_voters(names),
+            None => {}
         }
         self
     }
