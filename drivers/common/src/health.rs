@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use recent::RecentWarnings;
 pub use recent::warning_kind;
 
+use crate::options::voter_list_flaw;
 use crate::text::{harmless, node_label, span};
 
 /// A member warns if another member's wall clock is ahead of the local clock by more than this.
@@ -139,6 +140,12 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
     }
 
     let quorum = node.quorum();
+    if quorum.roster().is_none()
+        && let Some(flaw) = voter_list_flaw(names)
+    {
+        return Some(HealthWarning::new("voters", format!("{NO_VOTERS_YET}: {flaw}")));
+    }
+
     let text = match quorum.first_roster(names) {
         FirstRoster::Waits(missing) => {
             let local_name = node.me().map(|me| me.name.into_owned()).unwrap_or_default();

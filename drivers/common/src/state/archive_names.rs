@@ -8,8 +8,16 @@ use super::file_system::FileSystem;
 use super::{StateError, io_error};
 
 /// The slots (state files) whose content is valid only in the cluster in which it was written.
-pub(super) const CLUSTER_SLOTS: [Slot; 7] =
-    [Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest, Slot::Registers, Slot::RegistersLog];
+pub(super) const CLUSTER_SLOTS: [Slot; 8] = [
+    Slot::Roster,
+    Slot::Map,
+    Slot::Kv,
+    Slot::KvRecent,
+    Slot::KvLatest,
+    Slot::Registers,
+    Slot::RegistersLog,
+    Slot::RegisterUse,
+];
 
 /// The slots of the registers. They survive a change of the generation, because they may be the only copy.
 pub(crate) const REGISTER_SLOTS: [Slot; 2] = [Slot::Registers, Slot::RegistersLog];

@@ -6,21 +6,14 @@ use std::path::PathBuf;
 use bruit_core::Slot;
 use bruit_core::state_file::Damage;
 
-use super::archive_names::{
-    REGISTER_SLOTS, WAL_FILE, archive_path, damaged_tag, read_generations, tagged_path,
-};
+use super::archive_names::{REGISTER_SLOTS, archive_path, damaged_tag, read_generations};
 use super::{StateDir, StateError, wal};
 use crate::trouble::Trouble;
 
 impl StateDir {
-    /// Returns whether this start or an earlier one has found a damaged register file.
+    /// Returns whether this start has found a damaged register file. The node records that in its slots.
     pub(crate) fn has_damaged_registers(&self) -> bool {
-        let is_kept = |name, number| self.fs.exists(&tagged_path(&self.path, name, &damaged_tag(number)));
-        let has_slot = |number: &u32| REGISTER_SLOTS.iter().any(|slot| is_kept(slot.file_name(), *number));
-
-        // A copy with a WAL may come from a mere power loss. Its repair has recorded any loss in the log.
         self.register_repair.has_certain_loss()
-            || (1..).take_while(has_slot).any(|number| !is_kept(WAL_FILE, number))
     }
 
     /// Renames the damaged files, and returns a report for each. A file that cannot be renamed is ignored.
