@@ -551,7 +551,11 @@ impl Subsystems {
     /// Stores and advertises whether the cluster has had registers (rule I7).
     fn publish_register_use(&mut self, cx: &mut Ctx<'_>) {
         let registers = &mut self.upper.get_mut().registers;
-        registers.store_use(cx);
+
+        // A driver may configure an idle node before its disk is ready.
+        if self.membership.members.phase() != Phase::Idle {
+            registers.store_use(cx);
+        }
         if self.membership.members.set_register_use(registers.known_use()) {
             self.membership.members.publish_change(cx);
             self.drain_signals(cx);

@@ -103,9 +103,10 @@ fn wait_until_ready(sim: &mut Sim<Node>) -> Result<(), Violation> {
         return Ok(());
     }
 
-    // Readiness does not protect the registers while a voter runs an older release, so they may need a
-    // recovery.
-    if members(sim.cluster()).any(|(_, node)| is_old_release(node)) {
+    // Readiness does not protect the registers of a sole voter, or while a voter runs an older release, so they
+    // may need a recovery.
+    let has_sole_voter = |node: &Node| node.quorum().nodes().filter(|listed| listed.seat.voter).count() == 1;
+    if members(sim.cluster()).any(|(_, node)| is_old_release(node) || has_sole_voter(node)) {
         sim.apply(Op::RecoverRegisters { force: true })?;
         if sim.run_until(READY_TIMEOUT, are_all_ready)?.is_some() {
             return Ok(());

@@ -20,6 +20,9 @@ use crate::process::{Process, Status};
 
 /// The interval between a spoofer's pings.
 const SPOOF_INTERVAL: Duration = Duration::from_secs(1);
+/// A spoofer responds from a new copy of its victim each time, so it repeats an overdue request after every
+/// reply. Without this limit, that exchange grows exponentially.
+const SPOOFER_RESPONSES_PER_SECOND: u32 = 500;
 
 impl<P: Process> Sim<P> {
     /// Adds a network interface to processes, with an address in a network numbered 0 to 80.
@@ -169,7 +172,7 @@ impl<P: Process> Sim<P> {
                 .topology()
                 .is_some_and(|topology| topology.spoofer_responds(intercepted.victim));
             let is_running = self.cluster.status(intercepted.victim) == Status::Running;
-            if !(answers && is_running) {
+            if !(answers && is_running && self.charge_spoofer_response()) {
                 continue;
             }
 
@@ -194,6 +197,16 @@ impl<P: Process> Sim<P> {
             }
         }
         Ok(())
+    }
+
+    /// Counts a spoofer's response, and returns whether it is within the limit.
+    const fn charge_spoofer_response(&mut self) -> bool {
+        let second = self.cluster.now.as_millis() / 1_000;
+        let (counted_second, count) = &mut self.engine.spoofer_responses;
+
+        *count = if *counted_second == second { count.saturating_add(1) } else { 1 };
+        *counted_second = second;
+        *count <= SPOOFER_RESPONSES_PER_SECOND
     }
 
     /// Sends a spoofed datagram over the victim's links.

@@ -49,6 +49,8 @@ pub(crate) struct Engine {
     pub(crate) register_clients: RegisterClients,
     /// The datagrams that were sent to spoofers during the current input.
     pub(crate) intercepted: Vec<InterceptedDatagram>,
+    /// The current second, and the number of datagrams to which spoofers have responded in it.
+    pub(crate) spoofer_responses: (u64, u32),
     /// The outbox that all nodes share, or `None` while it is in use.
     pub(super) outbox: Option<Box<Outbox>>,
 }
@@ -165,6 +167,7 @@ impl Engine {
             delivered_queries: Vec::new(),
             register_clients: RegisterClients::default(),
             intercepted: Vec::new(),
+            spoofer_responses: (0, 0),
             outbox: None,
         }
     }
