@@ -20,7 +20,7 @@
 //! (anti-entropy), `initial_sync` (whether this member has all keys), `hand_over` (the handover before
 //! leaving), `tombstones` (deleted and expired keys), `write` (the command), `send` (store payloads), `disk`
 //! (the slots), `dirty` (changes missing from the larger slots), `requested` (the entries of a response),
-//! `read` (the application's view).
+//! `withheld` (restored entries that may belong to another cluster), `read` (the application's view).
 
 mod compare;
 mod dirty;
@@ -36,6 +36,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod tombstones;
+mod withheld;
 mod write;
 
 use alloc::collections::VecDeque;
@@ -47,9 +48,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::action::Notice;
 use crate::api::boot::Boot;
+use crate::api::roster_ref::RosterRef;
 use crate::base::changes::Changes;
 use crate::base::deadlines::{Deadlines, soonest};
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Slot};
 use crate::base::key::Key;
 use crate::base::limits::KV_RETURNS_TOLD_MAX;
 use crate::base::rng::{Rng, Stream};
@@ -132,6 +134,8 @@ pub(crate) struct Kv {
     has_written: bool,
     unsent: UnsentWrites,
     disk: Disk,
+    /// The local roster while it is unverified. The restored entries are then withheld (rule E17).
+    unverified: Option<RosterRef>,
     changes: Changes<Key>,
     /// Whether the application must still be notified that the initial sync has completed.
     must_notify_synced: bool,
@@ -176,6 +180,11 @@ impl Kv {
             has_written: false,
             unsent: UnsentWrites::default(),
             disk: Disk::default(),
+            unverified: boot
+                .restored
+                .iter()
+                .any(|(slot, _)| *slot == Slot::Roster)
+                .then_some(RosterRef::NONE),
             changes: Changes::new(rng.next_u64()),
             must_notify_synced: false,
             continuation: None,
@@ -464,6 +473,9 @@ impl Kv {
         if id.owner == self.me {
             return;
         }
+        if entries.is_withheld && !self.unverified.is_some_and(|local| peers.accepts_withheld(id, local)) {
+            return;
+        }
         if entries.iter().any(|item| item.stamp >= TIMESTAMP_END) {
             return cx.stats.count_misbehavior(Misbehavior::Stamp);
         }
@@ -473,7 +485,8 @@ impl Kv {
         for item in entries.iter() {
             self.timestamps.observe(item.stamp);
             let key = Key::from(item.key);
-            let entry = entry::Entry::read(&item, cx.now);
+            let entry =
+                entry::Entry { is_restored: entries.is_withheld, ..entry::Entry::read(&item, cx.now) };
             let is_old = self.is_past_tombstone_retention(entry.stamp, cx);
             let may_be_resurrected = is_old && entry.is_value() && self.table.get(item.key).is_none();
             if self.merge(&key, entry, entries.purpose, cx) {
@@ -487,7 +500,7 @@ impl Kv {
         }
 
         if !stale_keys.is_empty() {
-            self.send_excluded_tombstones(id.owner, stale_keys, cx);
+            self.send_excluded_tombstones(id.owner, stale_keys, peers, cx);
         }
 
         let is_sync_response = self.is_requesting_sync() && peers.compares_recent(from);
@@ -541,9 +554,6 @@ impl Kv {
 
         if result == MergeResult::Newer {
             self.on_changed(key, purpose, cx);
-        } else if self.disk.is_withheld {
-            // A peer has confirmed the restored entry, so anti-entropy may include it.
-            self.update_fingerprint(id_of(key));
         }
         self.arm_expiry_timer(cx);
         result == MergeResult::Newer

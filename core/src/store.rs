@@ -20,7 +20,8 @@
 //! # Source layout
 //!
 //! Files: `map` (one map at one version), `replica` (a copy, and partly received updates), `frontiers` (which
-//! maps differ), `pulls` (what to request), `local` (commands and the local map), `read` (public views).
+//! maps differ), `pulls` (what to request), `local` (commands and the local map), `withheld` (restored entries
+//! that may belong to another cluster), `read` (public views).
 
 mod entries;
 mod frontiers;
@@ -31,6 +32,7 @@ mod read;
 mod replica;
 #[cfg(test)]
 mod tests;
+mod withheld;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -57,6 +59,7 @@ use local::LocalMap;
 use map::Map;
 use pulls::Pulls;
 use replica::{ApplyResult, Replica};
+use withheld::Withheld;
 
 pub use crate::base::changes::{Cursor, Resync};
 pub use read::{Change, Holding, Maps, Revision, Snapshot, Usage, Value};
@@ -92,6 +95,8 @@ enum Timer {
     Purge,
     /// The local map must be written to disk.
     Persist,
+    /// The entries that other members withhold must be requested.
+    Withheld,
 }
 
 /// The member maps of one node.
@@ -103,6 +108,8 @@ pub(crate) struct Store {
     /// The secret key for the hash tables of all maps.
     secret: u64,
     local: LocalMap,
+    /// Set while the local roster is unverified (rule E17).
+    withheld: Option<Withheld>,
     /// The highest Lamport timestamp that was generated or received.
     stamp: u64,
     comparison: Comparison,
@@ -126,6 +133,7 @@ impl Store {
             maps: BTreeMap::new(),
             secret: rng.next_u64(),
             local: LocalMap::new(epoch),
+            withheld: None,
             stamp: 0,
             comparison: Comparison::new(FRONTIERS),
             pulls: Pulls::default(),
@@ -139,7 +147,9 @@ impl Store {
 
         if let Some((slot, bytes)) = boot.restored.iter().find(|(slot, _)| *slot == Slot::Map) {
             store.restore(bytes).ok_or(ConfigError::Restored { slot: *slot })?;
-            store.local.is_withheld = boot.restored.iter().any(|(slot, _)| *slot == Slot::Roster);
+        }
+        if boot.restored.iter().any(|(slot, _)| *slot == Slot::Roster) {
+            store.withhold();
         }
         Ok(store)
     }
@@ -205,6 +215,7 @@ impl Store {
                 Timer::StaleMap(owner) => self.on_stale_map_due(owner, peers, cx),
                 Timer::Purge => self.purge(cx),
                 Timer::Persist => self.persist(cx),
+                Timer::Withheld => self.on_withheld_due(peers, cx),
             }
         }
     }
@@ -229,7 +240,7 @@ impl Store {
             }
             Scuttle::Pull(pull) => {
                 let positions: Vec<Position> = pull.iter().collect();
-                self.serve(from, &positions, cx);
+                self.serve(from, &positions, peers, cx);
             }
         }
     }
@@ -250,12 +261,14 @@ impl Store {
     pub(crate) fn on_segment(
         &mut self,
         from: NodeId,
-        StoreWrite { owner, epoch, .. }: StoreWrite,
+        id: StoreWrite,
         bytes: &[u8],
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        let segment = match Segment::read(bytes) {
+        let StoreWrite { owner, epoch, .. } = id;
+        let withheld = bytes.strip_prefix(&Segment::WITHHELD_PREFIX);
+        let segment = match Segment::read(withheld.unwrap_or(bytes)) {
             Ok(segment) => segment,
             Err(error) => return cx.stats.count_undecodable(error),
         };
@@ -269,6 +282,10 @@ impl Store {
         }
         let followed_max = ADOPTED_TIMESTAMP_MAX.max(self.stamp.saturating_add(TIMESTAMP_STEP_MAX));
         self.stamp = self.stamp.max(stamp_max.min(followed_max));
+
+        if withheld.is_some() {
+            return self.on_withheld_segment(id, &segment, peers, cx);
+        }
 
         let was_requested = self.pulls.has_request(owner);
         match self.apply(owner, epoch, &segment, cx.now, cx) {
@@ -388,15 +405,17 @@ impl Store {
     }
 
     /// Responds to a pull. Each requested map gets an equal share of the response.
-    fn serve(&mut self, to: Peer, positions: &[Position], cx: &mut Ctx<'_>) {
+    fn serve(&mut self, to: Peer, positions: &[Position], peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let share = (RESPONSE_BYTES_MAX / positions.len().max(1)).max(SHARE_BYTES_MIN);
         for &Position { owner, epoch, floor, from } in positions {
+            if from == Position::WITHHELD && (owner, epoch) == (self.me, self.local.epoch) {
+                self.serve_withheld(to.id, floor, share, peers, cx);
+                continue;
+            }
+
             let Some(replica) = self.maps.get(&owner).filter(|replica| replica.map.epoch == epoch) else {
                 continue;
             };
-            if owner == self.me && self.local.is_withheld {
-                continue;
-            }
             let map = &replica.map;
             if map.version <= from || map.version == 0 {
                 continue;
@@ -501,6 +520,7 @@ impl Store {
         self.comparison.sync.start(cx);
         self.update_fingerprint(self.me, peers);
         self.arm_local_timers(cx);
+        self.arm_withheld(cx);
 
         // Stopping the node clears the timers, so a rejoin must arm them again.
         self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);

@@ -433,6 +433,7 @@ impl Subsystems {
             Slot::Map | Slot::Roster | Slot::Life => upper.quorum.rosters.on_stored(slot, serial, cx),
             Slot::Kv | Slot::KvRecent | Slot::KvLatest => {
                 upper.kv.on_stored(slot, serial, cx);
+                upper.quorum.rosters.on_kv_stored(slot, serial);
                 // A node that has stopped starts no further write.
                 if !matches!(self.membership.peers().phase(), Phase::Left | Phase::Ended) {
                     upper.kv.clear_outdated_slots(cx);

@@ -127,6 +127,14 @@ impl RosterRef {
         is_known(self) && is_known(other) && !self.has_same_origin(other)
     }
 
+    /// Returns whether a member with this roster may pass withheld data to a member with the roster
+    /// `receiver`. The receiver must have the same origin, so that it withholds and discards the data too. A
+    /// disk without a generation is foreign to no roster, so any roster qualifies.
+    pub(crate) fn shares_withheld_with(self, receiver: Self) -> bool {
+        let is_compatible = self.has_same_origin(receiver) || self.known_generation().is_unknown();
+        self.is_unverified() && receiver.is_some() && is_compatible
+    }
+
     /// Returns whether both rosters are verified and belong to different clusters.
     pub(crate) fn conflicts_with(self, other: Self) -> bool {
         let is_known = self.generation.is_some() && other.generation.is_some();

@@ -2,10 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::disk::Disk;
 use super::entry::Entry;
 use super::requested::RequestedKeys;
-use super::send::pack;
 use super::table;
 use super::{Kv, Timer};
 use crate::base::id::NodeId;
@@ -20,7 +18,13 @@ const LARGE_DIFFERENCE: usize = 8;
 
 impl Kv {
     /// Handles an anti-entropy message about the KV store.
-    pub(crate) fn on_reconcile(&mut self, from: Peer, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_reconcile(
+        &mut self,
+        from: Peer,
+        message: &Reconcile<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         if !self.is_enabled {
             cx.stats.ignored_unknown += 1;
             return;
@@ -29,7 +33,7 @@ impl Kv {
             return;
         }
 
-        let requested = RequestedKeys::new(&self.table, |_| false);
+        let requested = RequestedKeys::new(&self.table, self.audience(from.id, peers), |_| false);
         let differences = self.comparison.on_message(&requested, from, message, cx);
 
         // While acks are late, even a small difference is not worth fetching from several members.
@@ -49,14 +53,14 @@ impl Kv {
         self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
     }
 
-    /// Updates the anti-entropy fingerprint of a key. Two kinds of entries are excluded: restored entries
-    /// that may belong to another cluster, and tombstones that a peer with an older release cannot retain.
+    /// Updates the anti-entropy fingerprint of a key. Tombstones that a peer with an older release cannot
+    /// retain are excluded.
     pub(super) fn update_fingerprint(&mut self, id: NodeId) {
         let is_excluded = |(key, entry): (&Key, &Entry)| self.table.is_old_tombstone(key, entry);
         let sum = if self.has_legacy_peers && self.table.of_id(id).any(is_excluded) {
             None
         } else {
-            fingerprint_of(&self.table, &self.disk, id)
+            fingerprint_of(&self.table, id)
         };
         self.comparison.set(id, sum);
     }
@@ -80,20 +84,28 @@ impl Kv {
 
     /// Responds to a peer's stale values with the tombstones of their keys. Sends only the tombstones that
     /// anti-entropy excludes (rule D10).
-    pub(super) fn send_excluded_tombstones(&mut self, to: NodeId, stale_keys: Vec<Key>, cx: &mut Ctx<'_>) {
+    pub(super) fn send_excluded_tombstones(
+        &mut self,
+        to: NodeId,
+        stale_keys: Vec<Key>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         let is_excluded = |key: &Key| {
             self.table.get(key.as_str()).is_some_and(|entry| self.table.is_old_tombstone(key, entry))
         };
         let deletes: Vec<NodeId> =
             stale_keys.iter().filter(|key| is_excluded(key)).map(table::id_of).collect();
+
+        let audience = self.audience(to, peers);
         let entries = deletes.into_iter().flat_map(|id| self.table.of_id(id));
-        let writers = pack(entries, KvPurpose::Repair { has_more: false }, cx.now);
+        let entries = entries.filter(|(_, entry)| audience.may_receive(entry));
+        let writers = self.pack(entries, KvPurpose::Repair { has_more: false }, cx.now);
         self.enqueue_repairs(to, writers, cx);
     }
 }
 
 /// Returns the anti-entropy fingerprint of the current entry of a key.
-pub(super) fn fingerprint_of(table: &table::Table, disk: &Disk, id: NodeId) -> Option<u64> {
-    let entries = table.of_id(id).filter(|(_, entry)| !(disk.is_withheld && entry.is_restored));
-    entries.map(|(key, entry)| entry.fingerprint(key)).reduce(u64::wrapping_add)
+pub(super) fn fingerprint_of(table: &table::Table, id: NodeId) -> Option<u64> {
+    table.of_id(id).map(|(key, entry)| entry.fingerprint(key)).reduce(u64::wrapping_add)
 }

@@ -1,7 +1,6 @@
 //! Persistence of the table, so that values and tombstones survive a restart of the whole cluster (rules D10
 //! and D14).
 
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +10,7 @@ use super::entry::{Entry, State, TIMESTAMP_END};
 use super::table::id_of;
 use super::{Kv, Timer};
 use crate::api::boot::Boot;
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::Slot;
 use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::config::Config;
@@ -38,9 +37,8 @@ pub(super) struct Disk {
     latest_bytes: Option<usize>,
     /// Whether the table has changed since the last write of any slot.
     has_changed: bool,
-    /// Whether restored entries are withheld from peers until this member's generation is verified. They may
-    /// belong to another cluster (rule E17).
-    pub(super) is_withheld: bool,
+    /// Whether the process has started with a table on its disk.
+    pub(super) is_restored: bool,
     /// The changes that the table on disk is missing. `None` if the driver may not support the storage slots
     /// for incremental writes, in which case every write contains the whole table (rule D14).
     dirty: Option<DirtyKeys>,
@@ -115,7 +113,7 @@ impl Kv {
             return Ok(());
         };
 
-        self.disk.is_withheld = content(Slot::Roster).is_some();
+        self.disk.is_restored = true;
         let entries = KvEntries::read(table).map_err(|_| ConfigError::Restored { slot: Slot::Kv })?;
         check_timestamps(Slot::Kv, entries)?;
         for item in entries.iter() {
@@ -345,32 +343,10 @@ impl Kv {
         }
     }
 
-    /// Starts sharing the entries that were restored from disk with peers, through anti-entropy.
-    pub(crate) fn publish_restored(&mut self) {
-        if !core::mem::take(&mut self.disk.is_withheld) {
-            return;
-        }
-
-        let restored = self.table.range("").filter(|(_, entry)| entry.is_restored);
-        let restored: Vec<NodeId> = restored.map(|(key, _)| id_of(key)).collect();
-        for id in restored {
-            self.update_fingerprint(id);
-        }
-    }
-
-    /// Returns the number of restored values that no peer has confirmed.
-    pub(crate) fn restored(&self) -> usize {
-        self.table.range("").filter(|(_, entry)| entry.is_restored && entry.is_value()).count()
-    }
-
-    /// Drops the restored entries, because they belong to another generation. If peers have any of them,
-    /// anti-entropy fetches those again.
-    pub(crate) fn discard_restored(&mut self, cx: &mut Ctx<'_>) {
-        let restored = self.table.range("").filter(|(_, entry)| entry.is_restored);
-        let restored: Vec<Key> = restored.map(|(key, _)| key.clone()).collect();
-        self.disk.is_withheld = false;
-
-        for key in &restored {
+    /// Removes keys without leaving tombstones, and replaces the table on the disk. The disk may have earlier
+    /// values of other keys too, so the table is written even if `keys` is empty.
+    pub(super) fn erase(&mut self, keys: &[Key], cx: &mut Ctx<'_>) {
+        for key in keys {
             self.table.remove(key);
             if let Some(dirty) = &mut self.disk.dirty {
                 dirty.remove(key);
@@ -379,7 +355,7 @@ impl Kv {
             self.changes.push(key.clone());
         }
 
-        if !restored.is_empty() && cx.config.store.persist_after > Duration::ZERO {
+        if self.disk.is_restored || self.disk.serial > 0 {
             self.write_table(cx);
         }
     }

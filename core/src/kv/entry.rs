@@ -43,7 +43,8 @@ pub(super) struct Entry {
     pub(super) state: State,
     /// The expiry of the value or tombstone. `Time::MAX` for a value without a TTL.
     pub(super) until: Time,
-    /// Whether the entry was restored from disk, and no peer has confirmed it.
+    /// Whether the entry was restored from disk, and no peer has confirmed it. A copy that a peer withholds
+    /// confirms nothing, and counts as restored too.
     pub(super) is_restored: bool,
 }
 

@@ -147,9 +147,9 @@ impl Kv {
         }
 
         if let Some(peer) = peer {
-            let Self { comparison, sync_request, table, disk, .. } = self;
+            let Self { comparison, sync_request, table, .. } = self;
             let parts = comparison.with_recent(
-                |id| fingerprint_of(table, disk, id),
+                |id| fingerprint_of(table, id),
                 |tree, _| sync_request.exchange.begin(tree, peer, cx),
             );
             sync_request.last_request = Some((parts, cx.now));
@@ -160,11 +160,18 @@ impl Kv {
             (self.sync_request.retry_delay * 2).min(cx.config.membership.probe_interval);
     }
 
+    /// Records that a synced member is available, unless withheld entries could keep the tables different.
+    fn note_synced_peer(&mut self, id: NodeId, peers: Peers<'_>, now: Time) {
+        if self.can_converge_with(id, peers) {
+            self.sync_request.synced_peer_at = Some(now);
+        }
+    }
+
     /// Handles a ping or an ack from a synced member by sending it a request, unless a request is
     /// outstanding.
     pub(super) fn on_synced_peer(&mut self, from: Peer, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let interval = cx.config.membership.reconcile_interval;
-        self.sync_request.synced_peer_at = Some(cx.now);
+        self.note_synced_peer(from.id, peers, cx.now);
 
         // Do not switch peers while a response is arriving. Only its sender knows which entries are already
         // queued.
@@ -206,6 +213,7 @@ impl Kv {
         from: Peer,
         message: &Reconcile<'_>,
         has_queued_response: bool,
+        peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
         if !self.supports_sync {
@@ -214,7 +222,7 @@ impl Kv {
         }
         if let Reconcile::Compare(response @ Compare { credit: CREDIT_SYNCED | CREDIT_SYNCING, .. }) = message
         {
-            return self.on_range_fingerprints(response, cx);
+            return self.on_range_fingerprints(from.id, response, peers, cx);
         }
         if cx.now < self.table_full_until {
             return;
@@ -223,10 +231,11 @@ impl Kv {
         let is_request = matches!(message, Reconcile::Compare(compare) if compare.parts().is_some());
         let should_confirm = is_request && self.may_confirm(from.id);
         let credit = if self.completeness.is_complete() { CREDIT_SYNCED } else { CREDIT_SYNCING };
+        let audience = self.audience(from.id, peers);
         let requested = self.comparison.with_recent(
-            |id| fingerprint_of(&self.table, &self.disk, id),
+            |id| fingerprint_of(&self.table, id),
             |tree, recent| {
-                let requested = RequestedKeys::new(&self.table, |id| recent.has(id));
+                let requested = RequestedKeys::new(&self.table, audience, |id| recent.has(id));
                 self.sync_request.exchange.on_message(tree, &requested, from, message, cx);
                 if should_confirm {
                     self.sync_request.exchange.send_summary(tree, from, credit, cx);
@@ -254,7 +263,13 @@ impl Kv {
     /// Records the key ranges in which the responder's table matches the last request. Once all ranges have
     /// matched, the initial sync or handover is complete. For the initial sync, only a synced responder
     /// counts.
-    fn on_range_fingerprints(&mut self, response: &Compare<'_>, cx: &mut Ctx<'_>) {
+    fn on_range_fingerprints(
+        &mut self,
+        from: NodeId,
+        response: &Compare<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         let is_complete = response.credit == CREDIT_SYNCED;
         let Some((local, _)) = self.sync_request.last_request else { return };
         let Some(remote) = response.parts() else { return };
@@ -263,7 +278,7 @@ impl Kv {
         }
 
         if is_complete {
-            self.sync_request.synced_peer_at = Some(cx.now);
+            self.note_synced_peer(from, peers, cx.now);
         }
         let matched = local.iter().zip(remote).enumerate().filter(|(_, (local, remote))| *local == remote);
         self.sync_request.matched |= matched.fold(0, |all, (index, _)| all | 1 << index);
@@ -302,7 +317,7 @@ impl Kv {
     }
 
     /// Completes the initial sync on timeout, although no peer has confirmed the table. Keeps waiting if
-    /// entries were missing recently or a synced member is still available.
+    /// entries were missing recently, a synced member is still available, or the keys may be withheld.
     pub(super) fn on_sync_timeout(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if self.awaits_first_contact() {
             // `try_start_sync` checks again at the end of each event.
@@ -312,9 +327,15 @@ impl Kv {
             return self.deadlines.arm(Timer::Complete, self.waits_for_peer_until, cx.now);
         }
 
+        // A member that withholds keys counts as synced, which also leaves time for the transfer afterwards.
+        if self.awaits_withheld(peers) {
+            self.sync_request.synced_peer_at = Some(cx.now);
+        }
+
         let timeout = cx.config.membership.probe_interval * TIMEOUT_PERIODS;
         let has_synced_peer = self.sync_request.synced_peer_at.is_some_and(|at| cx.now.since(at) < timeout);
-        if has_synced_peer || self.comparison.sync.next_wake().is_some() || self.continuation.is_some() {
+        let was_missing_entries = self.comparison.sync.next_wake().is_some() || self.continuation.is_some();
+        if has_synced_peer || was_missing_entries {
             let retry_at = cx.now + cx.config.membership.probe_interval;
             self.deadlines.arm(Timer::Complete, retry_at, cx.now);
         } else {

@@ -6,6 +6,7 @@ use core::cell::{Cell, RefCell};
 use super::entry::State;
 use super::send::{RESPONSE_BYTES_MAX, RequestedEntry};
 use super::table::Table;
+use super::withheld::Audience;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::link::DatagramWriter;
@@ -17,6 +18,7 @@ const HEADER_BYTES_MIN: usize = 4;
 /// The entries to transfer. They do not fit in datagrams and are sent as store payloads.
 pub(super) struct RequestedKeys<'a, F> {
     table: &'a Table,
+    audience: Audience,
     /// Returns whether a key was written recently. Such keys do not count towards the response size limit, so
     /// that they cannot starve older keys.
     is_recent: F,
@@ -27,8 +29,15 @@ pub(super) struct RequestedKeys<'a, F> {
 }
 
 impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
-    pub(super) fn new(table: &'a Table, is_recent: F) -> Self {
-        Self { table, is_recent, entries: RefCell::default(), bytes: Cell::new(0), is_full: Cell::new(false) }
+    pub(super) fn new(table: &'a Table, audience: Audience, is_recent: F) -> Self {
+        Self {
+            table,
+            audience,
+            is_recent,
+            entries: RefCell::default(),
+            bytes: Cell::new(0),
+            is_full: Cell::new(false),
+        }
     }
 
     pub(super) fn into_entries(self) -> Vec<RequestedEntry<'a>> {
@@ -40,7 +49,7 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
             return PushResult::TooLong;
         }
 
-        for (key, entry) in self.table.of_id(id) {
+        for (key, entry) in self.table.of_id(id).filter(|(_, entry)| self.audience.may_receive(entry)) {
             self.entries.borrow_mut().push((id, (key, entry)));
             if !(self.is_recent)(id) {
                 // Collect one entry beyond the limit, so that the response is marked as truncated.
@@ -78,13 +87,13 @@ mod tests {
             );
         }
 
-        let requested = RequestedKeys::new(&table, |_| false);
+        let requested = RequestedKeys::new(&table, Audience::Trusted, |_| false);
         let accepted =
             table.range("").take_while(|(key, _)| requested.push(id_of(key)) != PushResult::TooLong);
         assert_eq!(accepted.count(), 33);
 
         let entries = requested.into_entries().into_iter().map(|(_, entry)| entry);
-        let mut payloads = pack(entries, KvPurpose::Repair { has_more: false }, Time::ZERO);
+        let mut payloads = pack(entries, |_| false, KvPurpose::Repair { has_more: false }, Time::ZERO);
         let last = payloads.pop().expect("entries were collected").finish();
         assert_eq!(
             KvEntries::read(&last).map(|entries| entries.purpose),

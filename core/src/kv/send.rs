@@ -159,7 +159,8 @@ impl Kv {
     fn pack_unsent(&mut self, now: Time) -> KvWriter {
         let mut writer = KvWriter::new(KvPurpose::Fresh);
         while let Some(key) = self.unsent.pop() {
-            if let Some(entry) = self.table.get(key.as_str()) {
+            // A withheld entry from a peer may have replaced the write.
+            if let Some(entry) = self.table.get(key.as_str()).filter(|entry| !self.is_withheld(entry)) {
                 writer.push(&entry.item(&key, now));
             }
 
@@ -174,7 +175,7 @@ impl Kv {
     /// Packs the requested entries that anti-entropy includes.
     pub(super) fn pack_compared(&self, requested: &[RequestedEntry<'_>], now: Time) -> Vec<KvWriter> {
         let compared = requested.iter().filter(|(id, _)| self.comparison.leaf(*id).is_some());
-        pack(compared.map(|(_, entry)| *entry), KvPurpose::Repair { has_more: false }, now)
+        self.pack(compared.map(|(_, entry)| *entry), KvPurpose::Repair { has_more: false }, now)
     }
 
     /// Packs the requested entries that have changed too recently for anti-entropy to include them. They are
@@ -182,7 +183,19 @@ impl Kv {
     pub(super) fn pack_recent(&self, requested: &[RequestedEntry<'_>], now: Time) -> Vec<KvWriter> {
         let recent = requested.iter().filter(|(id, _)| self.comparison.recent_changes().has(*id));
         let recent = recent.filter(|(id, _)| self.comparison.leaf(*id).is_none());
-        pack(recent.map(|(_, entry)| *entry), KvPurpose::Fresh, now)
+        self.pack(recent.map(|(_, entry)| *entry), KvPurpose::Fresh, now)
+    }
+
+    /// Packs the entries of one response. The withheld entries go last, so that they share few payloads.
+    pub(super) fn pack<'a>(
+        &self,
+        entries: impl Iterator<Item = (&'a Key, &'a Entry)> + Clone,
+        purpose: KvPurpose,
+        now: Time,
+    ) -> Vec<KvWriter> {
+        let published = entries.clone().filter(|(_, entry)| !self.is_withheld(entry));
+        let withheld = entries.filter(|(_, entry)| self.is_withheld(entry));
+        pack(published.chain(withheld), |entry| self.is_withheld(entry), purpose, now)
     }
 
     pub(super) fn enqueue_repairs(&mut self, to: NodeId, writers: Vec<KvWriter>, cx: &mut Ctx<'_>) {
@@ -202,9 +215,11 @@ impl Kv {
 }
 
 /// Packs entries into the payloads of one response, in order. The entries that do not fit then form
-/// contiguous ranges, which the next anti-entropy exchange finds cheaply.
+/// contiguous ranges, which the next anti-entropy exchange finds cheaply. Withheld entries get payloads of their
+/// own, which are marked.
 pub(super) fn pack<'a>(
     entries: impl Iterator<Item = (&'a Key, &'a Entry)>,
+    is_withheld: impl Fn(&Entry) -> bool,
     purpose: KvPurpose,
     now: Time,
 ) -> Vec<KvWriter> {
@@ -212,15 +227,24 @@ pub(super) fn pack<'a>(
     let mut writers = Vec::new();
     let mut packed_bytes = 0;
     let mut writer = new();
+    let mut was_withheld = false;
 
     for (key, entry) in entries {
         if packed_bytes + writer.len() >= RESPONSE_BYTES_MAX {
             writer.announce_more();
             break;
         }
-        if !writer.is_empty() && writer.len() + entry.bytes(key) > REPAIR_PAYLOAD_BYTES {
+
+        let fits =
+            writer.len() + entry.bytes(key) <= REPAIR_PAYLOAD_BYTES && is_withheld(entry) == was_withheld;
+        if !fits && !writer.is_empty() {
             packed_bytes += writer.len();
             writers.push(core::mem::replace(&mut writer, new()));
+        }
+
+        was_withheld = is_withheld(entry);
+        if was_withheld {
+            writer.mark_withheld();
         }
         writer.push(&entry.item(key, now));
     }

@@ -74,7 +74,7 @@ impl Table {
     }
 
     /// Returns the entries whose keys hash to this anti-entropy id.
-    pub(super) fn of_id(&self, id: NodeId) -> impl Iterator<Item = (&Key, &Entry)> {
+    pub(super) fn of_id(&self, id: NodeId) -> impl Iterator<Item = (&Key, &Entry)> + Clone {
         let at = position(id);
         let keys = self.ids.range((at, Key::from(""))..).take_while(move |(of, _)| *of == at);
         keys.filter_map(|(_, key)| self.entries.get_key_value(key))
@@ -137,9 +137,9 @@ impl Table {
             }
             core::cmp::Ordering::Equal => {
                 if let Some(mut local) = self.remove(key) {
+                    let is_restored = local.is_restored && entry.is_restored;
                     local.merge_expiry(entry);
-                    local.is_restored = false;
-                    self.set(key, local);
+                    self.set(key, Entry { is_restored, ..local });
                 }
                 MergeResult::Same
             }

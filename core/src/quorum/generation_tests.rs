@@ -1,5 +1,7 @@
 //! Tests of cluster generations and stale disks, with a few nodes on a lossless network (rule E17).
 
+mod restored_data;
+
 use std::string::ToString;
 use std::vec::Vec;
 
@@ -47,7 +49,7 @@ impl Lan {
             let stored = self.stored.iter().rfind(|(by, slot, ..)| (*by, *slot) == (id, wanted));
             stored.map(|(.., bytes)| (wanted, bytes.clone()))
         };
-        [Slot::Epoch, Slot::Roster, Slot::Map, Slot::Life].into_iter().filter_map(latest).collect()
+        [Slot::Epoch, Slot::Roster, Slot::Map, Slot::Kv, Slot::Life].into_iter().filter_map(latest).collect()
     }
 
     fn restart(&mut self, id: u64, epoch: u64, restored: Slots) {
@@ -173,7 +175,7 @@ fn restored_roster_takes_effect_only_when_voters_of_its_generation_return() {
 /// The voter with the stale disk is needed for a majority, so the other members' restored roster cannot take
 /// effect either.
 #[test]
-fn stale_member_map_is_archived_even_without_a_quorum() {
+fn stale_member_map_is_withheld_even_without_a_quorum() {
     let mut staging = cluster(2, &voters([1, 2]), 3);
     staging.command(2, Command::Write(std::vec![Write::put("db", "staging")]));
     staging.run(1_000);
@@ -191,14 +193,9 @@ fn stale_member_map_is_archived_even_without_a_quorum() {
     lan.run(100_000);
 
     assert!([1, 2, 3].iter().all(|id| lan.nodes[id].quorum().sleeps()));
-    let notices = lan.notices_of(2, as_archived);
-    assert_eq!(
-        notices.iter().map(|(generation, keys, _)| (*generation, *keys)).collect::<Vec<_>>(),
-        [(staging.generation(2), 1)]
-    );
     let has_key = |key| [1, 2, 3].map(|id| lan.nodes[&id].store().get(NodeId(2), key).is_some());
-    assert_eq!((has_key("db"), has_key("new")), ([false; 3], [true; 3]));
-    assert!([1, 3].iter().all(|id| lan.notices_of(*id, as_archived).is_empty()));
+    assert_eq!((has_key("db"), has_key("new")), ([false, true, false], [true; 3]));
+    assert!([1, 2, 3].iter().all(|id| lan.notices_of(*id, as_archived).is_empty()));
 }
 
 // Rule E17.

@@ -99,8 +99,8 @@ pub(crate) struct Rosters {
     /// The processes for which this node confirms the current roster, as its author.
     founders: Founders,
     pub(crate) disk: Disk,
-    /// Whether the member map restored from disk may be published, because it belongs to this generation.
-    pub(crate) trusts_disk: bool,
+    /// The writes that remove another cluster's KV keys from the disk. The roster is stored after them.
+    awaited_kv_writes: Vec<(Slot, u64)>,
     /// The previous local roster, if a roster of another generation has just replaced it. The id is the
     /// member that supplied the new roster.
     archived: Option<(LocalRoster, NodeId)>,
@@ -141,7 +141,7 @@ impl Rosters {
             roll_calls: Vec::new(),
             confirmation: Confirmation::default(),
             founders: Founders::default(),
-            trusts_disk: false,
+            awaited_kv_writes: Vec::new(),
             archived: None,
             reported_generation: Life::UNKNOWN,
             deadlines: Deadlines::new(),
@@ -269,9 +269,8 @@ impl Rosters {
     /// Reacts to changes of the members and their rosters.
     pub(super) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.try_verify(peers, cx);
-        self.update_disk_trust(peers);
         self.try_confirm(peers, cx);
-        if self.local.is_confirmed {
+        if self.local.is_confirmed && self.awaited_kv_writes.is_empty() {
             self.disk.write(self.local.roster_ref, &self.local.bytes, cx);
         }
         self.update_committed(peers, cx);

@@ -12,11 +12,15 @@ use crate::base::collections::Lookup;
 use crate::base::id::hash64;
 use crate::base::key::{ENTRY_BYTES, Key, KeyRef};
 use crate::base::time::Time;
+use crate::wire::{Part, ttl_millis};
+
+/// The version of a withheld entry (rule E17). No segment of a map's versions contains it.
+pub(super) const WITHHELD: u64 = 0;
 
 /// The latest write of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
-    /// The version of the map at which it was written.
+    /// The version of the map at which it was written, or [`WITHHELD`].
     pub(super) version: u64,
     /// The Lamport timestamp of the write (rule D6).
     pub(super) stamp: u64,
@@ -32,11 +36,25 @@ impl Entry {
         if self.expires_at > now { self.value.as_deref() } else { None }
     }
 
+    /// Converts this entry to its form on the wire and on disk.
+    pub(super) fn part<'a>(&'a self, key: &'a Key, now: Time) -> Part<'a> {
+        let value = self.value.as_deref();
+        let has_ttl = value.is_some() && self.expires_at < Time::MAX;
+        let life = has_ttl.then(|| ttl_millis(self.expires_at.since(now)));
+        Part { version: self.version, stamp: self.stamp, key: key.as_str(), value, life }
+    }
+
     pub(super) fn bytes(&self, key: &[u8]) -> usize {
         ENTRY_BYTES + key.len() + self.value.as_ref().map_or(0, |value| value.len())
     }
 
+    /// Returns the entry's share of the map's checksum. Only some replicas have a withheld entry, so it has
+    /// none.
     pub(super) fn fingerprint(&self, key: &Key) -> u64 {
+        if self.version == WITHHELD {
+            return 0;
+        }
+
         let value = self.value.as_deref().map_or(0, hash64);
         let words = [self.version, self.stamp, hash64(key.as_bytes()), value, self.value.is_some().into()];
         let mut bytes = [0; 40];

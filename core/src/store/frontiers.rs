@@ -39,8 +39,7 @@ impl Store {
     pub(super) fn update_fingerprint(&mut self, owner: NodeId, peers: Peers<'_>) {
         let epoch = self.epoch_of(owner, peers);
         let map = self.maps.get(&owner).map(|replica| &replica.map);
-        let is_hidden = owner == self.me && self.local.is_withheld;
-        let map = map.filter(|map| Some(map.epoch) == epoch && map.version > 0 && !is_hidden);
+        let map = map.filter(|map| Some(map.epoch) == epoch && map.version > 0);
         self.comparison.set(owner, map.map(|map| map.fingerprint(owner)));
     }
 

@@ -34,7 +34,7 @@ pub(super) struct LocalMap {
     pub(super) epoch: u64,
     /// The version up to which the map was sent to all members, and whether there is more.
     sent: u64,
-    unsent: bool,
+    pub(super) unsent: bool,
     pace: WritePacer,
     /// Past versions with their times, oldest first. They show which tombstones are older than the grace
     /// period.
@@ -42,12 +42,9 @@ pub(super) struct LocalMap {
     /// The serial of the latest write to disk.
     serial: u64,
     /// The version that was last written to disk.
-    written: u64,
-    /// Entries up to this version were restored from disk.
-    restored: u64,
-    /// Whether the map is withheld from peers until this member's generation is verified. The disk may belong
-    /// to another cluster (rule E17).
-    pub(super) is_withheld: bool,
+    pub(super) written: u64,
+    /// The highest timestamp on the disk. Entries up to it were restored.
+    restored_stamp: u64,
 }
 
 impl LocalMap {
@@ -60,8 +57,7 @@ impl LocalMap {
             history: VecDeque::new(),
             serial: 0,
             written: 0,
-            restored: 0,
-            is_withheld: false,
+            restored_stamp: 0,
         }
     }
 }
@@ -88,7 +84,7 @@ impl Store {
         if unchanged == Unchanged::Skip {
             // Never skip the rewrite of a restored value. It would still count as restored, and be deleted if
             // the disk turns out to belong to another cluster (rule E17).
-            let written = |key: &str| live(key).filter(|entry| entry.version > local.restored);
+            let written = |key: &str| live(key).filter(|entry| entry.stamp > local.restored_stamp);
             let current =
                 |key: &str| written(key).and_then(|entry| Some((entry.live(cx.now)?, entry.expires_at)));
             last.retain(|key, write| write.value.is_none() || !write.is_no_op(current(key)));
@@ -113,12 +109,13 @@ impl Store {
         }
 
         if !changed.is_empty() {
+            self.stop_withholding(&changed);
             self.on_local_change(&changed, cx);
         }
         Ok(Answer::Written(Version { epoch: self.local.epoch, number }))
     }
 
-    fn on_local_change(&mut self, keys: &[Key], cx: &Ctx<'_>) {
+    pub(super) fn on_local_change(&mut self, keys: &[Key], cx: &Ctx<'_>) {
         self.local.unsent = true;
         self.on_changed(self.me, keys, cx);
         self.arm_local_timers(cx);
@@ -185,9 +182,9 @@ impl Store {
         }
     }
 
-    /// Whether there are unsent writes that may be published.
+    /// Whether there are unsent writes.
     pub(super) const fn has_unsent(&self) -> bool {
-        self.local.unsent && !self.local.is_withheld
+        self.local.unsent
     }
 
     /// Switches to a new epoch, in which the whole map is sent again.
@@ -237,47 +234,12 @@ impl Store {
     }
 
     /// Writes the local map to disk, and returns the serial number of the write.
-    fn write_map(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
+    pub(super) fn write_map(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
         let map = &self.maps.get(&self.me)?.map;
         self.local.written = map.version;
         self.local.serial += 1;
-        cx.out.store(Slot::Map, self.local.serial, &map.encode_segment(0, usize::MAX, cx.now));
+        cx.out.store(Slot::Map, self.local.serial, &map.encode_all(cx.now));
         Some(self.local.serial)
-    }
-
-    /// Publishes the restored map, if it was withheld.
-    pub(crate) fn publish_restored(&mut self, peers: Peers<'_>) {
-        if core::mem::take(&mut self.local.is_withheld) {
-            self.update_fingerprint(self.me, peers);
-        }
-    }
-
-    /// Returns the keys whose values were restored from disk and not rewritten since.
-    pub(crate) fn restored(&self) -> Vec<Key> {
-        let map = self.maps.get(&self.me).map(|replica| &replica.map);
-        let entries = map.into_iter().flat_map(|map| map.range(""));
-        let is_restored = |entry: &Entry| entry.version <= self.local.restored && entry.value.is_some();
-        entries.filter(|(_, entry)| is_restored(entry)).map(|(key, _)| key.into()).collect()
-    }
-
-    /// Deletes the restored keys, which belong to another generation, and persists the map immediately.
-    /// Returns the serial of that write, or `None` if there were no such keys.
-    pub(crate) fn discard_restored(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
-        let keys = self.restored();
-        if keys.is_empty() {
-            return None;
-        }
-
-        self.delete(&keys, cx);
-        if self.local.is_withheld
-            && let Some(Replica { map, .. }) = self.maps.get_mut(&self.me)
-        {
-            // No peer has seen these keys, so they need no tombstones.
-            let floor = map.version;
-            map.version += 1;
-            map.raise_floor(floor);
-        }
-        self.write_map(cx)
     }
 
     /// Restores an earlier process's entries as the first writes of this process (rule D7). Returns `None` if
@@ -309,7 +271,7 @@ impl Store {
 
         self.local.written = map.version;
         self.local.unsent = map.version > 0;
-        self.local.restored = map.version;
+        self.local.restored_stamp = self.stamp;
         self.maps.insert(self.me, Replica::new(map));
         Some(())
     }

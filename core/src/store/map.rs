@@ -6,13 +6,14 @@ use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::entries::{Entries, Entry};
+use super::entries::{Entries, Entry, WITHHELD};
 use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::wire::{Frontier, Part, Put as _, SegmentWriter, ttl_millis};
+use crate::wire::{Frontier, Part, Put as _, SegmentWriter};
 
-/// One member map. All replicas at one version are equal, including their tombstones (rule D1).
+/// One member map. All replicas at one version are equal, including their tombstones (rule D1),
+/// except for withheld entries.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Map {
     /// The owner's epoch in which the map was written.
@@ -21,6 +22,8 @@ pub(super) struct Map {
     pub(super) version: u64,
     /// Tombstones up to this version have been purged.
     pub(super) floor: u64,
+    /// The epoch for which the owner's withheld entries were added.
+    pub(super) withheld_epoch: Option<u64>,
     entries: Entries,
     /// The keys in key order, and in version order.
     keys: BTreeSet<Key>,
@@ -41,7 +44,19 @@ impl Map {
         let keys = BTreeSet::new();
         let order = BTreeSet::new();
         let expiries = BTreeSet::new();
-        Self { epoch, version: 0, floor: 0, entries, keys, order, expiries, sum: 0, bytes: 0, deleted: 0 }
+        Self {
+            epoch,
+            version: 0,
+            floor: 0,
+            withheld_epoch: None,
+            entries,
+            keys,
+            order,
+            expiries,
+            sum: 0,
+            bytes: 0,
+            deleted: 0,
+        }
     }
 
     /// An empty map of the same owner.
@@ -153,12 +168,32 @@ impl Map {
         let is_deleted = |key: &Key| self.entries.get(key).is_some_and(|entry| entry.value.is_none());
         let deleted: Vec<Key> = old.filter(|(_, key)| is_deleted(key)).map(|(_, key)| key.clone()).collect();
         for key in deleted {
-            if let Some(entry) = self.entries.remove(&key) {
-                self.keys.remove(&key);
-                self.remove_from_indices(&key, &entry);
-            }
+            self.remove(&key);
         }
         self.floor = floor;
+    }
+
+    /// Removes the entry of a key, without leaving a tombstone.
+    pub(super) fn remove(&mut self, key: &Key) {
+        if let Some(entry) = self.entries.remove(key) {
+            self.keys.remove(key);
+            self.remove_from_indices(key, &entry);
+        }
+    }
+
+    /// Returns the entries in version order, including tombstones.
+    pub(super) fn by_version(&self) -> impl Iterator<Item = (&Key, &Entry)> {
+        self.order.iter().filter_map(|(_, key)| Some((key, self.entries.get(key)?)))
+    }
+
+    /// Removes the withheld entries, and returns their keys.
+    pub(super) fn remove_withheld(&mut self) -> Vec<Key> {
+        let withheld = self.by_version().take_while(|(_, entry)| entry.version == WITHHELD);
+        let keys: Vec<Key> = withheld.map(|(key, _)| key.clone()).collect();
+        for key in &keys {
+            self.remove(key);
+        }
+        keys
     }
 
     /// Whether the map has a tombstone.
@@ -199,11 +234,7 @@ impl Map {
                 complete = Some((writer.len(), to));
             }
             to = *version;
-
-            let value = entry.value.as_deref();
-            let has_ttl = value.is_some() && entry.expires_at < Time::MAX;
-            let life = has_ttl.then(|| ttl_millis(entry.expires_at.since(now)));
-            writer.push(&Part { version: to, stamp: entry.stamp, key: key.as_str(), value, life });
+            writer.push(&entry.part(key, now));
 
             if writer.len() > limit
                 && let Some((len, to)) = complete
@@ -213,6 +244,17 @@ impl Map {
             }
         }
         writer.finish(self.floor, self.version, self.version)
+    }
+
+    /// Encodes all entries for the disk, including the withheld ones.
+    pub(super) fn encode_all(&self, now: Time) -> Vec<u8> {
+        let mut writer = SegmentWriter::new(0);
+        for (key, entry) in self.by_version() {
+            writer.push(&Part { version: entry.version.max(1), ..entry.part(key, now) });
+        }
+
+        let version = self.version.max(1);
+        writer.finish(self.floor, version, version)
     }
 
     /// Moves the map to another epoch of its owner.

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::entries::Entry;
+use super::entries::{Entry, WITHHELD};
 use super::map::Map;
 use crate::base::key::Key;
 use crate::base::time::Time;
@@ -212,6 +212,28 @@ impl Replica {
 
         self.map.version = to;
         self.map.raise_floor(floor);
+        changed
+    }
+
+    /// Adds the entries that the owner withholds, except for keys that it has written since. Returns the
+    /// changed keys.
+    pub(super) fn add_withheld(&mut self, withheld: &Map) -> Vec<Key> {
+        let mut changed = Vec::new();
+
+        // Without entries, the map of a previous process stays for its usual time (rule D4).
+        if self.map.epoch < withheld.epoch && withheld.len() > 0 {
+            changed.extend(self.map.by_version().map(|(key, _)| key.clone()));
+            self.map = self.map.successor(withheld.epoch);
+            self.stale_until = None;
+        }
+
+        for (key, entry) in withheld.by_version().filter(|(_, entry)| entry.value.is_some()) {
+            if self.map.get(key.as_str()).is_none() {
+                self.map.set(key.clone(), Entry { version: WITHHELD, ..entry.clone() });
+                changed.push(key.clone());
+            }
+        }
+        self.map.withheld_epoch = Some(withheld.epoch);
         changed
     }
 

@@ -28,10 +28,8 @@ impl Subsystems {
         self.drain_signals(cx);
 
         let UpperLayers { store, kv, quorum, .. } = self.upper.get_mut();
-        if quorum.rosters.trusts_disk {
-            store.publish_restored(self.membership.peers());
-            kv.publish_restored();
-        }
+        store.follow_roster(quorum.rosters.local.roster_ref, cx);
+        kv.follow_roster(quorum.rosters.local.roster_ref);
     }
 
     /// Applies a pending roster change to membership.
@@ -84,10 +82,13 @@ impl UpperLayers {
         // generation.
         election.step_down(peers, cx);
 
-        // A member whose previous roster was verified keeps its map.
-        if quorum.rosters.report_archived(store.restored().len() + kv.restored(), cx) {
-            kv.discard_restored(cx);
-            if let Some(write) = store.discard_restored(cx) {
+        // A member whose previous roster was verified keeps its data.
+        if quorum.rosters.report_archived(store.withheld_count() + kv.withheld_count(), cx) {
+            let before = cx.out.len();
+            kv.discard_withheld(cx);
+            quorum.rosters.await_kv_writes(cx.out.writes(before));
+
+            if let Some(write) = store.discard_withheld(cx) {
                 quorum.rosters.disk.await_map(write);
             }
         }

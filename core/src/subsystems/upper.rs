@@ -203,11 +203,12 @@ impl UpperLayers {
                     if is_busy {
                         cx.stats.requests_ignored += 1;
                     } else {
-                        self.kv.on_reconcile(from, message, cx);
+                        self.kv.on_reconcile(from, message, peers, cx);
                     }
                 }
                 KV_RECENT => {
-                    self.kv.on_sync_message(from, message, self.broadcast.is_repairing(from.id, cx.now), cx)
+                    let has_queued_response = self.broadcast.is_repairing(from.id, cx.now);
+                    self.kv.on_sync_message(from, message, has_queued_response, peers, cx)
                 }
                 _ => cx.stats.ignored_unknown += 1,
             },

@@ -13,12 +13,15 @@ const KV_PREFIX: [u8; 4] = [0; 4];
 // The bits of the flags byte, which follows the prefix.
 const IS_REPAIR: u8 = 1;
 const HAS_MORE: u8 = 2;
+const IS_WITHHELD: u8 = 4;
 
 /// A list of KV entries: a store payload, or a whole table on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvEntries<'a> {
     /// The reason why the entries were sent.
     pub purpose: KvPurpose,
+    /// Whether the entries come from a disk whose roster is unverified (rule E17).
+    pub(crate) is_withheld: bool,
     entries: &'a [u8],
 }
 
@@ -99,7 +102,7 @@ impl<'a> KvEntries<'a> {
         let flags = reader.u8()?;
         let repair = KvPurpose::Repair { has_more: flags & HAS_MORE != 0 };
         let purpose = if flags & IS_REPAIR == 0 { KvPurpose::Fresh } else { repair };
-        let entries = Self { purpose, entries: reader.rest() };
+        let entries = Self { purpose, is_withheld: flags & IS_WITHHELD != 0, entries: reader.rest() };
 
         // Validate every entry now, so that `iter` cannot fail.
         let mut items = EntryReader::new(entries.entries);
@@ -229,6 +232,11 @@ impl KvWriter {
     /// Marks this batch as partial, which tells the receiver that it still lacks other entries.
     pub(crate) fn announce_more(&mut self) {
         self.bytes[KV_PREFIX.len()] |= HAS_MORE;
+    }
+
+    /// Marks the entries of this batch as withheld from other clusters.
+    pub(crate) fn mark_withheld(&mut self) {
+        self.bytes[KV_PREFIX.len()] |= IS_WITHHELD;
     }
 
     /// Appends an entry.

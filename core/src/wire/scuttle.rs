@@ -92,6 +92,10 @@ impl<'a> Pull<'a> {
 }
 
 impl Position {
+    /// The value of `from` that requests the withheld entries of a map (rule E17). `floor` is then the number
+    /// of the last entry received. No map has this version, so earlier releases ignore the request.
+    pub(crate) const WITHHELD: u64 = u64::MAX;
+
     /// Appends the encoded position to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {
         for field in [self.owner.0, self.epoch, self.floor, self.from] {
@@ -174,6 +178,10 @@ pub struct Part<'a> {
 }
 
 impl<'a> Segment<'a> {
+    /// The bytes that precede a segment of withheld entries (rule E17). They start neither a valid segment nor
+    /// KV entries.
+    pub(crate) const WITHHELD_PREFIX: [u8; 4] = [0, 0, 0, 1];
+
     /// Validates an encoded segment.
     ///
     /// # Errors
@@ -225,7 +233,7 @@ impl<'a> EntryReader<'a> {
         let reader = &mut self.reader;
         let version_delta = reader.varint()?;
         self.version = self.version.checked_add(version_delta).ok_or(DecodeError::Invalid("version"))?;
-        // The difference is signed, although timestamps decrease only in a forged segment.
+        // The difference is signed, because restored entries keep their timestamps.
         self.stamp = reader.delta_encoded(self.stamp)?;
         let len = usize::from(reader.u8()?);
         let key = core::str::from_utf8(reader.bytes(len)?).map_err(|_| DecodeError::Invalid("key"))?;

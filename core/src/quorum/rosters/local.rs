@@ -163,14 +163,6 @@ impl LocalRoster {
         })
     }
 
-    /// Whether the members with another cluster's roster outnumber the members with this cluster's roster.
-    pub(super) fn is_outnumbered(&self, peers: Peers<'_>) -> bool {
-        let rosters = peers.all_roster_refs().filter(|roster_ref| roster_ref.is_some());
-        let (same_origin, others): (Vec<RosterRef>, Vec<RosterRef>) =
-            rosters.partition(|roster_ref| roster_ref.has_same_origin(self.roster_ref));
-        same_origin.len() < others.len()
-    }
-
     pub(crate) fn check(&self) {
         let Some(roster) = &self.roster else { return };
         assert_eq!(roster.bytes(), self.bytes, "the cached bytes encode the current roster");

@@ -12,7 +12,7 @@ use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::roster::Seat;
 use crate::api::roster_ref::RosterRef;
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Slot};
 use crate::context::{Ctx, Signal};
 use crate::membership::Peers;
 
@@ -83,21 +83,8 @@ impl Rosters {
         }
     }
 
-    /// Handles a restored roster that was not verified in time. Reports the missing voters, and stops
-    /// delaying writes to the member map. The restored map is archived if most members have another cluster's
-    /// roster.
-    pub(super) fn on_verification_timeout(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if !self.trusts_disk && self.local.is_outnumbered(peers) {
-            // Only the map is archived. The roster remains unverified.
-            let other = peers
-                .live_roster_refs()
-                .find(|(_, roster_ref)| roster_ref.is_foreign_to(self.local.roster_ref));
-            if let Some((to, theirs)) = other {
-                self.archive_if_foreign(theirs, to, cx);
-            }
-        }
-        self.trusts_disk = true;
-
+    /// Reports the missing voters of a restored roster that was not verified in time.
+    pub(super) fn on_verification_timeout(&self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let has_reconnected = self.local.has_reconnected(peers);
         let name = |(id, seat): (NodeId, &Seat)| {
             if seat.name.is_empty() { id.to_string() } else { seat.name.clone() }
@@ -105,15 +92,6 @@ impl Rosters {
         let missing: Vec<String> =
             self.local.awaited_nodes().filter(|(id, _)| !has_reconnected(*id)).map(name).collect();
         cx.out.notify(Notice::RosterSleeps { tally: self.local.count_reconnected(peers), missing });
-    }
-
-    /// Decides whether the member map from disk may be published. While the roster is unverified, the map is
-    /// withheld if more members have another cluster's roster than this cluster's.
-    pub(super) fn update_disk_trust(&mut self, peers: Peers<'_>) {
-        let can_decide =
-            !self.trusts_disk && self.local.roster_ref.is_unverified() && self.knows_all_rosters(peers);
-        self.trusts_disk |=
-            self.local.roster_ref.is_verified || can_decide && !self.local.is_outnumbered(peers);
     }
 
     /// Archives the local roster if `theirs`, the roster of the member `to`, belongs to a different cluster.
@@ -133,14 +111,21 @@ impl Rosters {
         };
 
         let keys = if roster_ref.is_unverified() { keys } else { 0 };
-        let keeps_roster = roster_ref == self.local.roster_ref;
-        if keeps_roster && keys == 0 {
-            return false;
-        }
-
         let generation = roster_ref.known_generation();
         let version = roster_ref.version;
         cx.out.notify(Notice::LeftAside { life: generation, version, roster, keys, to });
         roster_ref.is_unverified()
+    }
+
+    /// Delays the storing of the roster until these writes have completed. Otherwise a restart after a crash
+    /// could restore another cluster's keys under the new generation.
+    pub(crate) fn await_kv_writes(&mut self, writes: impl Iterator<Item = (Slot, u64)>) {
+        self.awaited_kv_writes.extend(writes);
+    }
+
+    /// Handles a completed write of the KV store.
+    pub(crate) fn on_kv_stored(&mut self, slot: Slot, serial: u64) {
+        self.has_changed |= !self.awaited_kv_writes.is_empty();
+        self.awaited_kv_writes.retain(|awaited| awaited.0 != slot || awaited.1 > serial);
     }
 }
