@@ -3,7 +3,6 @@
 
 mod admissions;
 mod delays;
-mod foreign_disks;
 mod forgeries;
 mod voters;
 
@@ -19,7 +18,6 @@ use crate::base::{Index, MILLION};
 use crate::kernel::{Happening, Memory};
 use admissions::Admissions;
 use delays::DelayHistory;
-use foreign_disks::ForeignDisks;
 use forgeries::Forgeries;
 use voters::VoterHistory;
 pub(super) use voters::voters_of;
@@ -126,7 +124,6 @@ pub(crate) struct World {
     pub(super) changes: Changes,
     pub(super) delays: DelayHistory,
     pub(super) voters: VoterHistory,
-    pub(super) foreign_disks: ForeignDisks,
     /// The history of packet loss at any rate. Long delays do not count as loss here.
     any_loss: LossHistory,
     /// The processes with a bandwidth limit or a simulated processing time per event.
@@ -159,7 +156,6 @@ impl World {
             changes: Changes::default(),
             delays: DelayHistory::default(),
             voters: VoterHistory::default(),
-            foreign_disks: ForeignDisks::default(),
             any_loss: loss(0),
             limited: BTreeSet::new(),
             round_trip,
@@ -172,7 +168,6 @@ impl World {
         self.delays.observe(at, event, nodes);
         self.voters.observe(event, nodes);
         self.forgeries.observe(event);
-        self.foreign_disks.observe(event, &self.voters, nodes);
 
         match *event {
             Happening::Started { node } => {

@@ -176,6 +176,19 @@ impl Oracle {
         releases.into_iter().try_for_each(|op| sim.apply(op))
     }
 
+    /// Forces a roster if the stores cannot converge without one. Returns whether that was necessary.
+    pub(super) fn end_withholding(&self, sim: &mut Sim<Node>, plan: &Plan) -> Result<bool, Violation> {
+        let is_needed = operator::is_data_withheld(sim.cluster());
+        let deadline = sim.now() + self.timeout();
+        while operator::is_data_withheld(sim.cluster()) && sim.now() <= deadline {
+            if sim.cluster().all_know_all() {
+                operator::force_roster(sim, &Disks::read(sim.cluster(), plan, &self.config)?)?;
+            }
+            sim.run_for(RETRY_INTERVAL)?;
+        }
+        Ok(is_needed)
+    }
+
     /// Runs until no member waits for data, and the broadcast and register traffic has ended.
     pub(super) fn await_idle_traffic(&self, sim: &mut Sim<Node>, within: Duration) -> Result<(), Violation> {
         let deadline = sim.now() + within.max(self.timeout()) + IDLE_TIME;

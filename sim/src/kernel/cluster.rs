@@ -268,7 +268,7 @@ impl<P: Process> Cluster<P> {
         ids.len()
     }
 
-    fn member_nodes(&self) -> impl Iterator<Item = &Node> {
+    pub(crate) fn member_nodes(&self) -> impl Iterator<Item = &Node> {
         let nodes = self.running().filter_map(|index| self.node(index));
         nodes.filter(|node| node.phase() == Phase::Running)
     }

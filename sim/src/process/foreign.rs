@@ -13,7 +13,15 @@ use bruit_core::{
 const ROSTER_CHANGES: u64 = 40;
 
 /// The value of the keys on the disk.
-pub(crate) const VALUE: &str = "of another cluster";
+const VALUE: &str = "of another cluster";
+
+/// A voter in every roster of the foreign cluster.
+const VOTER: &str = "former-1";
+
+/// Returns whether a roster belongs to the foreign cluster.
+pub(crate) fn is_roster(roster: &Roster) -> bool {
+    roster.nodes.values().any(|seat| seat.name == VOTER)
+}
 
 /// Builds the disk that member `id` would have in another cluster. It contains a member map, a KV key, and a
 /// roster with a high version and unknown voters. `seed` also determines whether the roster is closed, and
@@ -33,7 +41,7 @@ pub(crate) fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
     drive(&mut node, Event::Tick, Time::from_secs(1), &mut disk);
 
     for change in 1..=ROSTER_CHANGES {
-        let mut roster = Roster::of_voters(["former-1", "former-2", &format!("former-{}", 2 + change)]);
+        let mut roster = Roster::of_voters([VOTER, "former-2", &format!("former-{}", 2 + change)]);
         roster.nodes.insert(id, Seat::voter(id.to_string()).domain("former"));
         roster.closed = seed[0] & 1 == 1;
         if seed[0] & 2 == 2 && change == ROSTER_CHANGES {

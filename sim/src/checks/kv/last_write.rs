@@ -111,9 +111,7 @@ impl LastWrite {
         for Change { key, value } in changes {
             let Some(value) = value else { continue };
             cx.count_evaluation();
-            if !self.values.contains(&(key.clone().into_owned(), hash_bytes(&value.bytes)))
-                && !cx.world.foreign_disks.explains(&value.bytes)
-            {
+            if !self.values.contains(&(key.clone().into_owned(), hash_bytes(&value.bytes))) {
                 return Err(cx.violation(node, format!("{key} has a value that was never written")));
             }
 

@@ -31,17 +31,13 @@ fn missing<'a>(source: Keys<'a>, replica: Keys<'a>) -> Option<Entry<'a>> {
 impl Check<CheckContext<'_>> for Shared {
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let is_stable = cx.is_settled(cx.bounds.agreement);
-        // Members with equal KV fingerprints have converged, even if the last change was recent. The
-        // exception is a member whose roster from disk is not yet verified, because its fingerprint may omit
-        // its restored keys (rule E17).
+        // Members with equal KV fingerprints have converged, even if the last change was recent.
         let has_converged = |side: &Vec<Index>| have_equal_kv(side.iter().filter_map(|node| cx.node(*node)));
-        let is_due = |node| is_stable || cx.node(node).is_some_and(|node| !node.quorum().sleeps());
         let is_steady = cx.steady_since(cx.at).is_some_and(|steady| steady.since + SETTLE_TIME <= cx.at);
 
         let sides = cx.settled_sides(Duration::ZERO).into_iter();
         for side in sides.filter(|side| is_stable || is_steady && has_converged(side)) {
-            let members = side.into_iter().filter(|node| is_due(*node));
-            let keys = members.filter_map(|node| Some((node, cx.node(node)?.kv())));
+            let keys = side.into_iter().filter_map(|node| Some((node, cx.node(node)?.kv())));
             let mut keys = keys.filter(|(_, kv)| kv.is_kept());
             let Some((first, reference)) = keys.next() else { continue };
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::store::{Change, Cursor};
-use bruit_core::{Command, NodeId, Notice, Version, Write};
+use bruit_core::{Answer, Command, NodeId, Notice, Version, Write};
 
 use crate::base::{Index, hash_bytes};
 use crate::checks::context::CheckContext;
@@ -17,6 +17,8 @@ pub(crate) struct MapValidity {
     pending_writes: BTreeMap<Index, Vec<Write>>,
     /// The hashes of all values that were written, by writer and key.
     written: BTreeSet<(NodeId, String, u64)>,
+    /// The keys that were written or deleted, by writer and epoch.
+    changed: BTreeSet<(NodeId, u64, String)>,
     readers: BTreeMap<Index, Reader>,
 }
 
@@ -69,10 +71,16 @@ impl MapValidity {
             };
 
             cx.count_evaluation();
-            if !self.written.contains(&(owner, key.clone().into_owned(), hash_bytes(&value.bytes)))
-                && !cx.world.foreign_disks.explains(&value.bytes)
-            {
+            if !self.written.contains(&(owner, key.clone().into_owned(), hash_bytes(&value.bytes))) {
                 return Err(cx.violation(node, format!("{owner} never wrote the value of {key}")));
+            }
+
+            // A withheld value has no version of its own, and may arrive after the owner's new writes to other
+            // keys (rule E17).
+            let is_withheld = value.version == Version { number: 0, ..*seen }
+                && !self.changed.contains(&(owner, seen.epoch, key.clone().into_owned()));
+            if is_withheld {
+                continue;
             }
             if value.version < *seen {
                 let text = format!("{key} of {owner} went back to version {}, after {seen}", value.version);
@@ -97,6 +105,11 @@ impl Check<CheckContext<'_>> for MapValidity {
                 }
 
                 let writer = cx.world.id(node);
+                if let Ok(Answer::Written(version)) = answer {
+                    self.changed
+                        .extend(writes.iter().map(|write| (writer, version.epoch, write.key.clone())));
+                }
+
                 let values = writes.into_iter().filter_map(|Write { key, value, .. }| Some((key, value?)));
                 self.written.extend(values.map(|(key, value)| (writer, key, hash_bytes(&value))));
             }

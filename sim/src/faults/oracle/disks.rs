@@ -7,6 +7,7 @@ use bruit_core::{Boot, Config, Life, Node, NodeId, Phase, Slot, Time, Version};
 use crate::base::Index;
 use crate::faults::Plan;
 use crate::kernel::{Cluster, Memory, Op, Violation};
+use crate::process::foreign;
 
 /// The slots that decide whether a member counts towards a quorum.
 const SLOTS: [Slot; 4] = [Slot::Life, Slot::Roster, Slot::Registers, Slot::RegistersLog];
@@ -57,6 +58,11 @@ impl Disk {
             current_disk_id,
             boot: cluster.node(index).map(Node::boot),
         })
+    }
+
+    /// Returns whether the disk still has the roster of another cluster.
+    pub(super) fn is_foreign(&self) -> bool {
+        self.stored.quorum().roster().is_some_and(foreign::is_roster)
     }
 
     fn roster_version(&self) -> RosterVersion {

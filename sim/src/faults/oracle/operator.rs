@@ -2,12 +2,12 @@
 
 use core::time::Duration;
 
-use bruit_core::quorum::{Roster, RosterChange, Seat};
+use bruit_core::quorum::{Reason, Roster, RosterChange, Seat};
 use bruit_core::{Command, Config, Node, Time};
 
 use super::disks::Disks;
 use super::group::Group;
-use crate::kernel::{Op, Sim, Violation};
+use crate::kernel::{Cluster, Memory, Op, Sim, Violation};
 
 /// The operator forces a roster once the disks have lacked a majority for this many leases. Until then, the
 /// members may still be exchanging and storing rosters.
@@ -71,25 +71,48 @@ impl Operator {
             return Ok(());
         }
 
-        let nodes = disks.0.iter().take(3).map(|disk| (disk.id, Seat::voter(disk.id.to_string()))).collect();
-        let change = RosterChange::Force(Roster { nodes, ..Roster::default() });
-
-        // A forced roster declares its author's disk valid (rule E17). An earlier release cannot confirm it
-        // for the other voters (rule E33).
-        let confirms = |index| {
-            sim.cluster().node(index).is_some_and(|node| node.extended_config().election.confirm_roster)
-        };
-        let best = disks.0.iter().min_by_key(|disk| (disk.was_foreign, !confirms(disk.index)));
-        let author = best.unwrap_or(&disks.0[0]).index;
-        if !confirms(author) && disks.0.iter().any(|disk| confirms(disk.index)) {
-            return sim.apply(Op::Upgrade);
-        }
-
-        let forced_before = sim.applied().forced_rosters;
-        sim.command(author, Command::ChangeRoster(change))?;
-        self.has_forced_roster = sim.applied().forced_rosters > forced_before;
+        self.has_forced_roster = force_roster(sim, disks)?;
         Ok(())
     }
+}
+
+/// Forces a roster, or removes one obstacle to that. Returns whether the roster was forced.
+pub(super) fn force_roster(sim: &mut Sim<Node>, disks: &Disks) -> Result<bool, Violation> {
+    let nodes = disks.0.iter().take(3).map(|disk| (disk.id, Seat::voter(disk.id.to_string()))).collect();
+    let change = RosterChange::Force(Roster { nodes, ..Roster::default() });
+
+    // A forced roster declares its author's disk valid (rule E17). An earlier release cannot confirm it
+    // for the other voters (rule E33).
+    let confirms =
+        |index| sim.cluster().node(index).is_some_and(|node| node.extended_config().election.confirm_roster);
+    let best = disks.0.iter().min_by_key(|disk| (disk.is_foreign(), disk.was_foreign, !confirms(disk.index)));
+    let Some(best) = best else { return Ok(false) };
+    let author = best.index;
+    if best.is_foreign() {
+        sim.apply(Op::Crash { node: author })?;
+        sim.apply(Op::Restart { node: author, memory: Memory::Amnesia })?;
+        return Ok(false);
+    }
+    if !confirms(author) && disks.0.iter().any(|disk| confirms(disk.index)) {
+        sim.apply(Op::Upgrade)?;
+        return Ok(false);
+    }
+
+    let forced_before = sim.applied().forced_rosters;
+    sim.command(author, Command::ChangeRoster(change))?;
+    Ok(sim.applied().forced_rosters > forced_before)
+}
+
+/// Returns whether members withhold their restored data from others until an operator acts: no roster has a
+/// majority of its voters, and the members' origins differ (rule E17).
+pub(super) fn is_data_withheld(cluster: &Cluster<Node>) -> bool {
+    let lacks_voters =
+        |node: &Node| matches!(node.quorum().reason(), Reason::RosterSleeps(tally) if !tally.has_quorum());
+    let origin = |node: &Node| node.quorum().roster().map(|_| node.quorum().life().origin());
+    let first = cluster.member_nodes().next().and_then(origin);
+
+    cluster.member_nodes().all(|node| origin(node).is_none() || lacks_voters(node))
+        && cluster.member_nodes().any(|node| origin(node) != first)
 }
 
 /// Gives the first member's address to each member that lacks it, because all its seeds may be outside the

@@ -72,7 +72,33 @@ impl ExtraFaultsBuilder {
             }
             self.act(at, Op::Crash { node });
             self.act(at + lasts, Op::Restart { node, memory: Memory::ForeignDisk });
+            if self.random().chance(300_000) {
+                self.meet_empty_member(node, at, at + lasts);
+            }
         }
+    }
+
+    /// Lets a member with a foreign disk reach only a member without a roster at first. The second member
+    /// crashes at `crash`, and restarts with an empty disk at `restart`.
+    fn meet_empty_member(&mut self, node: Index, crash: Duration, restart: Duration) {
+        let peer = self.builder.node();
+        let lasts = self.millis(3_000, 8_000);
+        let end = restart + lasts;
+        let is_operator = peer == OPERATOR && self.generations.contains(&Kind::ForcedRosters);
+        if self.plan.nodes < 3
+            || is_operator
+            || end > self.plan.safety
+            || !self.builder.reserve(peer, crash, end)
+        {
+            return;
+        }
+
+        let cut = Partition::Split { groups: vec![vec![node, peer]] };
+        let lasts = Some(end.saturating_sub(crash));
+        self.act(crash, Op::Crash { node: peer });
+        self.act(crash, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
+        self.act(restart, Op::Restart { node: peer, memory: Memory::Amnesia });
+        self.act(restart + Duration::from_millis(100), Op::AddPeer { node, peer });
     }
 
     /// Backs up a disk, and later restarts the member from the stale backup.
