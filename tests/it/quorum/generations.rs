@@ -77,6 +77,50 @@ fn disk_from_another_cluster_does_not_affect_the_running_cluster() -> Checked {
     Ok(())
 }
 
+/// Lets the last of five members start with a foreign disk while `group` is partitioned from the voters, and
+/// checks that its keys reach no member. The other members of the group lose their disks.
+fn check_foreign_disk_behind_partition(seed: u64, group: Range<u32>, lasts: Duration) -> Checked {
+    let mut lan = Lan::configured(seed, 5, &config())?;
+    lan.set_roster(0, voters(0..3))?;
+    lan.until_roster_converged()?;
+
+    for index in group.clone() {
+        lan.sim.crash(Index(index))?;
+    }
+    lan.split(group.clone())?;
+    lan.sim.restart(Index(4), Memory::ForeignDisk)?;
+    for index in group.start..4 {
+        lan.sim.restart(Index(index), Memory::Amnesia)?;
+        lan.command(4, Command::AddPeer(addr(index)))?.expect("the node has started");
+    }
+
+    let has_foreign_keys = |node: &Node| node.kv().get("c0").is_some() || node.store().latest("k0").is_some();
+    lan.sim.run_for(lasts)?;
+    assert!(has_foreign_keys(lan.node(4)), "the member serves its own disk");
+
+    lan.sim.heal_all()?;
+    lan.until_quorum_state(secs(60), 0..5, Up)?;
+    lan.sim.run_for(secs(10))?;
+    assert!(lan.notices.has(4, is_archive_notice));
+    assert!((0..5).all(|index| !has_foreign_keys(lan.node(index))), "seed {seed}");
+    Ok(())
+}
+
+// Rule E17: a stale disk cannot change a running cluster.
+#[test]
+#[ignore = "long"]
+fn foreign_keys_stay_withheld_after_a_long_isolation() -> Checked {
+    let lasts = config().quorum.timeout + secs(10);
+    (770..780).try_for_each(|seed| check_foreign_disk_behind_partition(seed, 4..5, lasts))
+}
+
+// Rule E17: a stale disk cannot change a running cluster.
+#[test]
+#[ignore = "long"]
+fn foreign_keys_stay_withheld_from_a_member_without_a_roster() -> Checked {
+    (780..790).try_for_each(|seed| check_foreign_disk_behind_partition(seed, 3..5, secs(10)))
+}
+
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
 fn host_with_stale_disk_joins_rebuilt_cluster() -> Checked {

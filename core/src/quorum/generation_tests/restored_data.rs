@@ -153,8 +153,8 @@ fn restored_data_in_flight_is_refused_after_a_change_of_origin() {
 
     // Member 4 stays unverified.
     lan.side.remove(&5);
-    lan.command(5, Command::AddPeer(addr(1)));
-    lan.run(500);
+    lan.command(5, Command::Join { seeds: std::vec![addr(1)] });
+    lan.run(3_000);
     assert_eq!(lan.generation(5), lan.generation(1));
 
     for bytes in &delayed {
