@@ -186,7 +186,7 @@ impl Node {
     /// voters.
     fn explain_failed_replicas(&self) -> Option<String> {
         let View { registers, services } = self.registers();
-        let RegisterReplicas::Serving { replica_set, working } =
+        let RegisterReplicas::Committed { replica_set, working, .. } =
             registers.replicas(services, self.config(), self.now())
         else {
             return None;

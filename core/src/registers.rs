@@ -269,22 +269,21 @@ impl Registers {
 
         match (&leader.state, leader.rounds()) {
             (Some(RegisterState::NeedsRecovery(_)), _) => RegisterReplicas::NeedsRecovery,
-            _ if !is_settled => RegisterReplicas::Unsettled,
-            (Some(RegisterState::Serving), Some(rounds)) => {
+            (state, Some(rounds)) if is_settled => {
                 let stored_at = |&id: &NodeId| {
-                    let boot = if id == services.roster.me {
-                        Some(services.peers.boot())
-                    } else {
-                        services.live_boot(id)
-                    };
+                    let is_local = id == services.roster.me;
+                    let boot = if is_local { Some(services.peers.boot()) } else { services.live_boot(id) };
                     Some((id, rounds.working(id, boot, config.election.lease, now)?.stored_at))
                 };
-                RegisterReplicas::Serving {
-                    working: replica_set.iter().filter_map(stored_at).collect(),
+
+                let working = replica_set.iter().filter_map(stored_at).collect();
+                RegisterReplicas::Committed {
                     replica_set,
+                    is_stalled: *state != Some(RegisterState::Serving),
+                    working,
                 }
             }
-            _ => RegisterReplicas::Stalled(replica_set),
+            _ => RegisterReplicas::Unsettled,
         }
     }
 
@@ -304,6 +303,7 @@ impl Registers {
     pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
         let mut rng = Rng::new(seed, Stream::Registers);
         self.seed = rng.next_u64();
+        self.prior_use.on_seed();
 
         if let Some(active) = &mut self.active {
             active.rng = rng;

@@ -31,7 +31,7 @@ pub struct Roster {
     /// Whether the local view hides members that are not in the roster.
     pub closed: bool,
     /// Whether the voters grant leases, in which case only the leader can change the roster. Every change
-    /// sets this flag if a voter is in [`Lease`](crate::ElectionMode::Lease) mode. Only a forced change clears
+    /// sets this flag if most voters are in [`Lease`](crate::ElectionMode::Lease) mode. Only a forced change clears
     /// it, once all voters run in another mode.
     pub leased: bool,
     /// The nodes, by id.

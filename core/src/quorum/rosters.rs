@@ -75,6 +75,8 @@ pub(crate) struct Rosters {
     pub(crate) local: LocalRoster,
     /// Whether an earlier process has stored a roster.
     pub(crate) is_restored: bool,
+    /// Whether the driver restores [`Slot::RegisterUse`].
+    stores_register_use: bool,
     /// The roster that the local record advertises.
     advertised: RosterRef,
     pub(crate) pending_event: Option<RosterEvent>,
@@ -126,6 +128,7 @@ impl Rosters {
         let local = local.ok_or(ConfigError::Restored { slot: Slot::Roster })?;
         Ok(Self {
             is_restored: local.roster.is_some(),
+            stores_register_use: slot(Slot::RegisterUse).is_some(),
             advertised: local.roster_ref,
             pending_event: local.roster.as_ref().map(|_| RosterEvent::External),
             has_changed: false,
@@ -270,7 +273,7 @@ impl Rosters {
     pub(super) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.try_verify(peers, cx);
         self.try_confirm(peers, cx);
-        if self.local.is_confirmed && self.awaited_kv_writes.is_empty() {
+        if self.may_store_roster() {
             self.disk.write(self.local.roster_ref, &self.local.bytes, cx);
         }
         self.update_committed(peers, cx);
@@ -280,9 +283,14 @@ impl Rosters {
         }
     }
 
+    /// Returns whether the roster is confirmed, and the disk has no KV keys of the cluster that it replaced.
+    const fn may_store_roster(&self) -> bool {
+        self.local.is_confirmed && self.awaited_kv_writes.is_empty()
+    }
+
     /// Persists the roster and cancels any fetch, because this node has stopped.
     pub(crate) fn on_stopped(&mut self, cx: &mut Ctx<'_>) {
-        if self.local.is_confirmed {
+        if self.may_store_roster() {
             self.disk.finish(self.local.roster_ref, &self.local.bytes, cx);
         }
         self.fetch = None;

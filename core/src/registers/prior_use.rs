@@ -87,6 +87,13 @@ impl PriorUse {
         Some((self.serial, encode(known)))
     }
 
+    /// Writes the slot again. A process that resumes from a snapshot gets no confirmation of an earlier write,
+    /// and a clone may have changed the slot.
+    pub(super) const fn on_seed(&mut self) {
+        self.stored = None;
+        self.writing = None;
+    }
+
     pub(super) const fn on_stored(&mut self, serial: u64) {
         if serial == self.serial && self.writing.is_some() {
             self.stored = self.writing.take();

@@ -40,6 +40,14 @@ pub(super) enum Source {
     Operator,
 }
 
+/// What the restored files show about a table that they do not contain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum MissingTable {
+    /// The files were damaged, and may have had only a promise.
+    Suspected,
+    Lost,
+}
+
 /// The latest `Accept` of the promised ballot.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct LatestAccept {
@@ -62,9 +70,7 @@ pub(super) struct Replica {
     /// Whether this process has reached a leader's table since its start.
     pub(super) has_caught_up: bool,
     pub(super) disk: Option<Disk>,
-    /// The stamp of a table that the restored files refer to, but do not contain. It is [`Stamp::LOST`] if
-    /// the files were damaged.
-    missing_table: Option<Stamp>,
+    missing_table: Option<MissingTable>,
     /// The latest encoded entries, each with the stamp that precedes it.
     tail: VecDeque<(Stamp, Vec<u8>)>,
     tail_bytes: usize,
@@ -106,7 +112,9 @@ impl Replica {
             if is_same_generation && replica.table.stamp >= header.stamp {
                 replica.process.disk = header.disk_id;
             } else if !replica.table.exists() {
-                replica.missing_table = Some(header.stamp);
+                let missing =
+                    if header.stamp.has_data() { MissingTable::Lost } else { MissingTable::Suspected };
+                replica.missing_table.get_or_insert(missing);
             }
         }
 
@@ -117,7 +125,7 @@ impl Replica {
     /// Converts the snapshot that earlier releases store in place of a lost table.
     fn drop_placeholder(&mut self) {
         self.table = Table::default();
-        self.missing_table = Some(Stamp::LOST);
+        self.missing_table = Some(MissingTable::Lost);
         if let Some(disk) = &mut self.disk {
             disk.require_snapshot();
         }
@@ -129,7 +137,7 @@ impl Replica {
         // Damaged files hide no loss if they are known to have had no data.
         let stored = prior_use.stored();
         let had_no_data = stored.is_some_and(|stored| stored.level < RegisterUse::Certain);
-        self.missing_table.take_if(|stamp| had_no_data && !stamp.has_data());
+        self.missing_table.take_if(|missing| had_no_data && *missing == MissingTable::Suspected);
 
         let has_same_origin = stored.is_none_or(|stored| stored.generation.origin() == generation.origin());
         let is_lost = self.missing_table.is_some() && has_same_origin;

@@ -102,7 +102,14 @@ impl Rosters {
                 assumed
             }
         };
-        next.voters().map(grants_leases).max().unwrap_or(assumed)
+        let granting = next.voters().map(grants_leases).filter(|grants| *grants).count();
+
+        // A minority could grant no lease, and would then block every later change.
+        match next.voters().count() {
+            0 => assumed,
+            voters if self.local.roster.is_some() && !self.has_leases() => granting > voters / 2,
+            _ => granting > 0,
+        }
     }
 
     /// Returns whether a forced roster may drop the only voters that know of the registers (rule I7).
@@ -115,7 +122,7 @@ impl Rosters {
         let (kept, dropped): (Vec<NodeId>, Vec<NodeId>) =
             current_voters.partition(|id| next_voters.binary_search(id).is_ok());
 
-        let would_know = self.is_restored && kept.contains(&self.local.me);
+        let would_know = self.is_restored && self.stores_register_use && kept.contains(&self.local.me);
         dropped.into_iter().any(|id| {
             kept.is_empty()
                 || peers.supports(id, Capability::RegisterTable)
@@ -135,7 +142,7 @@ impl Rosters {
         match evidence {
             _ if current.usable_voters().eq(next.usable_voters()) => Ok(()),
             Evidence::RollCall => self.require_roll_call(next, peers, cx),
-            Evidence::View if self.register_replicas.survive_change(next, Time::ZERO) => Ok(()),
+            Evidence::View if self.register_replicas.survive_change(next, Time::ZERO, peers) => Ok(()),
             Evidence::View => Err(Rejected::TooFewVoters),
         }
     }

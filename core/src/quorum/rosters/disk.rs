@@ -110,9 +110,9 @@ impl Disk {
     }
 
     /// Writes the generation and then the roster without waiting in between, because a stopping node gets no
-    /// confirmations. Drivers perform the writes in order.
+    /// confirmations. Drivers perform these two writes in order, but may let them overtake that of the map.
     pub(super) fn finish(&mut self, roster_ref: RosterRef, bytes: &[u8], cx: &mut Ctx<'_>) {
-        if self.has_changed(roster_ref) {
+        if self.awaited_map_write.is_none() && self.has_changed(roster_ref) {
             self.write_generation(roster_ref, bytes, cx);
             self.write_roster(cx);
         }

@@ -9,6 +9,7 @@ use crate::base::id::NodeId;
 use crate::base::limits::REPLICAS_MAX;
 use crate::base::time::Time;
 use crate::error::{Field, Rejected};
+use crate::membership::Peers;
 
 /// The members that store the registers, as the leader knows them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,10 +19,10 @@ pub(crate) enum RegisterReplicas {
     NeedsRecovery,
     /// The replica set is changing, or this leader has not taken over the registers yet.
     Unsettled,
-    /// This is the committed replica set, but too few of its members respond.
-    Stalled(Vec<NodeId>),
-    Serving {
+    Committed {
         replica_set: Vec<NodeId>,
+        /// Whether a round has waited for long. The leader can then append no further entry.
+        is_stalled: bool,
         /// The members that keep up with the latest entry, each with the time at which it last stored one.
         working: Vec<(NodeId, Time)>,
     },
@@ -49,25 +50,25 @@ impl RegisterReplicas {
             }
             Self::NeedsRecovery => Ok(()),
             _ if !adds_voter && !removes_live_voter => Ok(()),
-            Self::Stalled(replica_set) | Self::Serving { replica_set, .. }
-                if *replica_set == before || *replica_set == after =>
-            {
-                Ok(())
-            }
-            Self::Stalled(_) | Self::Serving { .. } | Self::Unsettled => Err(Rejected::RosterUnsettled),
+            Self::Committed { replica_set, .. } if *replica_set == before || *replica_set == after => Ok(()),
+            Self::Committed { .. } | Self::Unsettled => Err(Rejected::RosterUnsettled),
         }
     }
 
-    /// Returns whether registers that serve would still do so after a change. If the change removes a replica,
-    /// a majority of the next voters must be working, and must have stored an entry since `since`.
+    /// Returns whether the registers can serve after a change. If the change removes a live replica, a majority
+    /// of the next voters must be working, and must have stored an entry since `since`.
     ///
     /// An added voter needs no such evidence, because it joins the replica set only once it works.
-    pub(super) fn survive_change(&self, next: &Roster, since: Time) -> bool {
-        let Self::Serving { replica_set, working } = self else { return true };
+    pub(super) fn survive_change(&self, next: &Roster, since: Time, peers: Peers<'_>) -> bool {
+        let Self::Committed { replica_set, is_stalled, working } = self else { return true };
         let after: Vec<NodeId> = next.usable_voters().collect();
 
-        let removes_replica = replica_set.iter().any(|id| !after.contains(id));
-        let witnesses = working.iter().filter(|(id, stored_at)| after.contains(id) && *stored_at >= since);
+        // Stalled registers may need the removal of a failed voter, and then a recovery.
+        let is_needed = |id: NodeId| !is_stalled || peers.live_addr(id).is_some();
+        let removes_replica = replica_set.iter().any(|id| !after.contains(id) && is_needed(*id));
+
+        let is_recent = |stored_at: Time| *is_stalled || stored_at >= since;
+        let witnesses = working.iter().filter(|(id, stored_at)| after.contains(id) && is_recent(*stored_at));
         !removes_replica || witnesses.count() > after.len() / 2
     }
 }

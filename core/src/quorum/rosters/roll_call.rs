@@ -18,6 +18,9 @@ use crate::membership::Peers;
 /// The number of changes that can wait concurrently, so that a stuck vote removal does not block an operator.
 const ROLL_CALLS_MAX: usize = 4;
 
+/// How long an expired roll call is kept for a slow disk. A request has timed out by then.
+const REMEMBERED_LEASES: u32 = 2;
+
 /// What a roster change must know about the next voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
@@ -32,6 +35,9 @@ pub(crate) enum Evidence {
 pub(super) struct RollCall {
     next_voters: Vec<NodeId>,
     started_at: Time,
+    /// Register entries count from this time. A slow disk can need longer than one roll call, so a repeated
+    /// one also accepts the entries of the preceding half lease.
+    entries_from: Time,
     present: Vec<NodeId>,
 }
 
@@ -46,22 +52,45 @@ impl Rosters {
     ) -> Result<(), Rejected> {
         let me = self.local.me;
         let next_voters: Vec<NodeId> = next.usable_voters().collect();
-        self.roll_calls.retain(|call| cx.now < call.started_at + cx.config.election.lease / 2);
+        let lease = cx.config.election.lease;
+        let is_open = |call: &RollCall| cx.now < call.started_at + lease / 2;
+        self.roll_calls.retain(|call| cx.now < call.started_at + lease * REMEMBERED_LEASES);
 
-        let call = self.roll_calls.iter().find(|call| call.next_voters == next_voters);
+        let latest = self.roll_calls.iter().find(|call| call.next_voters == next_voters);
+        let call = latest.filter(|call| is_open(call));
         let present = call.map_or(&[][..], |call| &call.present);
         let responses = next_voters.iter().filter(|id| **id == me || present.contains(id)).count();
-        let started_at = call.map_or(cx.now, |call| call.started_at);
-        if responses > next.voters().count() / 2 && self.register_replicas.survive_change(next, started_at) {
+
+        let entries_from = match (call, latest) {
+            (Some(call), _) => call.entries_from,
+            (None, Some(_)) => cx.now - lease / 2,
+            (None, None) => cx.now,
+        };
+        if responses > next.voters().count() / 2
+            && self.register_replicas.survive_change(next, entries_from, peers)
+        {
             return Ok(());
         }
 
         // A voter that cannot store the latest entry would not store another one either.
-        let may_succeed = self.register_replicas.survive_change(next, Time::ZERO);
-        if call.is_some() || self.roll_calls.len() == ROLL_CALLS_MAX || !may_succeed {
+        if call.is_some() || !self.register_replicas.survive_change(next, Time::ZERO, peers) {
             return Err(Rejected::AwaitingVoters);
         }
 
+        self.roll_calls.retain(is_open);
+        if self.roll_calls.len() < ROLL_CALLS_MAX {
+            self.start_roll_call(next_voters, entries_from, peers, cx);
+        }
+        Err(Rejected::AwaitingVoters)
+    }
+
+    fn start_roll_call(
+        &mut self,
+        next_voters: Vec<NodeId>,
+        entries_from: Time,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         // The current voters respond to a renewal. A new voter gets no renewals yet, so it is pinged.
         cx.signals.push(Signal::RollCall);
         for &id in &next_voters {
@@ -72,8 +101,7 @@ impl Rosters {
             }
         }
 
-        self.roll_calls.push(RollCall { next_voters, started_at, present: Vec::new() });
-        Err(Rejected::AwaitingVoters)
+        self.roll_calls.push(RollCall { next_voters, started_at: cx.now, entries_from, present: Vec::new() });
     }
 
     /// Records that a member has responded to a request that was sent during the roll call.

@@ -136,6 +136,7 @@ fn damaged_files_of_an_earlier_release_set_the_fact() {
 #[test]
 fn placeholder_of_an_earlier_release_sets_the_fact() {
     let mut cluster = Cluster::unused(|_| {});
+    assert_eq!(cluster.get(), ABSENT);
     let mut placeholder = Table::default();
     placeholder.origin = u64::MAX;
     placeholder.stamp = Stamp::LOST;

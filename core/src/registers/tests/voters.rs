@@ -5,9 +5,9 @@ use std::vec::Vec;
 
 use super::{Cluster, node_ids, roster_of};
 use crate::quorum::{Roster, RosterChange, Rule};
-use crate::registers::{Recovery, RegisterResponse};
+use crate::registers::{Recovery, RegisterRequest, RegisterResponse};
 use crate::wire::Kind;
-use crate::{Command, Event, Field, NodeId, Phase, Rejected};
+use crate::{Command, Event, Field, NodeId, Phase, Rejected, Slot};
 
 impl Cluster {
     /// Repeats a roster change on the leader until it is accepted, for up to 15 seconds.
@@ -216,4 +216,31 @@ fn voter_can_be_added_while_the_registers_await_a_recovery() {
     cluster.change_voters(&[1, 2, 3, 4]);
     assert_eq!(cluster.recover(Recovery::Latest), Ok(RegisterResponse::Recovered));
     assert_eq!(cluster.value(), "first");
+}
+
+#[test]
+fn stalled_round_does_not_let_a_vote_go_beside_a_full_disk() {
+    let mut cluster = Cluster::new();
+    cluster.lan.stalled_register_disks = vec![1, 2];
+    cluster.submit(4, Command::Register(RegisterRequest::put("key", "stalled")));
+    cluster.lan.command(2, Command::GiveUpVote);
+    cluster.lan.run(30_000);
+
+    assert!(cluster.lan.nodes[&3].quorum().votes(NodeId(2)));
+}
+
+#[test]
+fn vote_is_removed_beside_a_disk_that_is_slower_than_a_roll_call() {
+    let mut cluster = Cluster::new();
+    cluster.lan.run(1_000);
+    cluster.lan.stalled_register_disks = vec![1];
+    cluster.lan.command(2, Command::GiveUpVote);
+
+    for _ in 0..10 {
+        cluster.lan.run(3_500);
+        let write = cluster.lan.stored.iter().rfind(|write| (write.0, write.1) == (1, Slot::RegistersLog));
+        let serial = write.expect("the voter has a log").2;
+        cluster.lan.event(1, Event::Stored { slot: Slot::RegistersLog, serial });
+    }
+    assert_eq!(cluster.replica_set(), node_ids(&[1, 3]));
 }
