@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Upgrades from 0.1.3 and back under register writes. Usage: register_files.py OLD_BINARY NEW_BINARY."""
+"""Upgrades from 0.1.3 or later, and back, under writes. Usage: register_files.py OLD_BINARY NEW_BINARY."""
 
 import itertools
+import subprocess
 import sys
 import threading
 import time
@@ -56,6 +57,10 @@ def register_files(agent: Agent) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in paths if path.suffix != ".new"}
 
 
+def has_first_log_format(binary: Path) -> bool:
+    return "0.1.3" in subprocess.check_output([binary, "--version"], text=True).split()
+
+
 def expect_refusal(agent: Agent, old: Path) -> None:
     """Checks that the old release neither uses nor changes what a crash of the new release has left."""
     before = register_files(agent)
@@ -90,10 +95,16 @@ def main() -> None:
 
         for agent in agents:
             agent.kill()
-        for agent in agents:
-            expect_refusal(agent, old)
+        if has_first_log_format(old):
+            for agent in agents:
+                expect_refusal(agent, old)
+        else:
+            start_all(agents, old)
+            expect_no_loss("crash and downgrade of all voters", agents, acknowledged)
+            for agent in agents:
+                agent.kill()
         start_all(agents, new)
-        expect_no_loss("crash and refused downgrade of all voters", agents, acknowledged)
+        expect_no_loss("crash and return to the new release", agents, acknowledged)
 
         for agent in agents:
             agent.stop()
