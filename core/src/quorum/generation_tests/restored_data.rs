@@ -53,12 +53,13 @@ impl Lan {
         self.start_with_seeds(id, crate::Boot { restored, ..boot(id, 9) }, &config(), &[seed]);
     }
 
-    /// Ends the partition, and lets a member join the running cluster. The rosters arrive last.
+    /// Ends the partition, and introduces a member to the running cluster. The rosters arrive last.
     fn merge_through(&mut self, id: u64) {
         self.side.clear();
-        self.dropped_kinds.push(Kind::RosterPart);
-        self.command(id, Command::Join { seeds: std::vec![addr(1)] });
+        self.dropped_kinds.extend([Kind::RosterPart, Kind::Forward]);
+        self.command(1, Command::AddPeer(addr(id)));
         self.run(10_000);
+        assert!(self.nodes[&1].member(NodeId(4)).is_some() && self.nodes[&4].quorum().sleeps());
         self.assert_nothing_from_staging(&[1, 2, 3]);
 
         self.dropped_kinds.clear();
@@ -153,7 +154,7 @@ fn restored_data_in_flight_is_refused_after_a_change_of_origin() {
 
     // Member 4 stays unverified.
     lan.side.remove(&5);
-    lan.command(5, Command::Join { seeds: std::vec![addr(1)] });
+    lan.command(1, Command::AddPeer(addr(5)));
     lan.run(3_000);
     assert_eq!(lan.generation(5), lan.generation(1));
 
