@@ -39,6 +39,7 @@ impl Protocol {
     /// Handles an input, and then does all work that is due.
     pub(super) fn step(&mut self, env: &mut Env<'_>, input: &mut dyn FnMut(&mut Self, &mut Env<'_>)) {
         self.follow_identity(env);
+        self.replica.report_missing_table(env);
         self.client.follow_leader(env);
         input(self, env);
 

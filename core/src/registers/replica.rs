@@ -145,6 +145,14 @@ impl Replica {
             .learn(generation, if is_lost { RegisterUse::Certain } else { self.evidence_of_use(generation) });
     }
 
+    /// Reports a voter's missing table in whichever origin it votes. Like a foreign table, it needs an
+    /// operator's decision.
+    pub(super) fn report_missing_table(&self, env: &mut Env<'_>) {
+        if self.missing_table.is_some() && !self.table.exists() && env.voters.contains(&env.me) {
+            env.prior_use.learn(env.generation, RegisterUse::Certain);
+        }
+    }
+
     /// Returns what this replica's table shows about the use of registers in a generation.
     fn evidence_of_use(&self, generation: Life) -> RegisterUse {
         let is_stored_here = self.disk.is_some() && self.table.origin == generation.origin();
@@ -244,14 +252,8 @@ impl Replica {
         let mut ack = Ack { sets: self.table.sets.clone(), ..self.ack(ballot, ticket) };
 
         // No leader, of any release, creates a table after a response with a foreign one (rule I7).
-        if !self.table.exists() {
-            // Like a foreign table, the lost table of another origin needs an operator's decision.
-            if self.missing_table.is_some() {
-                env.prior_use.learn(env.generation, RegisterUse::Possible);
-            }
-            if env.register_use() > RegisterUse::None {
-                ack.status = Status { stamp: Stamp::LOST, is_foreign: true, ..ack.status };
-            }
+        if !self.table.exists() && env.register_use() > RegisterUse::None {
+            ack.status = Status { stamp: Stamp::LOST, is_foreign: true, ..ack.status };
         }
         self.respond(from, ack, env);
     }
