@@ -143,7 +143,8 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
     if quorum.roster().is_none()
         && let Some(flaw) = voter_list_flaw(names)
     {
-        return Some(HealthWarning::new("voters", format!("{NO_VOTERS_YET}: {flaw}")));
+        let list = harmless(&names.join(", "));
+        return Some(HealthWarning::new("voters", format!("{NO_VOTERS_YET}: {flaw}; the list is {list}")));
     }
 
     let text = match quorum.first_roster(names) {
