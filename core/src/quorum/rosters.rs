@@ -283,7 +283,7 @@ impl Rosters {
         }
     }
 
-    /// Returns whether the roster is confirmed, and the disk has no KV keys of the cluster that it replaced.
+    /// Returns whether the roster is confirmed, and the disk has no KV keys from before a change of origin.
     const fn may_store_roster(&self) -> bool {
         self.local.is_confirmed && self.awaited_kv_writes.is_empty()
     }
