@@ -17,11 +17,13 @@
 //!   │ ◄──────────────────────────────────────── │
 //!   │ Join with that cookie                     │
 //!   │ ────────────────────────────────────────► │   the source becomes the member's path
+//!   │                                JoinAnswer │
+//!   │ ◄──────────────────────────────────────── │   completes the join of a member that has moved
 //! ```
 //!
-//! No response is larger than the datagram that caused it (rule F6). The path is used while the advertised
-//! address does not respond. A member that responds at neither address is probed through the *intermediary*,
-//! which is the helper that reached it last.
+//! Until the address is validated, no response is larger than the datagram that caused it (rule F6). The path
+//! is used while the advertised address does not respond. A member that responds at neither address is probed
+//! through the *intermediary*, which is the helper that reached it last.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;

@@ -195,7 +195,8 @@ impl Membership {
         }
 
         if self.try_validate_path(source, join, cx) {
-            return;
+            // The sender may have moved during its join, so that every earlier answer went to its old address.
+            return self.answer_join(source, true, cx);
         }
 
         let challenge = self.challenge(join.record, source.from, cx);
