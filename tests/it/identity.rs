@@ -158,7 +158,7 @@ fn waiting_duplicate_takes_over_when_original_is_down() -> Checked {
 /// the stopped process has reported the conflict.
 fn check_single_survivor(mut lan: Lan, first: Index, second: Index, case: &str) -> Checked {
     // Wait for the copies to find each other. After `heal_interval`, a copy sends an id challenge to itself.
-    // A second later, it sends one to the other copy.
+    // Two seconds later, it sends one to the other copy.
     let within = lan.config.membership.heal_interval * 2 + secs(5);
     lan.sim.run_for(within)?;
 

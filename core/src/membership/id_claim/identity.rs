@@ -8,7 +8,7 @@
 //!
 //! ```text
 //!        update about another process        a clone was detected
-//! idle ──────────────────────────► challenging ◄───────────── quiet (for CHALLENGE_TIMEOUT)
+//! idle ──────────────────────────► challenging ◄───────────── quiet (for CHALLENGE_TIMEOUT_MAX)
 //!    ▲                              │  │  │
 //!    │  receives its own challenge  │  │  └── a claim with a smaller rank ──► stops
 //!    ├──────────────────────────────┘  │
@@ -31,15 +31,23 @@ use crate::reconcile::Peer;
 #[cfg(test)]
 mod model;
 
-/// The timeout for a challenge to a duplicate process.
+/// The longest supported round trip, and the timeout of the first challenge to a process. That process has
+/// usually exited, and its successor should not wait longer.
 pub(in crate::membership) const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of every other challenge. A relayed challenge takes two round trips.
+///
+/// It must not grow with the round trip, because it also limits how long after its exit a process can stop
+/// another one.
+const CHALLENGE_TIMEOUT_MAX: Duration = CHALLENGE_TIMEOUT.saturating_mul(2);
 /// The minimum interval between periodic self-challenges.
 const SELF_CHALLENGE_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of transmissions of a challenge within one timeout.
 const CHALLENGE_ATTEMPTS: u8 = 3;
-/// The maximum number of times that a challenge to an unresponsive duplicate is repeated, which takes one
-/// minute. This process then takes a higher epoch than the duplicate's.
-const CHALLENGE_ROUNDS_MAX: u16 = 60;
+/// The interval between the transmissions of a challenge.
+const CHALLENGE_INTERVAL: Duration = Duration::from_millis(250);
+/// The maximum number of challenges to an unresponsive duplicate, which take one minute. This process then
+/// takes a higher epoch than the duplicate's.
+const CHALLENGE_ROUNDS_MAX: u16 = 30;
 /// The placeholder boot number for an update that does not identify its process.
 const UNKNOWN_BOOT: u64 = 0;
 /// The maximum number of duplicate processes that are remembered.
@@ -128,6 +136,8 @@ struct IdChallenge {
     sent: u8,
     /// How many times to repeat the challenge if there is no response.
     repeats_left: u16,
+    /// How long a response to each nonce counts.
+    timeout: Duration,
     due: Time,
     /// Whether the challenge was also sent in response to a datagram from the duplicate.
     is_sent_as_response: bool,
@@ -346,14 +356,16 @@ impl Identity {
             self.duplicates.iter().find(|known| known.boot == duplicate).map_or(0, |known| known.jumps);
         // A duplicate that keeps raising its epoch above this process's is running, although challenges do
         // not reach it. Wait exponentially longer before raising the local epoch again.
-        let repeats_left = 4_u16.saturating_pow(jumps.into()).min(CHALLENGE_ROUNDS_MAX) - 1;
+        let rounds = 4_u16.saturating_pow(jumps.into()).div_ceil(2).min(CHALLENGE_ROUNDS_MAX);
+        let timeout = if jumps == 0 { CHALLENGE_TIMEOUT } else { CHALLENGE_TIMEOUT_MAX };
         self.challenge = Some(IdChallenge {
             duplicate,
             reported,
             route,
             nonce: 0,
             sent: 0,
-            repeats_left,
+            repeats_left: rounds - 1,
+            timeout,
             due: now,
             is_sent_as_response: false,
         });
@@ -383,12 +395,12 @@ impl Identity {
                 challenge.nonce = nonce.max(1);
             }
             challenge.sent += 1;
-            // Half of the timeout is reserved for the response to the last transmission.
+            // The rest of the timeout is reserved for the response to the last transmission.
             challenge.due = now
                 + if challenge.sent < CHALLENGE_ATTEMPTS {
-                    CHALLENGE_TIMEOUT / 2 / (CHALLENGE_ATTEMPTS - 1).into()
+                    CHALLENGE_INTERVAL
                 } else {
-                    CHALLENGE_TIMEOUT / 2
+                    challenge.timeout - CHALLENGE_INTERVAL * (CHALLENGE_ATTEMPTS - 1).into()
                 };
             return Step::Ask { nonce: challenge.nonce, route: challenge.route };
         }
@@ -418,13 +430,14 @@ impl Identity {
             return None;
         }
         let nonce = nonce.max(1);
-        self.self_challenge = Some(SelfChallenge { nonce, until: now + CHALLENGE_TIMEOUT });
+        self.self_challenge = Some(SelfChallenge { nonce, until: now + CHALLENGE_TIMEOUT_MAX });
         Some(nonce)
     }
 
     /// Returns whether this process has challenged itself within [`SELF_CHALLENGE_INTERVAL`].
     pub(in crate::membership) fn has_recent_self_challenge(&self, now: Time) -> bool {
-        self.self_challenge.is_some_and(|ask| now + CHALLENGE_TIMEOUT < ask.until + SELF_CHALLENGE_INTERVAL)
+        self.self_challenge
+            .is_some_and(|ask| now + CHALLENGE_TIMEOUT_MAX < ask.until + SELF_CHALLENGE_INTERVAL)
     }
 
     fn is_self_challenge(&self, nonce: u64, now: Time) -> bool {
@@ -498,7 +511,7 @@ impl Identity {
     }
 
     /// Takes a new boot number, and a rank that loses to both the previous rank and `below`. The process then
-    /// waits for [`CHALLENGE_TIMEOUT`], so that no Claim with its old rank is still in flight, and challenges
+    /// waits for [`CHALLENGE_TIMEOUT_MAX`], so that no Claim with its old rank still counts, and challenges
     /// the old boot number.
     pub(in crate::membership) fn reseed(&mut self, boot: u64, below: Option<Rank>, route: Route, now: Time) {
         let duplicate = self.rank.boot;
@@ -515,7 +528,8 @@ impl Identity {
             nonce: 0,
             sent: 0,
             repeats_left: 0,
-            due: now + CHALLENGE_TIMEOUT,
+            timeout: CHALLENGE_TIMEOUT_MAX,
+            due: now + CHALLENGE_TIMEOUT_MAX,
             is_sent_as_response: false,
         });
     }
@@ -726,7 +740,7 @@ mod tests {
 
     // Rule A2c.
     #[test]
-    fn reseeded_clone_waits_one_second_before_challenging_the_original() {
+    fn reseeded_clone_waits_for_the_longest_timeout_before_challenging_the_original() {
         let mut identity = identity(5, 1);
         let rank = identity.rank();
         let above = Incarnation { epoch: 5, counter: 1 };
@@ -744,13 +758,14 @@ mod tests {
             "below all copies, above others"
         );
 
-        // For one second, the process neither challenges nor yields.
-        assert_eq!(identity.step(NOW, 41), Step::Sleep(NOW + CHALLENGE_TIMEOUT));
+        // While its earlier claims may count, the process neither challenges nor yields.
+        let quiet_until = NOW + CHALLENGE_TIMEOUT_MAX;
+        assert_eq!(identity.step(NOW, 41), Step::Sleep(quiet_until));
         assert_eq!(identity.on_claim(41, rank, route, addr(1), NOW), Reaction::Nothing);
         assert_eq!(identity.challenge_self(NOW, 42), None);
 
-        let nonce = ask(&mut identity, NOW + CHALLENGE_TIMEOUT, 43);
-        let claim = identity.on_claim(nonce, rank, route, addr(1), NOW + CHALLENGE_TIMEOUT);
+        let nonce = ask(&mut identity, quiet_until, 43);
+        let claim = identity.on_claim(nonce, rank, route, addr(1), quiet_until);
         assert_eq!(claim, Reaction::Stop { duplicate: 1 });
     }
 

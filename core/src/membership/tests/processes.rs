@@ -669,3 +669,23 @@ fn node_restored_from_an_old_snapshot_can_change_its_address() {
         assert_eq!(stored, Some((to, MemberState::Alive)));
     }
 }
+
+// Rules A2b and A2c: the clone advertises the address of the original, so only relayed challenges reach it.
+#[test]
+fn clone_stops_at_any_round_trip_below_one_second() {
+    for (config, delay) in [Config::lan("test"), Config::wan("test")]
+        .iter()
+        .flat_map(|config| [200, 300, 490].map(|millis| (config, Duration::from_millis(millis))))
+    {
+        let mut lan = Lan::with_hosts();
+        for key in 1..=3 {
+            lan.spawn(key, addr(key), vec![addr(1)], config);
+        }
+        lan.run(10_000);
+
+        lan.delay = delay;
+        lan.nodes.insert(20, lan.nodes[&3].clone());
+        lan.run(150_000);
+        assert_eq!(lan.running(3).len(), 1, "one-way delay {delay:?}");
+    }
+}

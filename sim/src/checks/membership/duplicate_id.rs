@@ -1,7 +1,6 @@
 //! CM13: if two processes with the same id can reach each other, one of them issues a notice and stops, and
 //! they do not keep raising each other's incarnation (rules A2a to A2c).
 
-use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::{NodeId, Notice, Phase, Time};
@@ -14,9 +13,6 @@ use crate::kernel::{Check, Happening, Violation};
 /// duplicate is a separate conflict with its own allowance. Refutations within an epoch are left to the
 /// incarnation check (CM4).
 const EPOCHS_MAX: usize = 8;
-
-/// The time within which a challenge must be answered. A relayed challenge takes two round trips (rule A2b).
-const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks that when two processes have the same id, one of them stops (CM13).
 #[derive(Clone, Debug, Default)]
@@ -66,8 +62,7 @@ impl Check<CheckContext<'_>> for DuplicateId {
             {
                 let id = cx.world.id(node);
                 let Some(conflict) = self.conflicts.get_mut(&id) else { return Ok(()) };
-                let round_trip = cx.world.delays.worst_since(cx.at - CHALLENGE_TIMEOUT).round_trip;
-                conflict.epochs += usize::from(round_trip * 2 < CHALLENGE_TIMEOUT);
+                conflict.epochs += 1;
 
                 let duplicates = cx.world.processes(id).len().saturating_sub(1);
                 if conflict.epochs > EPOCHS_MAX * duplicates {

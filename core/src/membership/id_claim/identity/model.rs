@@ -301,7 +301,8 @@ impl World {
     /// Advances time to a process's next step.
     fn wait(&mut self, index: usize) {
         let identity = &mut self.processes[index].identity;
-        let due = identity.challenge.map_or(CHALLENGE_TIMEOUT, |challenge| challenge.due.since(Time::ZERO));
+        let due =
+            identity.challenge.map_or(CHALLENGE_TIMEOUT_MAX, |challenge| challenge.due.since(Time::ZERO));
         shift(identity, due.max(Duration::from_nanos(1)));
         self.steps(index);
     }
