@@ -180,9 +180,7 @@ impl<'c> BroadcastCtx<'_, 'c> {
     /// Sends a message to a member; does nothing if the member is not live, or is hidden.
     fn send(&mut self, to: NodeId, message: &Message<'_>) {
         let Some(addr) = self.peers.receiver(to) else { return };
-        let mut datagram = self.cx.datagram(addr, to);
-        datagram.push(message);
-        datagram.send();
+        self.cx.send_direct(addr, to, message);
     }
 
     /// Makes `timer` due at `at`, as [`Deadlines::arm`] does.

@@ -50,12 +50,31 @@ impl Ctx<'_> {
         self.link.datagram(to, receiver, self.out)
     }
 
-    /// Sends a message, and allows queued messages to share its datagram. If the message responds to a
-    /// forwarded request, a copy also goes back through the member that forwarded the request.
-    pub(crate) fn send(&mut self, to: SocketAddr, receiver: NodeId, message: &Message<'_>) {
+    /// Begins a datagram that fits through a tunnel (rule G8).
+    pub(crate) fn short_datagram(&mut self, to: SocketAddr, receiver: NodeId) -> DatagramWriter<'_> {
+        let bytes_max = self.config.short_payload_max();
         let mut datagram = self.datagram(to, receiver);
-        datagram.push(message);
-        datagram.send();
+        datagram.limit(bytes_max);
+        datagram
+    }
+
+    /// Sends a message if it fits the MTU. Queued messages may share its datagram, as long as that still fits
+    /// through a tunnel (rule G8).
+    pub(crate) fn send_direct(&mut self, to: SocketAddr, receiver: NodeId, message: &Message<'_>) {
+        let bytes_max = self.config.short_payload_max();
+        let mut datagram = self.datagram(to, receiver);
+
+        // The message itself may be longer, if it is forwarded for a member with other settings.
+        if datagram.push(message) {
+            datagram.limit(bytes_max.saturating_sub(datagram.len()));
+            datagram.send();
+        }
+    }
+
+    /// Sends a message like [`send_direct`](Self::send_direct). If the message responds to a forwarded
+    /// request, a copy also goes back through the member that forwarded the request.
+    pub(crate) fn send(&mut self, to: SocketAddr, receiver: NodeId, message: &Message<'_>) {
+        self.send_direct(to, receiver, message);
         if let Some(path) = self.forwarded.filter(|path| path.sender == receiver) {
             self.send_through(path.forwarder_addr, path.forwarder, receiver, message);
         }
@@ -71,12 +90,9 @@ impl Ctx<'_> {
     ) {
         let mut bytes = Vec::new();
         message.encode(&mut bytes);
-        let mut datagram = self.datagram(addr, forwarder);
 
         // At the minimum MTU, the largest messages leave no room for the envelope of a second forwarder.
-        if datagram.push(&Forward { to, message: &bytes }.into()) {
-            datagram.send();
-        }
+        self.send_direct(addr, forwarder, &Forward { to, message: &bytes }.into());
     }
 }
 

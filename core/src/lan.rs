@@ -50,6 +50,8 @@ pub(crate) struct Lan {
     pub(crate) dropped_kinds: Vec<Kind>,
     /// The nodes whose links drop datagrams above 600 bytes.
     pub(crate) small_mtu: Vec<u64>,
+    /// All links drop longer datagrams.
+    pub(crate) path_mtu: usize,
     /// The packet loss in percent.
     pub(crate) loss: usize,
     /// The partition side of each process. Unlisted processes are on side 0.
@@ -134,6 +136,7 @@ impl Lan {
             confirms_all_writes: false,
             stalled_slot: None,
             small_mtu: Vec::new(),
+            path_mtu: usize::MAX,
             stalled_register_disks: Vec::new(),
             ballot_delay: Duration::ZERO,
             ballot_writes: BTreeSet::new(),
@@ -300,7 +303,7 @@ impl Lan {
     /// Counts a datagram, and puts it in flight unless a fault drops it.
     fn send(&mut self, sender: u64, to: SocketAddr, bytes: Vec<u8>) {
         self.sent += 1;
-        let mut is_dropped = false;
+        let mut is_dropped = bytes.len() > self.path_mtu;
         for kind in describe(&bytes).expect("nodes send only valid datagrams").kinds() {
             *self.kinds.entry(kind).or_insert(0) += 1;
             is_dropped |= self.dropped_kinds.contains(&kind);

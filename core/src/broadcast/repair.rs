@@ -694,7 +694,7 @@ fn limit_ranges(origin: NodeId, epoch: u64, ranges: &[(u64, u64)], order: Order)
 fn request(to: NodeId, runs: &[Run], bcx: &mut BroadcastCtx<'_, '_>) {
     let age = u32::try_from(bcx.log.max_age_since_join(bcx.cx).as_millis()).unwrap_or(u32::MAX);
     let history = bcx.settings().history == History::Cached;
-    let room = (bcx.cx.config.payload_max() - REQUEST_BYTES) / RUN_BYTES;
+    let room = (bcx.cx.config.short_payload_max() - REQUEST_BYTES) / RUN_BYTES;
 
     let mut bytes = Vec::new();
     for run in runs.iter().take(room) {
@@ -716,7 +716,7 @@ fn request(to: NodeId, runs: &[Run], bcx: &mut BroadcastCtx<'_, '_>) {
 
 /// Sends states to a member in as many datagrams as needed. Sends a message even if there are none.
 fn send_states(to: NodeId, purpose: Purpose, states: &[State], bcx: &mut BroadcastCtx<'_, '_>) {
-    let room = bcx.cx.config.payload_max() - 8;
+    let room = bcx.cx.config.short_payload_max() - 8;
     let mut bytes = Vec::new();
 
     for state in states {

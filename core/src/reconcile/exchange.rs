@@ -103,7 +103,7 @@ impl Exchange {
         let parts = tree.parts(KeyRange::ROOT).map(|part| part.fingerprint);
         wire::put_compare_range(&mut self.bytes, KeyRange::ROOT, &parts);
 
-        let mut datagram = cx.datagram(to.addr, to.id);
+        let mut datagram = cx.short_datagram(to.addr, to.id);
         let fits = datagram.push(&Compare::of(self.table, credit, &self.bytes).into());
         debug_assert!(fits, "one range fits the minimum MTU");
         datagram.send();
@@ -212,7 +212,7 @@ impl Exchange {
         }
 
         let ids: Vec<u8> = want.iter().flat_map(|id| id.0.to_le_bytes()).collect();
-        for part in ids.chunks((cx.config.payload_max() - wire::RECONCILE_BYTES) / 8 * 8) {
+        for part in ids.chunks((cx.config.short_payload_max() - wire::RECONCILE_BYTES) / 8 * 8) {
             self.send(from, part, BUILD_WANT, cx);
         }
 
@@ -280,7 +280,7 @@ impl Exchange {
         cx: &mut Ctx<'_>,
         put: impl Fn(&mut Vec<u8>, R),
     ) {
-        let room = cx.config.payload_max() - wire::RECONCILE_BYTES;
+        let room = cx.config.short_payload_max() - wire::RECONCILE_BYTES;
         let mut bytes = core::mem::take(&mut self.bytes);
         bytes.clear();
 
@@ -305,7 +305,7 @@ impl Exchange {
 
     fn send(&self, to: Peer, bytes: &[u8], message: BuildMessage, cx: &mut Ctx<'_>) {
         let message = message(self.table, cx.config.membership.reconcile_credit, bytes);
-        let mut datagram = cx.datagram(to.addr, to.id);
+        let mut datagram = cx.short_datagram(to.addr, to.id);
         let fits = datagram.push(&message);
         debug_assert!(fits, "the message fits the minimum MTU");
         // Do not piggyback member updates on an exchange of member records. Each update is gossiped only a
@@ -325,7 +325,7 @@ impl Exchange {
         let now = cx.now;
         let mut remaining = ids.peekable();
         while remaining.peek().is_some() {
-            let mut datagram = cx.datagram(to.addr, to.id);
+            let mut datagram = cx.short_datagram(to.addr, to.id);
             datagram.push(&Delta { table: self.table }.into());
             let empty = datagram.len();
 

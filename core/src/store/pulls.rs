@@ -188,9 +188,7 @@ impl Pulls {
                 for position in chunk {
                     position.put(&mut bytes);
                 }
-                let mut datagram = cx.datagram(addr, to);
-                datagram.push(&Pull::of(&bytes).into());
-                datagram.send();
+                cx.send_direct(addr, to, &Pull::of(&bytes).into());
                 cx.stats.maps_pulled += chunk.len() as u64;
             }
         }

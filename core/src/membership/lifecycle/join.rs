@@ -328,7 +328,7 @@ impl Membership {
             members: self.members.cluster_size(),
         };
         let now = cx.now;
-        let mut datagram = cx.datagram(source.from, source.sender);
+        let mut datagram = cx.short_datagram(source.from, source.sender);
         datagram.push(&answer.into());
 
         let recent = self.join_targets.joiners.iter().rev().copied();
