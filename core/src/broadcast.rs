@@ -21,7 +21,7 @@
 //!   `queue` (outgoing messages, under congestion control) and `relay/links` (link statistics).
 //! - First phases: `relay`, `push` and `collect`.
 //! - `repair` fetches missed messages, `reports` tracks delivery, and `unknown_origins` buffers messages from
-//!   unknown origins.
+//!   unknown origins, within the limits of `incomplete`.
 //! - Coordination: `submit` (the command), `delivery` (receiving and delivering), `store_payload` (store
 //!   payloads), `incoming_repair` (their arrival), `queries` (queries) and `read` (public views).
 
@@ -29,6 +29,7 @@ mod by_member;
 mod collect;
 mod delivery;
 mod incoming_repair;
+mod incomplete;
 mod log;
 mod push;
 mod queries;
@@ -109,6 +110,8 @@ enum Timer {
     Report,
     /// The set of seen messages must be written to disk.
     Persist,
+    /// An incomplete message may have expired.
+    Expire,
 }
 
 /// The broadcast subsystem of one node.
@@ -308,9 +311,22 @@ impl Broadcast {
             Timer::Order => repair::on_order_due(bcx),
             Timer::Report => parts.reports.on_due(parts.relay, bcx),
             Timer::Persist => self.log.write(cx),
+            Timer::Expire => self.expire_incomplete(cx),
         }
 
         self.process_events(peers, cx);
+    }
+
+    /// Drops the incomplete messages that have made no progress, and schedules the next expiry.
+    fn expire_incomplete(&mut self, cx: &mut Ctx<'_>) {
+        if let Some(next) = soonest(self.log.reassembly.expire(cx), self.unknown_origins.expire(cx)) {
+            self.deadlines.arm(Timer::Expire, next, cx.now);
+        }
+    }
+
+    /// Schedules the expiry of a message that has just been buffered.
+    fn schedule_expiry(&mut self, now: Time) {
+        self.deadlines.arm_by(Timer::Expire, now + incomplete::RETENTION, now);
     }
 
     pub(crate) fn on_message(
@@ -455,6 +471,7 @@ impl Broadcast {
 
         self.pushes = Pushes::default();
         self.unknown_origins = UnknownOriginBuffer::default();
+        self.log.reassembly.clear();
         self.deadlines.clear();
     }
 

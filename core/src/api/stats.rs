@@ -96,6 +96,8 @@ stats! {
     requests_ignored,
     /// Broadcast transmissions left to repair because the send queue was full.
     broadcasts_unqueued,
+    /// Fragments and incomplete messages left to repair because they expired or their buffer was full.
+    incomplete_dropped,
     /// Member maps requested from other members, in whole or in part.
     maps_pulled,
     /// Member maps sent on request, in whole or in part.

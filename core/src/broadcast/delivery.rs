@@ -69,7 +69,7 @@ impl Broadcast {
                 if fragment.bytes.len() == FRAGMENT_BYTES {
                     self.repair.on_full_fragment(from.id, cx.now);
                 }
-                let whole = self.log.reassembly.add(id, &fragment, cx.now);
+                let whole = self.log.reassembly.add(id, &fragment, cx);
 
                 // A store payload that is addressed only to this node is a response to this node's request.
                 let has_selected_receivers =
@@ -86,7 +86,7 @@ impl Broadcast {
                 match whole.as_deref().map(Item::read_reassembled) {
                     Some(Ok(item)) => self.on_received(&Received { from, id, hops, task, item }, peers, cx),
                     Some(Err(error)) => cx.stats.count_undecodable(error),
-                    None => {}
+                    None => self.schedule_expiry(cx.now),
                 }
             }
         }
@@ -138,6 +138,7 @@ impl Broadcast {
 
         let Some(is_visible) = Self::visibility(id, peers) else {
             self.unknown_origins.add(received, peers, cx);
+            self.schedule_expiry(cx.now);
             return self.reject(from.id, task, cx);
         };
 

@@ -3,10 +3,11 @@
 use core::time::Duration;
 use std::vec::Vec;
 
+use super::incomplete;
 use super::log::cache::NewMessage;
 use super::queue::Transmission;
 use crate::api::action::Action;
-use crate::api::command::{Broadcast, Command};
+use crate::api::command::{Broadcast, Command, Write};
 use crate::api::event::Event;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{
@@ -132,4 +133,68 @@ fn relay_request_above_limit_is_declined() {
     }
 
     assert_eq!(tags, [last]);
+}
+
+// Rule C8.
+#[test]
+fn small_node_keeps_few_incomplete_messages_and_lets_them_expire() {
+    let config = Config::small("test");
+    let mut lan = Lan::with(2, &config);
+    lan.run(5_000);
+
+    // Only the last fragment of each write arrives.
+    lan.path_mtu = FRAGMENT_BYTES;
+    for value in 0..40 {
+        lan.command(2, Command::Write(std::vec![Write::put("state", [value; 1_300])]));
+        lan.run(500);
+    }
+    let kept = lan.nodes[&1].usage().reassemblies;
+    assert!((1..=incomplete::bytes_max(&config) / (2 * FRAGMENT_BYTES)).contains(&kept), "{kept}");
+
+    lan.path_mtu = usize::MAX;
+    lan.run(10_000);
+    assert_eq!(lan.nodes[&1].store().get(NodeId(2), "state").map(|value| value.bytes[0]), Some(39));
+
+    lan.run(incomplete::RETENTION.as_secs() * 1_000);
+    assert_eq!(lan.nodes[&1].usage().reassemblies, 0);
+}
+
+// Rule C8.
+#[test]
+fn messages_of_an_unknown_origin_are_bounded_in_size_and_expire() {
+    const MESSAGES: usize = 20;
+    let config = Config::small("test");
+    let mut lan = Lan::with(2, &config);
+    lan.run(5_000);
+
+    let item = encode_item("", &[0; 1_000]);
+    for number in 0..MESSAGES as u64 {
+        let id = wire::StoreWrite::new(NodeId(9), 1, number << 2).into();
+        let content = Content::Whole(Item::read(&item).expect("the item is valid"));
+        let publish = Publish { id, hops: 1, errand: ForwardTask::Keep { age: 0 }, content };
+        let bytes = datagram_from_second(&lan, &publish.into());
+        lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
+    }
+    let dropped = |lan: &Lan| lan.nodes[&1].stats().incomplete_dropped;
+    assert_eq!(dropped(&lan), (MESSAGES - incomplete::bytes_max(&config) / item.len()) as u64);
+
+    lan.run(incomplete::RETENTION.as_secs() * 1_000);
+    assert_eq!(dropped(&lan), MESSAGES as u64);
+}
+
+/// Builds a datagram from member 2 to member 1.
+fn datagram_from_second(lan: &Lan, message: &Message<'_>) -> Vec<u8> {
+    let sender = &lan.nodes[&2];
+    let header = Header {
+        cluster: wire::cluster_tag("test"),
+        sender: sender.id(),
+        incarnation: sender.incarnation(),
+        boot: sender.boot(),
+        receiver: NodeId(1),
+        sequence: 1 << 40,
+    };
+
+    let mut body = Vec::new();
+    message.encode(&mut body);
+    wire::compose(&header, &body)
 }

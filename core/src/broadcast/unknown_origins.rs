@@ -6,7 +6,7 @@ use alloc::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use super::Received;
+use super::{Received, incomplete};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
@@ -33,6 +33,7 @@ pub(super) struct BufferedMessage {
     id: Payload,
     hops: u8,
     item: Box<[u8]>,
+    expires_at: Time,
 }
 
 impl BufferedMessage {
@@ -54,10 +55,33 @@ impl UnknownOriginBuffer {
         }
 
         self.request_record(id.origin(), from, peers, cx);
-        if self.oldest_first.len() == BUFFERED_MESSAGES_MAX {
-            self.oldest_first.pop_front();
+        while !self.has_room(item.bytes().len(), cx) && self.oldest_first.pop_front().is_some() {
+            cx.stats.incomplete_dropped += 1;
         }
-        self.oldest_first.push_back(BufferedMessage { from, id, hops, item: item.bytes().into() });
+
+        let expires_at = cx.now + incomplete::RETENTION;
+        self.oldest_first.push_back(BufferedMessage {
+            from,
+            id,
+            hops,
+            item: item.bytes().into(),
+            expires_at,
+        });
+    }
+
+    fn has_room(&self, len: usize, cx: &Ctx<'_>) -> bool {
+        let bytes: usize = self.oldest_first.iter().map(|waiting| waiting.item.len()).sum();
+        self.oldest_first.len() < BUFFERED_MESSAGES_MAX && bytes + len <= incomplete::bytes_max(cx.config)
+    }
+
+    /// Drops the expired messages, and returns when the next one expires.
+    pub(super) fn expire(&mut self, cx: &mut Ctx<'_>) -> Option<Time> {
+        let expired = self.oldest_first.partition_point(|waiting| waiting.expires_at <= cx.now);
+        self.oldest_first.drain(..expired);
+        self.oldest_first.shrink_to_fit();
+        cx.stats.incomplete_dropped += expired as u64;
+
+        self.oldest_first.front().map(|waiting| waiting.expires_at)
     }
 
     /// Requests an origin's record from a member. At most one request is sent per call, to prevent traffic

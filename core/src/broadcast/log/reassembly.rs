@@ -9,12 +9,14 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::NodeId;
 use crate::base::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX, REASSEMBLIES_MAX};
 use crate::base::time::Time;
+use crate::broadcast::incomplete;
+use crate::context::Ctx;
 use crate::wire::{Fragment, Payload};
 
 /// The unfinished items of one receiver.
 ///
-/// At most [`REASSEMBLIES_MAX`] are kept. Fragments of further items are dropped unless a stale item can be
-/// evicted, so that some items complete even if many arrive concurrently.
+/// At most [`REASSEMBLIES_MAX`] are kept, within [`incomplete::bytes_max`]. Fragments of further items are
+/// dropped unless a stale item can be evicted, so that some items complete even if many arrive concurrently.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::broadcast) struct Reassembly {
     oldest_first: VecDeque<PartialItem>,
@@ -34,9 +36,6 @@ struct PartialItem {
     last_fragment_at: Time,
 }
 
-/// The maximum total size of the unfinished items, in fragments.
-const TOTAL_FRAGMENTS_MAX: usize = 2_048;
-
 /// An item may be evicted after this long without a fragment.
 const STALE_AFTER: Duration = Duration::from_secs(1);
 
@@ -55,16 +54,16 @@ impl Reassembly {
         &mut self,
         id: Payload,
         fragment: &Fragment<'_>,
-        now: Time,
+        cx: &mut Ctx<'_>,
     ) -> Option<Vec<u8>> {
         let known = |partial: &PartialItem| partial.id == id && partial.agrees_with(fragment);
         let index = match self.oldest_first.iter().rposition(known) {
             Some(index) => index,
-            None => self.begin(id, fragment, now)?,
+            None => self.begin(id, fragment, cx)?,
         };
 
         let partial = &mut self.oldest_first[index];
-        partial.last_fragment_at = now;
+        partial.last_fragment_at = cx.now;
         let start = usize::from(fragment.index) * FRAGMENT_BYTES;
         partial.bytes[start..start + fragment.bytes.len()].copy_from_slice(fragment.bytes);
         partial.received_mask |= 1 << fragment.index;
@@ -112,20 +111,40 @@ impl Reassembly {
         }
     }
 
+    /// Drops all unfinished items.
+    pub(in crate::broadcast) fn clear(&mut self) {
+        *self = Self::new();
+    }
+
+    /// Drops the expired items, and returns when the next one expires.
+    pub(in crate::broadcast) fn expire(&mut self, cx: &mut Ctx<'_>) -> Option<Time> {
+        let before = self.len();
+        self.oldest_first.retain(|partial| partial.expires_at() > cx.now);
+        self.oldest_first.shrink_to_fit();
+        cx.stats.incomplete_dropped += (before - self.len()) as u64;
+
+        self.oldest_first.iter().map(PartialItem::expires_at).min()
+    }
+
     /// The number of unfinished items.
     #[must_use]
     pub(in crate::broadcast) fn len(&self) -> usize {
         self.oldest_first.len()
     }
 
-    fn has_room(&self, count: u8) -> bool {
-        let fragments: usize = self.oldest_first.iter().map(|partial| usize::from(partial.count)).sum();
-        self.oldest_first.len() < REASSEMBLIES_MAX && fragments + usize::from(count) <= TOTAL_FRAGMENTS_MAX
+    /// Whether an item with `count` fragments fits. An empty buffer accepts any item.
+    fn has_room(&self, count: u8, cx: &Ctx<'_>) -> bool {
+        let used: usize = self.oldest_first.iter().map(|partial| partial.bytes.len()).sum();
+        let fits = used + usize::from(count) * FRAGMENT_BYTES <= incomplete::bytes_max(cx.config);
+        self.oldest_first.is_empty() || fits && self.len() < REASSEMBLIES_MAX
     }
 
-    fn begin(&mut self, id: Payload, fragment: &Fragment<'_>, now: Time) -> Option<usize> {
+    fn begin(&mut self, id: Payload, fragment: &Fragment<'_>, cx: &mut Ctx<'_>) -> Option<usize> {
+        let now = cx.now;
         self.remove(id);
-        while !self.has_room(fragment.count) {
+        while !self.has_room(fragment.count, cx) {
+            // Either a stale item or this fragment is dropped.
+            cx.stats.incomplete_dropped += 1;
             let stale = self
                 .oldest_first
                 .iter()
@@ -148,6 +167,10 @@ impl Reassembly {
 }
 
 impl PartialItem {
+    fn expires_at(&self) -> Time {
+        self.last_fragment_at + incomplete::RETENTION
+    }
+
     fn agrees_with(&self, fragment: &Fragment<'_>) -> bool {
         let is_new = self.received_mask & 1 << fragment.index == 0;
         let start = usize::from(fragment.index) * FRAGMENT_BYTES;
@@ -165,12 +188,17 @@ const _: () = assert!(FRAGMENTS_MAX <= u128::BITS as usize);
 mod tests {
     use super::*;
     use crate::base::id::MessageId;
+    use crate::lan::with_ctx;
     use crate::wire::fragments;
 
     const NOW: Time = Time::ZERO;
 
     const fn id(seq: u64) -> Payload {
         Payload::Broadcast(MessageId { origin: NodeId(1), epoch: 2, seq })
+    }
+
+    fn add(reassembly: &mut Reassembly, id: Payload, fragment: &Fragment<'_>, now: Time) -> Option<Vec<u8>> {
+        with_ctx(now, |cx| reassembly.add(id, fragment, cx)).0
     }
 
     #[test]
@@ -182,12 +210,12 @@ mod tests {
         shuffled.reverse();
         let mut reassembly = Reassembly::new();
         for fragment in &shuffled[..4] {
-            assert_eq!(reassembly.add(id(3), fragment, NOW), None);
-            assert_eq!(reassembly.add(id(3), fragment, NOW), None, "duplicates are ignored");
+            assert_eq!(add(&mut reassembly, id(3), fragment, NOW), None);
+            assert_eq!(add(&mut reassembly, id(3), fragment, NOW), None, "duplicates are ignored");
         }
         assert_eq!(reassembly.missing(id(3)), Some(1));
 
-        assert_eq!(reassembly.add(id(3), &shuffled[4], NOW), Some(bytes));
+        assert_eq!(add(&mut reassembly, id(3), &shuffled[4], NOW), Some(bytes));
         assert_eq!(reassembly, Reassembly::new());
 
         assert!(fragments(&[]).is_none());
@@ -199,11 +227,11 @@ mod tests {
         let (earlier, later) = ([1; 3_000], [2; 3_000]);
         let mut reassembly = Reassembly::new();
         for fragment in fragments(&earlier).expect("short enough").take(2) {
-            reassembly.add(id(1), &fragment, NOW);
+            add(&mut reassembly, id(1), &fragment, NOW);
         }
 
         let later_fragments: Vec<_> = fragments(&later).expect("short enough").collect();
-        let results = [0, 2, 1].map(|index| reassembly.add(id(1), &later_fragments[index], NOW));
+        let results = [0, 2, 1].map(|index| add(&mut reassembly, id(1), &later_fragments[index], NOW));
         assert_eq!(results, [None, None, Some(later.to_vec())]);
     }
 
@@ -216,7 +244,7 @@ mod tests {
         let mut reassembly = Reassembly::new();
         let excess = REASSEMBLIES_MAX as u64;
         for seq in 0..=excess {
-            assert_eq!(reassembly.add(id(seq), &first_of(2), NOW), None);
+            assert_eq!(add(&mut reassembly, id(seq), &first_of(2), NOW), None);
         }
         assert_eq!(
             (reassembly.missing(id(0)), reassembly.missing(id(excess))),
@@ -224,17 +252,30 @@ mod tests {
             "the item above the limit is dropped"
         );
 
-        reassembly.add(id(excess), &first_of(2), NOW + STALE_AFTER);
+        add(&mut reassembly, id(excess), &first_of(2), NOW + STALE_AFTER);
         assert_eq!((reassembly.missing(id(0)), reassembly.missing(id(excess))), (None, Some(2)));
+    }
+
+    #[test]
+    fn item_expires_only_without_progress() {
+        let mut reassembly = Reassembly::new();
+        let later = NOW + STALE_AFTER;
+        add(&mut reassembly, id(1), &first_of(3), NOW);
+        add(&mut reassembly, id(2), &first_of(3), NOW);
+        add(&mut reassembly, id(1), &Fragment { index: 1, ..first_of(3) }, later);
+
+        let (next, stats) = with_ctx(NOW + incomplete::RETENTION, |cx| reassembly.expire(cx));
+        assert_eq!((next, stats.incomplete_dropped), (Some(later + incomplete::RETENTION), 1));
+        assert_eq!((reassembly.missing(id(1)), reassembly.missing(id(2))), (Some(4), None));
     }
 
     // Rule C8.
     #[test]
     fn invalid_fragment_does_not_prevent_reassembly() {
         let mut reassembly = Reassembly::new();
-        reassembly.add(id(1), &first_of(9), NOW);
-        reassembly.add(id(1), &first_of(2), NOW);
+        add(&mut reassembly, id(1), &first_of(9), NOW);
+        add(&mut reassembly, id(1), &first_of(2), NOW);
         let last = Fragment { index: 1, count: 2, bytes: &[8] };
-        assert_eq!(reassembly.add(id(1), &last, NOW).map(|whole| whole.len()), Some(1_025));
+        assert_eq!(add(&mut reassembly, id(1), &last, NOW).map(|whole| whole.len()), Some(1_025));
     }
 }
