@@ -5,9 +5,10 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use bruit_core::broadcast::Order;
 use bruit_core::{Broadcast, Command, Config, Node, Notice, Phase, Time, Write};
 use bruit_sim::{
-    Check, Cluster, Delay, Happening, Index, Link, Loss, NetworkConfig, PairLink, Sim, Violation,
+    Check, Cluster, Delay, Happening, Index, Link, Loss, NetworkConfig, PairLink, Partition, Sim, Violation,
 };
 
 use crate::support::{Checked, millis, secs};
@@ -76,12 +77,17 @@ impl Site {
         self.sim.command(SENDER, Command::Broadcast(Broadcast::new("t", payload))).map(drop)
     }
 
-    /// Sends broadcasts at a steady rate, and returns their number.
-    fn stream(&mut self, per_second: u32, seconds: u32) -> Result<usize, Violation> {
+    fn send_steadily(&mut self, per_second: u32, seconds: u32) -> Checked {
         for _ in 0..per_second * seconds {
             self.broadcast(PAYLOAD_BYTES)?;
             self.sim.run_for(secs(1) / per_second)?;
         }
+        Ok(())
+    }
+
+    /// Sends broadcasts at a steady rate, waits for the last ones, and returns their number.
+    fn stream(&mut self, per_second: u32, seconds: u32) -> Result<usize, Violation> {
+        self.send_steadily(per_second, seconds)?;
         self.sim.run_for(secs(3))?;
         Ok((per_second * seconds) as usize)
     }
@@ -113,6 +119,27 @@ fn distant_member_keeps_up_with_a_stream() -> Checked {
         let mut site = Site::new(seed, Config::wan("c"), &link(millis(150), loss_percent))?;
         let count = site.stream(300, 15)?;
         site.assert_received(REMOTE, count, millis(350), secs(6));
+    }
+    Ok(())
+}
+
+// Rule C7. The cache holds 7.4 s of this stream, and the link carries twice its rate.
+#[test]
+#[ignore = "long"]
+fn outage_loses_no_broadcast_that_the_cache_holds() -> Checked {
+    for order in [Order::Arrival, Order::Origin] {
+        let mut config = Config::wan("c");
+        config.broadcast.order = order;
+        let mut site = Site::new(1, config, &link(millis(30), 0))?;
+        site.sim.set_link_rate(REMOTE, 10_000, 2 * QUEUE_BYTES)?;
+
+        site.send_steadily(500, 2)?;
+        site.sim.partition(&Partition::Isolate { nodes: vec![REMOTE] })?;
+        site.send_steadily(500, 5)?;
+        site.sim.heal_all()?;
+        site.stream(500, 13)?;
+
+        site.assert_received(REMOTE, 500 * 20, secs(5), secs(8));
     }
     Ok(())
 }

@@ -421,12 +421,20 @@ impl Log {
             return InsertResult::Known;
         }
 
-        // Undelivered messages may fill a quarter of the cache. The next message in sequence may use the
-        // whole cache, because it can unblock later messages.
-        let [is_full, is_over_hard_limit] = [4, 1].map(|share| self.is_full(message.cost(), share, cx));
+        let [fills_quarter, fills_half, fills_all] =
+            [4, 2, 1].map(|share| self.is_full(message.cost(), share, cx));
         let Some(known) = self.get_mut(origin, epoch) else { return InsertResult::Known };
-        let is_next = seq == known.seen.contiguous() + 1;
-        if !known.seen.has(seq) && (is_over_hard_limit || is_full && !is_next) {
+
+        // Undelivered messages may fill a quarter of the cache. A message that fills a gap gets more room,
+        // because it helps to unblock later messages, and the next message in sequence gets the most.
+        let is_full = if seq == known.seen.contiguous() + 1 {
+            fills_all
+        } else if seq < known.received {
+            fills_half
+        } else {
+            fills_quarter
+        };
+        if is_full && !known.seen.has(seq) {
             return InsertResult::Full;
         }
 

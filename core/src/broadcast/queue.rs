@@ -176,11 +176,7 @@ impl Queue {
         }
 
         let Transmission { handle, task, fragment_mask } = transmission;
-        let is_same = |other: &&mut Transmission| {
-            other.handle == handle
-                && (other.task == task
-                    || matches!((other.task, task), (ForwardTask::Keep { .. }, ForwardTask::Keep { .. })))
-        };
+        let is_same = |other: &&mut Transmission| other.handle == handle && other.task == task;
 
         let waiting = self.peers.get_mut(to).map(|peer| &mut peer.transmissions);
         match waiting
@@ -217,6 +213,26 @@ impl Queue {
         at
     }
 
+    /// Queues a broadcast that a member has requested, unless the queue is full or already has it.
+    pub(super) fn add_repair(&mut self, to: NodeId, repair: Transmission, now: Time) {
+        if !self.has_room(1) {
+            return;
+        }
+
+        let peer = self.peer(to, now, |peer| (peer.payload_sent_at, COALESCE_INTERVAL));
+        if !peer.has_repairs() {
+            peer.repair_since = now;
+        }
+
+        let mut latest = peer.repairs.iter_mut().rev().take(DUPLICATE_SEARCH_DEPTH);
+        if let Some(queued) = latest.find(|queued| queued.handle == repair.handle) {
+            queued.fragment_mask |= repair.fragment_mask;
+        } else {
+            peer.repairs.push_back(repair);
+            self.transmissions += 1;
+        }
+    }
+
     /// Queues a datagram of a register transfer. Returns false if too many are waiting.
     pub(super) fn add_transfer(&mut self, to: NodeId, batch: TransferBatch, now: Time) -> bool {
         let transfers = &mut self.wake(to, now).transfers;
@@ -234,7 +250,7 @@ impl Queue {
 
     /// Returns the number of transmissions that wait for a member.
     pub(super) fn backlog(&self, to: NodeId) -> usize {
-        self.peers.get(to).map_or(0, |peer| peer.transmissions.len())
+        self.peers.get(to).map_or(0, |peer| peer.len())
     }
 
     /// Returns the round trip to a member without queueing, if its path or a probe has measured it.
@@ -337,7 +353,7 @@ impl Queue {
     /// Marks the last transmission queued for a member as a response to that member's repair request.
     pub(super) fn on_repair(&mut self, to: NodeId, now: Time) {
         let peer = self.peers.get_or_default(to);
-        if peer.last_repair <= peer.path.transmissions() {
+        if !peer.has_repairs() {
             peer.repair_since = now;
         }
         peer.last_repair = peer.last();
@@ -354,9 +370,7 @@ impl Queue {
     /// Whether an earlier repair response to a member is still waiting for the congestion window. If so, a
     /// new request from that member would ask for the same data.
     pub(super) fn is_repairing(&self, to: NodeId, now: Time) -> bool {
-        self.peers
-            .get(to)
-            .is_some_and(|peer| !peer.path.is_open(now) && peer.last_repair > peer.path.transmissions())
+        self.peers.get(to).is_some_and(|peer| !peer.path.is_open(now) && peer.has_repairs())
     }
 
     /// Returns each member whose data is blocked by the congestion window, with the duration of the wait.
@@ -379,7 +393,7 @@ impl Queue {
         if let Some(due) = peer.due {
             self.due.remove(&(due, id));
         }
-        self.transmissions -= peer.transmissions.len();
+        self.transmissions -= peer.len();
         peer.abandon(cache);
     }
 
@@ -581,7 +595,7 @@ impl Queue {
             count /= 2;
         }
 
-        let queued = peer.transmissions.len();
+        let queued = peer.len();
         if peer.is_unreachable(now) {
             peer.abandon(cache);
             peer.path.on_unreachable(now);
@@ -594,12 +608,12 @@ impl Queue {
         if has_tokens {
             peer.pack_payloads(to, cache, now, &mut push);
         }
-        if queued > 0 && peer.transmissions.is_empty() {
+        if queued > 0 && !peer.has_payloads() {
             // The payloads may have been evicted, and left their turn unused.
             peer.pack_transfer(has_tokens, now, &mut push);
         }
         peer.pack_marker(to, &mut self.tags, now, &mut push);
-        self.transmissions -= queued - peer.transmissions.len();
+        self.transmissions -= queued - peer.len();
 
         // The queue stays due while it can send more. Otherwise it waits for an echo, or until the next marker
         // is due.

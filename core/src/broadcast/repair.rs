@@ -11,11 +11,13 @@
 //! then reported that they do not have it.
 //!
 //! Files: [`marks`] (anti-entropy, which finds the last message of an idle origin), [`rounds`] (periodic
-//! gossip of digests), [`serve`] (responses to requests), [`poll`] (the final search).
+//! gossip of digests), [`selection`] (the messages of a request), [`serve`] (responses to requests), [`poll`]
+//! (the final search).
 
 mod marks;
 mod poll;
 mod rounds;
+mod selection;
 pub(super) mod serve;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -25,6 +27,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use super::log::cache::Cached;
 use super::log::seen::Ranges;
 use super::log::{Epoch, Log};
 use super::{BroadcastCtx, Timer};
@@ -36,9 +39,8 @@ use crate::wire::{
     ForwardTask, Purpose, REQUEST_BYTES, RUN_BYTES, Request, Run, Runs, State, States, put_run,
 };
 use poll::{Patience, Poll};
+use selection::{Expected, REQUEST_MESSAGES_MAX, first_available, oldest_runs, skip_below};
 
-/// The maximum number of messages in one request.
-const REQUEST_MESSAGES_MAX: u64 = 256;
 /// The number of members that are asked for the last messages of an epoch.
 const EPOCH_TAIL_PEERS: usize = 8;
 /// The number of peers from which a new member requests the history: at a time, and in total.
@@ -76,9 +78,11 @@ struct RequestSchedule {
     due: Time,
     /// Members that have some of the messages, with the most recent last.
     sources: SmallVec<[NodeId; SOURCES_MAX]>,
-    /// The receiver of the current request, and the number of messages still expected from it.
+    /// The receiver of the current request, and what is still expected from it.
     requested_from: Option<NodeId>,
-    expected: u64,
+    expected: Expected,
+    /// The member that last reported which messages it has, and the first missing message among them.
+    first_available: Option<(NodeId, u64)>,
     /// Whether `requested_from` has reported that it has the messages. If so, they are probably in its send
     /// queue.
     is_queued: bool,
@@ -192,9 +196,10 @@ impl Repairs {
             return schedule.add_source(from, due, bcx);
         }
 
-        schedule.expected = schedule.expected.saturating_sub(1);
+        let cached = bcx.log.find(id.into()).and_then(|handle| bcx.log.cache.get(handle));
+        schedule.expected.on_message(id.seq, cached.map_or(0, Cached::fragment_mask));
         schedule.attempts = 0;
-        if schedule.expected == 0 {
+        if schedule.expected.is_complete() {
             schedule.requested_from = None;
             schedule.add_source(from, now, bcx);
         }
@@ -351,10 +356,14 @@ impl Repairs {
             })
         };
 
+        // Skip the messages that this member has reported not to have.
+        let reported = schedule.first_available.filter(|(id, _)| Some(*id) == to && !is_polling);
+        let ranges = skip_below(Ranges::of(ranges), reported.map_or(0, |(_, seq)| seq));
+
         let runs = ranges_to_request(origin, epoch, ranges, schedule.attempts, bcx);
         schedule.attempts = schedule.attempts.saturating_add(1);
         schedule.requested_from = to;
-        schedule.expected = runs.iter().map(|run| run.last - run.first + 1).sum();
+        schedule.expected = Expected::new(&runs);
 
         // An unlimited backoff would let each silent member prolong a poll by minutes, and with per-origin
         // order hold back all later messages.
@@ -491,11 +500,9 @@ impl Repairs {
             // The response may belong to a request for another epoch.
             let Some(state) = state else { continue };
 
-            let missing =
-                || bcx.log.get(*origin, *epoch).into_iter().flat_map(|known| known.seen.missing().as_slice());
-            let has_missing =
-                |state: &State| missing().any(|(first, last)| state.holds(*first) || state.holds(*last));
-            if !has_missing(state) {
+            let known = bcx.log.get(*origin, *epoch);
+            let available = known.and_then(|known| first_available(known.seen.missing(), state));
+            if available.is_none() {
                 schedule.patience.on_progress(from);
             } else if let Some(poll) = &mut schedule.poll {
                 // Under a rate limit, the response can wait behind those to all other members.
@@ -513,6 +520,16 @@ impl Repairs {
                 }
             } else {
                 schedule.is_queued = true;
+
+                // With per-origin order, later messages could not be delivered before the earlier ones.
+                if let Some(seq) = available.filter(|_| bcx.cx.config.broadcast.order == Order::Arrival) {
+                    let has_advanced = schedule.first_available.is_none_or(|known| known != (from, seq));
+                    schedule.first_available = Some((from, seq));
+                    if has_advanced && schedule.expected.ends_before(seq) {
+                        schedule.due = now;
+                        bcx.deadlines.arm_by(Timer::Request, now, now);
+                    }
+                }
                 continue;
             }
 
@@ -638,11 +655,10 @@ fn retry_delay(timeout: Duration, attempts: u8, lost_after: Duration) -> Duratio
 fn ranges_to_request(
     origin: NodeId,
     epoch: u64,
-    ranges: Vec<(u64, u64)>,
+    mut rest: Ranges,
     attempts: u8,
     bcx: &BroadcastCtx<'_, '_>,
 ) -> Vec<Run> {
-    let mut rest = Ranges::of(ranges);
     let mut runs = Vec::new();
     let mut is_arriving = false;
     for (seq, is_fresh) in bcx.log.reassembly.partial_messages(origin, epoch, bcx.cx.now) {
@@ -654,38 +670,7 @@ fn ranges_to_request(
     }
 
     if attempts == 0 || !is_arriving {
-        runs.extend(limit_ranges(origin, epoch, rest.as_slice(), bcx.settings().order));
-    }
-    runs
-}
-
-/// Selects up to [`REQUEST_MESSAGES_MAX`] messages: the latest, or the earliest with [`Order::Origin`].
-fn limit_ranges(origin: NodeId, epoch: u64, ranges: &[(u64, u64)], order: Order) -> Vec<Run> {
-    let mut remaining = REQUEST_MESSAGES_MAX;
-    let mut runs = Vec::new();
-    let mut add = |(first, last): (u64, u64)| {
-        if remaining > 0 {
-            let count = remaining.min(last - first + 1);
-            let (first, last) = match order {
-                Order::Arrival => (last - count + 1, last),
-                Order::Origin => (first, first + count - 1),
-            };
-            runs.push(Run { origin, epoch, first, last });
-            remaining -= count;
-        }
-    };
-
-    match order {
-        Order::Arrival => {
-            for range in ranges.iter().rev() {
-                add(*range);
-            }
-        }
-        Order::Origin => {
-            for range in ranges {
-                add(*range);
-            }
-        }
+        runs.extend(oldest_runs(origin, epoch, &rest));
     }
     runs
 }

@@ -78,13 +78,18 @@ pub(super) struct PeerQueue {
     overtaking: Option<u64>,
     /// The number of the last store payload that waits for its turn.
     last_store_payload: u64,
+    /// The broadcasts that the member has requested. They have no numbers, because the member repeats its
+    /// request after a loss.
+    pub(super) repairs: VecDeque<Transmission>,
+    /// The number of consecutive datagrams that have begun with a repair.
+    repair_datagrams: u8,
     pub(super) transfers: VecDeque<TransferBatch>,
     /// Whether a transfer has used the previous datagram, so that the next one is for the transmissions.
     has_served_transfer: bool,
     pub(super) path: Path,
     /// The number of the last transmission for which the relay needs to know whether it has arrived.
     pub(super) awaited: u64,
-    /// The last transmission that responds to a request.
+    /// The last transmission that responds to a request for store entries.
     pub(super) last_repair: u64,
     /// The time since which the queue has continuously held repair responses.
     pub(super) repair_since: Time,
@@ -98,13 +103,31 @@ pub(super) struct PeerQueue {
 /// A member no longer counts as blocked once no data has waited for its congestion window for this long.
 pub(super) const UNBLOCKED_AFTER: Duration = Duration::from_secs(2);
 
+/// While repairs wait, other payloads get one datagram after this many. Repairs go ahead because the caches
+/// evict their messages first.
+const REPAIR_DATAGRAMS_MAX: u8 = 3;
+
 /// How long only short datagrams are sent while a small MTU is suspected, and once it is confirmed.
 const SHORT_TRIAL: Duration = Duration::from_secs(1);
 const SHORT_PERIOD: Duration = Duration::from_secs(30);
 
 impl PeerQueue {
+    /// Returns the number of queued transmissions, including repairs.
+    pub(super) fn len(&self) -> usize {
+        self.transmissions.len() + self.repairs.len()
+    }
+
+    pub(super) fn has_payloads(&self) -> bool {
+        self.len() > 0
+    }
+
     pub(super) fn has_data(&self) -> bool {
-        !self.transmissions.is_empty() || !self.transfers.is_empty()
+        self.has_payloads() || !self.transfers.is_empty()
+    }
+
+    /// Whether a response to a request for broadcasts or store entries is queued.
+    pub(super) fn has_repairs(&self) -> bool {
+        !self.repairs.is_empty() || self.last_repair > self.path.transmissions()
     }
 
     /// Handles an echo, and returns its round trip. Returns `None` if no marker has this tag.
@@ -192,10 +215,7 @@ impl PeerQueue {
         push: &mut impl FnMut(&Message<'_>) -> bool,
     ) {
         let Some(batch) = self.transfers.front().filter(|_| self.path.is_open(now)) else { return };
-        if core::mem::take(&mut self.has_served_transfer)
-            && may_send_payloads
-            && !self.transmissions.is_empty()
-        {
+        if core::mem::take(&mut self.has_served_transfer) && may_send_payloads && self.has_payloads() {
             return;
         }
 
@@ -226,16 +246,54 @@ impl PeerQueue {
             self.overtaking = None;
         }
 
+        // The second queue gets the room that the first one leaves.
+        if self.repair_datagrams < REPAIR_DATAGRAMS_MAX {
+            self.repair_datagrams += u8::from(!self.repairs.is_empty());
+            if self.pack_repairs(to, cache, now, push) {
+                self.pack_transmissions(to, cache, now, push);
+            }
+        } else {
+            self.repair_datagrams = 0;
+            if self.pack_transmissions(to, cache, now, push) {
+                self.pack_repairs(to, cache, now, push);
+            }
+        }
+
+        if self.has_payloads() && !self.path.is_open(now) {
+            let current = self.blocked.filter(|(_, latest)| now.since(*latest) < UNBLOCKED_AFTER);
+            self.blocked = Some((current.map_or(now, |(first, _)| first), now));
+        }
+    }
+
+    /// Adds repairs to a datagram, and returns whether all have fitted.
+    fn pack_repairs(
+        &mut self,
+        to: NodeId,
+        cache: &mut Cache,
+        now: Time,
+        push: &mut impl FnMut(&Message<'_>) -> bool,
+    ) -> bool {
+        while self.repairs.front_mut().is_some_and(|next| next.send(to, &mut self.path, cache, now, push)) {
+            self.repairs.pop_front();
+            self.payload_sent_at = now;
+        }
+        self.repairs.is_empty()
+    }
+
+    /// Adds the numbered transmissions to a datagram, and returns whether all have fitted.
+    fn pack_transmissions(
+        &mut self,
+        to: NodeId,
+        cache: &mut Cache,
+        now: Time,
+        push: &mut impl FnMut(&Message<'_>) -> bool,
+    ) -> bool {
         while !self.transmissions.is_empty() && self.pack_transmission(0, to, cache, now, push) {
             self.transmissions.pop_front();
             self.path.on_transmitted();
             self.payload_sent_at = now;
         }
-
-        if !self.transmissions.is_empty() && !self.path.is_open(now) {
-            let current = self.blocked.filter(|(_, latest)| now.since(*latest) < UNBLOCKED_AFTER);
-            self.blocked = Some((current.map_or(now, |(first, _)| first), now));
-        }
+        self.transmissions.is_empty()
     }
 
     /// Adds the transmission at `index` to a datagram. Returns whether it is complete, and then empties its
@@ -248,28 +306,15 @@ impl PeerQueue {
         now: Time,
         push: &mut impl FnMut(&Message<'_>) -> bool,
     ) -> bool {
-        let Some(next) = &mut self.transmissions[index] else { return true };
-        let mut push_counted = |publish: Publish<'_>| {
-            let fits = push(&publish.into());
-
-            // A multicast group does not answer probes, so it has no congestion window.
-            if fits && to != NodeId::NOBODY {
-                self.path.on_sent(publish_bytes(&publish), now);
-            }
-            fits
-        };
-
-        if cache.get(next.handle).is_some_and(|cached| !next.pack(cached, now, &mut push_counted)) {
-            return false;
-        }
-        next.unpin(cache);
-        self.transmissions[index] = None;
-        true
+        let slot = &mut self.transmissions[index];
+        slot.take_if(|next| next.send(to, &mut self.path, cache, now, push));
+        slot.is_none()
     }
 
     /// Drops all queued transmissions. Repair delivers their messages if the member returns.
     pub(super) fn abandon(&mut self, cache: &mut Cache) {
         self.transfers.clear();
+        self.repairs.clear();
         self.overtaking = None;
         self.abandoned = self.last();
         for transmission in self.transmissions.drain(..) {
@@ -320,6 +365,33 @@ impl Transmission {
         if self.keeps_pending() {
             cache.release(self.handle);
         }
+    }
+
+    /// Adds what fits to a datagram, and counts it on the path. Returns whether the transmission is complete.
+    fn send(
+        &mut self,
+        to: NodeId,
+        path: &mut Path,
+        cache: &mut Cache,
+        now: Time,
+        push: &mut impl FnMut(&Message<'_>) -> bool,
+    ) -> bool {
+        let mut push_counted = |publish: Publish<'_>| {
+            let fits = push(&publish.into());
+
+            // A multicast group does not answer probes, so it has no congestion window.
+            if fits && to != NodeId::NOBODY {
+                path.on_sent(publish_bytes(&publish), now);
+            }
+            fits
+        };
+
+        let is_complete =
+            cache.get(self.handle).is_none_or(|cached| self.pack(cached, now, &mut push_counted));
+        if is_complete {
+            self.unpin(cache);
+        }
+        is_complete
     }
 
     /// Adds the message, or its next fragments, to a datagram. Returns whether the transmission is complete.

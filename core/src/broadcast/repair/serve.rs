@@ -7,13 +7,12 @@ use super::send_states;
 use crate::base::id::NodeId;
 use crate::broadcast::BroadcastCtx;
 use crate::broadcast::queue::Transmission;
-use crate::config::Order;
 use crate::wire::{Purpose, Request, State};
 
 /// The maximum number of messages in one response.
 const RESPONSE_MESSAGES_MAX: usize = 1_024;
 /// The maximum number of fragmented messages in one response. Older releases reassemble only 16 at a time.
-const RESPONSE_FRAGMENTED_MAX: u32 = 12;
+pub(super) const RESPONSE_FRAGMENTED_MAX: u32 = 12;
 
 /// Sends the requested messages within the requester's rate limit, and reports those that are not cached.
 pub(in crate::broadcast) fn on_request(from: NodeId, request: &Request<'_>, bcx: &mut BroadcastCtx<'_, '_>) {
@@ -60,11 +59,7 @@ fn queue_messages(
 
         let before =
             if request.history { 0 } else { bcx.log.response_state(run.origin, known, age, 0, now).before };
-        let held = known.cached(run.first.max(before + 1), run.last);
-        let held: Vec<_> = match bcx.settings().order {
-            Order::Arrival => held.rev().take(remaining).collect(),
-            Order::Origin => held.take(remaining).collect(),
-        };
+        let held: Vec<_> = known.cached(run.first.max(before + 1), run.last).take(remaining).collect();
 
         let mut served = 0;
         for (_, handle) in held {
@@ -80,8 +75,7 @@ fn queue_messages(
             }
 
             let transmission = Transmission::repair(handle, cached.fragment_mask() & request.pieces);
-            bcx.queue.send(from, transmission, now, &mut bcx.log.cache);
-            bcx.queue.on_repair(from, now);
+            bcx.queue.add_repair(from, transmission, now);
             bcx.cx.stats.broadcasts_served += 1;
             served += 1;
             remaining -= 1;
