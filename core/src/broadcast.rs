@@ -526,7 +526,11 @@ impl Broadcast {
     pub(crate) fn flush(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let group = submit::group(cx.config);
         let address = |id| if id == NodeId::NOBODY { group } else { peers.receiver(id) };
-        self.queue.flush(&mut self.log.cache, address, cx);
+
+        // In a large cluster, most members have not been probed recently. They are probably no closer than
+        // the nearest one that has.
+        let round_trip = |id| peers.unloaded_round_trip(id).unwrap_or_else(|| peers.shortest_round_trip());
+        self.queue.flush(&mut self.log.cache, address, round_trip, cx);
     }
 
     /// Whether anything is queued.

@@ -144,6 +144,19 @@ fn outage_loses_no_broadcast_that_the_cache_holds() -> Checked {
     Ok(())
 }
 
+// Rule C16. An acknowledgement for each datagram would need twice this uplink.
+#[test]
+#[ignore = "long"]
+fn member_with_a_thin_uplink_keeps_up_with_a_stream() -> Checked {
+    let mut site = Site::new(1, Config::wan("c"), &link(millis(30), 0))?;
+    site.sim.set_link_rate(REMOTE, 10_000, 2 * QUEUE_BYTES)?;
+    site.sim.set_uplink_rate(REMOTE, 200, 2_500)?;
+
+    let count = site.stream(500, 15)?;
+    site.assert_received(REMOTE, count, millis(30), secs(1));
+    Ok(())
+}
+
 #[test]
 #[ignore = "long"]
 fn thin_member_does_not_delay_the_others_and_reports_its_lag() -> Checked {

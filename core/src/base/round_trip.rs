@@ -84,6 +84,11 @@ impl RecentRoundTrips {
         self.get(member).map(|known| Duration::from_micros(known.unloaded.into()))
     }
 
+    /// Returns the lowest estimate for any member, or zero if there is none.
+    pub(crate) fn shortest(&self) -> Duration {
+        Duration::from_micros(self.0.iter().map(|known| known.unloaded).min().unwrap_or(0).into())
+    }
+
     /// Returns the longest recent round trip to a member, which shows the jitter of its path.
     pub(crate) fn longest(&self, member: NodeId) -> Option<Duration> {
         self.get(member).map(|known| Duration::from_micros(known.longest.into()))

@@ -79,8 +79,9 @@ const TRANSFER_BATCHES_MAX: usize = 2_560;
 /// The time to wait for tokens when there are none.
 const REFILL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The minimum interval between acknowledgements to one member, so that they share datagrams.
-pub(super) const ACK_COALESCE_INTERVAL: Duration = Duration::from_millis(2);
+/// The limits of [`ack_interval`]. The upper one is QUIC's default `max_ack_delay`.
+const ACK_INTERVAL_MIN: Duration = Duration::from_millis(2);
+const ACK_INTERVAL_MAX: Duration = Duration::from_millis(25);
 /// The minimum interval between messages to one member, so that they share datagrams.
 const COALESCE_INTERVAL: Duration = Duration::from_millis(1);
 /// The minimum interval between short messages on a busy path. It is longer than usual, because system calls
@@ -99,6 +100,14 @@ const DUPLICATE_SEARCH_DEPTH: usize = 64;
 /// Returns the hash that represents a member in an [`AckCount`](crate::wire::AckCount).
 pub(super) fn member_hash(id: NodeId) -> u64 {
     hash64(&id.0.to_le_bytes())
+}
+
+/// Returns the minimum interval between acknowledgements to a member, so that they share datagrams.
+///
+/// The return path may be much thinner than the forward path, and a sender cannot tell a queue of
+/// acknowledgements from a queue of its data. Four acknowledgements per round trip keep its window moving.
+pub(super) fn ack_interval(round_trip: Duration) -> Duration {
+    (round_trip / 4).clamp(ACK_INTERVAL_MIN, ACK_INTERVAL_MAX)
 }
 
 impl Queue {
@@ -383,7 +392,7 @@ impl Queue {
 
     /// Queues an acknowledgement for a member.
     pub(super) fn acknowledge(&mut self, to: NodeId, tag: u32, progress: Progress, now: Time) {
-        let peer = self.peer(to, now, |peer| (peer.ack_sent_at, ACK_COALESCE_INTERVAL));
+        let peer = self.peer(to, now, |peer| (peer.ack_sent_at, ack_interval(peer.round_trip)));
         peer.acks.push((tag, progress));
     }
 
@@ -479,6 +488,7 @@ impl Queue {
         &mut self,
         cache: &mut Cache,
         address: impl Fn(NodeId) -> Option<SocketAddr>,
+        round_trip: impl Fn(NodeId) -> Duration,
         cx: &mut Ctx<'_>,
     ) {
         if self.next().is_none_or(|due| due > cx.now) {
@@ -501,8 +511,12 @@ impl Queue {
                 self.forget(to, cache);
                 continue;
             };
-            if self.peers.get(to).is_some_and(|peer| peer.unbatched_until <= cx.now) {
+            let Some(peer) = self.peers.get_mut(to) else { continue };
+            if peer.unbatched_until <= cx.now {
                 self.batchable.0.push(addr);
+            }
+            if !peer.acks.is_empty() {
+                peer.round_trip = round_trip(to);
             }
 
             while self.may_send(to, cx.now) && self.send_datagram(to, addr, cache, cx) {}

@@ -36,6 +36,20 @@ impl<P: Process> Sim<P> {
         self.report_limits(index)
     }
 
+    /// Limits only the datagrams that a process sends. Call it after [`set_link_rate`](Self::set_link_rate)
+    /// to model an asymmetric link.
+    ///
+    /// # Errors
+    /// Returns the violation if a check fails.
+    pub fn set_uplink_rate(&mut self, index: Index, kbit: u32, queue_bytes: u32) -> Result<(), Violation> {
+        let queue = &mut self.engine.resources.get_or_insert(index).egress;
+        queue.kbit = kbit;
+        queue.queue_bytes = queue_bytes;
+
+        self.hash_operation(41, index);
+        self.report_limits(index)
+    }
+
     /// Makes each input keep a process busy for `cost`, also after a restart. Zero lifts the limit.
     ///
     /// While the process is busy, its ticks and outgoing datagrams wait, and incoming datagrams fill its

@@ -52,7 +52,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) const fn has_limit(&self) -> bool {
-        self.egress.kbit > 0 || !self.event_cost.is_zero()
+        self.egress.kbit > 0 || self.ingress.kbit > 0 || !self.event_cost.is_zero()
     }
 
     pub(crate) fn idle_at(&self) -> Time {

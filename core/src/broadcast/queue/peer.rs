@@ -72,6 +72,8 @@ pub(super) struct PeerQueue {
     /// Datagrams to this member have the minimum MTU until this time.
     pub(super) short_until: Time,
     pub(super) acks: Vec<(u32, Progress)>,
+    /// The round trip that probes have measured, which sets the interval between acknowledgements.
+    pub(super) round_trip: Duration,
     /// The queued transmissions. A cancelled one becomes `None`, so that later ones keep their numbers.
     pub(super) transmissions: VecDeque<Option<Transmission>>,
     /// The number of a short store payload that is sent ahead of the queued broadcasts.

@@ -8,7 +8,7 @@ use super::window::LATE_GRACE;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 use crate::broadcast::log::cache::Cached;
-use crate::broadcast::queue::{ACK_COALESCE_INTERVAL, Queue, Transmission};
+use crate::broadcast::queue::{Queue, Transmission, ack_interval};
 use crate::broadcast::{BroadcastCtx, Timer};
 use crate::wire::{ForwardTask, Payload};
 
@@ -120,7 +120,7 @@ fn await_ack(child: &mut Child, start: Time, bcx: &mut BroadcastCtx<'_, '_>) {
     };
 
     // The delegate may delay its acknowledgement for coalescing.
-    let due = start + timeout + ACK_COALESCE_INTERVAL;
+    let due = start + timeout + ack_interval(bcx.distance(child.to));
     child.sent = start;
     child.sends = child.sends.saturating_add(1);
     child.due = due;
