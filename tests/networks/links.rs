@@ -1,7 +1,8 @@
-//! Carries datagrams through the bottlenecks, the loss and the delay of a network.
+//! Carries datagrams through the bottlenecks, the outage, the loss and the delay of a network.
 
 use crate::network::{Bottleneck, Discipline, Network, Place, SENDER};
 use crate::random::Random;
+use crate::run::LOAD_START;
 
 /// One direction of a member's link.
 #[derive(Clone, Copy, Default)]
@@ -72,9 +73,25 @@ impl<'a> Links<'a> {
         self.network.bottleneck.filter(has_member).filter(|_| self.is_limited)
     }
 
+    fn uplink_of(&self, member: usize) -> Option<Bottleneck> {
+        let bottleneck = self.bottleneck_of(member)?;
+        let rate = self.network.uplink_rate.filter(|_| member == self.network.last());
+        Some(Bottleneck { rate: rate.unwrap_or(bottleneck.rate), ..bottleneck })
+    }
+
+    fn is_down(&self, member: usize, now: f64) -> bool {
+        let is_in_outage =
+            self.network.outage.as_ref().is_some_and(|outage| outage.contains(&(now - LOAD_START)));
+        is_in_outage && member == self.network.last()
+    }
+
     /// Returns when a datagram reaches the receiver's link, or `None` if it is lost before.
     pub(crate) fn send(&mut self, from: usize, to: usize, bytes: f64, now: f64) -> Option<f64> {
-        let departure = match self.bottleneck_of(from) {
+        if self.is_down(from, now) {
+            return None;
+        }
+
+        let departure = match self.uplink_of(from) {
             Some(bottleneck) => self.uplinks[from].pass(bottleneck, bytes, now)?,
             None => now,
         };
@@ -103,6 +120,10 @@ impl<'a> Links<'a> {
 
     /// Returns when a datagram has passed the receiver's link, or `None` if that link drops it.
     pub(crate) fn receive(&mut self, to: usize, bytes: f64, now: f64) -> Option<f64> {
+        if self.is_down(to, now) {
+            return None;
+        }
+
         match self.bottleneck_of(to) {
             Some(bottleneck) => self.downlinks[to].pass(bottleneck, bytes, now),
             None => Some(now),

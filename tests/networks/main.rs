@@ -1,8 +1,8 @@
 //! A benchmark of congestion control on generated networks.
 //!
-//! Each seed selects delays, loss, a bottleneck and a load. The program prints the goodput, the delay and the
-//! wasted bytes, relative to what the links allow. It needs only the public API of `bruit-core`, so it also
-//! builds against earlier releases.
+//! Each seed selects delays, loss, a bottleneck that may be asymmetric, an outage and a load. The program
+//! prints the goodput, the delay and the wasted bytes, relative to what the links allow. It needs only the
+//! public API of `bruit-core`, so it also builds against earlier releases.
 
 mod links;
 mod network;

@@ -1,6 +1,7 @@
 //! Generates a network and its load. Times are in seconds, and rates in bytes per second.
 
 use core::fmt;
+use core::ops::Range;
 
 use crate::random::Random;
 
@@ -16,6 +17,10 @@ const FAN_OUT: usize = 12;
 /// The data that may be in flight: `broadcast.pending_bytes_max`, and one response of the initial sync.
 const PENDING_BYTES: f64 = 1_048_576.0;
 const SYNC_RESPONSE_BYTES: f64 = 262_144.0;
+/// The rate of the thinnest uplink: 128 kbit/s.
+const UPLINK_RATE_MIN: f64 = 16_000.0;
+/// From this round trip on, the members use the preset `wan`.
+const WAN_ROUND_TRIP: f64 = 0.1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Size {
@@ -76,6 +81,10 @@ pub(crate) struct Network {
     changed_distance: Option<f64>,
     pub(crate) noise: Noise,
     pub(crate) bottleneck: Option<Bottleneck>,
+    /// The rate of the last member's uplink, if its link is asymmetric.
+    pub(crate) uplink_rate: Option<f64>,
+    /// When the last member's link drops everything, from the start of the load.
+    pub(crate) outage: Option<Range<f64>>,
     pub(crate) load: Load,
     /// The offered messages, or keys of the joiner, per second of the load.
     pub(crate) offered: f64,
@@ -105,6 +114,8 @@ impl Network {
             changed_distance: random.chance(0.25).then(|| random.log_uniform(0.01, 0.6)),
             noise: Noise::generate(random),
             bottleneck: random.chance(0.8).then(|| Bottleneck::generate(random, size)),
+            uplink_rate: None,
+            outage: None,
             load: random.pick(&[
                 Load::Broadcasts,
                 Load::Broadcasts,
@@ -120,7 +131,25 @@ impl Network {
         let factor = random.pick(&[0.3, 0.45, 0.45, 1.0, 2.0, 10.0]);
         let offered = (network.capacity() * factor).min(network.ceiling());
         network.offered = offered.min(copies_max / (members - 1) as f64).min(400.0);
+
+        let limited = network.bottleneck.filter(|bottleneck| bottleneck.place != Place::Sender);
+        network.uplink_rate = limited
+            .filter(|_| random.chance(0.4))
+            .map(|bottleneck| (bottleneck.rate / random.pick(&[10.0, 25.0, 50.0])).max(UPLINK_RATE_MIN));
+        network.outage = random.chance(0.25).then(|| network.generate_outage(random));
         network
+    }
+
+    /// Generates an outage after the ramp-up. It is too short for the failure detector, and the cache holds
+    /// everything that the member misses.
+    fn generate_outage(&self, random: &mut Random) -> Range<f64> {
+        let longest = if self.is_wan() { 5.0 } else { 3.0 };
+        let start = 9.0 + 10.0 * random.fraction();
+        start..start + longest * (0.1 + 0.9 * random.fraction())
+    }
+
+    pub(crate) fn is_wan(&self) -> bool {
+        self.longest_round_trip() >= WAN_ROUND_TRIP
     }
 
     pub(crate) const fn members(&self) -> usize {
@@ -238,6 +267,12 @@ impl fmt::Display for Network {
         write!(f, "; {scope}: {} % loss x{burst}, {} ms {order}", loss * 100.0, millis(jitter))?;
         if let Some(Bottleneck { place, rate, discipline }) = self.bottleneck {
             write!(f, "; {place:?} {:.0} kB/s {discipline:.2?}", rate / 1_000.0)?;
+        }
+        if let Some(rate) = self.uplink_rate {
+            write!(f, ", uplink {:.0} kB/s", rate / 1_000.0)?;
+        }
+        if let Some(outage) = &self.outage {
+            write!(f, "; outage of {:.1} s", outage.end - outage.start)?;
         }
         write!(
             f,

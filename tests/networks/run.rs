@@ -21,8 +21,6 @@ const DRAIN_TIME: f64 = 20.0;
 /// The size of the IPv4 and UDP headers.
 const HEADER_BYTES: f64 = 28.0;
 const FIRST_PORT: u16 = 7_000;
-/// From this round trip on, the members use the preset `wan`.
-const WAN_ROUND_TRIP: f64 = 0.1;
 
 /// A message's submission time, and the time of its arrival at one member.
 #[derive(Clone, Copy)]
@@ -109,8 +107,7 @@ pub(crate) fn run(network: &Network) -> Record {
 
 impl<'a> Cluster<'a> {
     fn new(network: &'a Network) -> Self {
-        let is_wan = network.longest_round_trip() >= WAN_ROUND_TRIP;
-        let config = if is_wan { Config::wan("networks") } else { Config::lan("networks") };
+        let config = if network.is_wan() { Config::wan("networks") } else { Config::lan("networks") };
 
         let mut members = Vec::new();
         for (index, id) in (0..network.members()).zip(1_u64..) {
