@@ -16,6 +16,7 @@
 //! | Only long datagrams are lost ([`mtu`]) | The caller sends short ones |
 
 mod delay;
+pub(crate) mod fuzz;
 mod mtu;
 mod policer;
 
@@ -550,5 +551,26 @@ impl Path {
     }
 }
 
+impl Path {
+    /// Checks that the positions are in order, and that the window and the rate let data pass.
+    pub(crate) fn check(&self) {
+        let was_sent = |position: Position| {
+            position.bytes <= self.sent.bytes && position.transmissions <= self.sent.transmissions
+        };
+        assert!(was_sent(self.passed) && was_sent(self.recovery), "only sent data leaves the network");
+        assert!((self.passed.bytes..=self.sent.bytes).contains(&self.marked), "markers follow sent data");
+
+        assert!(self.markers.len() <= MARKERS_MAX, "markers are bounded");
+        assert!(self.markers.iter().is_sorted_by_key(|marker| marker.position), "markers are in order");
+        assert!(self.markers.back().is_none_or(|last| was_sent(last.position)), "markers follow sent data");
+
+        assert!(self.window <= WINDOW_MAX, "the window is bounded");
+        assert!(self.window >= SEGMENT / 8 || self.sent.bytes == 0, "a path in use has a window");
+        self.limit.check();
+    }
+}
+
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod window_tests;

@@ -22,6 +22,7 @@ mod voters;
 mod wire;
 
 pub use broadcast::broadcast;
+pub use bruit_core::fuzz_path as path;
 pub use cluster::cluster;
 pub use commands::commands;
 pub use election::election;
@@ -147,6 +148,13 @@ mod tests {
     fn random_inputs_do_not_crash_the_registers_fuzz_target() {
         for bytes in inputs(300, 400) {
             registers(&bytes);
+        }
+    }
+
+    #[test]
+    fn random_inputs_do_not_crash_the_path_fuzz_target() {
+        for bytes in inputs(100, 3_000) {
+            path(&bytes);
         }
     }
 

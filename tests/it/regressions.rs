@@ -94,6 +94,11 @@ fn stored_fuzz_inputs_for_a_hostile_peer_cause_no_panic() {
 }
 
 #[test]
+fn stored_fuzz_inputs_for_a_congestion_window_cause_no_panic() {
+    replay("path", bytes::path);
+}
+
+#[test]
 fn stored_fuzz_inputs_for_commands_cause_no_panic() {
     replay("commands", bytes::commands);
 }
@@ -137,6 +142,7 @@ fn every_fuzz_target_has_a_replay_test() {
             "kv",
             "locks",
             "node",
+            "path",
             "peer",
             "quorum",
             "registers",

@@ -483,6 +483,16 @@ impl Queue {
         if self.batchable.1 == now { &self.batchable.0 } else { &[] }
     }
 
+    /// Checks the congestion state of each path, and the number of queued transmissions.
+    pub(super) fn check(&self) {
+        let mut queued = 0;
+        for (_, peer) in self.peers.iter() {
+            peer.path.check();
+            queued += peer.len();
+        }
+        assert_eq!(queued, self.transmissions, "queued transmissions are counted");
+    }
+
     /// Sends the messages that are due, within the rate limit.
     pub(super) fn flush(
         &mut self,

@@ -121,6 +121,7 @@ impl Broadcast {
 
     pub(crate) fn check(&self, config: &Config) {
         self.log.check();
+        self.queue.check();
         self.relay.check();
         self.repair.check(&self.log);
 

@@ -210,3 +210,6 @@ impl Delay {
         Verdict::RouteChanged { window }
     }
 }
+
+#[cfg(test)]
+mod tests;

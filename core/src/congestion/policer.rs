@@ -133,6 +133,11 @@ impl RateLimit {
         self.limit.map(|limit| limit.rate)
     }
 
+    pub(super) fn check(&self) {
+        assert!(self.rate().is_none_or(|rate| rate >= RATE_MIN), "a rate limit lets data pass");
+        assert!(self.random_percent <= RANDOM_PERCENT_MAX, "the random loss is bounded");
+    }
+
     /// Starts a new interval with the data after this position.
     pub(super) fn restart(&mut self, start: u64) {
         self.interval = Interval { start, ..Interval::default() };
@@ -252,3 +257,6 @@ impl RateLimit {
         });
     }
 }
+
+#[cfg(test)]
+mod tests;
