@@ -548,7 +548,7 @@ impl Queue {
     /// Sends one datagram to a member. Returns false if nothing may be sent.
     fn send_datagram(&mut self, to: NodeId, addr: SocketAddr, cache: &mut Cache, cx: &mut Ctx<'_>) -> bool {
         let now = cx.now;
-        let has_repair = self.peers.get(to).is_some_and(|peer| peer.last_repair > peer.path.transmissions());
+        let has_repair = self.peers.get(to).is_some_and(|peer| peer.has_repairs());
         let mut datagram = if has_repair { cx.short_datagram(addr, to) } else { cx.datagram(addr, to) };
         if self.needs_short_datagrams(to, now) {
             datagram.limit(SHORT_DATAGRAM_BYTES);
