@@ -26,9 +26,6 @@ pub(crate) struct Availability {
     leadership_periods: Vec<LeadershipPeriod>,
     /// The latest time at which any process is known to have had the lease.
     last_leader_at: Time,
-    /// The token of each process's latest lease, and the highest token of all leases.
-    tokens: BTreeMap<Index, u64>,
-    highest_token: u64,
     /// The TTL of the latest request of each process for each lock.
     ttls: BTreeMap<(Index, String), Duration>,
 }
@@ -37,6 +34,7 @@ pub(crate) struct Availability {
 #[derive(Clone, Copy, Debug)]
 struct LeadershipPeriod {
     leader: Index,
+    token: u64,
     since: Time,
     end: Option<(Time, LeadershipEnd)>,
 }
@@ -136,6 +134,13 @@ impl Availability {
         true
     }
 
+    /// Returns whether another lease has had the token of a process's latest lease, or a higher one.
+    fn lacks_highest_token(&self, node: Index) -> bool {
+        let periods = || self.leadership_periods.iter();
+        let latest = periods().rfind(|period| period.leader == node);
+        latest.is_some_and(|own| periods().filter(|period| period.token >= own.token).count() > 1)
+    }
+
     fn on_lease_lost(&mut self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         self.health.sample(cx);
 
@@ -145,10 +150,10 @@ impl Availability {
         let term = cx.node(node).and_then(|node| node.extended_config().election.lease_term);
         let fits_term = |delays: Delays| term.is_none_or(|term| delays.exchange() < term / 2);
 
-        // Voters that forgot their promises can grant a lower round than that of a paused leader. Its
-        // messages then raise the promises again, which ends the lease (rule E5).
-        let has_fallen_token = cx.world.voters.may_have_forgotten(cx.config)
-            && self.tokens.get(&node).is_some_and(|token| *token < self.highest_token);
+        // Voters that forgot their promises can repeat a round, or grant a lower one. The messages or the
+        // fences of the earlier leader then end the lease (rules E5 and I9).
+        let has_fallen_token =
+            cx.world.voters.may_have_forgotten(cx.config) && self.lacks_highest_token(node);
 
         if has_tiny_limits(node, cx)
             || has_fallen_token
@@ -240,9 +245,8 @@ impl Check<CheckContext<'_>> for Availability {
                     self.on_lease_lost(node, cx)?;
                 }
                 if let Leadership::Leading { token } = *leadership {
-                    self.tokens.insert(node, token);
-                    self.highest_token = self.highest_token.max(token);
-                    self.leadership_periods.push(LeadershipPeriod { leader: node, since: cx.at, end: None });
+                    let period = LeadershipPeriod { leader: node, token, since: cx.at, end: None };
+                    self.leadership_periods.push(period);
                 }
             }
             Happening::Crashed { node } => _ = self.end_leadership(node, LeadershipEnd::Crash, cx.at),
@@ -289,6 +293,24 @@ mod tests {
         let vacant = Notice::Leadership(Leadership::Vacant);
         cluster(SECOND).notices(0, &LEADING).pauses(1).notices(0, &vacant).assert_violation("lease lost");
         cluster(SECOND).notices(0, &LEADING).pauses(0).resumes(0).notices(0, &vacant).assert_passes();
+    }
+
+    #[test]
+    fn leader_with_a_repeated_token_may_step_down_only_after_voters_forgot() {
+        let steps_down = |has_restart| {
+            let mut history = cluster(Duration::ZERO);
+            history.notices(1, &LEADING).crashes(1);
+            if has_restart {
+                history.observes(&Happening::Restarted { node: Index(0), memory: crate::Memory::Amnesia });
+            }
+            history
+                .after(SECOND * 60)
+                .notices(0, &LEADING)
+                .notices(0, &Notice::Leadership(Leadership::Vacant));
+            history
+        };
+        steps_down(false).assert_violation("lease lost");
+        steps_down(true).assert_passes();
     }
 
     #[test]
