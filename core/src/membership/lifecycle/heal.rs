@@ -54,13 +54,11 @@ impl Membership {
         self.healing.round = self.healing.round.wrapping_add(1);
         let round = self.healing.round;
         if let Some((id, addr)) = self.members.table.choose_down(round) {
-            // Try the member's last alternative address half of the time, because no other address may work.
+            // The member may have moved, so that only its last alternative address works.
             let path = self.members.table.get(id).and_then(|entry| entry.reach().path);
-            let to = match path {
-                Some(path) if self.members.rng.below(2) == 0 => path,
-                _ => addr,
-            };
-            self.contact_down_member(id, to, cx);
+            for to in core::iter::once(addr).chain(path.filter(|path| *path != addr)) {
+                self.contact_down_member(id, to, cx);
+            }
         }
 
         let unconnected: Vec<JoinTarget> =
