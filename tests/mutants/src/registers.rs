@@ -203,7 +203,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-removal-counts-full-disks",
         checks: &["CR7"],
-        patches: &[("core/src/quorum/rosters/replicas.rs", "!removes_replica ||", "true || !removes_replica ||")],
+        patches: &[(
+            "core/src/quorum/rosters/replicas.rs",
+            "!removes_replica ||",
+            "true || !removes_replica ||",
+        )],
         by: By::SmallSweep,
     },
     Mutant {
