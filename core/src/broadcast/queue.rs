@@ -392,7 +392,8 @@ impl Queue {
 
     /// Queues an acknowledgement for a member.
     pub(super) fn acknowledge(&mut self, to: NodeId, tag: u32, progress: Progress, now: Time) {
-        let peer = self.peer(to, now, |peer| (peer.ack_sent_at, ack_interval(peer.round_trip)));
+        let interval = |peer: &PeerQueue| ack_interval(Duration::from_micros(peer.round_trip_micros.into()));
+        let peer = self.peer(to, now, |peer| (peer.ack_sent_at, interval(peer)));
         peer.acks.push((tag, progress));
     }
 
@@ -526,7 +527,7 @@ impl Queue {
                 self.batchable.0.push(addr);
             }
             if !peer.acks.is_empty() {
-                peer.round_trip = round_trip(to);
+                peer.round_trip_micros = u32::try_from(round_trip(to).as_micros()).unwrap_or(u32::MAX);
             }
 
             while self.may_send(to, cx.now) && self.send_datagram(to, addr, cache, cx) {}

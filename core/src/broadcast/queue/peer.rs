@@ -2,6 +2,7 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::num::NonZeroU64;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -73,11 +74,11 @@ pub(super) struct PeerQueue {
     pub(super) short_until: Time,
     pub(super) acks: Vec<(u32, Progress)>,
     /// The round trip that probes have measured, which sets the interval between acknowledgements.
-    pub(super) round_trip: Duration,
+    pub(super) round_trip_micros: u32,
     /// The queued transmissions. A cancelled one becomes `None`, so that later ones keep their numbers.
     pub(super) transmissions: VecDeque<Option<Transmission>>,
     /// The number of a short store payload that is sent ahead of the queued broadcasts.
-    overtaking: Option<u64>,
+    overtaking: Option<NonZeroU64>,
     /// The number of the last store payload that waits for its turn.
     last_store_payload: u64,
     /// The broadcasts that the member has requested. They have no numbers, because the member repeats its
@@ -167,7 +168,7 @@ impl PeerQueue {
         let is_only_store_payload =
             self.overtaking.is_none() && self.last_store_payload <= self.path.transmissions();
         if is_behind_others && is_only_store_payload && cached.len() <= FRAGMENT_BYTES {
-            self.overtaking = Some(self.last());
+            self.overtaking = NonZeroU64::new(self.last());
         } else {
             self.last_store_payload = self.last();
         }
@@ -240,7 +241,7 @@ impl PeerQueue {
             return;
         }
 
-        if let Some(number) = self.overtaking {
+        if let Some(number) = self.overtaking.map(NonZeroU64::get) {
             let index = usize::try_from(number - self.path.transmissions() - 1).expect("it is a queue index");
             if !self.pack_transmission(index, to, cache, now, push) {
                 return;
@@ -278,6 +279,11 @@ impl PeerQueue {
         while self.repairs.front_mut().is_some_and(|next| next.send(to, &mut self.path, cache, now, push)) {
             self.repairs.pop_front();
             self.payload_sent_at = now;
+        }
+
+        // Repairs are rare, and a small device cannot afford a buffer for each member.
+        if self.repairs.is_empty() {
+            self.repairs.shrink_to_fit();
         }
         self.repairs.is_empty()
     }
