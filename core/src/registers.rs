@@ -141,7 +141,7 @@ pub(crate) struct Registers {
 }
 
 impl Registers {
-    /// Restores the registers. `generation` is that of the stored roster.
+    /// Restores the registers. `generation` comes from the stored roster.
     pub(crate) fn new(boot: &Boot, generation: Life) -> Result<Self, ConfigError> {
         let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
         let slots = slot(Slot::Registers).zip(slot(Slot::RegistersLog));

@@ -29,7 +29,7 @@ pub(super) struct PriorUse {
 
 impl PriorUse {
     /// Restores the slot, which is `None` if the driver does not support it, and empty if it was never
-    /// written. `generation` is that of the stored roster.
+    /// written. `generation` comes from the stored roster.
     pub(super) fn restore(slot: Option<&[u8]>, generation: Life) -> Result<Self, Slot> {
         let written = slot.filter(|bytes| !bytes.is_empty());
         let stored = written.map(|bytes| decode(bytes).ok_or(Slot::RegisterUse)).transpose()?;

@@ -131,7 +131,7 @@ impl Replica {
         }
     }
 
-    /// Passes on what the restored files show about the use of registers. `generation` is that of the stored
+    /// Passes on what the restored files show about the use of registers. `generation` comes from the stored
     /// roster.
     pub(super) fn report_restored_use(&mut self, prior_use: &mut PriorUse, generation: Life) {
         // Damaged files hide no loss if they are known to have had no data.

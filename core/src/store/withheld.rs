@@ -101,7 +101,7 @@ impl Store {
             self.local.written = map.version;
         }
 
-        // Local readers see the same values as before.
+        // This does not change the values that local readers see.
         self.on_local_change(&[], cx);
     }
 

@@ -110,7 +110,7 @@ impl Disk {
     }
 
     /// Writes the generation and then the roster without waiting in between, because a stopping node gets no
-    /// confirmations. Drivers perform these two writes in order, but may let them overtake that of the map.
+    /// confirmations. Drivers perform these two writes in order, but they may overtake the write of the map.
     pub(super) fn finish(&mut self, roster_ref: RosterRef, bytes: &[u8], cx: &mut Ctx<'_>) {
         if self.awaited_map_write.is_none() && self.has_changed(roster_ref) {
             self.write_generation(roster_ref, bytes, cx);

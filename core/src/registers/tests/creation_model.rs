@@ -50,7 +50,7 @@ impl Member {
         prior_use
     }
 
-    /// Takes the next step towards storing `copy`: the write of the fact, or that of the table.
+    /// Takes the next step towards storing `copy`: writes the fact, or else the table.
     fn store(&mut self, copy: Table, variant: Variant) {
         let is_evidence = copy == Table::Established || variant == Variant::FactAtCreation;
         let level = if is_evidence { RegisterUse::Certain } else { RegisterUse::None };
