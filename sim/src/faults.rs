@@ -13,6 +13,7 @@ pub mod coverage;
 mod deployment;
 mod effect;
 mod generator;
+pub mod graded;
 mod keys;
 mod kind;
 mod kv;

@@ -366,6 +366,27 @@ fn passing_run_is_not_shrunk() {
 
 #[test]
 #[ignore = "long"]
+fn misses_of_several_graded_sweeps_count_together() {
+    let sweep = bruit_sim(&["sweep", "--graded", "--plans", "basic", "--seeds", "0..3", "--json"]);
+    let text = String::from_utf8(sweep.stdout).expect("the text is UTF-8");
+    let path = temp_path("graded");
+    let with_miss = text.replacen(r#""misses":{}"#, r#""misses":{"CM6":"CM6 at 1s: late"}"#, 1);
+    std::fs::write(&path, with_miss).expect("the file is written");
+
+    let merged = bruit_sim(&["merge", "--plans", "basic", &path]);
+    let listed = "seed 0: miss of CM6 at 1s: late\n    bruit-sim replay 0 --plans basic --graded\n";
+    assert!(String::from_utf8_lossy(&merged.stdout).contains(listed));
+    assert_ne!(merged.status.code(), Some(1));
+
+    assert_eq!(bruit_sim(&["rates", &path]).status.code(), Some(0));
+    let twice = bruit_sim(&["rates", &path, &path]);
+    assert!(String::from_utf8_lossy(&twice.stdout).contains("CM6: missed in 2 of 6 runs; at most 1 may"));
+    assert_eq!(twice.status.code(), Some(1));
+    std::fs::remove_file(&path).expect("the file exists");
+}
+
+#[test]
+#[ignore = "long"]
 fn merging_partial_sweeps_gives_the_output_of_the_whole_sweep() {
     let sweep = ["sweep", "--plans", "basic", "--seeds", "0..23", "--failures", "0", "--json"];
     let whole = bruit_sim(&sweep);

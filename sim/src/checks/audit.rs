@@ -1,23 +1,29 @@
 //! Evaluation counts of the checks. A check that evaluated no case in a run proves nothing about that run.
 
-use core::cell::Cell;
+use core::cell::{Cell, RefCell};
 use std::rc::Rc;
+
+use crate::kernel::Violation;
 
 /// Counts the cases that each check has evaluated.
 ///
 /// A case counts if it met all preconditions of the check, so that the check could have failed. The counts
 /// are shared with the running checks.
 #[derive(Clone, Debug)]
-pub struct Audit(Rc<[(&'static str, Cell<u64>)]>);
+pub struct Audit {
+    evaluations: Rc<[(&'static str, Cell<u64>)]>,
+    /// The first miss of each timed check, or `None` if a miss fails the run.
+    misses: Rc<RefCell<Option<Vec<Violation>>>>,
+}
 
 impl Audit {
     pub(super) fn new(ids: impl Iterator<Item = &'static str>) -> Self {
-        Self(ids.map(|id| (id, Cell::new(0))).collect())
+        Self { evaluations: ids.map(|id| (id, Cell::new(0))).collect(), misses: Rc::default() }
     }
 
     /// Returns the id and case count of each check, in execution order.
     pub fn counts(&self) -> impl ExactSizeIterator<Item = (&'static str, u64)> {
-        self.0.iter().map(|(id, _)| (*id, self.of(id)))
+        self.evaluations.iter().map(|(id, _)| (*id, self.of(id)))
     }
 
     /// Returns the case count of the check with this id, or 0 if there is no such check.
@@ -34,10 +40,27 @@ impl Audit {
 
     fn counter_of(&self, id: &str) -> Option<&Cell<u64>> {
         let id = super::REPLACED.iter().find(|(replaced, _)| *replaced == id).map_or(id, |(_, by)| by);
-        self.0.iter().find(|(check, _)| *check == id).map(|(_, counter)| counter)
+        self.evaluations.iter().find(|(check, _)| *check == id).map(|(_, counter)| counter)
     }
 
     pub(super) fn counter(&self, check: usize) -> &Cell<u64> {
-        &self.0[check].1
+        &self.evaluations[check].1
+    }
+
+    pub(super) fn tolerate_misses(&self) {
+        self.misses.replace(Some(Vec::new()));
+    }
+
+    /// Records that a timed check has missed its deadline, or returns the violation if the run is not graded.
+    pub(super) fn miss(&self, violation: Violation) -> Result<(), Violation> {
+        let Some(misses) = &mut *self.misses.borrow_mut() else { return Err(violation) };
+        if misses.iter().all(|miss| miss.check != violation.check) {
+            misses.push(violation);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn misses(&self) -> Vec<Violation> {
+        self.misses.borrow().clone().unwrap_or_default()
     }
 }

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use bruit_core::{Config, Hearsay, Member, MemberChange, Node, Notice, Time};
 
+use super::audit::Audit;
 use super::bounds::Bounds;
 use super::messages::Messages;
 use super::nodes::Nodes;
@@ -19,6 +20,7 @@ pub(crate) struct CheckContext<'a> {
     pub(super) check: &'static str,
     /// The evaluation count of the current check.
     pub(super) evaluations: &'a Cell<u64>,
+    pub(super) audit: &'a Audit,
     /// The global simulation time.
     pub(crate) at: Time,
     /// The processes and their fault history.
@@ -44,6 +46,11 @@ impl CheckContext<'_> {
     /// Creates a violation of the current check at one process.
     pub(super) fn violation(&self, node: Index, text: impl Into<String>) -> Violation {
         self.cluster_violation(text).at_node(node)
+    }
+
+    /// Reports a violation of a timed clause, after which a graded run continues.
+    pub(super) fn miss(&self, node: Index, text: impl Into<String>) -> Result<(), Violation> {
+        self.audit.miss(self.violation(node, text))
     }
 
     /// Creates a violation of the current check that concerns the whole cluster.

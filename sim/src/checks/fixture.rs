@@ -14,7 +14,7 @@ use bruit_core::{
     virtual_addr,
 };
 
-use super::{Bounds, Checks, Nodes, Traffic};
+use super::{Audit, Bounds, Checks, Nodes, Traffic};
 use crate::base::Index;
 use crate::kernel::{Check, Happening, Memory, Violation};
 use crate::network::{BRUIT_PORT, CutId, Fate, Partition};
@@ -208,6 +208,12 @@ impl Fixture {
             fixture.starts(node(id as u64, 1, config.clone()));
         }
         fixture
+    }
+
+    /// Makes the check record its misses, and returns them through the audit.
+    pub(super) fn grades(&self) -> Audit {
+        self.checks.audit.tolerate_misses();
+        self.checks.audit()
     }
 
     pub(super) fn bounds(&self) -> Bounds {

@@ -3,6 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use bruit_core::MemberChange;
+
+use super::fixture::Fixture;
 use super::{REPLACED, TABLE};
 use crate::faults::trial::Verdict;
 use crate::scenario::{self, Scenario};
@@ -51,6 +54,19 @@ fn every_check_is_documented() {
     let missing: Vec<&str> =
         TABLE.iter().map(|(id, ..)| *id).filter(|id| !page.contains(&format!("\n| {id} | `"))).collect();
     assert!(missing.is_empty(), "not in docs/internals/checks.md: {missing:?}");
+}
+
+#[test]
+fn graded_run_continues_only_after_a_timed_clause() {
+    let mut history = Fixture::new(2, "CM2");
+    let audit = history.grades();
+    history.reports_member(0, MemberChange::Down, 2, 0).reports_member(1, MemberChange::Down, 1, 0);
+    history.assert_passes();
+    assert_eq!(audit.misses().len(), 1);
+
+    let mut history = Fixture::new(2, "CM9");
+    history.grades();
+    history.sends(0, &[0; 1_401]).assert_violation("above the mtu");
 }
 
 /// Runs a scenario, and returns the evaluation count of the check with this id.

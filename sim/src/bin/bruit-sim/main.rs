@@ -49,6 +49,8 @@ enum Command {
     Sweep(sweep::Arguments),
     /// Combine the outputs of a sharded sweep (`sweep --shard K/N --json`).
     Merge(sweep::merge::Arguments),
+    /// Judge the rates of the timed checks over several graded sweeps (`sweep --graded --json`).
+    Rates(sweep::rates::Arguments),
     /// Print the timeline of one seed's fault plan, then run the plan again to verify that the traces match.
     Replay(replay::Arguments),
     /// Reduce a failing run to a minimal failing run, and write the result to a file.
@@ -134,6 +136,7 @@ fn dispatch(arguments: Arguments, out: &mut StdoutLock<'static>) -> Result<Exit,
         Some(Command::Run(arguments)) => run::run(&arguments, out),
         Some(Command::Sweep(arguments)) => sweep::run(&arguments, out),
         Some(Command::Merge(arguments)) => sweep::merge::run(&arguments, out),
+        Some(Command::Rates(arguments)) => sweep::rates::run(&arguments, out),
         Some(Command::Replay(arguments)) => replay::run(&arguments, out),
         Some(Command::Shrink(arguments)) => shrink::run(&arguments, out),
         Some(Command::Explain(arguments)) => explain::run(&arguments, out),

@@ -3,8 +3,11 @@
 use std::io::Write;
 use std::path::PathBuf;
 
+use bruit_core::Node;
 use bruit_sim::checks::timeline::Detail;
-use bruit_sim::faults::{Generator, Plan, trial};
+use bruit_sim::faults::trial::Outcome;
+use bruit_sim::faults::{Generator, Plan, graded, trial};
+use bruit_sim::{Check, Cluster, Violation};
 
 use super::output::ReportFile;
 use super::run::{Lines, describe_outcome, describe_plan, exit};
@@ -21,6 +24,12 @@ pub(super) struct Arguments {
     /// Run the plan in this file (the output of `--plan`) instead of generating one from a seed
     #[arg(long, conflicts_with_all = ["seed", "plans"])]
     from: Option<PathBuf>,
+    /// With --from, replace the seed in the file
+    #[arg(long = "seed", value_name = "SEED", requires = "from")]
+    other_seed: Option<u64>,
+    /// Continue after a timed check has missed, as `sweep --graded` does
+    #[arg(long)]
+    graded: bool,
     /// Also print all datagrams
     #[arg(long)]
     datagrams: bool,
@@ -35,8 +44,31 @@ pub(super) struct Arguments {
 /// Reads the plan from the file, or generates it from the seed.
 fn plan(arguments: &Arguments) -> Result<Plan, Failure> {
     match &arguments.from {
-        Some(path) => super::subject::read_plan(path),
+        Some(path) => {
+            let plan = super::subject::read_plan(path)?;
+            Ok(Plan { seed: arguments.other_seed.unwrap_or(plan.seed), ..plan })
+        }
         None => Ok(arguments.plans.plan(arguments.seed.unwrap_or_default())),
+    }
+}
+
+impl Arguments {
+    /// Runs the plan, and returns its outcome and its misses.
+    fn run(&self, plan: &Plan, observers: Vec<Box<dyn Check<Cluster<Node>>>>) -> (Outcome, Vec<Violation>) {
+        if !self.graded {
+            return (trial::run(plan, observers), Vec::new());
+        }
+        let graded = graded::run(plan, observers);
+        (graded.outcome, graded.misses)
+    }
+
+    fn rerun_command(&self, seed: u64) -> String {
+        let flag = if self.graded { " --graded" } else { "" };
+        let other_seed = self.other_seed.map(|seed| format!(" --seed {seed}")).unwrap_or_default();
+        match &self.from {
+            Some(path) => format!("bruit-sim replay --from {}{other_seed}{flag}", path.display()),
+            None => format!("bruit-sim replay {seed} --plans {}{flag}", self.plans),
+        }
     }
 }
 
@@ -55,21 +87,20 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     let mut observers = lines.observers(detail);
     observers.extend(page.as_ref().map(ReportFile::observer));
 
-    let first = trial::run(&plan, observers);
+    let (first, misses) = arguments.run(&plan, observers);
     lines.print(out)?;
     writeln!(out)?;
+    for miss in misses {
+        writeln!(out, "MISS {miss}")?;
+    }
     describe_outcome(&first, out)?;
 
     if let Some(page) = page {
         let title = format!("The fault plan of seed {}", plan.seed);
-        let rerun = match &arguments.from {
-            Some(path) => format!("bruit-sim replay --from {}", path.display()),
-            None => format!("bruit-sim replay {} --plans {}", plan.seed, arguments.plans),
-        };
-        page.write(&title, &rerun, &first)?;
+        page.write(&title, &arguments.rerun_command(plan.seed), &first)?;
     }
 
-    let rerun = trial::run(&plan, Vec::new());
+    let (rerun, _) = arguments.run(&plan, Vec::new());
     if rerun.trace.value() == first.trace.value() {
         writeln!(out, "second run: identical trace")?;
         return Ok(exit(&first));

@@ -3,6 +3,7 @@
 
 mod coverage;
 pub(super) mod merge;
+pub(super) mod rates;
 mod reach;
 mod rejected;
 mod result;
@@ -15,11 +16,12 @@ use std::path::PathBuf;
 use std::sync::mpsc;
 use std::thread;
 
-use bruit_sim::faults::{Generator, trial};
+use bruit_sim::faults::{Generator, Plan, graded, trial};
 use bruit_sim::scenario::{self, Rejections};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{Exit, Failure, Jobs, Seeds};
+use rates::Grades;
 use rejected::RejectedSeeds;
 use result::{SeedResult, SweepSummary};
 use shard::Shard;
@@ -42,6 +44,13 @@ pub(super) struct Arguments {
     /// Run this scenario with each seed instead of the seed's fault plan
     #[arg(long)]
     scenario: Option<PathBuf>,
+    /// Run the plan in this file with each seed, and sample no check
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["plans", "scenario"])]
+    from: Option<PathBuf>,
+    /// Fail a seed only for a safety check or the liveness oracle. A timed check records a miss instead, and
+    /// fails the sweep if it misses in more than 5 of 10,000 seeds
+    #[arg(long, conflicts_with = "scenario")]
+    graded: bool,
     /// Stop after this many seeds have failed; 0 for no limit
     #[arg(long, default_value_t = 20)]
     failures: usize,
@@ -56,18 +65,17 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, Failure> {
     let scenario = arguments.scenario.as_deref().map(super::load_scenario).transpose()?;
+    let stored_plan = arguments.from.as_deref().map(super::subject::read_plan).transpose()?;
     let rejected = RejectedSeeds::default();
-    let run_one = |seed| match &scenario {
-        Some(scenario) => {
+    let run_one = |seed| match (&scenario, &stored_plan) {
+        (Some(scenario), _) => {
             let rejections = Rejections::default();
             let outcome = scenario::run(scenario, seed, vec![Box::new(rejections.clone())]);
             rejected.add(seed, rejections.lines());
-            SeedResult::of(seed, None, &outcome)
+            SeedResult::of(seed, None, &outcome, None)
         }
-        None => {
-            let plan = arguments.plans.plan(seed);
-            SeedResult::of(seed, Some(&plan), &trial::run_sampled(&plan))
-        }
+        (None, Some(plan)) => arguments.run_plan(&Plan { seed, ..plan.clone() }),
+        (None, None) => arguments.run_plan(&arguments.plans.plan(seed)),
     };
 
     let seeds =
@@ -115,7 +123,11 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     bar.finish_and_clear();
     rejected.warn();
 
-    let rerun = RerunCommand { scenario: arguments.scenario.clone(), plans: arguments.plans };
+    let rerun = RerunCommand {
+        scenario: arguments.scenario.clone(),
+        from: arguments.from.clone(),
+        plans: arguments.plans,
+    };
     total.print(arguments.json, &rerun, out)?;
     if !arguments.json && arguments.reached_failure_limit(total.violations.len()) {
         writeln!(out, "stopped after {} failing seeds", total.violations.len())?;
@@ -134,19 +146,33 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
 /// Builds the command that reproduces one seed of a sweep.
 struct RerunCommand {
     scenario: Option<PathBuf>,
+    from: Option<PathBuf>,
     plans: Generator,
 }
 
 impl RerunCommand {
     fn command(&self, seed: u64) -> String {
-        match &self.scenario {
-            Some(path) => format!("bruit-sim run {} --seed {seed}", path.display()),
-            None => format!("bruit-sim replay {seed}{}", crate::plans_option(self.plans)),
+        match (&self.scenario, &self.from) {
+            (Some(path), _) => format!("bruit-sim run {} --seed {seed}", path.display()),
+            (None, Some(path)) => format!("bruit-sim replay --from {} --seed {seed}", path.display()),
+            (None, None) => format!("bruit-sim replay {seed}{}", crate::plans_option(self.plans)),
         }
     }
 }
 
 impl Arguments {
+    fn run_plan(&self, plan: &Plan) -> SeedResult {
+        // A stored plan may have been shrunk to a violation that is too brief for sampling.
+        let is_sampled = self.from.is_none();
+
+        if self.graded {
+            let graded = if is_sampled { graded::run_sampled(plan) } else { graded::run(plan, Vec::new()) };
+            return SeedResult::of(plan.seed, Some(plan), &graded.outcome, Some(Grades::of(&graded)));
+        }
+        let outcome = if is_sampled { trial::run_sampled(plan) } else { trial::run(plan, Vec::new()) };
+        SeedResult::of(plan.seed, Some(plan), &outcome, None)
+    }
+
     const fn reached_failure_limit(&self, failed: usize) -> bool {
         self.failures > 0 && failed >= self.failures
     }

@@ -63,9 +63,8 @@ impl Gaps {
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let receiver = cx.messages.receiver(node);
-        let fail = |text: &str| {
-            Err(cx.violation(node, format!("reported {origin}:{epoch}:{first}..={last} as lost, {text}")))
-        };
+        let report = format!("reported {origin}:{epoch}:{first}..={last} as lost");
+        let fail = |text: &str| Err(cx.violation(node, format!("{report}, {text}")));
 
         if first == 0 || first > last {
             return fail("which is not a range");
@@ -88,7 +87,9 @@ impl Gaps {
                 .map(|holder| (seq, holder))
         });
         match held {
-            Some((seq, holder)) => fail(&format!("but {holder} is reachable and has number {seq}")),
+            Some((seq, holder)) => {
+                cx.miss(node, format!("{report}, but {holder} is reachable and has number {seq}"))
+            }
             None => Ok(()),
         }
     }

@@ -89,9 +89,7 @@ impl Queries {
             supports_queries && targets.contains(&id) && !self.executed.contains(&(id, query))
         };
         match steady.members.into_iter().find(is_missing) {
-            Some(other) => {
-                Err(cx.violation(node, format!("{query} has not reached {other} without a fault")))
-            }
+            Some(other) => cx.miss(node, format!("{query} has not reached {other} without a fault")),
             None => Ok(()),
         }
     }
@@ -155,9 +153,7 @@ impl Queries {
                 is_prompt(cx.world.id(*index)) && self.received.get(&(*index, query)).is_some_and(had_time)
             };
             if let Some(other) = steady.members.into_iter().find(is_missing) {
-                return Err(
-                    cx.violation(node, format!("response of {other} to {query} is missing without a fault"))
-                );
+                return cx.miss(node, format!("response of {other} to {query} is missing without a fault"));
             }
         }
 
@@ -179,7 +175,7 @@ impl Queries {
             |index: &Index| self.received.contains_key(&(*index, query)) && is_prompt(cx.world.id(*index));
         match cx.world.indices().find(responded_promptly) {
             Some(other) if cx.world.is_fully_connected() && !cx.nodes.is_translated() => {
-                Err(cx.violation(node, format!("the response of {other} to {query} has not arrived")))
+                cx.miss(node, format!("the response of {other} to {query} has not arrived"))
             }
             _ => Ok(()),
         }

@@ -118,7 +118,7 @@ impl Budget {
             let text = format!(
                 "contacted {count} silent addresses in {healing_rounds} heal intervals of {length:.0?}"
             );
-            return Err(cx.violation(*node, text));
+            cx.miss(*node, text)?;
         }
 
         let voters = cx.node(from).and_then(|node| node.quorum().roster());
@@ -136,7 +136,7 @@ impl Budget {
         match worst {
             Some((node, bytes)) if bytes > cap => {
                 let text = format!("sent {bytes} bytes in {length:.0?} of steady state; the limit is {cap}");
-                Err(cx.violation(node, text))
+                cx.miss(node, text)
             }
             _ => Ok(()),
         }

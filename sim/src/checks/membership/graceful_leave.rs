@@ -93,7 +93,7 @@ impl Check<CheckContext<'_>> for GracefulLeave {
         {
             cx.count_evaluation();
             let text = format!("{} left at {left}, but is marked down", member.id);
-            return Err(cx.violation(observer, text));
+            return cx.miss(observer, text);
         }
         Ok(())
     }
@@ -119,7 +119,7 @@ impl Check<CheckContext<'_>> for GracefulLeave {
                 cx.count_evaluation();
                 if matches!(state, Some(MemberState::Alive | MemberState::Suspect)) {
                     let text = format!("{id} left at {left}, but is still a member here");
-                    return Err(cx.violation(observer, text));
+                    return cx.miss(observer, text);
                 }
             }
         }

@@ -45,10 +45,7 @@ impl RegisterSilence {
         if !is_steady {
             return Ok(());
         }
-        Err(cx.violation(
-            node,
-            format!("register message or write after {:.1?} without work", cx.at.since(last_work)),
-        ))
+        cx.miss(node, format!("register message or write after {:.1?} without work", cx.at.since(last_work)))
     }
 }
 

@@ -83,7 +83,7 @@ pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         total.add(result);
     }
 
-    let rerun = RerunCommand { scenario: arguments.scenario.clone(), plans: arguments.plans };
+    let rerun = RerunCommand { scenario: arguments.scenario.clone(), from: None, plans: arguments.plans };
     total.print(arguments.json, &rerun, out)?;
     Ok(total.exit())
 }

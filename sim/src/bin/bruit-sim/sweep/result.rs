@@ -7,6 +7,7 @@ use bruit_sim::faults::coverage::{Coverage, Row};
 use bruit_sim::faults::trial::{self, Outcome, Verdict};
 use serde_json::{Value, json};
 
+use super::rates::{Grades, Rates};
 use super::reach::Reach;
 use super::totals::{RunStats, Totals};
 use super::{RerunCommand, coverage};
@@ -25,6 +26,7 @@ pub(super) struct SeedResult {
     hash: u64,
     stats: RunStats,
     reach: Reach,
+    grades: Option<Grades>,
 }
 
 /// A seed's verdict, with its details as text.
@@ -35,7 +37,7 @@ enum VerdictText {
 }
 
 impl SeedResult {
-    pub(super) fn of(seed: u64, plan: Option<&Plan>, outcome: &Outcome) -> Self {
+    pub(super) fn of(seed: u64, plan: Option<&Plan>, outcome: &Outcome, grades: Option<Grades>) -> Self {
         let mut coverage = Coverage::default();
         if let Some(plan) = plan {
             coverage.add(plan, outcome);
@@ -46,6 +48,9 @@ impl SeedResult {
         let mut line = json!(outcome.summary(seed));
         line["plan"] = plan_summary.clone().into();
         line["healed_by"] = stats.expected_json();
+        if let Some(grades) = &grades {
+            line["grades"] = json!(grades);
+        }
 
         let verdict = match &outcome.verdict {
             Verdict::Passed => VerdictText::Passed,
@@ -55,7 +60,18 @@ impl SeedResult {
         let datagrams = outcome.counters.sent;
         let hash = outcome.trace.value();
         let reach = Reach::from_json(&line);
-        Self { seed, plan_summary, coverage, line: line.to_string(), verdict, datagrams, hash, stats, reach }
+        Self {
+            seed,
+            plan_summary,
+            coverage,
+            line: line.to_string(),
+            verdict,
+            datagrams,
+            hash,
+            stats,
+            reach,
+            grades,
+        }
     }
 
     /// Parses a seed's JSON line. Returns `None` for any other line.
@@ -78,6 +94,7 @@ impl SeedResult {
             hash: u64::from_str_radix(text("hash")?, 16).ok()?,
             stats: RunStats::read(value)?,
             reach: Reach::from_json(value),
+            grades: Grades::read(value),
         })
     }
 }
@@ -90,6 +107,8 @@ pub(super) struct SweepSummary {
     hash: u64,
     pub(super) violations: Vec<(u64, String, String)>,
     inconclusive: Vec<(u64, String)>,
+    misses: Vec<(u64, String)>,
+    rates: Rates,
     coverage: Coverage,
     totals: Totals,
     pub(super) reach: Reach,
@@ -103,6 +122,11 @@ impl SweepSummary {
         self.coverage.merge(&result.coverage);
         self.totals.add(&result.stats);
         self.reach.add(&result.reach);
+
+        if let Some(grades) = &result.grades {
+            self.rates.add(grades);
+            self.misses.extend(grades.misses.values().map(|miss| (result.seed, miss.clone())));
+        }
 
         match &result.verdict {
             VerdictText::Passed => {}
@@ -119,7 +143,8 @@ impl SweepSummary {
     }
 
     pub(super) fn exit(&self) -> Exit {
-        if !self.violations.is_empty() || !self.totals.too_slow().is_empty() {
+        let exceeds_rate = !self.totals.too_slow().is_empty() || !self.rates.excesses().is_empty();
+        if !self.violations.is_empty() || exceeds_rate {
             Exit::Violated
         } else if self.inconclusive.is_empty() {
             Exit::Passed
@@ -140,6 +165,9 @@ impl SweepSummary {
             writeln!(out, "{}", json!({ "seeds": self.seeds, "coverage": rows }))?;
             let mut totals = self.totals.json();
             self.reach.extend_json(&mut totals);
+            if self.rates.is_graded() {
+                self.rates.extend_json(&mut totals);
+            }
             writeln!(out, "{totals}")?;
             return Ok(());
         }
@@ -149,15 +177,21 @@ impl SweepSummary {
     }
 
     fn describe(&self, rerun: &RerunCommand, out: &mut impl Write) -> Result<(), Failure> {
+        let flag = if self.rates.is_graded() { " --graded" } else { "" };
+        let command = |seed: &u64| rerun.command(*seed) + flag;
+
         for (seed, plan_summary, violation) in &self.violations {
             writeln!(out, "seed {seed}: {violation}")?;
             if !plan_summary.is_empty() {
                 writeln!(out, "    {plan_summary}")?;
             }
-            writeln!(out, "    {}", rerun.command(*seed))?;
+            writeln!(out, "    {}", command(seed))?;
+        }
+        for (seed, miss) in &self.misses {
+            writeln!(out, "seed {seed}: miss of {miss}\n    {}", command(seed))?;
         }
         for (seed, kinds) in &self.inconclusive {
-            let command = rerun.command(*seed);
+            let command = command(seed);
             writeln!(out, "seed {seed}: inconclusive, these faults had no effect: {kinds}\n    {command}")?;
         }
 
@@ -175,6 +209,9 @@ impl SweepSummary {
 
         self.totals.describe(out)?;
         self.reach.describe(rerun.scenario.is_none(), out)?;
+        if self.rates.is_graded() {
+            self.rates.describe(out)?;
+        }
         writeln!(out, "traces {}", trial::hash_text(self.hash))?;
         Ok(())
     }
