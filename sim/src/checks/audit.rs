@@ -1,8 +1,10 @@
 //! Evaluation counts of the checks. A check that evaluated no case in a run proves nothing about that run.
 
 use core::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::Exemption;
 use crate::kernel::Violation;
 
 /// Counts the cases that each check has evaluated.
@@ -14,11 +16,14 @@ pub struct Audit {
     evaluations: Rc<[(&'static str, Cell<u64>)]>,
     /// The first miss of each timed check, or `None` if a miss fails the run.
     misses: Rc<RefCell<Option<Vec<Violation>>>>,
+    /// How many violations of each check each exemption has suppressed.
+    suppressed: Rc<RefCell<BTreeMap<(Exemption, &'static str), u64>>>,
 }
 
 impl Audit {
     pub(super) fn new(ids: impl Iterator<Item = &'static str>) -> Self {
-        Self { evaluations: ids.map(|id| (id, Cell::new(0))).collect(), misses: Rc::default() }
+        let evaluations = ids.map(|id| (id, Cell::new(0))).collect();
+        Self { evaluations, misses: Rc::default(), suppressed: Rc::default() }
     }
 
     /// Returns the id and case count of each check, in execution order.
@@ -62,5 +67,13 @@ impl Audit {
 
     pub(crate) fn misses(&self) -> Vec<Violation> {
         self.misses.borrow().clone().unwrap_or_default()
+    }
+
+    pub(crate) fn count_suppressed(&self, check: &'static str, exemption: Exemption) {
+        *self.suppressed.borrow_mut().entry((exemption, check)).or_default() += 1;
+    }
+
+    pub(crate) fn suppressed(&self) -> BTreeMap<(Exemption, &'static str), u64> {
+        self.suppressed.borrow().clone()
     }
 }

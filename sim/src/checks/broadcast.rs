@@ -12,6 +12,8 @@ mod queries;
 mod quiet;
 mod reports;
 
+use core::time::Duration;
+
 use bruit_core::wire::Kind;
 
 pub(super) use delivery::Delivery;
@@ -22,6 +24,10 @@ pub(super) use once::Once;
 pub(super) use queries::Queries;
 pub(super) use quiet::{Quiet, unexpected_when_idle};
 pub(super) use reports::Reports;
+
+/// If a message is sent within this time after a member joins, that member may mistake it for a message from
+/// before the join (rule C4).
+const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// Returns whether only broadcasts use this message kind. Pings and anti-entropy messages do not count,
 /// because other features use them too.

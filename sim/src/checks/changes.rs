@@ -13,7 +13,7 @@ use crate::base::Index;
 use crate::kernel::Happening;
 
 /// A tick that is overdue by more than this counts as a fault of its process.
-const LATENESS_MAX: Duration = Duration::from_millis(50);
+pub(super) const LATENESS_MAX: Duration = Duration::from_millis(50);
 
 /// Tracks events that may stall the cluster, such as disk faults, late ticks and roster changes. `World`
 /// itself tracks crashes, pauses and partitions.

@@ -7,6 +7,7 @@ use bruit_core::{Config, Hearsay, Member, MemberChange, Node, Notice, Time};
 
 use super::audit::Audit;
 use super::bounds::Bounds;
+use super::exemptions::Exemption;
 use super::messages::Messages;
 use super::nodes::Nodes;
 use super::world::World;
@@ -35,12 +36,14 @@ pub(crate) struct CheckContext<'a> {
     pub(crate) bounds: &'a Bounds,
     /// Whether the liveness oracle requires the final conditions now, whatever their bounds.
     pub(super) must_agree: bool,
+    /// Whether the audit records this call. It omits exempt cases, and the oracle's failed attempts.
+    pub(super) is_counted: bool,
 }
 
 impl CheckContext<'_> {
     /// Counts one evaluation, which is a case in which the current check could have found a violation.
     pub(super) fn count_evaluation(&self) {
-        self.evaluations.set(self.evaluations.get() + 1);
+        self.evaluations.set(self.evaluations.get() + u64::from(self.is_counted));
     }
 
     /// Creates a violation of the current check at one process.
@@ -50,7 +53,8 @@ impl CheckContext<'_> {
 
     /// Reports a violation of a timed clause, after which a graded run continues.
     pub(super) fn miss(&self, node: Index, text: impl Into<String>) -> Result<(), Violation> {
-        self.audit.miss(self.violation(node, text))
+        let violation = self.violation(node, text);
+        if self.is_counted { self.audit.miss(violation) } else { Err(violation) }
     }
 
     /// Creates a violation of the current check that concerns the whole cluster.
@@ -91,13 +95,21 @@ impl CheckContext<'_> {
         self.must_agree || self.world.stable_since().is_some_and(|since| since + bound <= self.at)
     }
 
+    /// Returns the sides of the current partitions, or `None` if they are not separate.
+    pub(super) fn sides(&self) -> Option<Vec<Vec<Index>>> {
+        let sides = self.world.sides();
+        sides.filter(|sides| {
+            !self.is_excused(Exemption::OneWayCycle.when(self.world.has_one_way_cycle(sides)))
+        })
+    }
+
     /// Returns the groups of members that must agree, or none unless the cluster [is
     /// settled](Self::is_settled).
     pub(super) fn settled_sides(&self, bound: Duration) -> Vec<Vec<Index>> {
         // A healed plan connects all members, at least through others.
         let mut sides = match self.must_agree {
             true => vec![self.world.indices().filter(|index| self.world.joined(*index).is_some()).collect()],
-            false if self.is_settled(bound) => self.world.sides().unwrap_or_default(),
+            false if self.is_settled(bound) => self.sides().unwrap_or_default(),
             false => Vec::new(),
         };
         for side in &mut sides {

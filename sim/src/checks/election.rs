@@ -14,17 +14,44 @@ pub(super) use availability::Availability;
 pub(super) use exclusion::Exclusion;
 pub(super) use handover::Handover;
 pub(super) use leaders::Leaders;
-pub(super) use locks::{
-    Holders, LockLiveness, LockTokens, has_tiny_limits, is_snapshot_copy, lease_guarantees_apply,
-};
+pub(super) use locks::{Holders, LockLiveness, LockTokens};
 pub(super) use progress::LockProgress;
 pub(super) use stop::TimeToStop;
-pub(super) use tokens::Tokens;
+pub(super) use tokens::{TokenHistory, Tokens, record_token};
 
-use bruit_core::Life;
+use bruit_core::{ElectionMode, Life};
 
+use super::Exemption;
 use super::context::CheckContext;
 use crate::base::Index;
+use crate::kernel::{Check, Happening, Violation};
+
+/// Runs a check only with leases, and suppresses its violations once a fault allows a second leader.
+#[derive(Default)]
+pub(super) struct Leased<C>(C);
+
+impl<'a, C: Check<CheckContext<'a>>> Check<CheckContext<'a>> for Leased<C> {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'a>) -> Result<(), Violation> {
+        with_leases(cx, |cx| self.0.observe(event, cx))
+    }
+
+    fn conclude(&mut self, cx: &CheckContext<'a>) -> Result<(), Violation> {
+        with_leases(cx, |cx| self.0.conclude(cx))
+    }
+}
+
+fn with_leases<'a>(
+    cx: &CheckContext<'a>,
+    check: impl FnOnce(&CheckContext<'a>) -> Result<(), Violation>,
+) -> Result<(), Violation> {
+    if cx.config.election.mode != ElectionMode::Lease {
+        return Ok(());
+    }
+
+    let forged_vote = Exemption::ForgedVote.when(cx.world.forgeries.has_vote);
+    let outdated_roster = Exemption::OutdatedRoster.when(cx.world.voters.has_outdated_leader);
+    cx.unless(cx.duplicate_voter().or(outdated_roster).or(forged_vote), check)
+}
 
 /// Returns the fencing token of a process, if it is the leader according to its own clock.
 pub(super) fn token(index: Index, cx: &CheckContext<'_>) -> Option<u64> {

@@ -15,7 +15,7 @@ mod test_histories;
 mod traffic;
 
 pub(super) use copies::KeptCopies;
-pub(crate) use data_loss::{DataLoss, Exemption};
+pub(crate) use data_loss::{DataLoss, starts_history};
 pub(super) use linearizable::Linearizable;
 pub(crate) use operation::is_committed;
 pub(super) use outages::JustifiedOutages;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use bruit_core::MemberChange;
 
 use super::fixture::Fixture;
-use super::{REPLACED, TABLE};
+use super::{EXEMPTIONS, REPLACED, TABLE};
 use crate::faults::trial::Verdict;
 use crate::scenario::{self, Scenario};
 
@@ -54,6 +54,16 @@ fn every_check_is_documented() {
     let missing: Vec<&str> =
         TABLE.iter().map(|(id, ..)| *id).filter(|id| !page.contains(&format!("\n| {id} | `"))).collect();
     assert!(missing.is_empty(), "not in docs/internals/checks.md: {missing:?}");
+}
+
+#[test]
+fn every_safety_exemption_quotes_the_guarantees() {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guarantees.md");
+    let page = fs::read_to_string(page).expect("the guarantees can be read");
+    let page = page.split_whitespace().collect::<Vec<_>>().join(" ");
+    for (name, quotation) in EXEMPTIONS {
+        assert!(quotation.is_none_or(|text| page.contains(text)), "{name} quotes {quotation:?}");
+    }
 }
 
 #[test]

@@ -644,12 +644,6 @@ impl World {
         has_duplicates && self.voters.ids.iter().any(|id| self.has_duplicate(*id))
     }
 
-    /// Returns whether a fault has voided the guarantee of a single leader: a spoofer has voted, or a voter
-    /// has a duplicate, or has lost its disk and returned to an outdated roster.
-    pub(crate) fn may_have_two_leaders(&self) -> bool {
-        self.forgeries.has_vote || self.voters.has_outdated_leader || self.has_duplicate_voter()
-    }
-
     /// Returns whether a process with this id has resumed from a snapshot. That process may learn of actions
     /// that its original took after the snapshot.
     pub(crate) fn has_resumed_snapshot(&self, id: NodeId) -> bool {
@@ -689,12 +683,12 @@ impl World {
                         .all(|other| side.iter().all(|node| !self.is_connected(*node, *other)))
                 });
 
-        (is_consistent && !self.has_one_way_cycle(&sides)).then_some(sides)
+        is_consistent.then_some(sides)
     }
 
     /// Returns whether one-way links lead from a side through others back to it. Suspicions and refutations
     /// then circulate, so these sides are not partitioned from each other.
-    fn has_one_way_cycle(&self, sides: &[Vec<Index>]) -> bool {
+    pub(crate) fn has_one_way_cycle(&self, sides: &[Vec<Index>]) -> bool {
         let side_of = |node: Index| sides.iter().position(|side| side.contains(&node));
         let mut links: Vec<(usize, usize)> =
             self.one_way_links.iter().filter_map(|(from, to)| side_of(*from).zip(side_of(*to))).collect();

@@ -4,11 +4,13 @@
 //! a few random plans, so they only record a miss, and [`misses_allowed`] limits their rate over many runs.
 //! The checks that need a calm cluster do not run. The trace is the same as that of [`trial::run`].
 
+use std::collections::BTreeMap;
+
 use bruit_core::Node;
 
 use super::Plan;
 use super::trial::{self, Checking, Outcome};
-use crate::checks::{self, grades};
+use crate::checks::{self, EXEMPTIONS, grades};
 use crate::kernel::{Check, Cluster, Violation};
 
 /// A timed check may miss in this many of `REFERENCE_RUNS` runs.
@@ -27,6 +29,8 @@ pub struct GradedOutcome {
     pub outcome: Outcome,
     /// The first miss of each timed check, in order of time.
     pub misses: Vec<Violation>,
+    /// The number of suppressed violations, by the name of the exemption and the id of the check.
+    pub suppressed: BTreeMap<(&'static str, &'static str), u64>,
 }
 
 /// Runs a plan under the grades, and with the caller's checks.
@@ -50,7 +54,17 @@ fn run_checking(
     let audit = checks.audit();
 
     let outcome = trial::run_in(&mut trial::simulation(plan), plan, checks, extra_checks, checking);
-    GradedOutcome { outcome, misses: audit.misses() }
+    let named = |((exemption, check), count)| ((EXEMPTIONS[exemption as usize].0, check), count);
+    GradedOutcome {
+        outcome,
+        misses: audit.misses(),
+        suppressed: audit.suppressed().into_iter().map(named).collect(),
+    }
+}
+
+/// Returns the names of all exemptions, which are the conditions under which a check accepts a violation.
+pub fn exemptions() -> impl Iterator<Item = &'static str> {
+    EXEMPTIONS.iter().map(|(name, _)| *name)
 }
 
 /// Returns the ids of the checks that can record a miss, in execution order.

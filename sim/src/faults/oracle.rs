@@ -23,7 +23,7 @@ use bruit_core::{Config, ElectionMode, Node, Notice, Time};
 
 use super::Plan;
 use crate::base::{Index, names::print_group};
-use crate::checks::{Audit, Checks, is_quiescent, must_stop_when_idle};
+use crate::checks::{Audit, Checks, Exemption, is_quiescent, must_stop_when_idle};
 use crate::kernel::{Applied, Check, Cluster, Happening, Op, Sim, Violation};
 use crate::network::BRUIT_PORT;
 use disks::Disks;
@@ -141,7 +141,11 @@ impl Oracle {
                 group.is_stranded =
                     matches!(&disks.0[..], [only] if !self.state.borrow().in_contact.contains(&only.index));
                 if group.is_stranded && !group.needs_voters {
+                    self.audit.count_suppressed(Part::Broadcast.check(), Exemption::StrandedProcess);
                     requests.waive(Part::Broadcast);
+                }
+                if group.serving(sim.cluster()) != group.members {
+                    self.audit.count_suppressed(part.check(), Exemption::WaitingDuplicate);
                 }
 
                 operator.repair(sim, &group, &disks)?;
@@ -207,6 +211,7 @@ impl Oracle {
                 // As in CB10, the bound assumes direct links. Before a member gives up a message, it
                 // repeatedly polls each member that the topology keeps it from reaching.
                 if check == "CB10" && !self.state.borrow().checks.is_fully_connected() {
+                    self.audit.count_suppressed(check, Exemption::IndirectLinks);
                     return Ok(());
                 }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use bruit_core::registers::{RegisterError, RegisterResponse};
 use bruit_core::{Node, Notice, Rejected};
 
-use crate::checks::{DataLoss, Exemption, is_committed};
+use crate::checks::{DataLoss, is_committed, starts_history};
 use crate::kernel::{Applied, Check, Cluster, Happening, Violation};
 
 /// Counts register results by kind. It never fails the run. Clones share their counts.
@@ -38,7 +38,7 @@ impl RegisterProbe {
 impl Check<Cluster<Node>> for RegisterProbe {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
         let counts = &mut *self.counts.borrow_mut();
-        if self.data_loss.observe(happening, cluster) == Some(Exemption::NewHistory) {
+        if self.data_loss.observe(happening, cluster).is_some_and(starts_history) {
             counts.register_history_restarts += 1;
         }
 

@@ -6,18 +6,15 @@ use bruit_core::{
     MemberState, MessageId, NodeId, Time,
     broadcast::{History, Order},
 };
-use core::time::Duration;
 use std::collections::BTreeSet;
 
+use super::JOIN_TOLERANCE;
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::messages::Sent;
 use crate::checks::nodes::is_quiescent;
 use crate::kernel::{Check, Violation};
-
-/// If a message is sent within this time after a member joins, that member may mistake it for a message from
-/// before the join (rule C4).
-const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// Checks that broadcasts reach all members (CB4). The check runs at the end, if the members have had time to
 /// repair missing messages since the last fault. It skips messages that are too recent for a repair.
@@ -38,12 +35,8 @@ struct CachedMessage<'a> {
 impl CachedMessage<'_> {
     fn check(&self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let receiver = cx.messages.receiver(node);
-        if !self.must_deliver(node, cx) {
-            return Ok(());
-        }
-
-        cx.count_evaluation();
-        if receiver.delivery_count(self.id) > 0 || receiver.is_lost(self.id) {
+        let is_missing = receiver.delivery_count(self.id) == 0 && !receiver.is_lost(self.id);
+        if !self.must_deliver(node, cx) || !cx.finds(is_missing, self.exemption(node, cx)) {
             return Ok(());
         }
 
@@ -68,28 +61,39 @@ impl CachedMessage<'_> {
         let receiver = cx.messages.receiver(node);
         let cached = cx.config.broadcast.history == History::Cached;
 
-        // A member does not report the loss of a message that was sent between its join command and just
-        // after its first contact. Such a message is therefore required only if the member could have
-        // requested it.
-        let is_after_command = cx.world.joined(node).is_some_and(|joined| joined <= self.sent.at);
-        let is_near_join = |contacted: Time| is_after_command && self.sent.at < contacted + JOIN_TOLERANCE;
-        if cx.world.in_cluster_since(node).is_some_and(is_near_join) && !self.could_request(node, cx) {
-            return false;
-        }
-
         // A member that rejoined counts as new. Unless `History::Cached` is set, it need not deliver messages
         // that were sent before it first reached a peer.
         let joined = if cached { cx.world.joined(node) } else { cx.world.in_cluster_since(node) };
         let joined = joined.is_some_and(|joined| joined <= self.sent.at);
         let present = self.sent.audience.contains(&node) && receiver.since <= self.sent.at && joined;
 
-        // An earlier boot may have delivered the message and recorded the delivery on disk.
-        let predates_boot = receiver.restored_at().is_some_and(|since| self.sent.at <= since);
         let all_others_cache =
             || self.side.iter().all(|other| *other == node || self.holders.contains(other));
-        let newcomer = cached && all_others_cache() && self.could_request(node, cx);
-        let hidden = cx.world.has_hidden(node, self.id.origin);
-        !predates_boot && !hidden && (present || newcomer) && self.is_epoch_open(node, cx)
+        present || cached && all_others_cache() && self.could_request(node, cx)
+    }
+
+    fn exemption(&self, node: Index, cx: &CheckContext<'_>) -> Option<Exemption> {
+        let MessageId { origin, epoch, .. } = self.id;
+        let receiver = cx.messages.receiver(node);
+
+        // A member does not report the loss of a message that was sent between its join command and just
+        // after its first contact. Such a message is therefore required only if the member could have
+        // requested it.
+        let is_after_command = cx.world.joined(node).is_some_and(|joined| joined <= self.sent.at);
+        let is_near_join = |contacted: Time| is_after_command && self.sent.at < contacted + JOIN_TOLERANCE;
+        let may_skip =
+            cx.world.in_cluster_since(node).is_some_and(is_near_join) && !self.could_request(node, cx);
+
+        let is_closed = cx.nodes.epoch(node, origin).is_none_or(|known| known.saturating_sub(epoch) >= 2);
+        let has_later_epoch = receiver.latest(origin).is_some_and(|latest| latest.epoch > epoch);
+
+        cx.duplicate(origin)
+            .or(cx.veto(node, origin))
+            .or(Exemption::JoinTolerance.when(may_skip))
+            .or(Exemption::EarlierBoot
+                .when(receiver.restored_at().is_some_and(|since| self.sent.at <= since)))
+            .or(Exemption::ClosedEpoch.when(is_closed))
+            .or(Exemption::LaterEpoch.when(cx.config.broadcast.order == Order::Origin && has_later_epoch))
     }
 
     /// Returns whether the member could have fetched the message from a peer within `lost_after` of joining.
@@ -103,23 +107,11 @@ impl CachedMessage<'_> {
                 && cx.world.undisturbed(node, *holder).is_some_and(|since| since <= joined)
         })
     }
-
-    /// Returns whether the member still accepts messages from this message's epoch. A member accepts a
-    /// sender's last two epochs. With per-origin order, it rejects the earlier epoch once it has delivered
-    /// from the later one.
-    fn is_epoch_open(&self, node: Index, cx: &CheckContext<'_>) -> bool {
-        let known = cx.nodes.epoch(node, self.id.origin);
-        let behind = known.map_or(u64::MAX, |epoch| epoch.saturating_sub(self.id.epoch));
-        let receiver = cx.messages.receiver(node);
-        let has_later_epoch =
-            receiver.latest(self.id.origin).is_some_and(|latest| latest.epoch > self.id.epoch);
-        behind < 2 && !(cx.config.broadcast.order == Order::Origin && has_later_epoch)
-    }
 }
 
 impl Check<CheckContext<'_>> for Delivery {
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        let (Some(stable_since), Some(sides)) = (cx.world.stable_since(), cx.world.sides()) else {
+        let (Some(stable_since), Some(sides)) = (cx.world.stable_since(), cx.sides()) else {
             return Ok(());
         };
         let bound = cx.bounds.broadcast.repair + cx.transfer();
@@ -138,7 +130,7 @@ impl Check<CheckContext<'_>> for Delivery {
                     let alive = |other: &Index| shows_alive(*node, cx.world.id(*other), cx);
                     side.iter().all(alive)
                 };
-                if cx.world.has_duplicate(id.origin) || !side.iter().all(sees_whole_side) {
+                if !side.iter().all(sees_whole_side) {
                     continue;
                 }
 

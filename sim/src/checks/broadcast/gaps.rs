@@ -5,23 +5,19 @@
 //! from which it could be requested. At the end of a run, every message that a node knows of is delivered,
 //! `Lost`, or still being requested.
 
-use core::time::Duration;
-
 use bruit_core::{
     MemberState, MessageId, NodeId, Notice, Time,
     broadcast::{History, Mark, Order, PersistSeen},
 };
 
+use super::JOIN_TOLERANCE;
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// A member accepts messages from this many epochs of each sender (rule C1).
 const EPOCHS_OPEN: usize = 2;
-
-/// If a message is sent within this time after a member joins, that member may mistake it for a message from
-/// before the join (rule C4).
-const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// Checks that gaps are reported, and a message reported as lost is never delivered (CB3). The check inspects
 /// each delivery, each loss report, and each node's final high-water marks.
@@ -31,17 +27,19 @@ pub(crate) struct Gaps;
 impl Gaps {
     fn check_delivery(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
         cx.count_evaluation();
-        let receiver = cx.messages.receiver(node);
-        let fail = |text: String| Err(cx.violation(node, text));
-        if receiver.is_lost(id) {
-            return fail(format!("delivered {id}, which was reported as lost"));
+        if cx.messages.receiver(node).is_lost(id) {
+            return Err(cx.violation(node, format!("delivered {id}, which was reported as lost")));
         }
 
-        let is_exempt = cx.world.has_duplicate(id.origin) || cx.world.has_hidden(node, id.origin);
-        if cx.config.broadcast.order == Order::Arrival || is_exempt {
+        if cx.config.broadcast.order == Order::Arrival {
             return Ok(());
         }
+        cx.unless(cx.duplicate(id.origin).or(cx.veto(node, id.origin)), |cx| Self::check_order(node, id, cx))
+    }
 
+    fn check_order(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let receiver = cx.messages.receiver(node);
+        let fail = |text: String| Err(cx.violation(node, text));
         let Some(latest) = receiver.latest(id.origin) else { return Ok(()) };
         if (latest.epoch, latest.seq) >= (id.epoch, id.seq) {
             return fail(format!("delivered {id} after {latest}"));
@@ -75,7 +73,7 @@ impl Gaps {
         if receiver.lost(origin, epoch).iter().any(|range| *range.start() <= last && first <= *range.end()) {
             return fail("part of it for the second time");
         }
-        if last > cx.messages.highest(origin, epoch) && !cx.world.has_duplicate(origin) {
+        if last > cx.messages.highest(origin, epoch) && !cx.is_excused(cx.duplicate(origin)) {
             return fail("but the end of the range was never sent");
         }
 
@@ -95,46 +93,42 @@ impl Gaps {
     }
 
     /// Returns whether `other` could have served a message to `node` before `node` reported it as lost. The
-    /// result is false if `node` asks only some of its peers, or no longer accepts the message's epoch.
+    /// result is false if `node` asks only some of its peers.
     fn could_serve(node: Index, other: Index, id: MessageId, cx: &CheckContext<'_>) -> bool {
         let polls_all = usize::from(cx.config.broadcast.lost_peers) >= cx.nodes.len();
-        let latest = cx.messages.receiver(node).latest(id.origin);
-        let has_later_epoch = latest.is_some_and(|latest| latest.epoch > id.epoch);
-        let view = cx.nodes.view(node, cx.world.id(other));
         // Trust the node's view here, because the agreement check (CM7) verifies it.
-        let seen = matches!(view, Some(MemberState::Alive | MemberState::Suspect));
-        let is_exempt =
-            !seen || cx.world.has_duplicate(id.origin) || cx.world.has_hidden(node, cx.world.id(other));
-        if node == other || !polls_all || has_later_epoch || is_exempt || !cx.nodes.caches(other, id) {
+        let is_seen = cx.nodes.view(node, cx.world.id(other)).is_some_and(MemberState::is_live);
+        if node == other || !polls_all || !is_seen || !cx.nodes.caches(other, id) {
             return false;
         }
 
-        let is_later = |mark: &&Mark| mark.origin == id.origin && mark.epoch > id.epoch;
-        let marks = cx.nodes.marks(node);
-        // If the node restored its record of deliveries from disk, per-origin order also covers its earlier
-        // boots. It also covers messages whose delivery only waits for the disk.
-        let awaits_disk = cx.config.broadcast.persist_seen == PersistSeen::BeforeDelivery;
+        let is_old_enough = |since: Time| since + cx.bounds.broadcast.poll <= cx.at;
+        let was_available = cx.messages.receiver(other).delivered_at(id).is_some_and(is_old_enough)
+            && cx.world.undisturbed(node, other).is_some_and(is_old_enough);
+        let exemption = cx.duplicate(id.origin).or(cx.veto(node, cx.world.id(other)));
+        cx.finds(was_available, exemption.or_else(|| Self::superseded_epoch(node, id, cx)))
+    }
 
-        // An origin that has lost its disk may have used a higher epoch before the node joined. The node has
-        // skipped those messages, but they keep their place in the order.
+    /// Returns the reason why `node` no longer accepts messages from the epoch of `id`.
+    fn superseded_epoch(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Option<Exemption> {
+        let receiver = cx.messages.receiver(node);
+        let settings = &cx.config.broadcast;
+        let mut later = cx.nodes.marks(node);
+        later.retain(|mark| mark.origin == id.origin && mark.epoch > id.epoch);
+        let has_begun_later = settings.order == Order::Origin && later.iter().any(|mark| mark.contiguous > 0);
+
         let sent_at = |epoch, seq| cx.messages.get(MessageId { epoch, seq, ..id }).map(|sent| sent.at);
         let was_sent_earlier =
             |mark: &Mark| sent_at(mark.epoch, 1).is_some_and(|at| Some(at) < sent_at(id.epoch, id.seq));
-        let has_skipped = cx.config.broadcast.history == History::SinceJoin
-            && marks.iter().filter(is_later).any(was_sent_earlier);
+        let has_skipped = settings.history == History::SinceJoin && later.iter().any(was_sent_earlier);
 
-        let had_later_epoch = cx.config.broadcast.order == Order::Origin
-            && (cx.messages.receiver(node).restored_at().is_some() || awaits_disk || has_skipped)
-            && marks.iter().filter(is_later).any(|mark| mark.contiguous > 0);
-        if had_later_epoch || marks.iter().filter(is_later).count() >= EPOCHS_OPEN {
-            return false;
-        }
-
-        cx.count_evaluation();
-        let is_old_enough = |since: Time| since + cx.bounds.broadcast.poll <= cx.at;
-        let delivered_at = cx.messages.receiver(other).delivered_at(id);
-        delivered_at.is_some_and(is_old_enough)
-            && cx.world.undisturbed(node, other).is_some_and(is_old_enough)
+        Exemption::LaterEpoch
+            .when(receiver.latest(id.origin).is_some_and(|latest| latest.epoch > id.epoch))
+            .or(Exemption::ClosedEpoch.when(later.len() >= EPOCHS_OPEN))
+            .or(Exemption::RestoredLaterEpoch.when(has_begun_later && receiver.restored_at().is_some()))
+            .or(Exemption::LaterEpochAwaitsDisk
+                .when(has_begun_later && settings.persist_seen == PersistSeen::BeforeDelivery))
+            .or(Exemption::SkippedEpoch.when(has_begun_later && has_skipped))
     }
 
     /// Checks that the sequence numbers that a node has recorded for one sender match the deliveries and
@@ -189,7 +183,8 @@ fn may_skip(node: Index, id: MessageId, cx: &CheckContext<'_>) -> bool {
     // A query takes a sequence number, but is never delivered as a message.
     let Some(sent) = cx.messages.get(id).map(|sent| sent.at) else { return cx.messages.is_query(id) };
     let predates = cx.world.entered_cluster(node).is_some_and(|since| sent <= since + JOIN_TOLERANCE);
-    predates || cx.messages.receiver(node).restored_at().is_some_and(|since| sent <= since)
+    let is_restored = cx.messages.receiver(node).restored_at().is_some_and(|since| sent <= since);
+    cx.is_excused(Exemption::JoinTolerance.when(predates).or(Exemption::EarlierBoot.when(is_restored)))
 }
 
 impl Check<CheckContext<'_>> for Gaps {
@@ -208,9 +203,9 @@ impl Check<CheckContext<'_>> for Gaps {
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let members = cx.world.indices().filter(|node| cx.nodes.is_member(*node));
         for node in members {
-            let is_exempt = |origin| cx.world.has_duplicate(origin) || cx.world.has_hidden(node, origin);
-            for mark in cx.nodes.marks(node).iter().filter(|mark| !is_exempt(mark.origin)) {
-                Self::check_mark(node, mark, cx)?;
+            for mark in cx.nodes.marks(node) {
+                let exemption = cx.duplicate(mark.origin).or(cx.veto(node, mark.origin));
+                cx.unless(exemption, |cx| Self::check_mark(node, &mark, cx))?;
             }
         }
         Ok(())

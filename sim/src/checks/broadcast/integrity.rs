@@ -7,9 +7,10 @@
 use bruit_core::{Answer, MessageId, NodeId, Notice};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::payload::read_header;
-use crate::kernel::{Check, Happening, Violation};
+use crate::kernel::{Check, Happening, Violation, is_old_release};
 
 /// Checks that only sent messages are delivered (CB1). The check inspects each delivery, and the result of
 /// each broadcast command.
@@ -41,7 +42,7 @@ impl Integrity {
 
         // A member may receive a message that one of its own earlier boots sent.
         let is_local = sent.by == node && sent.boot == cx.messages.receiver(node).boot;
-        if (hops == 0) == is_local || cx.world.has_duplicate(id.origin) {
+        if (hops == 0) == is_local || cx.is_excused(cx.duplicate(id.origin)) {
             return Ok(());
         }
         fail(format!("delivered {id} after {hops} hops, but its sender is {}", sent.by))
@@ -49,16 +50,13 @@ impl Integrity {
 
     fn check_message_id(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let origin = cx.world.id(node);
-        if cx.world.has_duplicate(origin) {
-            return Ok(());
-        }
-
         let reused = cx.messages.get(id).is_some_and(|sent| sent.contents.len() > 1);
         let in_order = match cx.messages.last_sent(node) {
             Some(last) if last.epoch == id.epoch => id.seq == last.seq + 1,
             Some(last) if last.epoch > id.epoch => {
                 let is_from_current_boot = cx.messages.is_from_current_boot(node, last);
-                id.seq == 1 && !is_from_current_boot && cx.messages.receiver(node).has_lost_disk()
+                let lost_epoch = Exemption::LostEpoch.when(cx.messages.receiver(node).has_lost_disk());
+                id.seq == 1 && !is_from_current_boot && cx.is_excused(lost_epoch)
             }
             _ => id.seq == 1,
         };
@@ -74,17 +72,16 @@ impl Integrity {
 impl Check<CheckContext<'_>> for Integrity {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
-            // Members of earlier releases deliver a query as an ordinary message.
-            Happening::Notice { notice: Notice::Delivered { id, .. }, .. } if cx.messages.is_query(*id) => {
-                Ok(())
-            }
             Happening::Notice { node, notice: Notice::Delivered { id, topic, payload, hops } } => {
-                Self::check_delivery(node, (*id, topic, payload, *hops), cx)
+                let is_old_query = cx.messages.is_query(*id) && cx.node(node).is_some_and(is_old_release);
+                cx.unless(Exemption::OldReleaseQuery.when(is_old_query), |cx| {
+                    Self::check_delivery(node, (*id, topic, payload, *hops), cx)
+                })
             }
             // A direct query is not a broadcast, so its id is left to the query check (CB12).
             Happening::Answered { answer: Ok(Answer::Querying(id)), .. } if id.is_direct() => Ok(()),
             Happening::Answered { node, answer: Ok(Answer::Sent(id) | Answer::Querying(id)) } => {
-                Self::check_message_id(node, *id, cx)
+                cx.unless(cx.duplicate(cx.world.id(node)), |cx| Self::check_message_id(node, *id, cx))
             }
             Happening::Answered { node, answer: Err(why) } => match cx.messages.pending_broadcast(node) {
                 Some((_, Some(id))) => {

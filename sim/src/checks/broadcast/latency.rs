@@ -6,6 +6,7 @@ use bruit_core::broadcast::PersistSeen;
 use bruit_core::{MessageId, Notice, Slot, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -29,8 +30,7 @@ fn disk_wait(sent_at: Time, cx: &CheckContext<'_>) -> Duration {
 impl Latency {
     fn check(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(sent) = cx.messages.get(id) else { return Ok(()) };
-        let injected_delay = disk_wait(sent.at, cx) + cx.world.excess_round_trip_since(sent.at);
-        let bound = cx.bounds.broadcast.everywhere + cx.transfer() + injected_delay;
+        let bound = cx.bounds.broadcast.everywhere + cx.transfer();
         let latency = cx.at.since(sent.at);
 
         let joined = cx.world.joined(node).is_some_and(|joined| joined <= sent.at);
@@ -38,15 +38,19 @@ impl Latency {
             sent.audience.contains(&node) && cx.messages.receiver(node).since <= sent.at && joined;
         let had_converged = |stable_since: Time| stable_since + cx.bounds.agreement <= sent.at;
         if !was_present
-            || cx.nodes.is_translated()
             || !cx.world.is_fully_connected()
             || !cx.world.stable_since().is_some_and(had_converged)
         {
             return Ok(());
         }
 
-        cx.count_evaluation();
-        if latency <= bound {
+        let with_disk = bound + disk_wait(sent.at, cx);
+        let with_reordering = with_disk + cx.world.excess_round_trip_since(sent.at);
+        let exemption = Exemption::Nat
+            .when(cx.nodes.is_translated())
+            .or(Exemption::DeliveryAwaitsDisk.when(bound < latency && latency <= with_disk))
+            .or(Exemption::Reordering.when(bound < latency && latency <= with_reordering));
+        if !cx.finds(latency > bound, exemption) {
             return Ok(());
         }
         let how =
@@ -67,12 +71,11 @@ impl Check<CheckContext<'_>> for Latency {
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         for (id, sent) in cx.messages.iter() {
-            let is_exempt = |node: &Index| {
-                cx.messages.receiver(*node).delivery_count(id) > 0 || cx.world.has_hidden(*node, id.origin)
+            let is_missing = |node: &&Index| {
+                cx.nodes.is_member(**node) && cx.messages.receiver(**node).delivery_count(id) == 0
             };
-            let missing = sent.audience.iter().filter(|node| cx.nodes.is_member(**node) && !is_exempt(node));
-            for node in missing {
-                Self::check(*node, id, cx)?;
+            for node in sent.audience.iter().filter(is_missing) {
+                cx.unless(cx.veto(*node, id.origin), |cx| Self::check(*node, id, cx))?;
             }
         }
         Ok(())

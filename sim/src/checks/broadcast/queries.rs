@@ -7,6 +7,7 @@ use bruit_core::{Answer, Command, MessageId, NodeId, Notice, Reply, Time};
 use core::time::Duration;
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::queries::{reply, responds_after};
 use crate::kernel::{Check, Happening, Violation};
@@ -59,7 +60,9 @@ impl Queries {
         // Processes that resume from one snapshot share a boot number, and may reuse a query id.
         let has_resumed_snapshot =
             cx.world.has_resumed_snapshot(id) || cx.world.has_resumed_snapshot(query.origin);
-        if !self.executed.insert((id, query)) && !has_resumed_snapshot {
+        if !self.executed.insert((id, query))
+            && !cx.is_excused(Exemption::ResumedSnapshot.when(has_resumed_snapshot))
+        {
             return Err(cx.violation(node, format!("ran query {query} for the second time")));
         }
         Ok(())
@@ -173,8 +176,11 @@ impl Queries {
         cx.count_evaluation();
         let responded_promptly =
             |index: &Index| self.received.contains_key(&(*index, query)) && is_prompt(cx.world.id(*index));
+        let exemption = Exemption::Nat
+            .when(cx.nodes.is_translated())
+            .or(Exemption::IndirectLinks.when(!cx.world.is_fully_connected()));
         match cx.world.indices().find(responded_promptly) {
-            Some(other) if cx.world.is_fully_connected() && !cx.nodes.is_translated() => {
+            Some(other) if !cx.is_excused(exemption) => {
                 cx.miss(node, format!("the response of {other} to {query} has not arrived"))
             }
             _ => Ok(()),
@@ -223,16 +229,16 @@ impl Check<CheckContext<'_>> for Queries {
                     return Err(cx.violation(node, format!("received query {id} for the second time")));
                 }
             }
-            Happening::Notice { node, notice: Notice::Response { query, from, reply } }
-                if !cx.world.has_duplicate(query.origin) =>
-            {
-                return self.check_response(node, (*query, *from, reply), cx);
+            Happening::Notice { node, notice: Notice::Response { query, from, reply } } => {
+                return cx.unless(cx.duplicate(query.origin), |cx| {
+                    self.check_response(node, (*query, *from, reply), cx)
+                });
             }
-            Happening::Notice { node, notice: Notice::QueryEnded { query, silent, .. } }
-                if !cx.world.has_duplicate(query.origin) =>
-            {
-                self.check_targets_reached(node, *query, cx)?;
-                return self.check_completion(node, *query, silent, cx);
+            Happening::Notice { node, notice: Notice::QueryEnded { query, silent, .. } } => {
+                return cx.unless(cx.duplicate(query.origin), |cx| {
+                    self.check_targets_reached(node, *query, cx)?;
+                    self.check_completion(node, *query, silent, cx)
+                });
             }
             _ => {}
         }

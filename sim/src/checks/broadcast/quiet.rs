@@ -6,6 +6,7 @@ use bruit_core::broadcast::Repair;
 use bruit_core::wire::{self, Kind};
 
 use super::is_broadcast_traffic;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
@@ -27,22 +28,22 @@ impl Check<CheckContext<'_>> for Quiet {
         let (Some(last), Some(stable_since)) = (cx.messages.last_activity(), cx.world.stable_since()) else {
             return Ok(());
         };
-        if !cx.world.is_fully_connected() || cx.broadcast_idle_deadline(stable_since) > cx.at {
+        if cx.broadcast_idle_deadline(stable_since) > cx.at {
             return Ok(());
         }
 
-        cx.count_evaluation();
-        match unexpected_when_idle(bytes, cx.config) {
-            Some(kind) => {
-                let text = format!(
-                    "sent {}, although the last broadcast was {:.0?} ago",
-                    kind.name(),
-                    cx.at.since(last)
-                );
-                Err(cx.violation(from, text))
-            }
-            None => Ok(()),
+        let kind = unexpected_when_idle(bytes, cx.config);
+        if cx.finds(kind.is_some(), Exemption::IndirectLinks.when(!cx.world.is_fully_connected()))
+            && let Some(kind) = kind
+        {
+            let text = format!(
+                "sent {}, although the last broadcast was {:.0?} ago",
+                kind.name(),
+                cx.at.since(last)
+            );
+            return Err(cx.violation(from, text));
         }
+        Ok(())
     }
 }
 

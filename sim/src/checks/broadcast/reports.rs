@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{Answer, MessageId, NodeId, Notice, Time, broadcast::Reached};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
@@ -32,25 +33,25 @@ struct OpenReport {
 }
 
 impl Reports {
+    /// A cached message counts as received, because its delivery may be waiting for earlier messages or for the
+    /// disk.
     fn has_received(&self, id: MessageId, member: NodeId, cx: &CheckContext<'_>) -> bool {
-        // A cached message counts as received, because its delivery may be waiting for earlier messages or
-        // for the disk. A member that has restarted since the send may have received the message in its
-        // previous boot.
-        let sent = cx.messages.get(id).map(|sent| sent.at);
-        let since = |index: Index| {
-            cx.messages.receiver(index).since.max(self.resumed.get(&index).copied().unwrap_or(Time::ZERO))
-        };
-        let restarted = |index: Index| sent.is_some_and(|sent| since(index) >= sent);
-        let may_have_message = |index: &Index| cx.nodes.caches(*index, id) || restarted(*index);
+        self.delivered_by.get(&id).is_some_and(|delivered_by| delivered_by.contains(&member))
+            || cx.world.processes(member).iter().any(|index| cx.nodes.caches(*index, id))
+    }
 
-        let delivered_by =
-            self.delivered_by.get(&id).is_some_and(|delivered_by| delivered_by.contains(&member));
-        delivered_by
-            || cx
-                .world
-                .processes(member)
-                .iter()
-                .any(|index| may_have_message(index) || cx.world.crashed(*index).is_some())
+    /// Returns the reason why the origin may count a member that does not have the message now.
+    fn exemption(&self, id: MessageId, member: NodeId, cx: &CheckContext<'_>) -> Option<Exemption> {
+        let sent = cx.messages.get(id).map_or(Time::MAX, |sent| sent.at);
+        let has_crashed = |index: &Index| {
+            let since =
+                cx.messages.receiver(*index).since.max(self.resumed.get(index).copied().unwrap_or_default());
+            since >= sent || cx.world.crashed(*index).is_some()
+        };
+
+        Exemption::RestartedReceiver
+            .when(cx.world.processes(member).iter().any(has_crashed))
+            .or(Exemption::ForgedAck.when(self.spoofed.contains(&member)))
     }
 
     /// Starts tracking the report that a process has requested, unless the report is already open or
@@ -72,23 +73,26 @@ impl Reports {
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let Some(OpenReport { members, .. }) = self.open.get(&(node, id)) else {
-            if self.resumed.contains_key(&node) {
+            if cx.is_excused(Exemption::ResumedSnapshot.when(self.resumed.contains_key(&node))) {
                 return Ok(());
             }
             return Err(cx.violation(node, format!("reported {reached:?} for {id}, but no report is open")));
         };
 
         cx.count_evaluation();
-        let is_missing =
-            |member: &NodeId| !self.spoofed.contains(member) && !self.has_received(id, *member, cx);
-        let missing: Vec<NodeId> = members.iter().copied().filter(is_missing).collect();
-        let wrong = match reached {
+        let is_wrong = |missing: &[NodeId]| match reached {
             Reached::Majority => missing.len() * 2 >= members.len(),
             Reached::All { without } => missing.iter().any(|member| !without.contains(member)),
             _ => false,
         };
 
-        if wrong {
+        let mut missing = members.clone();
+        missing.retain(|member| !self.has_received(id, *member, cx));
+        if is_wrong(&missing) {
+            missing.retain(|member| !cx.is_excused(self.exemption(id, *member, cx)));
+        }
+
+        if is_wrong(&missing) {
             let text = format!(
                 "reported {reached:?} for {id}, but {missing:?} of {} have not received it",
                 members.len()

@@ -11,8 +11,9 @@ use bruit_core::locks::LockState;
 use bruit_core::{Command, Config, Estimate, Notice, Time};
 
 use super::health::{Health, Majority};
-use super::locks::{has_tiny_limits, is_snapshot_copy, lease_guarantees_apply};
+use super::locks::fenced_lock;
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::world::{Delays, voters_of};
 use crate::kernel::{Check, Happening, Violation};
@@ -26,6 +27,9 @@ pub(crate) struct Availability {
     leadership_periods: Vec<LeadershipPeriod>,
     /// The latest time at which any process is known to have had the lease.
     last_leader_at: Time,
+    /// The token of each process's latest lease, and the highest token of all leases.
+    tokens: BTreeMap<Index, u64>,
+    highest_token: u64,
     /// The TTL of the latest request of each process for each lock.
     ttls: BTreeMap<(Index, String), Duration>,
 }
@@ -34,7 +38,6 @@ pub(crate) struct Availability {
 #[derive(Clone, Copy, Debug)]
 struct LeadershipPeriod {
     leader: Index,
-    token: u64,
     since: Time,
     end: Option<(Time, LeadershipEnd)>,
 }
@@ -134,13 +137,6 @@ impl Availability {
         true
     }
 
-    /// Returns whether another lease has had the token of a process's latest lease, or a higher one.
-    fn lacks_highest_token(&self, node: Index) -> bool {
-        let periods = || self.leadership_periods.iter();
-        let latest = periods().rfind(|period| period.leader == node);
-        latest.is_some_and(|own| periods().filter(|period| period.token >= own.token).count() > 1)
-    }
-
     fn on_lease_lost(&mut self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         self.health.sample(cx);
 
@@ -150,22 +146,24 @@ impl Availability {
         let term = cx.node(node).and_then(|node| node.extended_config().election.lease_term);
         let fits_term = |delays: Delays| term.is_none_or(|term| delays.exchange() < term / 2);
 
-        // Voters that forgot their promises can repeat a round, or grant a lower one. The messages or the
-        // fences of the earlier leader then end the lease (rules E5 and I9).
-        let has_fallen_token =
-            cx.world.voters.may_have_forgotten(cx.config) && self.lacks_highest_token(node);
+        let is_healthy = tolerable_delays(since, cx).is_some_and(fits_term)
+            && self.health.majority_around(node, since, cx).is_some();
 
-        if has_tiny_limits(node, cx)
-            || has_fallen_token
-            || cx.world.changes.outdated_lease_ended == Some(cx.at)
-            || may_hand_over_for_slow_disk(node, cx)
-            || may_hand_over_for_other_history(node, cx)
-            || !tolerable_delays(since, cx).is_some_and(fits_term)
-            || self.health.majority_around(node, since, cx).is_none()
-        {
+        if !is_healthy || cx.is_excused(self.reason_to_step_down(node, cx)) {
             return Ok(());
         }
         Err(cx.violation(node, "lease lost, although the leader is healthy and connected to a majority"))
+    }
+
+    fn reason_to_step_down(&self, node: Index, cx: &CheckContext<'_>) -> Option<Exemption> {
+        let has_fallen_token = cx.world.voters.may_have_forgotten(cx.config)
+            && self.tokens.get(&node).is_some_and(|token| *token < self.highest_token);
+
+        cx.tiny_limits(node)
+            .or(Exemption::FallenLease.when(has_fallen_token))
+            .or(Exemption::FenceAboveLease.when(cx.world.changes.outdated_lease_ended == Some(cx.at)))
+            .or(Exemption::SlowDisk.when(may_hand_over_for_slow_disk(node, cx)))
+            .or(Exemption::OtherHistory.when(may_hand_over_for_other_history(node, cx)))
     }
 
     fn on_lock_lost(&mut self, node: Index, name: &str, cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -188,9 +186,6 @@ impl Availability {
     /// Returns the longest time that a holder may have needed to renew a lock since `renewed`. Returns `None`
     /// if more than one leader failed, or if a leader had a fault other than a crash.
     fn longest_outage(&self, holder: Index, renewed: Time, cx: &CheckContext<'_>) -> Option<Duration> {
-        if has_tiny_limits(holder, cx) || is_snapshot_copy(holder, cx) {
-            return None;
-        }
         let since = renewed - cx.config.election.grant();
         let delays = tolerable_delays(since, cx)?;
         let majority = self.health.majority_around(holder, since, cx)?;
@@ -223,9 +218,6 @@ impl Availability {
 
 impl Check<CheckContext<'_>> for Availability {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if !lease_guarantees_apply(cx) {
-            return Ok(());
-        }
         self.health.observe(event, cx);
 
         match *event {
@@ -235,18 +227,18 @@ impl Check<CheckContext<'_>> for Availability {
             Happening::Command { node, command: Command::LockFor { name, ttl } } => {
                 self.ttls.insert((node, name.clone()), *ttl);
             }
-            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { token } } }
-                if !cx.world.voters.has_fallen(name, *token, cx.config) =>
-            {
-                return self.on_lock_lost(node, name, cx);
+            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { token } } } => {
+                let exemption = cx.tiny_limits(node).or(cx.snapshot(node)).or(fenced_lock(name, *token, cx));
+                return cx.unless(exemption, |cx| self.on_lock_lost(node, name, cx));
             }
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
                 if self.end_leadership(node, LeadershipEnd::StepDown, cx.at) {
                     self.on_lease_lost(node, cx)?;
                 }
                 if let Leadership::Leading { token } = *leadership {
-                    let period = LeadershipPeriod { leader: node, token, since: cx.at, end: None };
-                    self.leadership_periods.push(period);
+                    self.tokens.insert(node, token);
+                    self.highest_token = self.highest_token.max(token);
+                    self.leadership_periods.push(LeadershipPeriod { leader: node, since: cx.at, end: None });
                 }
             }
             Happening::Crashed { node } => _ = self.end_leadership(node, LeadershipEnd::Crash, cx.at),
@@ -293,24 +285,6 @@ mod tests {
         let vacant = Notice::Leadership(Leadership::Vacant);
         cluster(SECOND).notices(0, &LEADING).pauses(1).notices(0, &vacant).assert_violation("lease lost");
         cluster(SECOND).notices(0, &LEADING).pauses(0).resumes(0).notices(0, &vacant).assert_passes();
-    }
-
-    #[test]
-    fn leader_with_a_repeated_token_may_step_down_only_after_voters_forgot() {
-        let steps_down = |has_restart| {
-            let mut history = cluster(Duration::ZERO);
-            history.notices(1, &LEADING).crashes(1);
-            if has_restart {
-                history.observes(&Happening::Restarted { node: Index(0), memory: crate::Memory::Amnesia });
-            }
-            history
-                .after(SECOND * 60)
-                .notices(0, &LEADING)
-                .notices(0, &Notice::Leadership(Leadership::Vacant));
-            history
-        };
-        steps_down(false).assert_violation("lease lost");
-        steps_down(true).assert_passes();
     }
 
     #[test]

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use bruit_core::quorum::RosterChange;
-use bruit_core::{Command, ElectionMode, Time};
+use bruit_core::{Command, Time};
 
 use super::token;
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -49,24 +50,17 @@ fn rosters_agree(cx: &CheckContext<'_>) -> bool {
 
 /// Returns whether two processes follow rosters of different generations. Each generation may have its own
 /// leader until one generation replaces the other (rule E17). No voter supports both leaders, unless the two
-/// rosters have the same version. A member of version 0.1.0 reports no generation, so after a forced roster
-/// it may belong to either generation.
-fn in_different_generations(one: Index, other: Index, has_forced: bool, cx: &CheckContext<'_>) -> bool {
+/// rosters have the same version.
+fn in_different_generations(one: Index, other: Index, cx: &CheckContext<'_>) -> bool {
     let version = |index| cx.node(index).map(|node| node.quorum().version());
     let generation = super::generation_of(one, cx);
     let other_generation = super::generation_of(other, cx);
-    if generation.is_unknown() || other_generation.is_unknown() {
-        return has_forced;
-    }
-    generation != other_generation && version(one) != version(other)
+    let are_known = !generation.is_unknown() && !other_generation.is_unknown();
+    are_known && generation != other_generation && version(one) != version(other)
 }
 
 impl Check<CheckContext<'_>> for Exclusion {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        // A duplicated voter, or a wiped one with an outdated roster, can elect a second leader (rule E8).
-        if cx.config.election.mode != ElectionMode::Lease || cx.world.may_have_two_leaders() {
-            return Ok(());
-        }
         self.track_forced_rosters(event, cx);
 
         let Happening::Handled { node } = *event else { return Ok(()) };
@@ -78,11 +72,19 @@ impl Check<CheckContext<'_>> for Exclusion {
         self.leaders.insert(node);
 
         let has_forced = self.diverged.is_some_and(|at| cx.at < at + cx.config.election.grant());
-        let mut others = self
+        let is_excused = |other| {
+            let is_old = [node, other].iter().any(|index| super::generation_of(*index, cx).is_unknown());
+            cx.is_excused(Exemption::OldReleaseLeader.when(has_forced && is_old))
+        };
+
+        let others = self
             .leaders
             .iter()
-            .filter(|other| **other != node && !in_different_generations(node, **other, has_forced, cx));
-        match others.find_map(|other| Some((other, token(*other, cx)?))) {
+            .filter(|other| **other != node && !in_different_generations(node, **other, cx));
+        match others
+            .filter_map(|other| Some((*other, token(*other, cx)?)))
+            .find(|(other, _)| !is_excused(*other))
+        {
             Some((other, token)) => {
                 let text = format!(
                     "two leaders: this member leads with token {own_token}, and {other} with token {token}"

@@ -9,7 +9,6 @@ use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::{Command, Node, Notice, Time};
 
-use super::locks::lease_guarantees_apply;
 use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
@@ -82,10 +81,6 @@ impl Handover {
 
 impl Check<CheckContext<'_>> for Handover {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if !lease_guarantees_apply(cx) {
-            return Ok(());
-        }
-
         match *event {
             Happening::Command { node, command: Command::Resign } => self.on_resign(node, cx),
             Happening::Command { node, command: Command::Lock(name) | Command::LockFor { name, .. } } => {

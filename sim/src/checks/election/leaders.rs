@@ -9,6 +9,7 @@ use bruit_core::shards::ShardChange;
 use bruit_core::{Command, ElectionMode, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::world::voters_of;
 use crate::kernel::{Check, Happening, Violation};
@@ -152,8 +153,9 @@ impl Check<CheckContext<'_>> for Leaders {
 
                 if let Some(Leadership::Leading { token }) = previous
                     && self.has_used_up_tokens(token)
-                    && super::has_tiny_limits(node, cx)
+                    && cx.tiny_limits(node).is_some()
                 {
+                    cx.is_excused(Exemption::UsedUpTokens.when(self.is_stable(cx.bounds.agreement, cx)));
                     self.changed_at = cx.at;
                 }
                 if self.is_stable(cx.bounds.agreement, cx) {

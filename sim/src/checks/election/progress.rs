@@ -8,8 +8,9 @@ use bruit_core::locks::LockState;
 use bruit_core::{Command, Notice, Time};
 
 use super::leaders::Leaders;
-use super::locks::{has_tiny_limits, lease_guarantees_apply, token};
+use super::locks::{fenced_lock, token};
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::steady::Steady;
 use crate::kernel::{Check, Happening, Violation};
@@ -27,6 +28,8 @@ pub(crate) struct LockProgress {
     elected: Time,
     /// When each process last requested each lock.
     requested: BTreeMap<(String, Index), Time>,
+    /// When each of those requests was last missing from the leader's tiny lock table.
+    rejected: BTreeMap<(String, Index), Time>,
     /// When each lock was last known to be in use.
     used: BTreeMap<String, Time>,
 }
@@ -38,16 +41,16 @@ fn steady(cx: &CheckContext<'_>) -> Option<Steady> {
 }
 
 impl LockProgress {
-    /// Restarts the waiting time of each request that is not in an established leader's lock table. With the
-    /// tiny limits for tests, the leader need not serve such requests.
-    fn excuse_rejected_requests(&mut self, cx: &CheckContext<'_>) {
+    /// Records the requests that are not in an established leader's lock table. With the tiny limits for
+    /// tests, the leader need not serve such requests.
+    fn note_rejected_requests(&mut self, cx: &CheckContext<'_>) {
         let is_established = self.elected + cx.config.election.grant() * SETTLE_LEASES <= cx.at;
         let leader = if is_established { self.leader.and_then(|leader| cx.node(leader)) } else { None };
         let entries = leader.map(|leader| leader.locks().table_entries()).unwrap_or_default();
 
-        for ((name, node), requested) in &mut self.requested {
+        for (name, node) in self.requested.keys() {
             if !entries.iter().any(|(queued, id)| queued == name && *id == cx.world.id(*node)) {
-                *requested = cx.at;
+                self.rejected.insert((name.clone(), *node), cx.at);
             }
         }
     }
@@ -61,15 +64,16 @@ impl LockProgress {
             }
         }
 
-        let is_tiny = cx.world.indices().any(|index| has_tiny_limits(index, cx));
-        if is_tiny {
-            self.excuse_rejected_requests(cx);
+        let tiny_limits = cx.world.indices().find_map(|index| cx.tiny_limits(index));
+        if tiny_limits.is_some() {
+            self.note_rejected_requests(cx);
         }
 
         let Some(Steady { members, .. }) = steady(cx) else { return Ok(()) };
-        if !is_tiny && !members.iter().any(|index| super::token(*index, cx).is_some()) {
+        if !members.iter().any(|index| super::token(*index, cx).is_some()) {
+            let candidate = Leaders::any_candidate(&members, cx).filter(|_| !cx.is_excused(tiny_limits));
             let text = "no leader without a fault, although this voter has a quorum";
-            return Leaders::any_candidate(&members, cx).map_or(Ok(()), |node| Err(cx.violation(node, text)));
+            return candidate.map_or(Ok(()), |node| Err(cx.violation(node, text)));
         }
 
         cx.count_evaluation();
@@ -77,7 +81,10 @@ impl LockProgress {
         {
             let state = cx.node(*node).and_then(|node| node.locks().state(name));
             let waited = cx.at.since(self.used.get(name).copied().unwrap_or_default().max(*requested));
-            if matches!(state, Some(LockState::Waiting { .. })) && waited > lease * 2 {
+            let is_late = matches!(state, Some(LockState::Waiting { .. })) && waited > lease * 2;
+            let was_rejected =
+                self.rejected.get(&(name.clone(), *node)).is_some_and(|at| cx.at <= *at + lease * 2);
+            if is_late && !cx.is_excused(Exemption::TinyLimits.when(was_rejected)) {
                 return Err(cx.violation(
                     *node,
                     format!("lock {name} is free but not granted after {waited:.1?} without a fault"),
@@ -90,13 +97,10 @@ impl LockProgress {
 
 impl Check<CheckContext<'_>> for LockProgress {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if !lease_guarantees_apply(cx) {
-            return Ok(());
-        }
-
-        let fail_if_steady = |node: Index, text: String| {
+        let fail_if_steady = |node: Index, exemption: Option<Exemption>, text: String| {
             let is_steady = steady(cx).is_some_and(|steady| steady.members.contains(&node));
-            if is_steady && !has_tiny_limits(node, cx) { Err(cx.violation(node, text)) } else { Ok(()) }
+            let is_violation = is_steady && !cx.is_excused(cx.tiny_limits(node).or(exemption));
+            if is_violation { Err(cx.violation(node, text)) } else { Ok(()) }
         };
 
         match *event {
@@ -106,10 +110,12 @@ impl Check<CheckContext<'_>> for LockProgress {
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {
                 self.used.insert(name.to_string(), cx.at);
             }
-            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { token } } }
-                if !cx.world.voters.has_fallen(name, *token, cx.config) =>
-            {
-                return fail_if_steady(node, format!("lock {name} lost without a fault"));
+            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { token } } } => {
+                return fail_if_steady(
+                    node,
+                    fenced_lock(name, *token, cx),
+                    format!("lock {name} lost without a fault"),
+                );
             }
             Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { .. }) } => {
                 self.leader = Some(node);
@@ -117,7 +123,7 @@ impl Check<CheckContext<'_>> for LockProgress {
             }
             Happening::Notice { node, notice: Notice::Leadership(_) } if self.leader == Some(node) => {
                 self.leader = None;
-                return fail_if_steady(node, "lease lost without a fault".to_owned());
+                return fail_if_steady(node, None, "lease lost without a fault".to_owned());
             }
             Happening::Crashed { node } => self.leader = self.leader.filter(|leader| *leader != node),
             Happening::Handled { .. } if cx.at >= self.next_poll => return self.poll(cx),

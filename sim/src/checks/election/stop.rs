@@ -8,7 +8,6 @@ use bruit_core::locks::LockState;
 use bruit_core::{Command, Life, Notice, Time};
 
 use super::generation_of;
-use super::locks::{is_snapshot_copy, lease_guarantees_apply};
 use crate::base::{Index, MILLION};
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
@@ -58,8 +57,10 @@ impl TimeToStop {
             Holder { node, token, ttl, has_crashed: false, stops_by: stops_by(Duration::ZERO, ttl, cx) };
 
         match self.holders.insert((generation_of(node, cx), name.to_owned()), holder) {
-            Some(former) if is_snapshot_copy(former.node, cx) || is_snapshot_copy(node, cx) => Ok(()),
             Some(former) if cx.at < former.stops_by && (former.node != node || former.has_crashed) => {
+                if cx.is_excused(cx.snapshot(former.node).or(cx.snapshot(node))) {
+                    return Ok(());
+                }
                 let early = former.stops_by.since(cx.at);
                 let former = former.node;
                 Err(cx.violation(
@@ -74,10 +75,6 @@ impl TimeToStop {
 
 impl Check<CheckContext<'_>> for TimeToStop {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if !lease_guarantees_apply(cx) {
-            return Ok(());
-        }
-
         match *event {
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Held { token } } } => {
                 return self.on_grant(node, name, *token, cx);

@@ -4,26 +4,47 @@ use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
 use bruit_core::quorum::RosterChange;
-use bruit_core::{Command, ElectionMode, Life, Notice};
+use bruit_core::{Command, Life, Notice};
 
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
+
+/// The latest fencing token of each resource.
+pub(in crate::checks) type TokenHistory<K> = BTreeMap<K, u64>;
+
+/// Records a resource's new token, and fails with a reason unless it exceeds the previous one.
+pub(in crate::checks) fn record_token<K: Ord>(
+    history: &mut TokenHistory<K>,
+    resource: K,
+    token: u64,
+    exemption: Option<Exemption>,
+    cx: &CheckContext<'_>,
+) -> Result<(), String> {
+    let earlier = history.get(&resource).copied().unwrap_or_default();
+    if exemption.is_none() {
+        history.insert(resource, token);
+    }
+
+    let forgotten = Exemption::ForgottenPromises.when(cx.world.voters.may_have_forgotten(cx.config));
+    if cx.finds(token <= earlier, forgotten.or(exemption)) {
+        return Err(format!(
+            "fencing token did not increase: it is {token}, but an earlier one was {earlier}"
+        ));
+    }
+    Ok(())
+}
 
 /// Checks that leader fencing tokens increase (CE2). The check runs whenever a process becomes the leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tokens {
-    highest: BTreeMap<Life, u64>,
+    latest: TokenHistory<Life>,
     /// Whether a roster was forced. That starts a generation, which the oldest releases do not report.
     has_forced_roster: bool,
 }
 
 impl Check<CheckContext<'_>> for Tokens {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        let settings = &cx.config.election;
-        if settings.mode != ElectionMode::Lease || cx.world.may_have_two_leaders() {
-            return Ok(());
-        }
-
         match *event {
             Happening::Command {
                 command:
@@ -31,24 +52,12 @@ impl Check<CheckContext<'_>> for Tokens {
                     | Command::ChangeRosterChecked(RosterChange::Force(_)),
                 ..
             } => self.has_forced_roster = true,
-            Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { token }) }
-                if !cx.world.voters.may_have_forgotten(cx.config) =>
-            {
+            Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { token }) } => {
                 let generation = super::generation_of(node, cx);
-                if generation.is_unknown() && self.has_forced_roster {
-                    return Ok(());
-                }
-
-                cx.count_evaluation();
-                let highest = self.highest.entry(generation).or_default();
-                if *token <= *highest {
-                    let text = format!(
-                        "fencing token did not increase: leads with token {token}, but an earlier one was \
-                     {highest}"
-                    );
-                    return Err(cx.violation(node, text));
-                }
-                *highest = *token;
+                let exemption =
+                    Exemption::OldReleaseToken.when(generation.is_unknown() && self.has_forced_roster);
+                record_token(&mut self.latest, generation, *token, exemption, cx)
+                    .map_err(|reason| cx.violation(node, reason))?;
             }
             _ => {}
         }

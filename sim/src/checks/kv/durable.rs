@@ -8,6 +8,7 @@ use bruit_core::kv::{Cursor, Keys};
 use bruit_core::{Boot, Node, Notice, Slot, Time, Version};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
@@ -28,8 +29,8 @@ struct DiskState {
     next_checkpoint: Time,
     /// The latest write of each slot that is not durable yet.
     pending_writes: Vec<(Slot, u64)>,
-    /// Whether the check skips this process, because the process did not start from its current disk content.
-    is_exempt: bool,
+    /// The reason why the process did not start from its current disk content.
+    exemption: Option<Exemption>,
 }
 
 impl DiskState {
@@ -47,7 +48,7 @@ impl DiskState {
             {
                 self.checkpoint = None;
                 self.next_checkpoint = now + RESTORE_INTERVAL;
-                return verify(index, node, cursor, cx);
+                return cx.unless(self.exemption, |cx| verify(index, node, cursor, cx));
             }
             _ => {}
         }
@@ -117,13 +118,15 @@ impl Check<CheckContext<'_>> for Durability {
                     .and_modify(|process| process.pending_writes.retain(|write| *write != (slot, serial)));
             }
             Happening::Crashed { node } => _ = self.0.remove(&node),
-            Happening::Restarted { node, memory: Memory::StaleDisk | Memory::Snapshot }
-            | Happening::Cloned { node, .. } => {
-                self.0.entry(node).or_default().is_exempt = true;
+            Happening::Restarted { node, memory: Memory::StaleDisk } => {
+                self.0.entry(node).or_default().exemption = Some(Exemption::RestoredBackup);
+            }
+            Happening::Restarted { node, memory: Memory::Snapshot } | Happening::Cloned { node, .. } => {
+                self.0.entry(node).or_default().exemption =
+                    cx.snapshot(node).or(cx.duplicate(cx.world.id(node)));
             }
             Happening::Handled { node } => {
-                let process = self.0.get_mut(&node).filter(|process| !process.is_exempt);
-                if let Some((process, node_state)) = process.zip(cx.node(node))
+                if let Some((process, node_state)) = self.0.get_mut(&node).zip(cx.node(node))
                     && cx.nodes.is_member(node)
                 {
                     return process.on_handled(node, node_state, cx);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Answer, Command, Time, Version, Write};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -63,27 +64,20 @@ impl WriteProgress {
     fn verify(&mut self, writer: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(write) = self.tracked.remove(&writer) else { return Ok(()) };
         let before = Time::ZERO + write.at.since(Time::ZERO).saturating_sub(SETTLE_TIME);
-        let Some(steady) = cx.steady_since(before) else { return Ok(()) };
-
-        // A member that imitates a release without the KV store sees no other writes, so its own can be
-        // outdated.
-        if cx.node(writer).is_some_and(|node| !node.kv().is_kept()) {
+        let Some(steady) = cx.steady_since(before).filter(|steady| steady.members.contains(&writer)) else {
             return Ok(());
-        }
+        };
 
-        // An earlier delete can still win against this write, if the deleting member's clock is ahead.
-        if self.removed.get(&write.key).is_some_and(|at| *at >= steady.since.min(before))
-            || !steady.members.contains(&writer)
-        {
-            return Ok(());
-        }
-
+        let was_removed = self.removed.get(&write.key).is_some_and(|at| *at >= steady.since.min(before));
+        let exemption = Exemption::EarlierDelete
+            .when(was_removed)
+            .or(Exemption::WriterWithoutKv.when(cx.node(writer).is_some_and(|node| !node.kv().is_kept())));
         let has_write = |index: Index| {
             let kv = cx.node(index).map(bruit_core::Node::kv).filter(|kv| kv.is_kept());
             kv.is_none_or(|kv| kv.entry(&write.key).is_some_and(|entry| entry.version >= write.version))
         };
         let Some(missing) = steady.members.iter().copied().find(|index| !has_write(*index)) else {
-            cx.count_evaluation();
+            cx.finds(false, exemption);
             return Ok(());
         };
 
@@ -93,6 +87,9 @@ impl WriteProgress {
             return Ok(());
         }
 
+        if cx.is_excused(exemption) {
+            return Ok(());
+        }
         let key = write.key;
         let elapsed = cx.at.since(write.at);
         Err(cx.violation(

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Member, MemberChange, NodeId, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
@@ -33,6 +34,7 @@ impl Accuracy {
     }
 
     fn check(
+        &self,
         observer: Index,
         member: &Member<'_>,
         change: MemberChange,
@@ -41,24 +43,21 @@ impl Accuracy {
     ) -> Result<(), Violation> {
         let id = member.id;
         let Some(subject) = cx.world.sole_process(id) else { return Ok(()) };
-        let Some(undisturbed_since) = cx.in_reach(observer, subject) else { return Ok(()) };
-        let Some(findable_since) = cx.can_find(observer, subject) else { return Ok(()) };
-        let reachable_since = undisturbed_since.max(findable_since);
-
-        let suspected_later = suspected.is_some_and(|since| since > reachable_since);
-        let is_excused =
-            reachable_since > Time::ZERO && (suspected_later || cx.at < reachable_since + cx.bounds.doubt);
-        // A Down verdict is correct if it refers to a previous process of the member, or to an address that
-        // the member no longer has.
-        let is_former = cx.node(subject).is_some_and(|node| {
-            (member.boot != 0 && node.boot() != member.boot) || node.addr() != member.addr
-        });
-        if cx.world.joined(subject).is_none() || is_excused || is_former {
+        let Some(reachable_since) = cx.in_reach(observer, subject) else { return Ok(()) };
+        let is_explained_by_fault = |ended: Time| {
+            let is_suspected_later = suspected.is_some_and(|since| since > ended);
+            ended > Time::ZERO && (is_suspected_later || cx.at < ended + cx.bounds.doubt)
+        };
+        if cx.world.joined(subject).is_none() || is_explained_by_fault(reachable_since) {
             return Ok(());
         }
 
-        cx.count_evaluation();
-        if change != MemberChange::Down {
+        let lacks_address = cx.can_find(observer, subject).is_none_or(is_explained_by_fault);
+        let exemption = cx
+            .outdated_record(subject, member)
+            .or(Exemption::MovedPair.when(lacks_address))
+            .or(Exemption::MissedReturn.when(self.has_missed_return(observer, id, cx)));
+        if !cx.finds(change == MemberChange::Down, exemption) {
             return Ok(());
         }
 
@@ -94,9 +93,9 @@ impl Check<CheckContext<'_>> for Accuracy {
                 self.last_up = Some((observer, member.id, cx.at));
                 Ok(())
             }
-            MemberChange::Down if self.has_missed_return(observer, member.id, cx) => Ok(()),
             MemberChange::Down | MemberChange::Refuted => {
-                Self::check(observer, member, change, self.suspected.remove(&key), cx)
+                let suspected = self.suspected.remove(&key);
+                self.check(observer, member, change, suspected, cx)
             }
             _ => {
                 self.suspected.remove(&key);

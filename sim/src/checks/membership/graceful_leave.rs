@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use bruit_core::{MemberChange, MemberState, NodeId, Phase, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
@@ -22,8 +23,7 @@ impl GracefulLeave {
     ///
     /// - Both have been connected to all members since before the leave.
     /// - A member that saw the leave has had time to gossip it, and has been connected to `observer` since
-    ///   before the leave. This holds only until the tombstone is purged, because a member that was away
-    ///   can then resurrect the subject (rule B3).
+    ///   before the leave.
     fn could_learn_of_leave(
         &self,
         observer: Index,
@@ -35,8 +35,7 @@ impl GracefulLeave {
             a == b || cx.world.undisturbed(a, b).is_some_and(|since| since == Time::ZERO || since < left)
         };
         let mut others = cx.world.indices().filter(|other| cx.world.is_up(*other));
-        let has_tombstone = cx.at < left + cx.config.membership.forget_after;
-        let witnesses = self.witnesses.get(&cx.world.id(subject)).filter(|_| has_tombstone);
+        let witnesses = self.witnesses.get(&cx.world.id(subject));
         others.all(|other| is_undisturbed(observer, other) && is_undisturbed(subject, other))
             || witnesses.into_iter().flatten().any(|(witness, since)| {
                 *since >= left && is_undisturbed(observer, *witness) && *since + cx.bounds.leave <= cx.at
@@ -76,11 +75,10 @@ impl Check<CheckContext<'_>> for GracefulLeave {
         let Some(subject) = cx.world.sole_process(member.id) else { return Ok(()) };
         let Some(left) = cx.world.left(subject) else { return Ok(()) };
 
-        // A process that has never learned of the observer cannot tell it, and its predecessor has crashed.
         let is_predecessor = cx.node(subject).is_some_and(|node| node.boot() != member.boot);
-        if is_predecessor && cx.nodes.view(subject, cx.world.id(observer)).is_none() {
-            return Ok(());
-        }
+        let exemption = Exemption::UnknownObserver
+            .when(is_predecessor && cx.nodes.view(subject, cx.world.id(observer)).is_none())
+            .or(Exemption::PurgedTombstone.when(cx.at >= left + cx.config.membership.forget_after));
 
         let undisturbed_since = cx.world.undisturbed(observer, subject);
         // A member that joined after the leave can learn of it only from peers, which may all have missed it.
@@ -90,8 +88,8 @@ impl Check<CheckContext<'_>> for GracefulLeave {
             && left < cx.at
             && is_undisturbed
             && self.could_learn_of_leave(observer, subject, left, cx)
+            && cx.finds(true, exemption)
         {
-            cx.count_evaluation();
             let text = format!("{} left at {left}, but is marked down", member.id);
             return cx.miss(observer, text);
         }

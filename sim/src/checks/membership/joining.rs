@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Command, MemberChange, MemberState, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
@@ -108,12 +109,6 @@ impl Joining {
             return Ok(None);
         }
 
-        // Skip a member that was isolated after its join. The agreement check (CM7) verifies that it finds
-        // the cluster again.
-        if node.is_joined() && cx.nodes.live(joiner).len() < 2 {
-            return Ok(None);
-        }
-
         for other in cx.world.indices().filter(|other| *other != joiner && cx.world.joined(*other).is_some())
         {
             let Some(theirs) = cx.node(other) else { continue };
@@ -127,15 +122,14 @@ impl Joining {
                 matches!(cx.nodes.view(observer, id), Some(MemberState::Alive | MemberState::Suspect))
             };
             let misses = |observer: Index, subject: NodeId| {
-                !considers_alive(observer, subject) && !cx.world.has_vetoed(observer, subject)
+                !considers_alive(observer, subject)
+                    && !cx.is_excused(Exemption::Veto.when(cx.world.has_vetoed(observer, subject)))
             };
             cx.count_evaluation();
             if !misses(other, id) && !misses(joiner, theirs.id()) {
                 continue;
             }
 
-            // If no member knows both processes, they are in two groups that have not merged yet, for example
-            // because one process started alone. The agreement check (CM7) covers such merges.
             let knows_both = |observer: Index| {
                 // A record of the member's previous process does not count.
                 let is_same_boot = |peer: &Node| {
@@ -147,9 +141,6 @@ impl Joining {
                 };
                 cx.nodes.is_member(observer) && knows(node) && knows(theirs)
             };
-            if cx.nodes.live(other).len() < 2 {
-                continue;
-            }
 
             // Once any observer knows both members, gossip must introduce them to each other within
             // `bounds.spread`.
@@ -157,12 +148,18 @@ impl Joining {
                 let reported_up = [id, theirs.id()].map(|id| self.reported_up.get(&(observer, id)).copied());
                 reported_up.into_iter().flatten().max().unwrap_or(Time::ZERO)
             };
-            let Some(met) = cx.world.indices().filter(|observer| knows_both(*observer)).map(since).min()
-            else {
+            let met = cx.world.indices().filter(|observer| knows_both(*observer)).map(since).min();
+            let exemption = Exemption::UnmetGroups
+                .when(met.is_none())
+                .or(Exemption::IsolatedJoiner.when(node.is_joined() && cx.nodes.live(joiner).len() < 2))
+                .or(Exemption::IsolatedMember.when(cx.nodes.live(other).len() < 2));
+            if cx.is_excused(exemption) {
                 continue;
-            };
-            if met + cx.bounds.spread > cx.at {
-                return Ok(Some(met + cx.bounds.spread));
+            }
+
+            let merged_by = met.map(|met| met + cx.bounds.spread).filter(|due| *due > cx.at);
+            if cx.is_excused(merged_by.and(Some(Exemption::MergingGroups))) {
+                return Ok(merged_by);
             }
 
             let bound = cx.bounds.join;

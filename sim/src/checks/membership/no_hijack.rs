@@ -7,6 +7,7 @@ use bruit_core::wire::{Kind, describe};
 use bruit_core::{Route, Time};
 
 use crate::base::{Index, Lookup};
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
@@ -49,18 +50,37 @@ impl NoHijack {
         }
     }
 
-    /// Returns whether a process must know that the victim is not at the spoofer's address.
-    fn must_know_victim(&self, observer: Index, spoofer: &Spoofer, cx: &CheckContext<'_>) -> bool {
-        let Spoofer { victim, since, ref uninformed_observers } = *spoofer;
-        let Some(reachable_since) = cx.world.undisturbed(observer, victim) else { return false };
+    /// Checks a datagram to a spoofer's address, if its sender has heard from the victim since their last fault.
+    fn check(
+        &self,
+        observer: Index,
+        to: SocketAddr,
+        bytes: &[u8],
+        cx: &CheckContext<'_>,
+    ) -> Result<(), Violation> {
+        let Some(Spoofer { victim, since, uninformed_observers }) = self.spoofers.get(&to) else {
+            return Ok(());
+        };
+        let Some(reachable_since) = cx.world.undisturbed(observer, *victim) else { return Ok(()) };
+
         // Until a datagram arrives from the victim's real address, a process may probe the spoofer's address.
         let is_recent = reachable_since > Time::ZERO && cx.at <= reachable_since + cx.bounds.doubt;
-        let has_received = self
-            .last_received
-            .get(&(victim.0, observer.0))
-            .is_some_and(|last_received| *last_received >= reachable_since);
-        let was_silent = self.moved.contains_key(&victim) && reachable_since > since;
-        !is_recent && has_received && !was_silent && !uninformed_observers.contains(&observer)
+        let has_received =
+            self.last_received.get(&(victim.0, observer.0)).is_some_and(|at| *at >= reachable_since);
+        if observer == *victim || is_recent || !has_received {
+            return Ok(());
+        }
+
+        let was_silent = self.moved.contains_key(victim) && reachable_since > *since;
+        let exemption = Exemption::SilentVictim.when(was_silent || uninformed_observers.contains(&observer));
+        if cx.finds(
+            describe(bytes).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::Ping)),
+            exemption,
+        ) {
+            let text = format!("sends the traffic for {victim} to {to}, which is a spoofer's address");
+            return Err(cx.violation(observer, text));
+        }
+        Ok(())
     }
 }
 
@@ -81,22 +101,7 @@ impl Check<CheckContext<'_>> for NoHijack {
             {
                 self.last_received.insert((from.0, to.0), cx.at);
             }
-            Happening::Sent { from, to, bytes, .. } => {
-                let Some(spoofer) = self.spoofers.get(&to).filter(|spoofer| spoofer.victim != from) else {
-                    return Ok(());
-                };
-                if !self.must_know_victim(from, spoofer, cx) {
-                    return Ok(());
-                }
-
-                cx.count_evaluation();
-                if describe(bytes).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::Ping)) {
-                    let victim = spoofer.victim;
-                    let text =
-                        format!("sends the traffic for {victim} to {to}, which is a spoofer's address");
-                    return Err(cx.violation(from, text));
-                }
-            }
+            Happening::Sent { from, to, bytes, .. } => return self.check(from, to, bytes, cx),
             _ => {}
         }
         Ok(())

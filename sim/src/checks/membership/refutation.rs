@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Hearsay, MemberChange, MemberState, NodeId, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
@@ -15,8 +16,8 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refutation {
     suspected: BTreeMap<(Index, NodeId), Time>,
-    /// The observer, the subject and the time of the latest Up notice.
-    last_up: Option<((Index, NodeId), Time)>,
+    /// When each observer last reported each member as Up.
+    reported_up: BTreeMap<(Index, NodeId), Time>,
 }
 
 impl Check<CheckContext<'_>> for Refutation {
@@ -28,14 +29,10 @@ impl Check<CheckContext<'_>> for Refutation {
         let Some((observer, change, member)) = change(event) else { return Ok(()) };
         let key = (observer, member.id);
         if change == MemberChange::Up {
-            self.last_up = Some((key, cx.at));
+            self.reported_up.insert(key, cx.at);
         }
         if change == MemberChange::Suspected {
-            // Skip a suspicion that is reported together with the member's Up notice, because it began at an
-            // unknown earlier time.
-            if self.last_up != Some((key, cx.at)) {
-                self.suspected.insert(key, cx.at);
-            }
+            self.suspected.insert(key, cx.at);
             return Ok(());
         }
         if change == MemberChange::Updated {
@@ -48,22 +45,6 @@ impl Check<CheckContext<'_>> for Refutation {
             return Ok(());
         };
 
-        // No refutation is required if the observer suspects another process with this id, or does not know
-        // the member's new address.
-        let matches_record =
-            |node: &bruit_core::Node| (node.boot(), node.addr()) == (member.boot, member.addr);
-        if cx.node(subject).is_some_and(|node| !matches_record(node)) || !cx.knows_address(observer, subject)
-        {
-            return Ok(());
-        }
-
-        // A NAT blocks a new process until the member behind it has heard of that process, which a broken link
-        // to the other members can delay.
-        let is_new = cx.world.joined(observer).is_some_and(|joined| since < joined + cx.bounds.agreement);
-        if is_new && cx.nodes.is_translated() && !cx.world.is_fully_connected() {
-            return Ok(());
-        }
-
         let believes = cx.config.membership.hearsay == Hearsay::Believe;
         let doubt = if believes { cx.bounds.doubt } else { Duration::ZERO };
         let reachable_since = cx.in_reach(observer, subject);
@@ -73,8 +54,14 @@ impl Check<CheckContext<'_>> for Refutation {
             return Ok(());
         }
 
-        cx.count_evaluation();
-        if change != MemberChange::Down {
+        let is_new = cx.world.joined(observer).is_some_and(|joined| since < joined + cx.bounds.agreement);
+        let exemption = cx
+            .outdated_record(subject, member)
+            .or(Exemption::UnknownAddress.when(!cx.knows_address(observer, subject)))
+            .or(Exemption::SuspectedOnArrival.when(self.reported_up.get(&key) == Some(&since)))
+            .or(Exemption::NatNewProcess
+                .when(is_new && cx.nodes.is_translated() && !cx.world.is_fully_connected()));
+        if !cx.finds(change == MemberChange::Down, exemption) {
             return Ok(());
         }
         let text = format!(

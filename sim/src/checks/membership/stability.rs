@@ -11,6 +11,7 @@ use bruit_core::quorum::QuorumState;
 use bruit_core::{MemberChange, NodeId, Notice, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
@@ -23,7 +24,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// and tracks which observers consider it Down.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stability {
-    returns: BTreeMap<(Index, NodeId), VecDeque<Time>>,
+    /// The recent returns of each member at each observer, each with whether it was exempt from damping.
+    returns: BTreeMap<(Index, NodeId), VecDeque<(Time, bool)>>,
     /// For each member, the observers that consider it Down, with the times of their notices.
     down: BTreeMap<NodeId, BTreeMap<Index, Time>>,
     /// The observers whose last notice reported that they have no quorum.
@@ -40,18 +42,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Stability {
     fn on_return(&mut self, observer: Index, id: NodeId, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if self.is_needed_during_fault(observer, id, cx) {
-            return Ok(());
-        }
-
+        let is_needed = self.is_needed_during_fault(observer, id, cx);
         let returns = self.returns.entry((observer, id)).or_default();
-        while returns.front().is_some_and(|at| *at + MINUTE < cx.at) {
+        while returns.front().is_some_and(|(at, _)| *at + MINUTE < cx.at) {
             returns.pop_front();
         }
-        returns.push_back(cx.at);
+        returns.push_back((cx.at, is_needed));
 
         cx.count_evaluation();
-        if returns.len() > RETURNS_MAX {
+        let damped = returns.iter().filter(|(_, is_needed)| !is_needed).count();
+        if returns.len() > RETURNS_MAX && !cx.is_excused(Exemption::NeededVoter.when(damped <= RETURNS_MAX)) {
             let text = format!("{id} has returned {} times within a minute", returns.len());
             return Err(cx.violation(observer, text));
         }

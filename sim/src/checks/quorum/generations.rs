@@ -6,7 +6,9 @@ use bruit_core::quorum::Roster;
 use bruit_core::{Command, Life, Node, NodeId, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
+use crate::checks::election::generation_of;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
 /// Checks that a stale disk affects no other member (CQ3). The check runs when a process starts to follow a
@@ -59,9 +61,11 @@ impl Lives {
 
         if self.followed.insert(index, origin) != Some(origin) && !is_authorized {
             cx.count_evaluation();
-            let is_followed =
-                is_recent(self.last_followed.get(&origin), cx) || is_followed_by_old_release(roster, cx);
-            if !is_followed && !self.has_voter_majority(index, roster, cx) {
+            let is_verified =
+                is_recent(self.last_followed.get(&origin), cx) || self.has_voter_majority(index, roster, cx);
+            if !is_verified
+                && !cx.is_excused(Exemption::OldReleaseRoster.when(is_followed_by_old_release(roster, cx)))
+            {
                 let text = format!(
                     "uses a roster of generation {} from a disk, but no majority of its voters is \
                      present",
@@ -119,10 +123,6 @@ fn predates_generations(node: &Node) -> bool {
 pub(super) fn is_followed_by_old_release(roster: &Roster, cx: &CheckContext<'_>) -> bool {
     let mut nodes = cx.world.indices().filter_map(|index| cx.node(index));
     nodes.any(|node| predates_generations(node) && node.quorum().roster() == Some(roster))
-}
-
-fn generation_of(index: Index, cx: &CheckContext<'_>) -> Life {
-    cx.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
 }
 
 /// Returns whether `at` is so recent that other members may not have noticed a change since then.

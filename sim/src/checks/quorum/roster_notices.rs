@@ -9,6 +9,7 @@ use bruit_core::{Life, Notice, Phase, Time};
 use super::generations::is_followed_by_old_release;
 use super::is_same_cluster;
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -48,17 +49,11 @@ impl RosterNotices {
             .replace((generation, version))
             .filter(|(generation, _)| !generation.is_unknown());
 
-        // A node can fetch a roster from an old release, and learn its generation in the same call.
-        let is_from_old_release =
-            || node.quorum().roster().is_some_and(|roster| is_followed_by_old_release(roster, cx));
-        let has_moved = |(before, before_version): &(Life, RosterVersion)| {
-            let compared =
-                if *before != generation && is_from_old_release() { version } else { *before_version };
-            !is_same_cluster((*before, compared), (generation, version))
-        };
-        if let Some((before, _)) = last.filter(has_moved) {
-            cx.count_evaluation();
-            if !archived.contains(&before) {
+        if let Some((before, _)) = last.filter(|last| !is_same_cluster(*last, (generation, version))) {
+            // A node can fetch a roster from an old release, and learn its generation in the same call.
+            let is_from_old_release = is_same_cluster((before, version), (generation, version))
+                && node.quorum().roster().is_some_and(|roster| is_followed_by_old_release(roster, cx));
+            if cx.finds(!archived.contains(&before), Exemption::OldReleaseRoster.when(is_from_old_release)) {
                 let text = format!("moved from generation {before} to {generation} without a notice");
                 return Err(cx.violation(index, text));
             }

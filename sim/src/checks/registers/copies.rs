@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::registers::{RegisterOp, RegisterRequest, RequestId};
 use bruit_core::{Answer, Command, Notice, Slot};
 
-use super::data_loss::{DataLoss, Exemption};
+use super::data_loss::{DataLoss, forks_table};
 use crate::base::{Index, hash_bytes};
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::payload::HEADER_BYTES;
 use crate::kernel::{Check, Happening, Memory, Violation};
@@ -26,7 +27,7 @@ struct SoleWrite {
     /// The processes that had the value on disk when they began their latest snapshot.
     holders: BTreeSet<Index>,
     /// The processes that may drop the value.
-    released: BTreeSet<Index>,
+    released: BTreeMap<Index, Exemption>,
 }
 
 /// Checks that no copy of the registers is erased silently (CR5). The check runs at each snapshot of a table,
@@ -34,6 +35,8 @@ struct SoleWrite {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeptCopies {
     data_loss: DataLoss,
+    /// The first fault that may have forked a table.
+    fork: Option<Exemption>,
     has_stopped: bool,
     /// The register command whose answer comes next.
     submitted: Option<Command>,
@@ -72,9 +75,9 @@ impl KeptCopies {
         }
     }
 
-    fn release(&mut self, node: Index) {
+    fn release(&mut self, node: Index, exemption: Exemption) {
         for write in self.writes.values_mut() {
-            write.released.insert(node);
+            write.released.insert(node, exemption);
         }
     }
 
@@ -92,11 +95,11 @@ impl KeptCopies {
         let snapshot = read_slots(node, &[Slot::Registers], cx);
 
         for (key, write) in &self.writes {
-            if !write.is_acknowledged || !write.holders.contains(&node) || write.released.contains(&node) {
+            if !write.is_acknowledged || !write.holders.contains(&node) {
                 continue;
             }
-            cx.count_evaluation();
-            if !contains(&snapshot, &write.value) {
+            let exemption = write.released.get(&node).copied().or(self.fork).or(cx.duplicate_voter());
+            if cx.finds(!contains(&snapshot, &write.value), exemption) {
                 let text = format!(
                     "erased its copy of the acknowledged write of {key}, outside an announced recovery"
                 );
@@ -109,7 +112,7 @@ impl KeptCopies {
 
 impl Check<CheckContext<'_>> for KeptCopies {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        self.has_stopped |= self.data_loss.observe(event, cx.nodes) == Some(Exemption::RestOfRun);
+        self.fork = self.fork.or(self.data_loss.observe(event, cx.nodes).filter(|fault| forks_table(*fault)));
         if self.has_stopped {
             return Ok(());
         }
@@ -139,17 +142,16 @@ impl Check<CheckContext<'_>> for KeptCopies {
             Happening::Notice { node, notice: Notice::RegistersReplaced { .. } }
                 if self.data_loss.has_requested_recovery() =>
             {
-                self.release(node)
+                self.release(node, Exemption::Recovery)
             }
             Happening::Crashed { node } => self.pending.retain(|(requester, _), _| *requester != node),
-            // The restored log may not continue the restored snapshot, which makes its entries unusable.
-            Happening::Restarted { node, memory: Memory::StaleDisk } => self.release(node),
+            Happening::Restarted { node, memory: Memory::StaleDisk } => {
+                self.release(node, Exemption::RestoredLog)
+            }
             Happening::Storing { node, slot: Slot::Registers, .. } => {
                 self.before_snapshot(node, &read_slots(node, &[Slot::Registers, Slot::RegistersLog], cx));
             }
-            Happening::Durable { node, slot: Slot::Registers, .. } if !cx.world.has_duplicate_voter() => {
-                return self.check_snapshot(node, cx);
-            }
+            Happening::Durable { node, slot: Slot::Registers, .. } => return self.check_snapshot(node, cx),
             _ => {}
         }
         Ok(())

@@ -7,19 +7,19 @@ use bruit_core::registers::{RegisterError, RegisterResponse, RequestId};
 use bruit_core::{Answer, Command, Life, MemberState, Node, NodeId, Notice, Slot};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::nodes::Nodes;
 use crate::checks::world::voters_of;
 use crate::kernel::{Happening, Memory, is_old_release};
 
-/// The effect of an event on the guarantee of linearizability.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Exemption {
-    /// The registers may return to an earlier state once, and are linearizable from there.
-    NewHistory,
-    /// A second table may serve beside the first, until an operator has chosen one of them.
-    UntilRecovery,
-    /// Two versions of one table may serve side by side, so no later result can be checked.
-    RestOfRun,
+/// Returns whether the registers may return to an earlier state once, and are linearizable from there.
+pub(crate) const fn starts_history(exemption: Exemption) -> bool {
+    matches!(exemption, Exemption::Recovery | Exemption::HiddenLoss | Exemption::UninformedLeader)
+}
+
+/// Returns whether two versions of one table may serve side by side, so that no later result can be checked.
+pub(super) fn forks_table(exemption: Exemption) -> bool {
+    !starts_history(exemption) && exemption != Exemption::SecondTable
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub(crate) struct DataLoss {
     has_forced_roster: bool,
     /// Whether a majority of some replica set has been damaged at the same time.
     has_damaged_majority: bool,
-    /// Whether [`Exemption::UntilRecovery`] applies.
+    /// Whether a second table may serve beside the first, until an operator has chosen one of them.
     may_have_two_tables: bool,
     has_requested_recovery: bool,
     /// The recoveries that are running or have an unknown outcome. They may take effect at any time.
@@ -62,8 +62,10 @@ impl DataLoss {
         match *event {
             // A process that resumes from a snapshot reuses its request numbers, and has forgotten its
             // promises.
-            Happening::Restarted { memory: Memory::Snapshot, .. } => return Some(Exemption::RestOfRun),
-            Happening::Cloned { node, .. } if nodes.has_begun(node) => return Some(Exemption::RestOfRun),
+            Happening::Restarted { memory: Memory::Snapshot, .. } => return Some(Exemption::ResumedSnapshot),
+            Happening::Cloned { node, .. } if nodes.has_begun(node) => {
+                return Some(Exemption::ResumedSnapshot);
+            }
             Happening::Restarted { node, memory } => {
                 self.update_witness(node, nodes);
                 return self.on_restart(nodes.node(node)?, memory);
@@ -96,10 +98,10 @@ impl DataLoss {
             {
                 self.has_requested_recovery = true;
                 self.open_recoveries.push((nodes.node(node)?.boot(), *id));
-                return Some(Exemption::NewHistory);
+                return Some(Exemption::Recovery);
             }
             Happening::Notice { notice: Notice::RegistersReplaced { .. }, .. } => {
-                return (!self.open_recoveries.is_empty()).then_some(Exemption::NewHistory);
+                return Exemption::Recovery.when(!self.open_recoveries.is_empty());
             }
             Happening::Notice { node, notice: Notice::Register { id, result } }
                 if *result != Err(RegisterError::Unknown) =>
@@ -108,7 +110,7 @@ impl DataLoss {
                 self.open_recoveries.retain(|recovery| *recovery != request);
                 if *result == Ok(RegisterResponse::Recovered) {
                     self.may_have_two_tables &= !all_share_roster(nodes.node(node)?, nodes);
-                    return Some(Exemption::NewHistory);
+                    return Some(Exemption::Recovery);
                 }
             }
             _ => {}
@@ -124,11 +126,14 @@ impl DataLoss {
         self.has_requested_recovery
     }
 
-    /// Returns whether the faults so far can leave this leader unable to continue without a recovery.
-    pub(super) fn justifies_recovery(&self, leader: &Node) -> bool {
+    /// Returns the fault that can leave this leader unable to continue without a recovery.
+    pub(super) fn reason_for_recovery(&self, leader: &Node) -> Option<Exemption> {
         let has_other_generation =
             self.origins.iter().any(|origin| *origin != leader.quorum().life().origin());
-        self.has_damaged_majority || self.has_forced_roster || has_other_generation
+        Exemption::LostMajority
+            .when(self.has_damaged_majority)
+            .or(Exemption::OtherGeneration.when(has_other_generation))
+            .or(Exemption::ForcedRoster.when(self.has_forced_roster))
     }
 
     fn update_witness(&mut self, index: Index, nodes: &dyn Nodes) {
@@ -158,12 +163,14 @@ impl DataLoss {
             restored_set != self.latest_set && restored_set.iter().all(|id| self.damaged.contains_key(id));
         if restored_set.is_empty() {
             self.destroyed.extend(self.holders.remove(&node.id()));
-        } else if node.extended_config().registers.trust_disk || is_former_set_back {
-            return Some(Exemption::RestOfRun);
+        } else if node.extended_config().registers.trust_disk {
+            return Some(Exemption::TrustedRestore);
+        } else if is_former_set_back {
+            return Some(Exemption::FormerReplicaSet);
         }
 
         let mut own_sets = self.replica_sets.iter().filter(|set| set.contains(&node.id()));
-        own_sets.any(|set| self.may_hide_loss(set)).then_some(Exemption::NewHistory)
+        Exemption::HiddenLoss.when(own_sets.any(|set| self.may_hide_loss(set)))
     }
 
     /// Returns whether every copy of a write may be gone, without a member that can notice it. A surviving
@@ -217,13 +224,13 @@ impl DataLoss {
 
         if survivors.next().is_none() {
             self.destroyed.remove(&origin);
-            return Some(Exemption::NewHistory);
+            return Some(Exemption::UninformedLeader);
         }
 
         // Voters that never had a copy are no excuse, even after a forced roster.
         self.may_have_two_tables = voters_of(leader).iter().any(|id| self.damaged.contains_key(id));
         self.has_damaged_majority |= self.may_have_two_tables;
-        self.may_have_two_tables.then_some(Exemption::UntilRecovery)
+        Exemption::SecondTable.when(self.may_have_two_tables)
     }
 }
 

@@ -1,18 +1,19 @@
 //! CR1: the registers are linearizable, fences exclude earlier holders, and a later result settles an unknown
 //! outcome (rules I5 and I8 to I10). This module records the requests, and divides them into histories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::limits::FENCES_MAX;
 use bruit_core::registers::{RegisterError, RegisterRequest, RequestId};
 use bruit_core::{Answer, Command, Node, Notice};
 
-use super::data_loss::{DataLoss, Exemption};
+use super::data_loss::{DataLoss, forks_table};
 use super::history::{Anomaly, History};
 use super::operation::{Completion, EventNumber, Operation, RegisterResult, is_committed};
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
-use crate::checks::election::{generation_of, has_tiny_limits};
+use crate::checks::election::generation_of;
 use crate::checks::timeline::describe_register_request;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -30,17 +31,23 @@ pub(crate) struct Linearizable {
     /// For each process and boot, the requests with an unknown outcome that no later result has settled.
     unsettled: BTreeMap<(Index, u64), Vec<usize>>,
     data_loss: DataLoss,
-    /// The events at which a new history starts.
-    history_starts: Vec<EventNumber>,
-    /// The starts of the histories that may mix the results of two tables.
-    unchecked_starts: Vec<EventNumber>,
+    interruptions: Vec<Interruption>,
     has_stopped_recording: bool,
     has_tiny_limits: bool,
 }
 
+/// An event that ends a history.
+#[derive(Clone, Copy, Debug)]
+struct Interruption {
+    event: EventNumber,
+    exemption: Exemption,
+    /// Whether the next history may mix the results of two tables.
+    has_two_tables: bool,
+}
+
 impl Linearizable {
     fn on_accepted(&mut self, node: Index, id: RequestId, request: RegisterRequest, cx: &CheckContext<'_>) {
-        self.has_tiny_limits |= has_tiny_limits(node, cx);
+        self.has_tiny_limits |= cx.tiny_limits(node).is_some();
         self.pending.insert((node, id), self.operations.len());
 
         let boot = cx.node(node).map_or(0, Node::boot);
@@ -79,9 +86,53 @@ impl Linearizable {
         }
     }
 
-    /// Returns the start of the history that contains an event.
-    fn history_start(&self, event: EventNumber) -> EventNumber {
-        self.history_starts.iter().copied().rfind(|start| *start < event).unwrap_or(0)
+    fn interrupt(&mut self, exemption: Option<Exemption>) {
+        let has_two_tables = self.data_loss.may_have_two_tables();
+        self.interruptions.extend(exemption.map(|exemption| Interruption {
+            event: self.event,
+            exemption,
+            has_two_tables,
+        }));
+    }
+
+    /// Returns the requests as they were known before the event `end`.
+    fn operations_before(&self, end: EventNumber) -> Vec<Operation> {
+        let mut operations: Vec<Operation> =
+            self.operations.iter().take_while(|operation| operation.invoked < end).cloned().collect();
+        for operation in operations.iter_mut().filter(|operation| operation.settled >= end) {
+            operation.completion.take_if(|completion| completion.event >= end);
+            operation.settled = EventNumber::MAX;
+        }
+        operations
+    }
+
+    /// Checks each history between these interruptions, until one of them forks the table.
+    fn check(&self, interruptions: &[Interruption], cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let fork = interruptions.iter().find(|interruption| forks_table(interruption.exemption));
+        let operations = self.operations_before(fork.map_or(EventNumber::MAX, |fork| fork.event));
+        let start_of = |event| {
+            let latest = interruptions.iter().rfind(|interruption| interruption.event < event);
+            latest.map_or(Some(0), |latest| (!latest.has_two_tables).then_some(latest.event))
+        };
+
+        let mut histories: BTreeMap<(EventNumber, u64), BTreeMap<usize, &Completion>> = BTreeMap::new();
+        for (index, operation) in operations.iter().enumerate() {
+            if let Some(completion) = &operation.completion
+                && is_committed(&completion.result)
+                && let Some(start) = start_of(operation.invoked)
+                && start_of(completion.event) == Some(start)
+            {
+                cx.count_evaluation();
+                histories.entry((start, completion.origin)).or_default().insert(index, completion);
+            }
+        }
+
+        // The id of the table takes the place of one fence.
+        let fences_max = if self.has_tiny_limits { TINY_FENCES } else { FENCES_MAX - 1 };
+        histories.into_iter().try_for_each(|((start, _), results)| {
+            History::check(&operations, results, start, fences_max)
+                .map_err(|anomaly| self.violation(anomaly, cx))
+        })
     }
 
     fn violation(&self, (index, reason): Anomaly, cx: &CheckContext<'_>) -> Violation {
@@ -102,16 +153,8 @@ impl Check<CheckContext<'_>> for Linearizable {
         }
 
         self.event += 1;
-        match self.data_loss.observe(event, cx.nodes) {
-            Some(Exemption::NewHistory | Exemption::UntilRecovery) => {
-                self.history_starts.push(self.event);
-                if self.data_loss.may_have_two_tables() {
-                    self.unchecked_starts.push(self.event);
-                }
-            }
-            Some(Exemption::RestOfRun) => self.has_stopped_recording = true,
-            None => {}
-        }
+        let exemption = self.data_loss.observe(event, cx.nodes);
+        self.interrupt(exemption);
 
         match *event {
             Happening::Command {
@@ -128,13 +171,10 @@ impl Check<CheckContext<'_>> for Linearizable {
                 (None, Ok(Answer::Requested(_))) => self.has_stopped_recording = true,
                 _ => {}
             },
-            // Two processes of one voter can attend two different quorums, and so can a spoofer.
-            Happening::Notice { notice: Notice::Register { .. }, .. }
-                if cx.world.has_duplicate_voter() || cx.world.forgeries.has_register_message =>
-            {
-                self.has_stopped_recording = true;
-            }
             Happening::Notice { node, notice: Notice::Register { id, result } } => {
+                // Two processes of one voter can attend two different quorums, and so can a spoofer.
+                let forgery = Exemption::ForgedRegisterMessage.when(cx.world.forgeries.has_register_message);
+                self.interrupt(cx.duplicate_voter().or(forgery));
                 self.on_result(node, *id, result, cx);
             }
             Happening::Crashed { node } => self.pending.retain(|(requester, _), _| *requester != node),
@@ -144,26 +184,16 @@ impl Check<CheckContext<'_>> for Linearizable {
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        let mut histories: BTreeMap<(EventNumber, u64), BTreeMap<usize, &Completion>> = BTreeMap::new();
-        for (index, operation) in self.operations.iter().enumerate() {
-            let start = self.history_start(operation.invoked);
-            if let Some(completion) = &operation.completion
-                && is_committed(&completion.result)
-                && self.history_start(completion.event) == start
-                && !self.unchecked_starts.contains(&start)
-            {
-                cx.count_evaluation();
-                histories.entry((start, completion.origin)).or_default().insert(index, completion);
-            }
-        }
+        self.check(&self.interruptions, cx)?;
 
-        // The id of the table takes the place of one fence.
-        let fences_max = if self.has_tiny_limits { TINY_FENCES } else { FENCES_MAX - 1 };
-        for ((start, _), results) in histories {
-            History::check(&self.operations, results, start, fences_max)
-                .map_err(|anomaly| self.violation(anomaly, cx))?;
-        }
-        Ok(())
+        // An exemption has suppressed a violation if the check fails with only the other exemptions.
+        let applied: BTreeSet<Exemption> =
+            self.interruptions.iter().map(|interruption| interruption.exemption).collect();
+        applied.into_iter().try_for_each(|exemption| {
+            let mut others = self.interruptions.clone();
+            others.retain(|interruption| interruption.exemption != exemption);
+            cx.unless(Some(exemption), |cx| self.check(&others, cx))
+        })
     }
 }
 

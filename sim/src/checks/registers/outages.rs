@@ -9,8 +9,9 @@ use bruit_core::limits::REPLICAS_MAX;
 use bruit_core::registers::{RegisterError, RegisterState};
 use bruit_core::{Command, Node, NodeId, Notice};
 
-use super::data_loss::{DataLoss, Exemption};
+use super::data_loss::{DataLoss, forks_table};
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::world::voters_of;
 use crate::kernel::{Check, Happening, Violation, is_old_release};
@@ -20,8 +21,8 @@ use crate::kernel::{Check, Happening, Violation, is_old_release};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JustifiedOutages {
     data_loss: DataLoss,
-    /// Whether a fault may have forked a table.
-    may_be_forked: bool,
+    /// The first fault that may have forked a table.
+    fork: Option<Exemption>,
     /// The members that have run an earlier release.
     old_members: BTreeSet<NodeId>,
     voters_max: usize,
@@ -32,9 +33,7 @@ impl JustifiedOutages {
         let Some(node) = cx.node(index) else { return Ok(()) };
         let is_justified = match state {
             RegisterState::NeedsRecovery(_) => {
-                self.data_loss.justifies_recovery(node)
-                    || self.may_be_forked
-                    || cx.world.has_duplicate_voter()
+                cx.is_excused(self.fork.or(cx.duplicate_voter()).or(self.data_loss.reason_for_recovery(node)))
             }
             RegisterState::OldRelease(ids) => ids.iter().all(|id| self.old_members.contains(id)),
             RegisterState::TooManyVoters => self.voters_max > REPLICAS_MAX,
@@ -51,7 +50,7 @@ impl JustifiedOutages {
 
 impl Check<CheckContext<'_>> for JustifiedOutages {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        self.may_be_forked |= self.data_loss.observe(event, cx.nodes) == Some(Exemption::RestOfRun);
+        self.fork = self.fork.or(self.data_loss.observe(event, cx.nodes).filter(|fault| forks_table(*fault)));
 
         match *event {
             Happening::Started { node }

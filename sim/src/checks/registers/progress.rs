@@ -7,8 +7,9 @@ use bruit_core::{Command, Node, NodeId, Notice, Time};
 use super::operation::{RegisterResult, is_committed};
 use super::results::request_timeout;
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
-use crate::checks::election::{has_tiny_limits, token};
+use crate::checks::election::token;
 use crate::checks::steady::Steady;
 use crate::checks::world::voters_of;
 use crate::kernel::{Check, Happening, Violation, is_old_release};
@@ -57,8 +58,7 @@ impl RegisterProgress {
         let has_time = timeout >= cx.config.election.lease
             && cx.world.delays.worst_since(before).round_trip * ROUND_TRIPS_MIN <= timeout
             && cx.nodes.loss_ppm() <= LOSS_PPM_MAX;
-        if !has_time || self.needs_operator || self.interrupted_at >= before || cx.world.has_duplicate_voter()
-        {
+        if !has_time || self.interrupted_at >= before {
             return false;
         }
 
@@ -77,12 +77,18 @@ impl RegisterProgress {
         result: &RegisterResult,
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        match result {
-            Err(RegisterError::Unavailable(state)) if needs_operator(state) => {}
+        let exemption = match result {
+            Err(RegisterError::Unavailable(state)) => Exemption::AwaitsOperator.when(needs_operator(state)),
             // With tiny limits, terms are so short that the term of a delayed write may be forgotten.
-            Err(RegisterError::Unknown) if has_tiny_limits(node, cx) => {}
+            Err(RegisterError::Unknown) => cx.tiny_limits(node),
+            _ => None,
+        };
+        let exemption =
+            exemption.or(Exemption::AwaitsOperator.when(self.needs_operator)).or(cx.duplicate_voter());
+
+        match result {
             Err(error @ (RegisterError::Unavailable(_) | RegisterError::Unknown))
-                if self.must_succeed(node, cx) =>
+                if self.must_succeed(node, cx) && !cx.is_excused(exemption) =>
             {
                 return Err(cx.violation(node, format!("register request failed without a fault: {error}")));
             }

@@ -9,6 +9,7 @@ use bruit_core::registers::RegisterState;
 use bruit_core::{Command, Life, NodeId, Notice, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::election::token;
 use crate::checks::world::voters_of;
@@ -37,7 +38,7 @@ impl SafeRemovals {
             before.is_some_and(|(earlier, ids)| earlier == generation && ids.len() > voters.len());
         let is_serving =
             token(index, cx).is_some() && node.registers().state() == Some(RegisterState::Serving);
-        if !is_removal || !is_serving || self.is_unchecked {
+        if !is_removal || !is_serving {
             return Ok(());
         }
 
@@ -47,8 +48,8 @@ impl SafeRemovals {
         let has_failed = |id: &&NodeId| self.failed_disks.get(id).is_some_and(|since| *since < evidence_from);
         let failed = voters.iter().filter(has_failed).count();
 
-        cx.count_evaluation();
-        if voters.len() - failed > voters.len() / 2 {
+        let exemption = cx.duplicate_voter().or(Exemption::UncheckedRemoval.when(self.is_unchecked));
+        if !cx.finds(voters.len() - failed <= voters.len() / 2, exemption) {
             return Ok(());
         }
         let text = format!("removed a voter, although {failed} of the other {} cannot write", voters.len());
@@ -68,9 +69,7 @@ impl Check<CheckContext<'_>> for SafeRemovals {
             }
             Happening::Handled { .. } => self.is_unchecked = false,
             Happening::Crashed { node } => _ = self.rosters.remove(&node),
-            Happening::Notice { node, notice: Notice::Roster { .. } } if !cx.world.has_duplicate_voter() => {
-                return self.on_roster(node, cx);
-            }
+            Happening::Notice { node, notice: Notice::Roster { .. } } => return self.on_roster(node, cx),
             _ => {}
         }
         Ok(())

@@ -9,7 +9,6 @@ use bruit_core::{Answer, Command, Node, Notice, Time};
 use super::traffic::has_register_messages;
 use crate::base::Index;
 use crate::checks::context::CheckContext;
-use crate::checks::election::is_snapshot_copy;
 use crate::kernel::{Check, Happening, Violation};
 
 /// Checks that each request gets one result in time (CR2). The check runs after each event of a requester.
@@ -84,7 +83,7 @@ impl Check<CheckContext<'_>> for OneResult {
                 let matches = pending.extract_if(.., |request| request.id == *id).count();
 
                 // A snapshot contains the requests that its original had in flight.
-                if matches != 1 && !is_snapshot_copy(node, cx) {
+                if matches != 1 && !cx.is_excused(cx.snapshot(node)) {
                     let text = format!("result for register request {}, which is not pending", id.0);
                     return Err(cx.violation(node, text));
                 }

@@ -4,6 +4,7 @@ use bruit_core::wire::describe;
 use bruit_core::{Event, Incarnation, MemberState, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -14,6 +15,7 @@ pub(crate) struct ReplaySafety {
     /// The process that is handling a replayed datagram, its node before the replay, and the datagram's
     /// sender.
     before: Option<(Index, Box<Node>, NodeId)>,
+    exemption: Option<Exemption>,
 }
 
 /// The state that a datagram could change.
@@ -47,17 +49,16 @@ impl Check<CheckContext<'_>> for ReplaySafety {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
             Happening::Replayed { to, bytes } => {
-                // A process that started after the original datagram was sent may accept the copy as new,
-                // unless the datagram names a receiver.
+                // A process that started after the original was sent may accept a copy that names no receiver.
                 let header = describe(bytes).ok().map(|datagram| datagram.header);
-                let header = header.filter(|header| header.receiver != NodeId::NOBODY);
-                // A process that resumed from a snapshot has forgotten the datagrams that it received after
-                // the snapshot.
-                let header = if cx.world.has_resumed_snapshot(cx.world.id(to)) { None } else { header };
+                let is_unaddressed = header.as_ref().is_some_and(|header| header.receiver == NodeId::NOBODY);
+                self.exemption = Exemption::UnaddressedReplay.when(is_unaddressed).or(cx.snapshot(to));
                 self.before =
                     header.and_then(|header| Some((to, cx.node(to)?.clone().into(), header.sender)));
             }
-            Happening::Notice { node, notice: Notice::Delivered { .. } } if self.is_replaying_at(node) => {
+            Happening::Notice { node, notice: Notice::Delivered { .. } }
+                if self.is_replaying_at(node) && !cx.is_excused(self.exemption) =>
+            {
                 return Err(cx.violation(node, "a replayed datagram delivered a broadcast"));
             }
             Happening::Handled { node } if self.is_replaying_at(node) => {
@@ -70,8 +71,7 @@ impl Check<CheckContext<'_>> for ReplaySafety {
                 let before = View::of(&baseline, sender);
                 let after = cx.node(node).map(|node| View::of(node, sender));
 
-                cx.count_evaluation();
-                if after.as_ref() != Some(&before) {
+                if cx.finds(after.as_ref() != Some(&before), self.exemption) {
                     let text = format!("a replayed datagram has changed {before:?} to {after:?}");
                     return Err(cx.violation(node, text));
                 }

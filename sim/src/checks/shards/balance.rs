@@ -8,8 +8,9 @@ use bruit_core::shards::{ShardChange, ShardSet, ShardsState, View};
 use bruit_core::{Command, NodeId, Notice, Placement, Time};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
-use crate::checks::election::{lease_guarantees_apply, token};
+use crate::checks::election::token;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The number of lease durations after a change until a set is balanced: eight until locks are granted, two
@@ -20,23 +21,19 @@ const SETTLE_LEASES: u32 = 12;
 const REBALANCE_LEASES: u32 = 4;
 
 /// Returns the participants of a shard set. Returns `None` if the cluster has had a fault since `since` or
-/// cannot serve the set. For example, tiny test limits leave the leader no room for all shards.
+/// cannot serve the set.
 fn participants<'a>(set: &str, since: Time, cx: &'a CheckContext<'_>) -> Option<Vec<(Index, View<'a>)>> {
-    if !lease_guarantees_apply(cx) {
-        return None;
-    }
     let members = cx.steady_since(since)?.members;
     // The cluster must have a leader.
     members.iter().find_map(|index| token(*index, cx))?;
 
-    let is_tiny = |index: &Index| cx.node(*index).is_some_and(|node| node.locks().has_tiny_limits());
     let views: Vec<_> =
         members.iter().filter_map(|index| Some((*index, cx.node(*index)?.shards(set)?))).collect();
     let is_blocked = |(_, view): &(Index, View<'_>)| {
         matches!(view.state(), ShardsState::OverQuota | ShardsState::TooFewMembers { .. })
     };
     let has_weight = views.iter().any(|(_, view)| view.options().weight > 0);
-    (has_weight && !members.iter().any(is_tiny) && !views.iter().any(is_blocked)).then_some(views)
+    (has_weight && !views.iter().any(is_blocked)).then_some(views)
 }
 
 /// A participant's weight, and the number of shards that it owns.
@@ -167,13 +164,13 @@ impl Check<CheckContext<'_>> for Balance {
         };
 
         for views in self.sets.iter().filter_map(|set| participants(set, since, cx)) {
-            cx.count_evaluation();
-
-            // Shards may be unbalanced while a failing member backs off. Routes must still be correct, and
-            // the backoff must end in time.
-            let wrong_share = if has_backoff(&views) { None } else { wrong_share(&views, cx) };
+            // Routes must be correct even while a member backs off, and the backoff must end in time.
+            let backoff = Exemption::ShardBackoff.when(has_backoff(&views));
+            let wrong_share = wrong_share(&views, cx).filter(|_| !cx.is_excused(backoff));
             let fault = wrong_route(&views, cx).or(wrong_share).or_else(|| self.overdue_backoff(cx));
-            if let Some((node, text)) = fault {
+            if cx.finds(fault.is_some(), cx.tiny_limits(views[0].0))
+                && let Some((node, text)) = fault
+            {
                 return Err(cx.violation(node, format!("long after the last change, {text}")));
             }
         }
@@ -230,9 +227,9 @@ impl Check<CheckContext<'_>> for FewMoves {
                 notice: Notice::Shard { set, change: ShardChange::Gained { .. }, .. },
             } => {
                 let Some(moves) = self.0.get_mut(&**set) else { return Ok(()) };
-                cx.count_evaluation();
                 moves.made += 1;
-                if moves.made > moves.minimum && cx.steady_since(moves.since).is_some() {
+                let is_excessive = moves.made > moves.minimum && cx.steady_since(moves.since).is_some();
+                if cx.finds(is_excessive, cx.tiny_limits(node)) {
                     let text =
                         format!("{} shards of {set} have moved, but {} suffice", moves.made, moves.minimum);
                     return Err(cx.violation(node, text));

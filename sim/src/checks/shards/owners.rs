@@ -8,22 +8,21 @@ use bruit_core::shards::ShardChange;
 use bruit_core::{Command, Life, Notice, Time};
 
 use crate::base::{Index, MILLION};
-use crate::checks::changes::is_late;
+use crate::checks::Exemption;
+use crate::checks::changes::{LATENESS_MAX, is_late};
 use crate::checks::context::CheckContext;
-use crate::checks::election::{generation_of, is_snapshot_copy, lease_guarantees_apply};
+use crate::checks::election::{TokenHistory, generation_of, record_token};
 use crate::kernel::{Check, Happening, Violation};
 
 /// Identifies a shard by generation, set and number. Two generations have separate shards until they merge.
 type ShardKey = (Life, String, u16);
 
-/// Returns the process, the shard and the change of a shard notice, if the lock guarantees apply to that
-/// process.
+/// Returns the process, the shard and the change of a shard notice.
 fn change(event: &Happening<'_>, cx: &CheckContext<'_>) -> Option<(Index, ShardKey, ShardChange)> {
     let Happening::Notice { node, notice: Notice::Shard { set, shard, change } } = *event else {
         return None;
     };
-    (lease_guarantees_apply(cx) && !is_snapshot_copy(node, cx))
-        .then(|| (node, (generation_of(node, cx), set.to_string(), *shard), *change))
+    Some((node, (generation_of(node, cx), set.to_string(), *shard), *change))
 }
 
 /// Checks that a shard has one owner at a time (CH1). The check runs whenever a process gains a shard. A
@@ -36,46 +35,40 @@ impl Check<CheckContext<'_>> for OneOwner {
         let Some((node, key, ShardChange::Gained { token })) = change(event, cx) else {
             return Ok(());
         };
-        cx.count_evaluation();
 
         let (_, set, shard) = &key;
         let owns = |(index, token): &(Index, u64)| {
             let view = cx.node(*index).and_then(|node_state| node_state.shards(set));
             *index != node
-                && !is_snapshot_copy(*index, cx)
                 && view.and_then(|view| view.final_token(*shard, cx.nodes.local_now(*index))) == Some(*token)
         };
 
-        match self.0.insert(key.clone(), (node, token)).filter(owns) {
-            Some((other, _)) => {
-                Err(cx
-                    .violation(node, format!("two owners: gains shard {shard} of {set}, which {other} owns")))
-            }
-            None => Ok(()),
+        let other = self.0.insert(key.clone(), (node, token)).filter(owns).map(|(other, _)| other);
+        let exemption = cx.snapshot(node).or(other.and_then(|other| cx.snapshot(other)));
+        if cx.finds(other.is_some(), exemption)
+            && let Some(other) = other
+        {
+            return Err(
+                cx.violation(node, format!("two owners: gains shard {shard} of {set}, which {other} owns"))
+            );
         }
+        Ok(())
     }
 }
 
 /// Checks that shard fencing tokens increase (CH2). The check runs whenever a process gains a shard.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardTokens {
-    highest: BTreeMap<ShardKey, u64>,
+    latest: TokenHistory<ShardKey>,
 }
 
 impl Check<CheckContext<'_>> for ShardTokens {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if cx.world.voters.may_have_forgotten(cx.config) {
-            return Ok(());
-        }
         let Some((node, key, ShardChange::Gained { token })) = change(event, cx) else { return Ok(()) };
 
-        cx.count_evaluation();
         let shard = key.2;
-        self.highest.insert(key, token).filter(|highest| token <= *highest).map_or(Ok(()), |highest| {
-            let text =
-                format!("fencing token did not increase: gains shard {shard} with {token}, after {highest}");
-            Err(cx.violation(node, text))
-        })
+        record_token(&mut self.latest, key, token, cx.snapshot(node), cx)
+            .map_err(|reason| cx.violation(node, format!("{reason} for shard {shard}")))
     }
 }
 
@@ -85,15 +78,20 @@ pub(crate) struct TimeToFinish {
     /// The latest owner of each shard, with its token. The key has the generation in which the shard was
     /// gained.
     owners: BTreeMap<ShardKey, (Index, u64)>,
-    /// The shards that were lost without a release, each with its former owner, the fencing token, and the
-    /// time by which the owner must stop working.
-    stopping: BTreeMap<ShardKey, (Index, u64, Time)>,
+    /// The shards that were lost without a release.
+    stopping: BTreeMap<ShardKey, FormerOwner>,
     /// The last time that each process resumed or had a late tick. Both can delay its notice of a lost shard.
     delayed: BTreeMap<Index, Time>,
 }
 
-/// The longest tick delay that does not count as a fault.
-const LATENESS_MAX: Duration = Duration::from_millis(50);
+#[derive(Clone, Copy, Debug)]
+struct FormerOwner {
+    node: Index,
+    token: u64,
+    /// The time by which the owner must stop working.
+    stops_by: Time,
+    was_delayed: bool,
+}
 
 impl Check<CheckContext<'_>> for TimeToFinish {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -110,13 +108,13 @@ impl Check<CheckContext<'_>> for TimeToFinish {
         }
 
         if let Happening::Command { node, command: Command::ReleaseShard { set, shard, token } } = *event {
-            self.stopping.retain(|key, (owner, held, _)| {
-                (&key.1, key.2, *owner, *held) != (set, *shard, node, *token)
+            self.stopping.retain(|key, former| {
+                (&key.1, key.2, former.node, former.token) != (set, *shard, node, *token)
             });
         }
 
         match change(event, cx) {
-            Some((node, key, ShardChange::Lost { token })) if self.delayed.get(&node) != Some(&cx.at) => {
+            Some((node, key, ShardChange::Lost { token })) => {
                 let settings = &cx.config.election;
                 let set = cx.node(node).and_then(|node_state| node_state.shards(&key.1));
                 let time =
@@ -128,7 +126,8 @@ impl Check<CheckContext<'_>> for TimeToFinish {
                     **owner == (node, token) && (&other_key.1, other_key.2) == (&key.1, key.2)
                 });
                 let key = gained.map_or(key, |(other_key, _)| other_key.clone());
-                self.stopping.insert(key, (node, token, cx.at + time));
+                let was_delayed = self.delayed.get(&node) == Some(&cx.at);
+                self.stopping.insert(key, FormerOwner { node, token, stops_by: cx.at + time, was_delayed });
             }
             Some((node, key, ShardChange::Gained { token })) => {
                 cx.count_evaluation();
@@ -137,15 +136,18 @@ impl Check<CheckContext<'_>> for TimeToFinish {
                 });
                 self.owners.insert(key.clone(), (node, token));
 
-                if let Some((former, _, until)) = self
-                    .stopping
-                    .remove(&key)
-                    .filter(|(former, _, until)| cx.at < *until && !is_snapshot_copy(*former, cx))
+                if let Some(FormerOwner { node: former, stops_by, was_delayed, .. }) =
+                    self.stopping.remove(&key)
+                    && cx.at < stops_by
+                    && !cx.is_excused(
+                        cx.snapshot(former)
+                            .or(cx.snapshot(node))
+                            .or(Exemption::DelayedOwner.when(was_delayed)),
+                    )
                 {
-                    let shard = key.2;
-                    let early = until.since(cx.at);
+                    let early = stops_by.since(cx.at);
                     let text =
-                        format!("gains shard {shard} {early:.1?} before {former} has had its time to stop");
+                        format!("gains shard {} {early:.1?} before {former} has had its time to stop", key.2);
                     return Err(cx.violation(node, text));
                 }
             }

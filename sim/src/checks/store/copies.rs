@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{NodeId, Notice, Version};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
@@ -38,17 +39,14 @@ impl Check<CheckContext<'_>> for Copies {
         let Some(node_state) = cx.node(node) else { return Ok(()) };
         let store = node_state.store();
         for owner in node_state.members().map(|member| member.id) {
-            // Skip duplicated ids: two processes may write the same version until they detect each other.
-            if cx.world.processes(owner).len() != 1 {
-                continue;
-            }
             let shown = store.version(owner).zip(store.fingerprint(owner));
-            let shown = shown.filter(|(version, _)| !self.resumed_epochs.contains(&(owner, version.epoch)));
             let Some((version, fingerprint)) = shown else { continue };
 
-            cx.count_evaluation();
+            let exemption = Exemption::DuplicateId
+                .when(cx.world.processes(owner).len() > 1)
+                .or(Exemption::ResumedSnapshot.when(self.resumed_epochs.contains(&(owner, version.epoch))));
             let (known, first) = *self.known.entry((owner, version)).or_insert((fingerprint, node));
-            if known != fingerprint {
+            if cx.finds(known != fingerprint, exemption) {
                 return Err(cx.violation(
                     node,
                     format!("its replica of {owner}'s map at {version} differs from that of {first}"),

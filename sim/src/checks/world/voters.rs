@@ -50,7 +50,7 @@ pub(crate) struct VoterHistory {
     /// The highest token with which each lock was held.
     highest_tokens: BTreeMap<String, u64>,
     /// Whether a member has led under a roster whose successor one of its voters had lost.
-    pub(super) has_outdated_leader: bool,
+    pub(crate) has_outdated_leader: bool,
 }
 
 impl VoterHistory {

@@ -1,4 +1,4 @@
-//! The misses of the timed checks in a graded sweep. `rates` judges them over the sweeps of several generators.
+//! The misses and the suppressed violations of a graded sweep. `rates` adds up those of several sweeps.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -40,15 +40,24 @@ pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
 }
 
 /// What the grades add to the result of one seed.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Grades {
     /// The first violation of each check that has missed, by the check's id.
     pub(super) misses: BTreeMap<String, String>,
+    /// The number of suppressed violations, by exemption and check.
+    suppressed: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
 impl Grades {
     pub(super) fn of(graded: &GradedOutcome) -> Self {
-        Self { misses: graded.misses.iter().map(|miss| (miss.check.to_owned(), miss.to_string())).collect() }
+        let mut grades = Self::default();
+        for miss in &graded.misses {
+            grades.misses.insert(miss.check.to_owned(), miss.to_string());
+        }
+        for ((exemption, check), count) in &graded.suppressed {
+            grades.suppressed.entry((*exemption).to_owned()).or_default().insert((*check).to_owned(), *count);
+        }
+        grades
     }
 
     /// Extracts the grades from a seed's JSON line. Returns `None` if the sweep was not graded.
@@ -63,6 +72,15 @@ pub(super) struct Rates {
     runs: u64,
     /// The number of runs in which each check has missed.
     misses: BTreeMap<String, u64>,
+    suppressed: BTreeMap<String, Suppressed>,
+}
+
+/// What one exemption has suppressed.
+#[derive(Clone, Default, Serialize)]
+struct Suppressed {
+    runs: u64,
+    /// The number of violations of each check. A violation that lasts counts at each evaluation.
+    violations: BTreeMap<String, u64>,
 }
 
 impl Rates {
@@ -70,6 +88,14 @@ impl Rates {
         self.runs += 1;
         for check in grades.misses.keys() {
             *self.misses.entry(check.clone()).or_default() += 1;
+        }
+
+        for (exemption, counts) in &grades.suppressed {
+            let total = self.suppressed.entry(exemption.clone()).or_default();
+            total.runs += 1;
+            for (check, count) in counts {
+                *total.violations.entry(check.clone()).or_default() += count;
+            }
         }
     }
 
@@ -90,6 +116,14 @@ impl Rates {
     }
 
     pub(super) fn describe(&self, out: &mut impl Write) -> io::Result<()> {
+        writeln!(out, "{:<28} {:>7}  suppressed violations", "exemption", "runs")?;
+        for exemption in graded::exemptions() {
+            let Suppressed { runs, violations } = self.suppressed.get(exemption).cloned().unwrap_or_default();
+            let counts: Vec<String> =
+                violations.iter().map(|(check, count)| format!("{check} {count}")).collect();
+            writeln!(out, "{}", format!("  {exemption:<26} {runs:>7}  {}", counts.join(", ")).trim_end())?;
+        }
+
         let count = |check| format!("{check} {}", self.misses.get(check).unwrap_or(&0));
         let counts: Vec<String> = graded::timed_checks().map(count).collect();
         let allowed = graded::misses_allowed(self.runs);
@@ -100,6 +134,7 @@ impl Rates {
 
     pub(super) fn extend_json(&self, totals: &mut Value) {
         totals["misses"] = json!(self.misses);
+        totals["suppressed"] = json!(self.suppressed);
         totals["missed_too_often"] = json!(self.excesses());
     }
 }
@@ -113,7 +148,7 @@ mod tests {
         let mut rates = Rates::default();
         for run in 0..3_000 {
             let misses = missed.get(run).map(|check| ((*check).to_owned(), String::new()));
-            rates.add(&Grades { misses: misses.into_iter().collect() });
+            rates.add(&Grades { misses: misses.into_iter().collect(), ..Grades::default() });
         }
         rates
     }

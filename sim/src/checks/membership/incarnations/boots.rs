@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{Incarnation, NodeId};
 
 use crate::base::Index;
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Memory, Violation};
 
@@ -17,9 +18,8 @@ use crate::kernel::{Memory, Violation};
 pub(super) struct BootHistory {
     /// The processes that were restarted.
     restarted: BTreeSet<Index>,
-    /// The restarted processes that can learn of their earlier boots only from other members. They resumed
-    /// from a snapshot, or started without state after their clock was set back.
-    unaware_of_earlier_boots: BTreeSet<Index>,
+    /// The restarted processes that can learn of their earlier boots only from other members.
+    unaware_of_earlier_boots: BTreeMap<Index, Exemption>,
     /// For each process, the highest counter of each epoch that its current boot has used.
     issued: BTreeMap<Index, BTreeMap<u64, u32>>,
     /// All incarnations that any observer has reported for each id.
@@ -108,7 +108,7 @@ impl BootHistory {
     pub(super) fn restart(&mut self, node: Index, memory: Memory) {
         self.restarted.insert(node);
         if memory == Memory::AmnesiaClockBack {
-            self.unaware_of_earlier_boots.insert(node);
+            self.unaware_of_earlier_boots.insert(node, Exemption::ClockSetBack);
         } else {
             self.unaware_of_earlier_boots.remove(&node);
         }
@@ -118,7 +118,7 @@ impl BootHistory {
     /// in the snapshot.
     pub(super) fn resume(&mut self, node: Index, cx: &CheckContext<'_>) {
         self.restarted.insert(node);
-        self.unaware_of_earlier_boots.insert(node);
+        self.unaware_of_earlier_boots.insert(node, Exemption::ResumedSnapshot);
         let Some(process) = cx.node(node) else { return };
         let id = process.id();
         let saved = process.incarnation();
@@ -152,8 +152,8 @@ impl BootHistory {
                 // A resumed snapshot may publish an identical record again, which no member can detect (rule
                 // A2c).
                 let agrees = cx.node(observer).is_some_and(|other| other.roots()[0] == node.roots()[0]);
-                let repeats = now == *highest && cx.world.has_resumed_snapshot(id) && agrees;
-                if now <= *highest && !repeats {
+                if now <= *highest && !cx.is_excused(cx.snapshot(index).filter(|_| now == *highest && agrees))
+                {
                     let text = format!(
                         "restarted at incarnation {now}, but {observer} knew an earlier boot at {highest}"
                     );
@@ -161,7 +161,7 @@ impl BootHistory {
                 }
             }
 
-            if ended.contains(&now) && !self.unaware_of_earlier_boots.contains(&index) {
+            if ended.contains(&now) && !cx.is_excused(self.unaware_of_earlier_boots.get(&index).copied()) {
                 let text = format!(
                     "restarted at incarnation {now}, but an earlier boot was known at the same \
                      incarnation"

@@ -1,0 +1,241 @@
+//! The exemptions: every condition under which a check accepts a case that breaks its property.
+//!
+//! A check evaluates the case first, and applies an exemption only to a violation, so that a sweep can count
+//! what each exemption has suppressed. The bounds and the shared preconditions, such as a steady cluster, are
+//! part of the properties.
+
+use bruit_core::{Member, NodeId};
+
+use super::context::CheckContext;
+use crate::base::Index;
+use crate::kernel::Violation;
+
+macro_rules! exemptions {
+    (
+        safety { $($(#[$safety_doc:meta])* $safety:ident: $sentence:literal,)* }
+        liveness { $($(#[$liveness_doc:meta])* $liveness:ident,)* }
+    ) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Exemption {
+            $($(#[$safety_doc])* $safety,)*
+            $($(#[$liveness_doc])* $liveness,)*
+        }
+
+        /// The names of the exemptions, each with its quotation if it applies to a safety check.
+        pub(crate) const EXEMPTIONS: &[(&str, Option<&str>)] =
+            &[$((stringify!($safety), Some($sentence)),)* $((stringify!($liveness), None),)*];
+    };
+}
+
+exemptions! {
+    // Each needs an injected fault or an operator's command, and quotes its limit in `docs/guarantees.md`.
+    safety {
+        /// Two processes have had the id of a voter, or a voter has resumed from a snapshot (rule E8).
+        DuplicateVoter: "each voter is a single process",
+        /// A spoofer has voted in place of a voter.
+        ForgedVote: "nobody forges datagrams",
+        /// A member has led under a roster whose successor one of its voters had lost with its disk.
+        OutdatedRoster: "can cause a second leader** during a partition, if the roster has changed",
+        /// A voter has restarted without its promises (rule E5).
+        ForgottenPromises: "Voters that restart have [persisted their votes]",
+        /// The member has resumed from a snapshot, so its copy shares the boot of its original.
+        ResumedSnapshot: "A process that resumes from a memory snapshot shares its boot with the original",
+        /// A leader reports no generation, while a forced roster has not reached all members.
+        OldReleaseLeader: "All voters must run [0.1.3 or later]",
+        /// A leader reports no generation, and a forced roster has started another one.
+        OldReleaseToken: "All voters must run [0.1.3 or later]",
+        /// A member whose release predates generations follows the same roster (rule E17).
+        OldReleaseRoster: "All voters must run [0.1.3 or later]",
+        /// The receiver's release predates queries.
+        OldReleaseQuery: "A release without queries delivers a query as a broadcast",
+        /// A pause or a late tick has delayed the notice of a lost shard.
+        DelayedOwner: "A paused holder is notified late, and has less time to stop",
+        /// Two processes have had the member's id.
+        DuplicateId: "Two processes with one id can reuse message ids and map versions until they meet",
+        /// The receiver's application has vetoed the sender, or was asked to admit it.
+        Veto: "A member neither delivers nor reports the broadcasts of a sender that it has not admitted",
+        /// The sender has lost its disk, and has met no member that remembers its epochs.
+        LostEpoch: "A member that restarts without its disk can repeat an incarnation, or use a lower epoch",
+        /// The member has restarted without its disk, and with a wall clock that was set back.
+        ClockSetBack: "A member that restarts without its disk can repeat an incarnation, or use a lower epoch",
+        /// The message was sent before the receiver's first contact, or just after it (rule C4).
+        JoinTolerance: "It was sent more than 50 ms after the receiver joined",
+        /// The receiver has restored its record of deliveries from a boot that may have delivered the message.
+        EarlierBoot: "[no redelivery after a restart]",
+        /// The receiver has crashed since the send, and may have had the message.
+        RestartedReceiver: "If your application crashes before it has handled a message, bruit does not detect",
+        /// A spoofer may have acknowledged the message in place of the receiver.
+        ForgedAck: "nobody forges datagrams",
+        /// The process has started from an earlier content of its disk.
+        RestoredBackup: "A member that has the value keeps running, or restarts with its disk",
+        /// An attacker has replayed a datagram that names no receiver.
+        UnaddressedReplay: "except for multicast datagrams",
+        /// An operator has requested a recovery of the registers.
+        Recovery: "and no [recovery](registers.md#recovery) runs",
+        /// Disks were wiped or restored, so that no replica can notice the loss of a write (rule I2).
+        HiddenLoss: "Every disk that had the write is restored",
+        /// Faults have destroyed all copies of the registers, and the leader's disk has no record of them.
+        UninformedLeader: "a voter of each roster in use keeps a copy",
+        /// The same, but a copy survives at a member that the leader does not know.
+        SecondTable: "one of them, or a member that they reach, has kept its directory since the first write",
+        /// A replica has restarted from a backup, and trusts it.
+        TrustedRestore: "bruit therefore trusts old register files, which can lose acknowledged writes",
+        /// All members of a former replica set have returned with old disks.
+        FormerReplicaSet: "all voters of an earlier roster return from backups of that time",
+        /// A spoofer has responded in place of a register leader or replica.
+        ForgedRegisterMessage: "nobody forges datagrams",
+        /// The replica has restored a log that may not continue its restored snapshot.
+        RestoredLog: "A file or block that has returned to an earlier valid content",
+        /// A majority of a replica set has had wiped or restored disks at the same time.
+        LostMajority: "Lost registers need a recovery, and do not start empty",
+        /// An operator has forced a roster.
+        ForcedRoster: "They still need a majority of the previous voters, or a [recovery]",
+        /// A member has stored the registers of a cluster that was created separately.
+        OtherGeneration: "replaces no copy until an operator chooses it",
+        /// An operator has removed a voter with the command that does not wait for evidence.
+        UncheckedRemoval: "`Command::ChangeRoster` does not [wait for responses]",
+    }
+
+    // These apply only to progress. A timed check gets no exemption for a rare coincidence, which is a miss.
+    liveness {
+        /// With the tiny limits for tests, a leader resigns and rejects requests under load by design.
+        TinyLimits,
+        /// A lease has issued the 100 tokens of the tiny limits (rule E21).
+        UsedUpTokens,
+        /// The leader's lock table is full of entries that running members want.
+        FullLockTable,
+        /// A lock's token has fallen, so that the register fence of an earlier holder ends the lock (rule I9).
+        FencedLock,
+        /// A lease's token has fallen, so that the leader steps down for an earlier one (rules E5 and E34).
+        FallenLease,
+        /// A submitted fence is above all tokens of the lease, so that the leader steps down (rule E34).
+        FenceAboveLease,
+        /// The leader's registers wait for its disk, and a majority has faster disks (rule I13).
+        SlowDisk,
+        /// A lost disk has left the leader with another register history than a voter (rule I13).
+        OtherHistory,
+        /// A failing member refuses shards (rule H8).
+        ShardBackoff,
+        /// The registers wait for an operator. CR6 checks that a fault has caused this.
+        AwaitsOperator,
+        /// The receiver has delivered a message from a later epoch of the sender (rule C1).
+        LaterEpoch,
+        /// The receiver knows two later epochs of the sender, which close the earlier ones (rule C1).
+        ClosedEpoch,
+        /// An earlier boot of the receiver has delivered from a later epoch.
+        RestoredLaterEpoch,
+        /// A delivery from a later epoch waits only for the disk.
+        LaterEpochAwaitsDisk,
+        /// The receiver has skipped a higher epoch that the sender used before it lost its disk.
+        SkippedEpoch,
+        /// A member is behind a NAT, whose idle mappings expire.
+        Nat,
+        /// A delivery waits for a slow disk.
+        DeliveryAwaitsDisk,
+        /// The network has delayed datagrams beyond the declared round trip.
+        Reordering,
+        /// Some members have no direct link, and poll each other in vain.
+        IndirectLinks,
+        /// The observer learns of a member's return together with a later verdict (rule B1).
+        MissedReturn,
+        /// The observer's record describes a previous process of the member.
+        FormerProcess,
+        /// The observer's record has a previous address of the member.
+        FormerAddress,
+        /// Both members have moved unannounced, and no third member reaches both (rule B18).
+        MovedPair,
+        /// The suspicion had begun before the observer learned of the member.
+        SuspectedOnArrival,
+        /// The member has moved unannounced, and the observer has not reached it since.
+        UnknownAddress,
+        /// A NAT blocks a new observer while a link is broken.
+        NatNewProcess,
+        /// The leaving process does not know the observer, whose verdict concerns its predecessor.
+        UnknownObserver,
+        /// The members that saw the leave have forgotten it (rule B3).
+        PurgedTombstone,
+        /// The joiner was isolated after its join. CM7 checks that it finds the cluster again.
+        IsolatedJoiner,
+        /// The member that does not know the joiner is isolated.
+        IsolatedMember,
+        /// No member knows both processes, so their groups have not met. CM7 checks that the groups merge.
+        UnmetGroups,
+        /// Two groups have only just met.
+        MergingGroups,
+        /// An observer without a quorum does not damp a voter whose link has a fault (rule B14).
+        NeededVoter,
+        /// The victim has moved unannounced, so that the observer cannot tell it from the spoofer.
+        SilentVictim,
+        /// The writer's release has no KV store, so it has seen no other write.
+        WriterWithoutKv,
+        /// A recent delete can win against the write, if its member's clock is ahead.
+        EarlierDelete,
+        /// One-way links form a cycle between the sides, in which gossip circulates. Counts skipped checks.
+        OneWayCycle,
+        /// The oracle's only process waits for seeds that have gone. Counts waived requests.
+        StrandedProcess,
+        /// A duplicate in the oracle's group waits for its id (rule A2a). Counts waived requests.
+        WaitingDuplicate,
+    }
+}
+
+impl Exemption {
+    pub(super) const fn when(self, applies: bool) -> Option<Self> {
+        if applies { Some(self) } else { None }
+    }
+}
+
+impl CheckContext<'_> {
+    /// Returns whether there is an exemption for a violation, and counts the violation as suppressed if so.
+    pub(super) fn is_excused(&self, exemption: Option<Exemption>) -> bool {
+        if let Some(exemption) = exemption.filter(|_| self.is_counted) {
+            self.audit.count_suppressed(self.check, exemption);
+        }
+        exemption.is_some()
+    }
+
+    /// Returns whether a case must be reported. An exempt case does not count as an evaluation.
+    pub(super) fn finds(&self, is_violation: bool, exemption: Option<Exemption>) -> bool {
+        if exemption.is_none() {
+            self.count_evaluation();
+        }
+        is_violation && !self.is_excused(exemption)
+    }
+
+    /// Runs a part of a check. Under an exemption, the part counts nothing, and its violation is suppressed.
+    pub(super) fn unless(
+        &self,
+        exemption: Option<Exemption>,
+        part: impl FnOnce(&Self) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        let result = part(&Self { is_counted: self.is_counted && exemption.is_none(), ..*self });
+        result.or_else(|violation| if self.is_excused(exemption) { Ok(()) } else { Err(violation) })
+    }
+
+    pub(super) fn snapshot(&self, node: Index) -> Option<Exemption> {
+        Exemption::ResumedSnapshot.when(self.world.has_resumed_snapshot(self.world.id(node)))
+    }
+
+    pub(super) fn duplicate(&self, id: NodeId) -> Option<Exemption> {
+        Exemption::DuplicateId.when(self.world.has_duplicate(id))
+    }
+
+    pub(super) fn duplicate_voter(&self) -> Option<Exemption> {
+        Exemption::DuplicateVoter.when(self.world.has_duplicate_voter())
+    }
+
+    pub(super) fn veto(&self, observer: Index, id: NodeId) -> Option<Exemption> {
+        Exemption::Veto.when(self.world.has_hidden(observer, id))
+    }
+
+    pub(super) fn tiny_limits(&self, node: Index) -> Option<Exemption> {
+        Exemption::TinyLimits.when(self.node(node).is_some_and(|node| node.locks().has_tiny_limits()))
+    }
+
+    /// Returns the exemption for a verdict about a record that no longer describes `subject`.
+    pub(super) fn outdated_record(&self, subject: Index, record: &Member<'_>) -> Option<Exemption> {
+        let node = self.node(subject)?;
+        let former_process = Exemption::FormerProcess.when(record.boot != 0 && node.boot() != record.boot);
+        former_process.or(Exemption::FormerAddress.when(node.addr() != record.addr))
+    }
+}
