@@ -25,7 +25,8 @@ pub(super) struct Changes {
     /// purpose, to get higher tokens (rule I9).
     pub(super) outdated_lease_ended: Option<Time>,
     lease_tokens: BTreeMap<Index, u64>,
-    highest_fence: u64,
+    /// The highest token that was submitted as a fence for each lock.
+    pub(super) fences: BTreeMap<u64, u64>,
 }
 
 impl Changes {
@@ -34,7 +35,10 @@ impl Changes {
             Happening::DiskChanged { node, fails: true } => _ = self.failing_disks.insert(node),
             Happening::DiskChanged { node, fails: false } => _ = self.failing_disks.remove(&node),
             Happening::Command { command: Command::Register(request), .. } => {
-                self.highest_fence = self.highest_fence.max(request.fence.map_or(0, |fence| fence.token));
+                if let Some(fence) = request.fence {
+                    let highest = self.fences.entry(fence.lock).or_default();
+                    *highest = fence.token.max(*highest);
+                }
                 return;
             }
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
@@ -42,7 +46,9 @@ impl Changes {
                     Leadership::Leading { token } => self.lease_tokens.insert(node, *token),
                     _ => self.lease_tokens.remove(&node),
                 };
-                if ended.is_none_or(|token| self.highest_fence < token.saturating_add(LOCK_TOKENS)) {
+                if ended.is_none_or(|token| {
+                    self.fences.values().all(|fence| *fence < token.saturating_add(LOCK_TOKENS))
+                }) {
                     return;
                 }
                 self.outdated_lease_ended = Some(at);

@@ -36,7 +36,7 @@ exemptions! {
         ForgedVote: "nobody forges datagrams",
         /// A member has led under a roster whose successor one of its voters had lost with its disk.
         OutdatedRoster: "can cause a second leader** during a partition, if the roster has changed",
-        /// A voter has restarted without its promises (rule E5).
+        /// A voter has restarted without its promises since the earlier token was issued (rule E5).
         ForgottenPromises: "Voters that restart have [persisted their votes]",
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.
         ResumedSnapshot: "A process that resumes from a memory snapshot shares its boot with the original",
@@ -88,7 +88,7 @@ exemptions! {
         RestoredLog: "A file or block that has returned to an earlier valid content",
         /// A majority of a replica set has had wiped or restored disks at the same time.
         LostMajority: "Lost registers need a recovery, and do not start empty",
-        /// An operator has forced a roster.
+        /// A forced roster has dropped a voter or a replica, and no recovery has settled that.
         ForcedRoster: "They still need a majority of the previous voters, or a [recovery]",
         /// A member has stored the registers of a cluster that was created separately.
         OtherGeneration: "replaces no copy until an operator chooses it",
@@ -106,11 +106,12 @@ exemptions! {
         FullLockTable,
         /// A lock's token has fallen, so that the register fence of an earlier holder ends the lock (rule I9).
         FencedLock,
-        /// A lease's token has fallen, so that the leader steps down for an earlier one (rules E5 and E34).
+        /// A lease's token has fallen or repeats, so that the leader steps down for an earlier one (rules E5 and E34).
         FallenLease,
         /// A submitted fence is above all tokens of the lease, so that the leader steps down (rule E34).
         FenceAboveLease,
-        /// The leader's registers wait for its disk, and a majority has faster disks (rule I13).
+        /// The leader's registers wait for a disk that has been busy for half a lease, and a majority has
+        /// faster disks (rule I13).
         SlowDisk,
         /// A lost disk has left the leader with another register history than a voter (rule I13).
         OtherHistory,

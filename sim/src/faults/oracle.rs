@@ -128,7 +128,8 @@ impl Oracle {
             if sim.now() >= next_retry {
                 next_retry = sim.now() + RETRY_INTERVAL;
 
-                // A change of the voters that was under way can make further members necessary.
+                // A change of the voters that was under way can make further members necessary. A duplicate
+                // that stops can leave a gap in its broadcasts.
                 let disks = Disks::read(sim.cluster(), plan, &self.config)?;
                 if group.extend_to_quorum(sim, &disks)? {
                     deadline = sim.now() + self.timeout();

@@ -12,7 +12,7 @@ use bruit_core::{Command, Config, Estimate, Notice, Time};
 
 use super::health::{Health, Majority};
 use super::locks::fenced_lock;
-use crate::base::Index;
+use crate::base::{Index, MILLION};
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::world::{Delays, voters_of};
@@ -27,9 +27,6 @@ pub(crate) struct Availability {
     leadership_periods: Vec<LeadershipPeriod>,
     /// The latest time at which any process is known to have had the lease.
     last_leader_at: Time,
-    /// The token of each process's latest lease, and the highest token of all leases.
-    tokens: BTreeMap<Index, u64>,
-    highest_token: u64,
     /// The TTL of the latest request of each process for each lock.
     ttls: BTreeMap<(Index, String), Duration>,
 }
@@ -38,6 +35,7 @@ pub(crate) struct Availability {
 #[derive(Clone, Copy, Debug)]
 struct LeadershipPeriod {
     leader: Index,
+    token: u64,
     since: Time,
     end: Option<(Time, LeadershipEnd)>,
 }
@@ -64,13 +62,16 @@ fn tolerable_delays(since: Time, cx: &CheckContext<'_>) -> Option<Delays> {
     Some(cx.world.delays.worst_since(since)).filter(|delays| delays.exchange() < cx.config.election.lease / 2)
 }
 
-/// Returns whether a leader's registers are waiting for its disk, while a majority of the voters has faster
-/// disks (rule I13).
+/// Returns whether a leader's registers are waiting for a disk that has been busy for half a lease, while a
+/// majority of the voters has faster disks (rule I13).
 fn may_hand_over_for_slow_disk(leader: Index, cx: &CheckContext<'_>) -> bool {
     let voters = cx.node(leader).map(voters_of).unwrap_or_default();
     let processes = voters.iter().filter_map(|id| cx.world.sole_process(*id));
     let faster = processes.filter(|voter| cx.world.delays.awaits_slower_disk(leader, *voter, cx.at));
-    faster.count() > voters.len() / 2
+
+    // The leader measures the wait on its own clock.
+    let wait = cx.config.election.lease / 2 / MILLION * (MILLION - cx.config.election.drift_ppm);
+    faster.count() > voters.len() / 2 && cx.world.delays.busy_since(leader) + wait <= cx.at
 }
 
 /// Returns whether a lost disk has left a leader with another register history than one of the voters. Such a
@@ -156,8 +157,11 @@ impl Availability {
     }
 
     fn reason_to_step_down(&self, node: Index, cx: &CheckContext<'_>) -> Option<Exemption> {
-        let has_fallen_token = cx.world.voters.may_have_forgotten(cx.config)
-            && self.tokens.get(&node).is_some_and(|token| *token < self.highest_token);
+        let periods = || self.leadership_periods.iter();
+        let is_not_unique_maximum =
+            |own: &LeadershipPeriod| periods().filter(|other| other.token >= own.token).count() > 1;
+        let has_fallen_token = cx.world.voters.forgot_at.is_some()
+            && periods().rfind(|own| own.leader == node).is_some_and(is_not_unique_maximum);
 
         cx.tiny_limits(node)
             .or(Exemption::FallenLease.when(has_fallen_token))
@@ -236,9 +240,12 @@ impl Check<CheckContext<'_>> for Availability {
                     self.on_lease_lost(node, cx)?;
                 }
                 if let Leadership::Leading { token } = *leadership {
-                    self.tokens.insert(node, token);
-                    self.highest_token = self.highest_token.max(token);
-                    self.leadership_periods.push(LeadershipPeriod { leader: node, since: cx.at, end: None });
+                    self.leadership_periods.push(LeadershipPeriod {
+                        leader: node,
+                        token,
+                        since: cx.at,
+                        end: None,
+                    });
                 }
             }
             Happening::Crashed { node } => _ = self.end_leadership(node, LeadershipEnd::Crash, cx.at),
@@ -285,6 +292,24 @@ mod tests {
         let vacant = Notice::Leadership(Leadership::Vacant);
         cluster(SECOND).notices(0, &LEADING).pauses(1).notices(0, &vacant).assert_violation("lease lost");
         cluster(SECOND).notices(0, &LEADING).pauses(0).resumes(0).notices(0, &vacant).assert_passes();
+    }
+
+    #[test]
+    fn leader_with_a_repeated_token_may_step_down_only_after_voters_forgot() {
+        let steps_down = |has_restart| {
+            let mut history = cluster(Duration::ZERO);
+            history.notices(1, &LEADING).crashes(1);
+            if has_restart {
+                history.observes(&Happening::Restarted { node: Index(0), memory: crate::Memory::Amnesia });
+            }
+            history
+                .after(SECOND * 60)
+                .notices(0, &LEADING)
+                .notices(0, &Notice::Leadership(Leadership::Vacant));
+            history
+        };
+        steps_down(false).assert_violation("lease lost");
+        steps_down(true).assert_passes();
     }
 
     #[test]

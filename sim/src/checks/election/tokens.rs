@@ -4,14 +4,18 @@ use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
 use bruit_core::quorum::RosterChange;
-use bruit_core::{Command, Life, Notice};
+use bruit_core::{Command, Life, Notice, Time};
 
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The latest fencing token of each resource.
-pub(in crate::checks) type TokenHistory<K> = BTreeMap<K, u64>;
+/// A token that appears this many grants after a voter's restart comes from a lease that a majority has renewed
+/// since, and therefore remembers: one grant for the lease, and three for a lock's TTL.
+const RENEWAL_GRANTS: u32 = 4;
+
+/// The latest fencing token of each resource, and when it appeared.
+pub(in crate::checks) type TokenHistory<K> = BTreeMap<K, (u64, Time)>;
 
 /// Records a resource's new token, and fails with a reason unless it exceeds the previous one.
 pub(in crate::checks) fn record_token<K: Ord>(
@@ -21,12 +25,15 @@ pub(in crate::checks) fn record_token<K: Ord>(
     exemption: Option<Exemption>,
     cx: &CheckContext<'_>,
 ) -> Result<(), String> {
-    let earlier = history.get(&resource).copied().unwrap_or_default();
+    let (earlier, issued_at) = history.get(&resource).copied().unwrap_or_default();
     if exemption.is_none() {
-        history.insert(resource, token);
+        history.insert(resource, (token, cx.at));
     }
 
-    let forgotten = Exemption::ForgottenPromises.when(cx.world.voters.may_have_forgotten(cx.config));
+    let may_be_forgotten =
+        |forgot_at: Time| issued_at <= forgot_at + cx.config.election.grant() * RENEWAL_GRANTS;
+    let forgotten =
+        Exemption::ForgottenPromises.when(cx.world.voters.forgot_at.is_some_and(may_be_forgotten));
     if cx.finds(token <= earlier, forgotten.or(exemption)) {
         return Err(format!(
             "fencing token did not increase: it is {token}, but an earlier one was {earlier}"
@@ -84,10 +91,13 @@ mod tests {
     }
 
     #[test]
-    fn token_may_decrease_after_a_voter_loses_its_disk() {
+    fn only_a_token_from_before_the_loss_of_a_disk_may_be_forgotten() {
         let mut history = Fixture::configured(2, "CE2", lease_config());
         history.sets_node(1, leader(2, core::time::Duration::ZERO).0);
         history.notices(0, &leads(7)).crashes(1).restarts(1, node(2, 2, config()));
         history.notices(1, &leads(6)).assert_passes();
+
+        history.after(lease_config().election.grant() * 5).notices(0, &leads(9));
+        history.notices(1, &leads(8)).assert_violation("an earlier one was 9");
     }
 }

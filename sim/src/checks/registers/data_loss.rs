@@ -46,8 +46,12 @@ pub(crate) struct DataLoss {
     /// The processes that have completed a write of their log, and have not handled it yet.
     stored: BTreeSet<Index>,
     is_submitting_recovery: bool,
-    is_forcing_roster: bool,
-    has_forced_roster: bool,
+    /// The voters and replicas that the current command would drop, if it forces a roster.
+    dropping: Vec<NodeId>,
+    /// The voters and replicas that a forced roster has dropped.
+    dropped: BTreeSet<NodeId>,
+    /// Whether a recovery has completed since then, in a cluster with one roster.
+    has_recovered: bool,
     /// Whether a majority of some replica set has been damaged at the same time.
     has_damaged_majority: bool,
     /// Whether a second table may serve beside the first, until an operator has chosen one of them.
@@ -84,14 +88,11 @@ impl DataLoss {
             }
             Happening::Command { command, .. } => {
                 self.is_submitting_recovery = matches!(command, Command::RecoverRegisters(_));
-                self.is_forcing_roster = matches!(
-                    command,
-                    Command::ChangeRoster(RosterChange::Force(_))
-                        | Command::ChangeRosterChecked(RosterChange::Force(_))
-                );
+                self.dropping = self.dropped_by(command, nodes);
             }
-            Happening::Answered { answer: Ok(_), .. } if self.is_forcing_roster => {
-                self.has_forced_roster = true
+            Happening::Answered { answer: Ok(_), .. } if !self.dropping.is_empty() => {
+                self.dropped.extend(self.dropping.drain(..));
+                self.has_recovered = false;
             }
             Happening::Answered { node, answer: Ok(Answer::Requested(id)) }
                 if self.is_submitting_recovery =>
@@ -109,7 +110,9 @@ impl DataLoss {
                 let request = (nodes.node(node)?.boot(), *id);
                 self.open_recoveries.retain(|recovery| *recovery != request);
                 if *result == Ok(RegisterResponse::Recovered) {
-                    self.may_have_two_tables &= !all_share_roster(nodes.node(node)?, nodes);
+                    let has_reached_all = all_share_roster(nodes.node(node)?, nodes);
+                    self.may_have_two_tables &= !has_reached_all;
+                    self.has_recovered |= has_reached_all;
                     return Some(Exemption::Recovery);
                 }
             }
@@ -127,13 +130,29 @@ impl DataLoss {
     }
 
     /// Returns the fault that can leave this leader unable to continue without a recovery.
-    pub(super) fn reason_for_recovery(&self, leader: &Node) -> Option<Exemption> {
+    pub(super) fn reason_for_recovery(&self, leader: &Node, nodes: &dyn Nodes) -> Option<Exemption> {
         let has_other_generation =
             self.origins.iter().any(|origin| *origin != leader.quorum().life().origin());
+
+        // After a recovery, only a dropped member can bring another history, and a client can lag behind.
+        let is_still_affected = !self.has_recovered
+            || leader.election().token(leader.now()).is_none()
+            || all_nodes(nodes).any(|node| self.dropped.contains(&node.id()));
+
         Exemption::LostMajority
             .when(self.has_damaged_majority)
             .or(Exemption::OtherGeneration.when(has_other_generation))
-            .or(Exemption::ForcedRoster.when(self.has_forced_roster))
+            .or(Exemption::ForcedRoster.when(!self.dropped.is_empty() && is_still_affected))
+    }
+
+    fn dropped_by(&self, command: &Command, nodes: &dyn Nodes) -> Vec<NodeId> {
+        let (Command::ChangeRoster(RosterChange::Force(roster))
+        | Command::ChangeRosterChecked(RosterChange::Force(roster))) = command
+        else {
+            return Vec::new();
+        };
+        let known = all_nodes(nodes).flat_map(voters_of).chain(self.replica_sets.iter().flatten().copied());
+        known.filter(|id| roster.nodes.get(id).is_none_or(|seat| !seat.voter)).collect()
     }
 
     fn update_witness(&mut self, index: Index, nodes: &dyn Nodes) {

@@ -32,9 +32,9 @@ impl JustifiedOutages {
     fn check(&self, index: Index, state: &RegisterState, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(node) = cx.node(index) else { return Ok(()) };
         let is_justified = match state {
-            RegisterState::NeedsRecovery(_) => {
-                cx.is_excused(self.fork.or(cx.duplicate_voter()).or(self.data_loss.reason_for_recovery(node)))
-            }
+            RegisterState::NeedsRecovery(_) => cx.is_excused(
+                self.fork.or(cx.duplicate_voter()).or(self.data_loss.reason_for_recovery(node, cx.nodes)),
+            ),
             RegisterState::OldRelease(ids) => ids.iter().all(|id| self.old_members.contains(id)),
             RegisterState::TooManyVoters => self.voters_max > REPLICAS_MAX,
             _ => return Ok(()),
@@ -81,9 +81,12 @@ impl Check<CheckContext<'_>> for JustifiedOutages {
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
+
     use bruit_core::quorum::{Roster, RosterChange};
 
     use super::*;
+    use crate::checks::election::fixture::leader;
     use crate::checks::fixture::Fixture;
 
     #[test]
@@ -101,9 +104,12 @@ mod tests {
     }
 
     #[test]
-    fn forced_roster_may_require_a_recovery() {
+    fn forced_roster_may_require_a_recovery_only_if_it_drops_a_voter() {
         let force = Command::ChangeRoster(RosterChange::Force(Roster::default()));
         let lost = Notice::RegisterState(RegisterState::NeedsRecovery(Vec::new()));
-        Fixture::new(2, "CR6").accepts(0, &force).notices(0, &lost).assert_passes();
+        Fixture::new(2, "CR6").accepts(0, &force).notices(0, &lost).assert_violation("no fault explains");
+
+        let (voter, _) = leader(2, Duration::ZERO);
+        Fixture::new(2, "CR6").sets_node(1, voter).accepts(0, &force).notices(0, &lost).assert_passes();
     }
 }

@@ -30,6 +30,8 @@ pub(crate) struct DelayHistory {
     register_writes: BTreeMap<Index, Duration>,
     /// The incomplete writes of all slots, each with its start.
     writes: BTreeMap<(Index, Slot), Time>,
+    /// For each disk, the start of its latest series of writes without a gap, and its latest completion.
+    busy: BTreeMap<Index, (Time, Time)>,
     current: Delays,
     /// The earlier delays, each with the completion time of the last datagram or write that it affected.
     past: Vec<(Delays, Time)>,
@@ -56,8 +58,17 @@ impl DelayHistory {
 
     fn track_writes(&mut self, at: Time, event: &Happening<'_>) {
         match *event {
-            Happening::Storing { node, slot, .. } => _ = self.writes.entry((node, slot)).or_insert(at),
-            Happening::Durable { node, slot, .. } => _ = self.writes.remove(&(node, slot)),
+            Happening::Storing { node, slot, .. } => {
+                let (since, completed_at) = self.busy.entry(node).or_default();
+                if *completed_at != at && self.writes.keys().all(|(writer, _)| *writer != node) {
+                    *since = at;
+                }
+                self.writes.entry((node, slot)).or_insert(at);
+            }
+            Happening::Durable { node, slot, .. } => {
+                self.busy.entry(node).or_default().1 = at;
+                self.writes.remove(&(node, slot));
+            }
             Happening::Crashed { node } => self.writes.retain(|(writer, _), _| *writer != node),
             _ => {}
         }
@@ -72,6 +83,10 @@ impl DelayHistory {
             | Happening::Crashed { node } => _ = self.register_writes.remove(&node),
             _ => {}
         }
+    }
+
+    pub(crate) fn busy_since(&self, node: Index) -> Time {
+        self.busy.get(&node).map_or(Time::ZERO, |(since, _)| *since)
     }
 
     fn disk_delay(&self, node: Index) -> Duration {

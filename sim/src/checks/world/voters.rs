@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::election::Leadership;
-use bruit_core::locks::LockState;
 use bruit_core::quorum::RosterVersion;
-use bruit_core::{Config, Life, Node, NodeId, Notice, Slot};
+use bruit_core::{Life, Node, NodeId, Notice, Slot, Time};
 
 use crate::checks::nodes::Nodes;
 use crate::kernel::{Happening, Memory};
@@ -38,7 +37,8 @@ impl KnownRoster {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VoterHistory {
     pub(super) ids: BTreeSet<NodeId>,
-    has_restarted: bool,
+    /// When a voter last restarted without its promises, after which fencing tokens may fall (rule E5).
+    pub(crate) forgot_at: Option<Time>,
     has_lost_disk: bool,
     latest_rosters: BTreeMap<NodeId, KnownRoster>,
     /// The rosters that voters have lost with their disks.
@@ -47,8 +47,6 @@ pub(crate) struct VoterHistory {
     stored_generations: BTreeMap<NodeId, Life>,
     /// Whether a process has run without `election.confirm_roster`, or with a disk from a backup.
     may_skip_confirmation: bool,
-    /// The highest token with which each lock was held.
-    highest_tokens: BTreeMap<String, u64>,
     /// Whether a member has led under a roster whose successor one of its voters had lost.
     pub(crate) has_outdated_leader: bool,
 }
@@ -64,15 +62,14 @@ impl VoterHistory {
                 let voter = nodes.node(node).filter(|node| node.quorum().votes(node.id()));
                 self.ids.extend(voter.map(Node::id));
             }
-            Happening::Restarted { node, memory }
-                if nodes.node(node).is_some_and(|node| self.ids.contains(&node.id())) =>
-            {
-                self.has_restarted = true;
+            Happening::Restarted { node, memory } => {
+                let Some(voter) = nodes.node(node).filter(|node| self.ids.contains(&node.id())) else {
+                    return;
+                };
                 self.has_lost_disk |= memory != Memory::Disk;
-            }
-            Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { token } }, .. } => {
-                let highest = self.highest_tokens.entry(name.to_string()).or_default();
-                *highest = (*highest).max(*token);
+                if memory != Memory::Disk || !voter.config().election.durable {
+                    self.forgot_at = Some(nodes.now());
+                }
             }
             _ => {}
         }
@@ -126,17 +123,5 @@ impl VoterHistory {
     /// Returns whether a voter has restarted without its latest disk.
     pub(crate) const fn has_lost_disk(&self) -> bool {
         self.has_lost_disk
-    }
-
-    /// Returns whether a voter may have forgotten its promises, so that fencing tokens may fall (rule E5).
-    pub(crate) const fn may_have_forgotten(&self, config: &Config) -> bool {
-        self.has_lost_disk || self.has_restarted && !config.election.durable
-    }
-
-    /// Returns whether a lock's token has fallen because voters forgot their promises. A register fence of an
-    /// earlier holder then rightly ends the lock (rule I9).
-    pub(crate) fn has_fallen(&self, lock: &str, token: u64, config: &Config) -> bool {
-        self.may_have_forgotten(config)
-            && self.highest_tokens.get(lock).is_some_and(|highest| *highest > token)
     }
 }

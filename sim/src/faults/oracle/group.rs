@@ -34,11 +34,11 @@ impl<'a> Group<'a> {
     }
 
     /// Heals as few further members as a quorum needs, or all members if there is no intact quorum. Returns
-    /// whether the group has grown.
+    /// whether the group has changed.
     pub(super) fn extend_to_quorum(&mut self, sim: &mut Sim<Node>, disks: &Disks) -> Result<bool, Violation> {
         let cluster = sim.cluster();
         let mut added = disks.indices();
-        self.members.retain(|member| added.contains(member));
+        let has_shrunk = self.members.extract_if(.., |member| !added.contains(member)).count() > 0;
         added.retain(|index| !self.members.contains(index));
 
         // Members with faults are dropped first, so that their faults stay.
@@ -54,7 +54,7 @@ impl<'a> Group<'a> {
         self.members.extend(&added);
         self.has_all_members = self.members.len() == disks.0.len();
         if added.is_empty() {
-            return Ok(false);
+            return Ok(has_shrunk);
         }
 
         sim.heal_links_between(&self.members, &Link::with_delay(DELAY))?;
