@@ -7,6 +7,7 @@ use bruit_core::store::{Change, Cursor};
 use bruit_core::{Answer, Command, NodeId, Notice, Version, Write};
 
 use crate::base::{Index, hash_bytes};
+use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -55,11 +56,7 @@ impl MapValidity {
         reader.cursor = store.cursor();
 
         for Change { owner, key, value } in changes {
-            // Skip duplicated ids: two processes may write the same version until they detect each other.
-            if cx.world.processes(owner).len() > 1 {
-                continue;
-            }
-
+            let exemption = Exemption::DuplicateId.when(cx.world.processes(owner).len() > 1);
             let Some(map_version) = store.version(owner) else {
                 reader.seen.remove(&owner);
                 continue;
@@ -70,8 +67,9 @@ impl MapValidity {
                 continue;
             };
 
-            cx.count_evaluation();
-            if !self.written.contains(&(owner, key.clone().into_owned(), hash_bytes(&value.bytes))) {
+            let is_written =
+                self.written.contains(&(owner, key.clone().into_owned(), hash_bytes(&value.bytes)));
+            if cx.finds(!is_written, exemption) {
                 return Err(cx.violation(node, format!("{owner} never wrote the value of {key}")));
             }
 
@@ -82,7 +80,7 @@ impl MapValidity {
             if is_withheld {
                 continue;
             }
-            if value.version < *seen {
+            if value.version < *seen && !cx.is_excused(exemption) {
                 let text = format!("{key} of {owner} went back to version {}, after {seen}", value.version);
                 return Err(cx.violation(node, text));
             }
