@@ -8,6 +8,7 @@ mod checkpoints;
 mod cluster;
 mod costs;
 mod determinism;
+mod directed;
 mod doc_links;
 mod documents;
 mod election;

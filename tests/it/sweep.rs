@@ -2,15 +2,20 @@
 //! SEED --plans basic` reproduces the run.
 
 use core::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::thread;
 
 use bruit_sim::faults::trial::{self, Verdict};
-use bruit_sim::faults::{Kind, Plan, Plans};
+use bruit_sim::faults::{Kind, Plan, Plans, graded};
 use bruit_sim::scenario::{self, Scenario};
 
 /// The seeds of the basic fault plans that are tested here. `bruit-sim sweep` covers other plans and seeds.
 const SEEDS: core::ops::Range<u64> = 0..150;
+
+/// The seeds with which each stored plan runs in addition to its own.
+const OTHER_SEEDS: core::ops::Range<u64> = 0..10;
 
 /// Seeds of the basic fault plan generator that once failed, each with the cause of the failure.
 ///
@@ -129,13 +134,48 @@ fn long_regression_plans_pass() {
     let mut plans = regression_plans();
     plans.retain(|(_, plan)| !is_short(plan));
 
-    // This test takes as long as all other scenarios together, so it uses every core.
+    on_all_cores(&plans, |(path, plan)| assert_plan_passes(path, plan));
+}
+
+/// A plan that has found one fault often finds another with a different seed.
+#[test]
+#[ignore = "deep"]
+fn regression_plans_pass_the_grades_with_other_seeds() {
+    let plans = regression_plans();
+    let runs: Vec<_> = plans.iter().flat_map(|stored| OTHER_SEEDS.map(move |seed| (stored, seed))).collect();
+    let failures = Mutex::new(Vec::new());
+    let misses = Mutex::new(BTreeMap::<&str, Vec<String>>::new());
+
+    on_all_cores(&runs, |((path, plan), seed)| {
+        let graded = graded::run_sampled(&Plan { seed: *seed, ..plan.clone() });
+        let describe = |violation| format!("{}, seed {seed}: {violation}", path.display());
+
+        if let Verdict::Violated(violation) = &graded.outcome.verdict {
+            failures.lock().expect("no thread panics").push(describe(violation));
+        }
+        for miss in &graded.misses {
+            misses.lock().expect("no thread panics").entry(miss.check).or_default().push(describe(miss));
+        }
+    });
+
+    let mut failures = failures.into_inner().expect("no thread panics");
+    for missed in misses.into_inner().expect("no thread panics").into_values() {
+        println!("{}", missed.join("\n"));
+        if missed.len() as u64 > graded::misses_allowed(runs.len() as u64) {
+            failures.extend(missed);
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Uses every core, because the stored plans take as long as all other scenarios together.
+fn on_all_cores<T: Sync>(items: &[T], run: impl Fn(&T) + Sync) {
     let next = AtomicUsize::new(0);
     thread::scope(|scope| {
         for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
-                while let Some((path, plan)) = plans.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    assert_plan_passes(path, plan);
+                while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    run(item);
                 }
             });
         }
