@@ -227,6 +227,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-successor-ignores-the-summary",
         checks: &["CE9"],
         patches: &[(TABLE, "Counters::inherit(inherited, ", "Counters::inherit(None, ")],
-        by: By::MixedSweep,
+        by: By::Scenario("directed::unused_lock_is_granted_promptly_after_a_handover"),
     },
 ];

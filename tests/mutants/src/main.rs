@@ -32,7 +32,7 @@ struct Mutant {
 }
 
 enum By {
-    /// A seed of the sweep, or its rate over all seeds.
+    /// A seed of a graded sweep, or a rate over all its seeds.
     Sweep,
     /// The same with wide plans: only these write to the store.
     WideSweep,

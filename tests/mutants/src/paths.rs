@@ -21,7 +21,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a-silent-member-is-not-probed-at-its-path",
-        checks: &["CM6", "CM7", "CM16", "CB12"],
+        checks: &["CM6", "CM7", "CB12"],
         patches: &[
             (
                 PROBE,
@@ -34,7 +34,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "an-intermediary-is-never-remembered",
-        checks: &["CM6", "CM16"],
+        checks: &["CM6"],
         patches: &[
             (
                 PATHS,

@@ -1,6 +1,6 @@
 //! A copy of the workspace, in which the mutants are built and run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,12 @@ use super::{By, Mutant};
 
 /// The seeds of a sweep.
 const SEEDS: Range<u64> = 0..200;
+
+/// A timed check that misses in this many of `SEEDS` fails a graded sweep.
+const MISSES_TO_FAIL: usize = 3;
+
+/// The seeds with which a stored plan runs after its own, because a change of the core can shift its timing.
+const PLAN_SEEDS: Range<u64> = 0..10;
 
 /// A sweep runs this many seeds at a time, and stops when one of them catches the mutant.
 const SLICE: usize = 4;
@@ -32,8 +38,13 @@ const CORE_TESTS: &[&str] = &["--profile", "long", "-p", "bruit-core", "--lib"];
 /// Stands for the seed of a failure that only the sweep as a whole shows.
 const RATE: u64 = u64::MAX;
 
-/// The first check that failed for each seed that failed.
-type Failures = BTreeMap<u64, String>;
+/// A violation or a miss in one seed of a graded sweep.
+#[derive(Clone, PartialEq, Eq)]
+struct Failure {
+    seed: u64,
+    check: String,
+    is_miss: bool,
+}
 
 /// The check that notices a mutant, and the seed or the test with which it does.
 pub(super) type Catch = Option<(String, String)>;
@@ -112,34 +123,57 @@ impl Workshop {
         self.build_simulator()?;
         let stored = self.stored_plan(mutant);
         if stored.exists()
-            && let Some(check) = self.catch_with_plan(&stored, mutant)?
+            && let Some(catch) = self.catch_with_plan(&stored, mutant)?
         {
-            return Ok(Some((check, "stored plan".to_owned())));
+            return Ok(Some(catch));
         }
 
         let slices = SEEDS.step_by(SLICE).map(|first| first..SEEDS.end.min(first + SLICE as u64));
         let known = known_seed(mutant).map(|seed| seed..seed + 1);
+        let mut misses: BTreeMap<String, BTreeSet<u64>> = BTreeMap::new();
+
         // CM7 also bounds a rate, which only the whole sweep shows.
         for seeds in known.into_iter().chain(slices).chain(mutant.checks.contains(&"CM7").then_some(SEEDS)) {
-            let failures =
-                self.sweep(self.activate(&mut Command::new(self.simulator()), mutant), plans, &seeds)?;
-            for (seed, check) in failures.into_iter().filter(|(_, check)| is_expected(check, mutant)) {
-                let (seeds, name) = match seed {
-                    RATE => (SEEDS, "all seeds together".to_owned()),
-                    _ => (seed..seed + 1, seed.to_string()),
-                };
-                if !self
-                    .sweep(&mut Command::new(self.healthy_simulator()), plans, &seeds)?
-                    .contains_key(&seed)
-                {
-                    if self.stores_plans && seed != RATE {
-                        self.store_plan(plans, seed, mutant)?;
+            for Failure { seed, check, is_miss } in self.failures_of(mutant, &["--plans", plans], &seeds)? {
+                if is_miss {
+                    let missed = misses.entry(check.clone()).or_default();
+                    missed.insert(seed);
+                    if missed.len() < MISSES_TO_FAIL {
+                        continue;
                     }
-                    return Ok(Some((check, name)));
                 }
+
+                if seed == RATE {
+                    return Ok(Some((check, "all seeds together".to_owned())));
+                }
+                if self.stores_plans {
+                    self.store_plan(plans, seed, mutant)?;
+                }
+                return Ok(Some((check, seed.to_string())));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the failures of expected checks that a sweep has only with the mutant.
+    fn failures_of(
+        &self,
+        mutant: &Mutant,
+        plans: &[&str],
+        seeds: &Range<u64>,
+    ) -> Result<Vec<Failure>, String> {
+        let mut failures =
+            self.sweep(self.activate(&mut Command::new(self.simulator()), mutant), plans, seeds)?;
+        failures.retain(|failure| is_expected(&failure.check, mutant));
+        if failures.is_empty() {
+            return Ok(failures);
+        }
+
+        let healthy = self.sweep(&mut Command::new(self.healthy_simulator()), plans, seeds)?;
+        failures.retain(|failure| {
+            !healthy.iter().any(|other| other == failure || other.seed == failure.seed && !other.is_miss)
+        });
+        Ok(failures)
     }
 
     /// Returns the file with the plan that has caught this mutant before. Unlike a seed, a plan does not depend
@@ -148,18 +182,17 @@ impl Workshop {
         self.source.join("tests/mutants/plans").join(mutant.name).with_extension("json")
     }
 
-    /// Returns the expected check that fails in a plan, provided that the plan passes without the mutant.
-    fn catch_with_plan(&self, plan: &Path, mutant: &Mutant) -> Result<Option<String>, String> {
-        let failed_check = |simulator: &mut Command| -> Result<Option<String>, String> {
-            let (_, text) = output(simulator.args(["replay", "--from"]).arg(plan))?;
-            let violation = text.lines().find_map(|line| line.strip_prefix("VIOLATION "));
-            Ok(violation.and_then(|rest| rest.split_whitespace().next()).map(str::to_owned))
-        };
+    /// Looks for a seed of a plan in which an expected check fails or misses only with the mutant.
+    fn catch_with_plan(&self, plan: &Path, mutant: &Mutant) -> Result<Catch, String> {
+        let own_seed = plan_seed(plan)?;
+        let source = ["--from", &plan.to_string_lossy()];
 
-        let check = failed_check(self.activate(&mut Command::new(self.simulator()), mutant))?;
-        let is_caught = check.as_ref().is_some_and(|check| is_expected(check, mutant))
-            && failed_check(&mut Command::new(self.healthy_simulator()))?.is_none();
-        Ok(check.filter(|_| is_caught))
+        for seed in [own_seed].into_iter().chain(PLAN_SEEDS) {
+            if let Some(failure) = self.failures_of(mutant, &source, &(seed..seed + 1))?.pop() {
+                return Ok(Some((failure.check, format!("stored plan, seed {seed}"))));
+            }
+        }
+        Ok(None)
     }
 
     /// Stores the shrunk plan of a seed, or the whole plan if the shrunk one does not catch the mutant.
@@ -180,10 +213,15 @@ impl Workshop {
         fs::write(&path, plan).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    fn sweep(&self, simulator: &mut Command, plans: &str, seeds: &Range<u64>) -> Result<Failures, String> {
+    fn sweep(
+        &self,
+        simulator: &mut Command,
+        plans: &[&str],
+        seeds: &Range<u64>,
+    ) -> Result<Vec<Failure>, String> {
         let seeds = format!("{}..{}", seeds.start, seeds.end);
-        let fixed = ["sweep", "--plans", plans, "--failures", "0", "-j", &self.jobs, "--seeds", &seeds];
-        let (_, text) = output(simulator.args(fixed).current_dir(&self.copy))?;
+        let fixed = ["sweep", "--graded", "--failures", "0", "-j", &self.jobs, "--seeds", &seeds];
+        let (_, text) = output(simulator.args(fixed).args(plans).current_dir(&self.copy))?;
         Ok(text.lines().filter_map(failure).collect())
     }
 
@@ -243,20 +281,30 @@ fn known_seed(mutant: &Mutant) -> Option<u64> {
     lines.find_map(|line| line.strip_prefix(mutant.name)?.strip_prefix(' ')?.parse().ok())
 }
 
+fn plan_seed(plan: &Path) -> Result<u64, String> {
+    let text = fs::read_to_string(plan).map_err(|error| format!("{}: {error}", plan.display()))?;
+    let seed =
+        text.lines().find_map(|line| line.trim().strip_prefix("\"seed\": ")?.strip_suffix(',')?.parse().ok());
+    seed.ok_or_else(|| format!("{} has no seed", plan.display()))
+}
+
 fn is_expected(check: &str, mutant: &Mutant) -> bool {
     // An assertion of the core counts as a check.
     check == "panic" || mutant.checks.contains(&check)
 }
 
-/// Reads a line of the sweep that tells of a failure.
-fn failure(line: &str) -> Option<(u64, String)> {
+/// Parses a line of the sweep that reports a failure.
+fn failure(line: &str) -> Option<Failure> {
     // A rate of the whole sweep has no seed.
     if line.starts_with("CM7: ") {
-        return Some((RATE, "CM7".to_owned()));
+        return Some(Failure { seed: RATE, check: "CM7".to_owned(), is_miss: false });
     }
+
     let (seed, rest) =
         line.strip_prefix("seed ")?.split_once(": ").filter(|(_, rest)| !rest.starts_with("inconclusive"))?;
-    Some((seed.parse().ok()?, rest.split_whitespace().next()?.to_owned()))
+    let miss = rest.strip_prefix("miss of ");
+    let check = miss.unwrap_or(rest).split_whitespace().next()?.to_owned();
+    Some(Failure { seed: seed.parse().ok()?, check, is_miss: miss.is_some() })
 }
 
 /// The files of a mutant with its bug.
