@@ -57,13 +57,14 @@ exemptions! {
         /// The sender has lost its disk, and has met no member that remembers its epochs.
         LostEpoch: "A member that restarts without its disk can repeat an incarnation, or use a lower epoch",
         /// The member has restarted without its disk, and with a wall clock that was set back.
-        ClockSetBack: "A member that restarts without its disk can repeat an incarnation, or use a lower epoch",
+        ClockSetBack: "A member that restarts without its disk can repeat an incarnation",
         /// The message was sent before the receiver's first contact, or just after it (rule C4).
         JoinTolerance: "It was sent more than 50 ms after the receiver joined",
-        /// The receiver has restored its record of deliveries from a boot that may have delivered the message.
+        /// The receiver has restored its record of deliveries from a boot that may have delivered the
+        /// message.
         EarlierBoot: "[no redelivery after a restart]",
         /// The receiver has crashed since the send, and may have had the message.
-        RestartedReceiver: "If your application crashes before it has handled a message, bruit does not detect",
+        RestartedReceiver: "If your application crashes before it has handled a message",
         /// A spoofer may have acknowledged the message in place of the receiver.
         ForgedAck: "nobody forges datagrams",
         /// The process has started from an earlier content of its disk.
@@ -104,9 +105,11 @@ exemptions! {
         UsedUpTokens,
         /// The leader's lock table is full of entries that running members want.
         FullLockTable,
-        /// A lock's token has fallen, so that the register fence of an earlier holder ends the lock (rule I9).
+        /// A lock's token has fallen, so that the register fence of an earlier holder ends the lock (rule
+        /// I9).
         FencedLock,
-        /// A lease's token has fallen or repeats, so that the leader steps down for an earlier one (rules E5 and E34).
+        /// A lease's token has fallen or repeats, so that the leader steps down for an earlier one (rules E5
+        /// and E34).
         FallenLease,
         /// A submitted fence is above all tokens of the lease, so that the leader steps down (rule E34).
         FenceAboveLease,

@@ -1,5 +1,5 @@
-//! The grades of the checks in a [graded run](crate::faults::graded). A check that is not listed here fails the
-//! run.
+//! The grades of the checks in a [graded run](crate::faults::graded). A check that is not listed here fails
+//! the run.
 
 /// The checks with a deadline that correct code misses now and then.
 pub(crate) const TIMED: [&str; 8] = ["CM2", "CM6", "CM12", "CB6", "CK8", "CE8", "CE10", "CR3"];

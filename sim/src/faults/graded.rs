@@ -1,7 +1,8 @@
 //! Runs a fault plan under the grades, so that a failed run means a fault.
 //!
-//! Safety checks and the liveness oracle fail the run. Timed checks have deadlines that correct code misses in
-//! a few random plans, so they only record a miss, and [`misses_allowed`] limits their rate over many runs.
+//! Safety checks and the liveness oracle fail the run. Timed checks have deadlines that correct code misses
+//! in a few random plans, so they only record a miss, and [`misses_allowed`] limits their rate over many
+//! runs.
 //! The checks that need a calm cluster do not run. The trace is the same as that of [`trial::run`].
 
 use std::collections::BTreeMap;

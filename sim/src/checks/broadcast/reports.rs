@@ -33,8 +33,8 @@ struct OpenReport {
 }
 
 impl Reports {
-    /// A cached message counts as received, because its delivery may be waiting for earlier messages or for the
-    /// disk.
+    /// A cached message counts as received, because its delivery may be waiting for earlier messages or for
+    /// the disk.
     fn has_received(&self, id: MessageId, member: NodeId, cx: &CheckContext<'_>) -> bool {
         self.delivered_by.get(&id).is_some_and(|delivered_by| delivered_by.contains(&member))
             || cx.world.processes(member).iter().any(|index| cx.nodes.caches(*index, id))

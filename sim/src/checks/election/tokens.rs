@@ -10,8 +10,8 @@ use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// A token that appears this many grants after a voter's restart comes from a lease that a majority has renewed
-/// since, and therefore remembers: one grant for the lease, and three for a lock's TTL.
+/// A token that appears this many grants after a voter's restart comes from a lease that a majority has
+/// renewed since, and therefore remembers: one grant for the lease, and three for a lock's TTL.
 const RENEWAL_GRANTS: u32 = 4;
 
 /// The latest fencing token of each resource, and when it appeared.

@@ -50,7 +50,8 @@ impl NoHijack {
         }
     }
 
-    /// Checks a datagram to a spoofer's address, if its sender has heard from the victim since their last fault.
+    /// Checks a datagram to a spoofer's address, if its sender has heard from the victim since their last
+    /// fault.
     fn check(
         &self,
         observer: Index,

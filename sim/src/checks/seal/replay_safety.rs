@@ -49,7 +49,8 @@ impl Check<CheckContext<'_>> for ReplaySafety {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
             Happening::Replayed { to, bytes } => {
-                // A process that started after the original was sent may accept a copy that names no receiver.
+                // A process that started after the original was sent may accept a copy that names no
+                // receiver.
                 let header = describe(bytes).ok().map(|datagram| datagram.header);
                 let is_unaddressed = header.as_ref().is_some_and(|header| header.receiver == NodeId::NOBODY);
                 self.exemption = Exemption::UnaddressedReplay.when(is_unaddressed).or(cx.snapshot(to));
