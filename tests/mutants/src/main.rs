@@ -2,6 +2,7 @@
 
 mod broadcast;
 mod election;
+mod fixes;
 mod identity;
 mod kv;
 mod locks;
@@ -50,6 +51,8 @@ enum By {
     MixedSweep,
     /// The same with small mixed plans.
     SmallSweep,
+    /// A plan in `tests/it/plans` under the grades, with its own seed or one of a few others.
+    Plan(&'static str),
     /// A test of `tests/it`.
     Scenario(&'static str),
     /// An exhaustive check in the core, which takes too long without optimisation.
@@ -263,6 +266,7 @@ fn main() -> ExitCode {
         MUTANTS,
         broadcast::MUTANTS,
         election::MUTANTS,
+        fixes::MUTANTS,
         identity::MUTANTS,
         kv::MUTANTS,
         locks::MUTANTS,

@@ -114,6 +114,10 @@ impl Workshop {
             By::LocksSweep => self.sweep_in_slices("locks", mutant),
             By::MixedSweep => self.sweep_in_slices("mixed", mutant),
             By::SmallSweep => self.sweep_in_slices("small", mutant),
+            By::Plan(name) => {
+                self.build_simulator()?;
+                self.catch_with_plan(&regression_plan(&self.source, name), mutant)
+            }
             By::Scenario(name) => self.test(SCENARIOS, name, mutant),
             By::Model(name) | By::Unit(name) => self.test(CORE_TESTS, name, mutant),
         }
@@ -281,6 +285,10 @@ fn known_seed(mutant: &Mutant) -> Option<u64> {
     lines.find_map(|line| line.strip_prefix(mutant.name)?.strip_prefix(' ')?.parse().ok())
 }
 
+fn regression_plan(source: &Path, name: &str) -> PathBuf {
+    source.join("tests/it/plans").join(name).with_extension("json")
+}
+
 fn plan_seed(plan: &Path) -> Result<u64, String> {
     let text = fs::read_to_string(plan).map_err(|error| format!("{}: {error}", plan.display()))?;
     let seed =
@@ -309,6 +317,10 @@ fn failure(line: &str) -> Option<Failure> {
 
 /// The files of a mutant with its bug.
 pub(super) fn patched(sources: &Path, mutant: &Mutant) -> Result<BTreeMap<&'static str, String>, String> {
+    if let By::Plan(name) = mutant.by {
+        plan_seed(&regression_plan(sources, name))?;
+    }
+
     let mut files = BTreeMap::new();
     for (file, from, to) in mutant.patches {
         let text = match files.remove(file) {

@@ -1,0 +1,194 @@
+//! Mutants that revert the fixes of faults that sweeps have found. The plan that found each must catch it.
+
+use super::{By, Mutant};
+
+pub(super) const MUTANTS: &[Mutant] = &[
+    Mutant {
+        name: "a-copy-of-a-process-looks-like-a-replay",
+        checks: &["CM2", "CM6"],
+        patches: &[(
+            "core/src/link/seal/replay.rs",
+            "if incarnation > self.incarnation && sequence",
+            "if false && incarnation > self.incarnation && sequence",
+        )],
+        by: By::Plan("a-copied-process-repeats-sequence-numbers"),
+    },
+    Mutant {
+        name: "an-isolated-observer-trusts-its-final-pings",
+        checks: &["CM2", "CM6"],
+        patches: &[
+            (
+                "core/src/membership/detector/suspicion.rs",
+                "when it sent them.\n            if let Some(suspicion) = members.suspicions.get_mut(&id) {",
+                "when it sent them.\n            if let Some(suspicion) = members.suspicions.get_mut(&id).filter(|_| false) {",
+            ),
+            (
+                "core/src/membership/detector/suspicion.rs",
+                "            suspicion.is_regossiped = false;\n            suspicion.not_before",
+                "            suspicion.not_before",
+            ),
+        ],
+        by: By::Plan("the-gossip-of-an-isolated-observer-is-lost"),
+    },
+    Mutant {
+        name: "outdated-final-pings-are-not-repeated",
+        checks: &["CM2", "CM6"],
+        patches: &[("core/src/membership/verdict.rs", "self.repeat_outdated_final_pings();", "")],
+        by: By::Plan("the-last-word-of-a-node-that-stood-still-is-repeated"),
+    },
+    Mutant {
+        name: "a-helper-drops-late-acks",
+        checks: &["CM12"],
+        patches: &[(
+            "core/src/membership/detector/relay.rs",
+            "cx.now + cx.config.membership.probe_interval * cx.backoff",
+            "cx.now + cx.config.membership.probe_interval",
+        )],
+        by: By::Plan("a-voter-flaps-behind-a-slow-helper"),
+    },
+    Mutant {
+        name: "a-spoofed-echo-changes-the-address",
+        checks: &["CM17"],
+        patches: &[(
+            "core/src/membership/lifecycle/join.rs",
+            "!was_asked && self.members.is_observation(seen, name)",
+            "!was_asked",
+        )],
+        by: By::Plan("a-spoofer-introduces-a-member-with-a-learned-address"),
+    },
+    Mutant {
+        name: "a-temporary-port-becomes-a-path",
+        checks: &["CE8", "CE10"],
+        patches: &[
+            (
+                "core/src/membership/lifecycle/join.rs",
+                "was_live && !entry.reach().accepts_new_path()",
+                "was_live && false",
+            ),
+            (
+                "core/src/membership/lifecycle/join.rs",
+                "if is_known_as_live(holder))",
+                "if is_known_as_live(holder) && false)",
+            ),
+        ],
+        by: By::Plan("a-temporary-port-replaces-a-working-path"),
+    },
+    Mutant {
+        name: "an-envelope-passes-only-one-forwarder",
+        checks: &["CE8", "CE6"],
+        patches: &[(
+            "core/src/membership/forward.rs",
+            "filter(|id| *id != from.id && self.can_forward(*id, &message))",
+            "filter(|_| false)",
+        )],
+        by: By::Plan("a-lock-request-needs-two-forwarders"),
+    },
+    Mutant {
+        name: "only-responsive-members-forward",
+        checks: &["CE8", "CE10", "CB12", "CR3", "CK8"],
+        patches: &[("core/src/membership/forward.rs", "if chosen.is_empty() {", "if false {")],
+        by: By::Plan("the-only-bridge-failed-its-last-probes"),
+    },
+    Mutant {
+        name: "a-ring-of-one-way-links-has-no-forwarder",
+        checks: &["CE8", "CE10", "CE6"],
+        patches: &[("core/src/membership/forward.rs", ".or_else(|| self.guess_forwarder(to.id, rng))", "")],
+        by: By::Plan("a-ring-of-one-way-links-loses-lock-responses"),
+    },
+    Mutant {
+        name: "an-ack-from-the-previous-address-counts",
+        checks: &["CE8", "CE10", "CM2", "CM6", "CB12"],
+        patches: &[(
+            "core/src/membership/detector/probe.rs",
+            "if probe.acks.record && probe.addr != addr {",
+            "if false {",
+        )],
+        by: By::Plan("an-ack-from-the-previous-address-ends-a-path"),
+    },
+    Mutant {
+        name: "equal-rounds-refuse-each-other",
+        checks: &["CE10"],
+        patches: &[(
+            "core/src/election/schedule.rs",
+            "is_granted || is_preparing && self.proposer.round == vote_request.round",
+            "is_granted || is_preparing && false",
+        )],
+        by: By::Plan("two-candidates-prepare-the-same-round"),
+    },
+    Mutant {
+        name: "multicast-skips-a-member-with-a-short-queue",
+        checks: &["CB6"],
+        patches: &[("core/src/broadcast/submit.rs", "/ 8 / len).max(2)", "/ 8 / len)")],
+        by: By::Plan("multicast-skips-a-member-that-is-one-message-behind"),
+    },
+    Mutant {
+        name: "a-higher-epoch-is-reported-only-once",
+        checks: &["CB4", "CB6"],
+        patches: &[("core/src/broadcast/delivery.rs", "self.log.on_duplicate(id);", "let _ = id;")],
+        by: By::Plan("report-of-a-higher-epoch-is-lost"),
+    },
+    Mutant {
+        name: "a-missed-epoch-is-lost-immediately",
+        checks: &["CB3"],
+        patches: &[("core/src/broadcast/log.rs", "if epochs[0].epoch < epoch {", "if true {")],
+        by: By::Plan("a-missed-epoch-lies-between-two-open-ones"),
+    },
+    Mutant {
+        name: "a-poll-keeps-outdated-responses",
+        checks: &["CB3"],
+        patches: &[("core/src/broadcast/repair.rs", " || poll.has_awaited_silent_member() {", " {")],
+        by: By::Plan("a-stale-timeout-keeps-outdated-poll-responses"),
+    },
+    Mutant {
+        name: "a-write-waits-behind-broadcasts",
+        checks: &["CK8"],
+        patches: &[(
+            "core/src/broadcast/queue/peer.rs",
+            "if is_behind_others &&",
+            "if false && is_behind_others &&",
+        )],
+        by: By::Plan("a-write-waits-behind-reordered-broadcasts"),
+    },
+    Mutant {
+        name: "a-stale-round-trip-delays-query-retries",
+        checks: &["CB12"],
+        patches: &[(
+            "core/src/query.rs",
+            "estimate.min((deadline.since(cx.now) / 4)",
+            "estimate.min((deadline.since(cx.now) * 1_000)",
+        )],
+        by: By::Plan("a-stale-round-trip-outlasts-a-query"),
+    },
+    Mutant {
+        name: "a-stale-round-trip-delays-register-retries",
+        checks: &["CR3"],
+        patches: &[("core/src/registers.rs", "estimate.min(request_timeout / 4)", "estimate")],
+        by: By::Plan("a-stale-round-trip-outlasts-a-register-request"),
+    },
+    Mutant {
+        name: "late-register-retries-are-throttled",
+        checks: &["CR3"],
+        patches: &[(
+            "core/src/registers/client.rs",
+            "Attempt::Retry && is_late {",
+            "Attempt::Retry && is_late && false {",
+        )],
+        by: By::Plan("late-acks-throttle-a-register-poll"),
+    },
+    Mutant {
+        name: "one-failed-download-causes-no-handover",
+        checks: &["CR3"],
+        patches: &[(
+            "core/src/registers/leader.rs",
+            "env.voters.iter().any(|id| term.rounds.has_failed_download(*id))",
+            "env.voters.iter().filter(|id| term.rounds.has_failed_download(**id)).count() * 2 >= env.voters.len()",
+        )],
+        by: By::Plan("a-leader-with-a-failed-disk-needs-a-replica-that-cannot-download"),
+    },
+    Mutant {
+        name: "results-outlive-their-generation",
+        checks: &["CR1"],
+        patches: &[("core/src/registers/protocol.rs", "self.leader.withhold_results();", "")],
+        by: By::Plan("register-result-outlives-its-generation"),
+    },
+];
