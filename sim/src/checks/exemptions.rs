@@ -126,38 +126,20 @@ exemptions! {
         LaterEpoch,
         /// The receiver knows two later epochs of the sender, which close the earlier ones (rule C1).
         ClosedEpoch,
-        /// An earlier boot of the receiver has delivered from a later epoch.
-        RestoredLaterEpoch,
-        /// A delivery from a later epoch waits only for the disk.
-        LaterEpochAwaitsDisk,
-        /// The receiver has skipped a higher epoch that the sender used before it lost its disk.
-        SkippedEpoch,
         /// A member is behind a NAT, whose idle mappings expire.
         Nat,
         /// A delivery waits for a slow disk.
         DeliveryAwaitsDisk,
-        /// The network has delayed datagrams beyond the declared round trip.
-        Reordering,
         /// Some members have no direct link, and poll each other in vain.
         IndirectLinks,
-        /// The observer learns of a member's return together with a later verdict (rule B1).
-        MissedReturn,
         /// The observer's record describes a previous process of the member.
         FormerProcess,
         /// The observer's record has a previous address of the member.
         FormerAddress,
         /// Both members have moved unannounced, and no third member reaches both (rule B18).
         MovedPair,
-        /// The suspicion had begun before the observer learned of the member.
-        SuspectedOnArrival,
         /// The member has moved unannounced, and the observer has not reached it since.
         UnknownAddress,
-        /// A NAT blocks a new observer while a link is broken.
-        NatNewProcess,
-        /// The leaving process does not know the observer, whose verdict concerns its predecessor.
-        UnknownObserver,
-        /// The members that saw the leave have forgotten it (rule B3).
-        PurgedTombstone,
         /// The joiner was isolated after its join. CM7 checks that it finds the cluster again.
         IsolatedJoiner,
         /// The member that does not know the joiner is isolated.
@@ -170,8 +152,6 @@ exemptions! {
         NeededVoter,
         /// The victim has moved unannounced, so that the observer cannot tell it from the spoofer.
         SilentVictim,
-        /// The writer's release has no KV store, so it has seen no other write.
-        WriterWithoutKv,
         /// A recent delete can win against the write, if its member's clock is ahead.
         EarlierDelete,
         /// One-way links form a cycle between the sides, in which gossip circulates. Counts skipped checks.

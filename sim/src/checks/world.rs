@@ -617,11 +617,6 @@ impl World {
         (!disturbed && !self.has_limits()).then_some(self.changed)
     }
 
-    /// Returns by how much a link could exceed the declared round trip since this time, as by reordering.
-    pub(crate) fn excess_round_trip_since(&self, since: Time) -> Duration {
-        self.delays.worst_since(since).round_trip.saturating_sub(self.round_trip)
-    }
-
     /// Returns whether any process has a bandwidth limit or a simulated processing time per event.
     pub(crate) fn has_limits(&self) -> bool {
         !self.limited.is_empty()

@@ -7,7 +7,7 @@
 
 use bruit_core::{
     MemberState, MessageId, NodeId, Notice, Time,
-    broadcast::{History, Mark, Order, PersistSeen},
+    broadcast::{Mark, Order},
 };
 
 use super::JOIN_TOLERANCE;
@@ -111,24 +111,13 @@ impl Gaps {
 
     /// Returns the reason why `node` no longer accepts messages from the epoch of `id`.
     fn superseded_epoch(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Option<Exemption> {
-        let receiver = cx.messages.receiver(node);
-        let settings = &cx.config.broadcast;
-        let mut later = cx.nodes.marks(node);
-        later.retain(|mark| mark.origin == id.origin && mark.epoch > id.epoch);
-        let has_begun_later = settings.order == Order::Origin && later.iter().any(|mark| mark.contiguous > 0);
-
-        let sent_at = |epoch, seq| cx.messages.get(MessageId { epoch, seq, ..id }).map(|sent| sent.at);
-        let was_sent_earlier =
-            |mark: &Mark| sent_at(mark.epoch, 1).is_some_and(|at| Some(at) < sent_at(id.epoch, id.seq));
-        let has_skipped = settings.history == History::SinceJoin && later.iter().any(was_sent_earlier);
+        let latest = cx.messages.receiver(node).latest(id.origin);
+        let marks = cx.nodes.marks(node);
+        let later_epochs = marks.iter().filter(|mark| mark.origin == id.origin && mark.epoch > id.epoch);
 
         Exemption::LaterEpoch
-            .when(receiver.latest(id.origin).is_some_and(|latest| latest.epoch > id.epoch))
-            .or(Exemption::ClosedEpoch.when(later.len() >= EPOCHS_OPEN))
-            .or(Exemption::RestoredLaterEpoch.when(has_begun_later && receiver.restored_at().is_some()))
-            .or(Exemption::LaterEpochAwaitsDisk
-                .when(has_begun_later && settings.persist_seen == PersistSeen::BeforeDelivery))
-            .or(Exemption::SkippedEpoch.when(has_begun_later && has_skipped))
+            .when(latest.is_some_and(|latest| latest.epoch > id.epoch))
+            .or(Exemption::ClosedEpoch.when(later_epochs.count() >= EPOCHS_OPEN))
     }
 
     /// Checks that the sequence numbers that a node has recorded for one sender match the deliveries and

@@ -45,11 +45,9 @@ impl Latency {
         }
 
         let with_disk = bound + disk_wait(sent.at, cx);
-        let with_reordering = with_disk + cx.world.excess_round_trip_since(sent.at);
         let exemption = Exemption::Nat
             .when(cx.nodes.is_translated())
-            .or(Exemption::DeliveryAwaitsDisk.when(bound < latency && latency <= with_disk))
-            .or(Exemption::Reordering.when(bound < latency && latency <= with_reordering));
+            .or(Exemption::DeliveryAwaitsDisk.when(bound < latency && latency <= with_disk));
         if !cx.finds(latency > bound, exemption) {
             return Ok(());
         }

@@ -69,9 +69,7 @@ impl WriteProgress {
         };
 
         let was_removed = self.removed.get(&write.key).is_some_and(|at| *at >= steady.since.min(before));
-        let exemption = Exemption::EarlierDelete
-            .when(was_removed)
-            .or(Exemption::WriterWithoutKv.when(cx.node(writer).is_some_and(|node| !node.kv().is_kept())));
+        let exemption = Exemption::EarlierDelete.when(was_removed);
         let has_write = |index: Index| {
             let kv = cx.node(index).map(bruit_core::Node::kv).filter(|kv| kv.is_kept());
             kv.is_none_or(|kv| kv.entry(&write.key).is_some_and(|entry| entry.version >= write.version))

@@ -21,20 +21,10 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct Accuracy {
     /// The time since which each observer suspects a member.
     suspected: BTreeMap<(Index, NodeId), Time>,
-    /// The latest Up notice: its observer, its member and its time.
-    last_up: Option<(Index, NodeId, Time)>,
 }
 
 impl Accuracy {
-    /// Returns whether a fault has made the observer miss a member's return, so that it learns of the return
-    /// and of another member's verdict together. It has then never considered the member live (rule B1).
-    fn has_missed_return(&self, observer: Index, id: NodeId, cx: &CheckContext<'_>) -> bool {
-        let had_fault = |subject: Index| cx.in_reach(observer, subject) != Some(Time::ZERO);
-        self.last_up == Some((observer, id, cx.at)) && cx.world.sole_process(id).is_some_and(had_fault)
-    }
-
     fn check(
-        &self,
         observer: Index,
         member: &Member<'_>,
         change: MemberChange,
@@ -53,10 +43,7 @@ impl Accuracy {
         }
 
         let lacks_address = cx.can_find(observer, subject).is_none_or(is_explained_by_fault);
-        let exemption = cx
-            .outdated_record(subject, member)
-            .or(Exemption::MovedPair.when(lacks_address))
-            .or(Exemption::MissedReturn.when(self.has_missed_return(observer, id, cx)));
+        let exemption = cx.outdated_record(subject, member).or(Exemption::MovedPair.when(lacks_address));
         if !cx.finds(change == MemberChange::Down, exemption) {
             return Ok(());
         }
@@ -88,14 +75,8 @@ impl Check<CheckContext<'_>> for Accuracy {
                 Ok(())
             }
             MemberChange::Updated => Ok(()),
-            MemberChange::Up => {
-                self.suspected.remove(&key);
-                self.last_up = Some((observer, member.id, cx.at));
-                Ok(())
-            }
             MemberChange::Down | MemberChange::Refuted => {
-                let suspected = self.suspected.remove(&key);
-                self.check(observer, member, change, suspected, cx)
+                Self::check(observer, member, change, self.suspected.remove(&key), cx)
             }
             _ => {
                 self.suspected.remove(&key);

@@ -6,7 +6,6 @@ use std::collections::HashMap;
 use bruit_core::{MemberChange, MemberState, NodeId, Phase, Time};
 
 use crate::base::Index;
-use crate::checks::Exemption;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
@@ -75,11 +74,6 @@ impl Check<CheckContext<'_>> for GracefulLeave {
         let Some(subject) = cx.world.sole_process(member.id) else { return Ok(()) };
         let Some(left) = cx.world.left(subject) else { return Ok(()) };
 
-        let is_predecessor = cx.node(subject).is_some_and(|node| node.boot() != member.boot);
-        let exemption = Exemption::UnknownObserver
-            .when(is_predecessor && cx.nodes.view(subject, cx.world.id(observer)).is_none())
-            .or(Exemption::PurgedTombstone.when(cx.at >= left + cx.config.membership.forget_after));
-
         let undisturbed_since = cx.world.undisturbed(observer, subject);
         // A member that joined after the leave can learn of it only from peers, which may all have missed it.
         let was_member = cx.world.joined(observer).is_some_and(|joined| joined < left);
@@ -88,8 +82,8 @@ impl Check<CheckContext<'_>> for GracefulLeave {
             && left < cx.at
             && is_undisturbed
             && self.could_learn_of_leave(observer, subject, left, cx)
-            && cx.finds(true, exemption)
         {
+            cx.count_evaluation();
             let text = format!("{} left at {left}, but is marked down", member.id);
             return cx.miss(observer, text);
         }

@@ -16,8 +16,6 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refutation {
     suspected: BTreeMap<(Index, NodeId), Time>,
-    /// When each observer last reported each member as Up.
-    reported_up: BTreeMap<(Index, NodeId), Time>,
 }
 
 impl Check<CheckContext<'_>> for Refutation {
@@ -28,9 +26,6 @@ impl Check<CheckContext<'_>> for Refutation {
 
         let Some((observer, change, member)) = change(event) else { return Ok(()) };
         let key = (observer, member.id);
-        if change == MemberChange::Up {
-            self.reported_up.insert(key, cx.at);
-        }
         if change == MemberChange::Suspected {
             self.suspected.insert(key, cx.at);
             return Ok(());
@@ -54,13 +49,9 @@ impl Check<CheckContext<'_>> for Refutation {
             return Ok(());
         }
 
-        let is_new = cx.world.joined(observer).is_some_and(|joined| since < joined + cx.bounds.agreement);
         let exemption = cx
             .outdated_record(subject, member)
-            .or(Exemption::UnknownAddress.when(!cx.knows_address(observer, subject)))
-            .or(Exemption::SuspectedOnArrival.when(self.reported_up.get(&key) == Some(&since)))
-            .or(Exemption::NatNewProcess
-                .when(is_new && cx.nodes.is_translated() && !cx.world.is_fully_connected()));
+            .or(Exemption::UnknownAddress.when(!cx.knows_address(observer, subject)));
         if !cx.finds(change == MemberChange::Down, exemption) {
             return Ok(());
         }
@@ -112,14 +103,6 @@ mod tests {
             .after(Duration::from_secs(9))
             .reports_member(0, MemberChange::Down, 2, 0)
             .assert_violation("n2 was not refuted");
-    }
-
-    #[test]
-    fn member_already_suspected_when_first_seen_may_be_marked_down() {
-        let mut history = Fixture::new(3, "CM6");
-        history.after(Duration::from_secs(1)).reports_member(0, MemberChange::Up, 2, 0);
-        history.reports_member(0, MemberChange::Suspected, 2, 0).after(Duration::from_millis(9));
-        history.reports_member(0, MemberChange::Down, 2, 0).assert_passes();
     }
 
     #[test]
