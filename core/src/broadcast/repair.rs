@@ -331,8 +331,7 @@ impl Repairs {
                 }
             };
             if let Some(to) = to {
-                let times = poll.attempts.entry(to).or_insert(0);
-                *times = times.saturating_add(1);
+                poll.on_attempt(to, bcx);
                 schedule.patience.on_polled(to, now);
             }
             to
@@ -365,11 +364,12 @@ impl Repairs {
         schedule.requested_from = to;
         schedule.expected = Expected::new(&runs);
 
-        // An unlimited backoff would let each silent member prolong a poll by minutes, and with per-origin
-        // order hold back all later messages.
+        // An unlimited backoff would delay the poll, and let each silent member prolong it by minutes. With
+        // per-origin order, that holds back all later messages.
         let delay = retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);
         let limit = |poll: &Poll| poll.interval_max(settings.lost_after).max(round_trip_timeout(bcx));
-        schedule.due = now + schedule.poll.as_ref().map_or(delay, |poll| delay.min(limit(poll)));
+        let until_poll = settings.lost_after.saturating_sub(age).max(response_timeout(bcx));
+        schedule.due = now + delay.min(schedule.poll.as_ref().map_or(until_poll, limit));
         to.map(|to| (to, runs))
     }
 

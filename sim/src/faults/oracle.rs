@@ -84,10 +84,10 @@ impl Oracle {
         let bounds = state.checks.bounds();
 
         // With per-origin order, a fresh broadcast waits until earlier messages are found or reported as
-        // lost. The final poll begins only with the next request, which backs off to 16 timeouts.
+        // lost.
         let settings = &self.config.broadcast;
         let gap_wait = if settings.order == Order::Origin {
-            settings.lost_after + settings.request_timeout * 16 + bounds.broadcast.poll
+            settings.lost_after + bounds.broadcast.poll
         } else {
             Duration::ZERO
         };

@@ -15,6 +15,8 @@ use crate::wire::State;
 
 /// The number of unanswered polls after which a silent member counts as unreachable.
 const POLL_ATTEMPTS: u8 = 12;
+/// A poll counts as this many if the member has no direct link to this node.
+const UNLINKED_ATTEMPT_WEIGHT: u8 = 3;
 /// The shortest wait for a member that keeps sending. Its response may be queued behind a rate limit.
 const PATIENCE_MIN: Duration = Duration::from_secs(30);
 
@@ -48,6 +50,14 @@ impl Poll {
         Self { started_at: now, unavailable, responded: Vec::new(), attempts, known: 0, is_repeated }
     }
 
+    /// Counts a request to a member. Requests are never forwarded, so a member that is alive only through
+    /// indirect probes gets fewer of them.
+    pub(super) fn on_attempt(&mut self, id: NodeId, bcx: &BroadcastCtx<'_, '_>) {
+        let attempts = self.attempts.entry(id).or_insert(0);
+        let weight = if bcx.peers.is_unlinked(id) { UNLINKED_ATTEMPT_WEIGHT } else { 1 };
+        *attempts = attempts.saturating_add(weight);
+    }
+
     /// Whether this poll has waited for all attempts of a silent member.
     pub(super) fn has_awaited_silent_member(&self) -> bool {
         !self.is_repeated && self.silent().any(|id| self.attempts[&id] >= POLL_ATTEMPTS)
@@ -63,8 +73,8 @@ impl Poll {
         let now = bcx.cx.now;
         let lost_after = bcx.settings().lost_after;
         let is_exhausted = self.attempts.get(&id).is_some_and(|times| *times >= POLL_ATTEMPTS);
-        let may_recover =
-            || bcx.peers.is_heard_since(id, now - lost_after) && !patience.has_ended(id, lost_after, now);
+        let is_sending = || bcx.peers.is_heard_since(id, now - lost_after) && !bcx.peers.is_unlinked(id);
+        let may_recover = || is_sending() && !patience.has_ended(id, lost_after, now);
         !self.responded.contains(&id) && (!is_exhausted || may_recover())
     }
 

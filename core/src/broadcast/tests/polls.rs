@@ -74,3 +74,21 @@ fn member_behind_a_one_way_link_does_not_block_ordered_delivery() {
     run_without(&mut lan, "blocked", LOST_AFTER_MILLIS * 30);
     assert_eq!(lan.delivered(2), ["lost 1-1", "later"]);
 }
+
+// Rule C1.
+#[test]
+fn member_without_a_direct_link_delays_a_loss_report_only_briefly() {
+    let lost_after = Duration::from_millis(LOST_AFTER_MILLIS);
+    let mut lan = lan(4, BroadcastConfig { lost_after, order: Order::Origin, ..BroadcastConfig::relay() });
+    lan.set_broken_links([(2, 3)]);
+    lan.run(40_000);
+
+    lan.send_text(1, "blocked");
+    run_without(&mut lan, "blocked", 100);
+    lan.send_text(1, "later");
+    run_without(&mut lan, "blocked", 1_000);
+    lan.nodes.remove(&1);
+
+    run_without(&mut lan, "blocked", LOST_AFTER_MILLIS * 4);
+    assert_eq!(lan.delivered(2), ["lost 1-1", "later"]);
+}
