@@ -12,6 +12,7 @@ pub(crate) mod life;
 pub(crate) mod register;
 pub(crate) mod register_use;
 pub(crate) mod reply;
+pub(crate) mod request;
 pub(crate) mod roster;
 pub(crate) mod roster_ref;
 pub(crate) mod route;

@@ -2,7 +2,7 @@
 //!
 //! All broadcasts, store updates and register transfers to a member pass through one [`Path`], which limits
 //! the bytes in flight and their rate. Control messages bypass it. The path does not retransmit: it only
-//! tells its caller when to send, and what has left the network.
+//! tells its caller when to send, and what has left the network. A channel of requests has a path of its own.
 //!
 //! The sender inserts *markers* into the stream, and the receiver echoes them. An echo shows that everything
 //! before its marker has arrived or is lost. A marker is never repeated, so each echo is a valid round-trip
@@ -145,7 +145,7 @@ impl Path {
         self.in_flight() > 0 && self.in_flight() >= self.window
     }
 
-    fn awaits_marker_echo(&self) -> bool {
+    pub(crate) fn awaits_marker_echo(&self) -> bool {
         self.markers.back().is_some_and(|last| last.position > self.passed)
     }
 
@@ -210,7 +210,7 @@ impl Path {
         self.polls >= 3 && self.silence(now) >= (self.timeout() * 3).clamp(SILENCE_MAX, SILENCE_MAX * 2)
     }
 
-    fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         self.delay.timeout().max(POLL_MIN)
     }
 

@@ -52,6 +52,17 @@ use outgoing::{OutgoingQuery, ResponseOutcome};
 /// half a second of responses, so a short pause loses none.
 const RESPONSE_INTERVAL: Duration = Duration::from_millis(5);
 
+/// The name of the direct queries in which release 0.1.4 sends requests to shards (rule J7).
+pub(crate) const REQUEST_QUERY: &str = "bruit.request";
+
+/// What has happened to a query that carries a request. The application does not see these queries.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum RequestEvent {
+    Received { query: MessageId, payload: Vec<u8>, within: Duration },
+    Replied { query: MessageId, reply: Reply },
+    Ended { query: MessageId, was_sent: bool },
+}
+
 /// The query timers. Timers that are due at the same time fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
@@ -76,6 +87,7 @@ pub(crate) struct Queries {
     direct_queries_started: u64,
     /// The latest direct queries of each requester.
     slot_tables: BTreeMap<NodeId, SlotTable>,
+    request_events: Vec<RequestEvent>,
     deadlines: Deadlines<Timer>,
     rng: Rng,
 }
@@ -90,6 +102,7 @@ impl Queries {
             incoming: Vec::new(),
             direct_queries_started: 0,
             slot_tables: BTreeMap::new(),
+            request_events: Vec::new(),
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Queries),
         }
@@ -107,6 +120,18 @@ impl Queries {
 
     pub(crate) fn next_wake(&self) -> Option<Time> {
         self.deadlines.next()
+    }
+
+    pub(crate) const fn has_free_slot(&self) -> bool {
+        self.outgoing.len() < self.outgoing_max
+    }
+
+    pub(crate) const fn has_request_events(&self) -> bool {
+        !self.request_events.is_empty()
+    }
+
+    pub(crate) fn take_request_events(&mut self) -> Vec<RequestEvent> {
+        core::mem::take(&mut self.request_events)
     }
 
     /// Validates a query, and encodes it as a broadcast payload.
@@ -272,9 +297,14 @@ impl Queries {
     fn deliver_response(&mut self, from: NodeId, query: MessageId, reply: Reply, cx: &mut Ctx<'_>) {
         let outgoing =
             self.outgoing.iter_mut().find(|outgoing| outgoing.id == query && outgoing.deadline > cx.now);
+        let carries_request = outgoing.as_ref().is_some_and(|outgoing| outgoing.carries_request);
         match outgoing.map(|outgoing| outgoing.record_response(from, cx.now)) {
             Some(ResponseOutcome::New) => {
-                cx.out.notify(Notice::Response { query, from, reply });
+                if carries_request {
+                    self.request_events.push(RequestEvent::Replied { query, reply });
+                } else {
+                    cx.out.notify(Notice::Response { query, from, reply });
+                }
                 self.arm_timers(cx);
             }
             Some(ResponseOutcome::Duplicate) => cx.stats.responses_repeated += 1,
@@ -320,7 +350,12 @@ impl Queries {
 
     fn end_where(&mut self, is_over: impl Fn(&OutgoingQuery) -> bool, out: &mut crate::link::Outbox) {
         for outgoing in self.outgoing.extract_if(.., |outgoing| is_over(outgoing)) {
-            out.notify(outgoing.end());
+            if outgoing.carries_request {
+                self.request_events
+                    .push(RequestEvent::Ended { query: outgoing.id, was_sent: outgoing.is_supported() });
+            } else {
+                out.notify(outgoing.end());
+            }
         }
     }
 

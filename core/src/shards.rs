@@ -67,11 +67,17 @@ pub(crate) struct Shards {
     sets: BTreeMap<String, OpenSet>,
     /// The version of the view, and whether a leader was known, at the end of the last event.
     inputs: (u64, bool),
+    /// Rises whenever a route or one of this member's tokens may have changed.
+    version: u64,
 }
 
 impl Shards {
     pub(crate) fn is_idle(&self) -> bool {
         self.sets.is_empty()
+    }
+
+    pub(crate) const fn version(&self) -> u64 {
+        self.version
     }
 
     pub(crate) fn next_wake(&self) -> Option<Time> {
@@ -159,6 +165,7 @@ impl Shards {
     ) -> Answer {
         if let Some(set) = self.sets.get_mut(name) {
             set.release(shard, token, services, cx);
+            self.version += 1;
         }
         Answer::Done
     }
@@ -191,6 +198,7 @@ impl Shards {
             let Some((name, shard)) = record::parse_lock(&lock) else { continue };
             if let Some(set) = self.sets.get_mut(name) {
                 set.on_lock(shard, state, cx);
+                self.version += 1;
             }
         }
 
@@ -216,6 +224,7 @@ impl Shards {
         self.sets.retain(|_, set| {
             if set.next_review.is_some_and(|at| at <= cx.now) {
                 set.review(services, cx);
+                self.version += 1;
             }
             set.state != Some(ShardsState::Closed)
         });

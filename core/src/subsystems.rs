@@ -29,6 +29,7 @@ use crate::link::{Packed, Shares};
 use crate::membership::{IncomingDatagram, Membership};
 use crate::quorum::Evidence;
 use crate::reconcile::{MEMBERS, TABLES};
+use crate::requests::Destination;
 use crate::shards::{Services, Shards};
 use crate::wire::{Capability, Datagram, Kind, KvEntries, Message, Trust};
 use unconfirmed::UnconfirmedWrites;
@@ -203,6 +204,7 @@ impl Subsystems {
             | Message::Quorum(_)
             | Message::Locks(_)
             | Message::Registers(_)
+            | Message::Requests(_)
             | Message::WithSummary(..)
             | Message::Election(_) => upper.get_mut().on_message(from, message, membership.peers(), cx),
         }
@@ -239,6 +241,9 @@ impl Subsystems {
         if self.upper.next_wake().is_some_and(|at| at <= cx.now) {
             self.upper.get_mut().on_tick(self.membership.peers(), cx);
             self.follow_shards(Shards::on_tick, cx);
+        }
+        if self.upper.get().requests.is_active() {
+            self.upper.get_mut().requests.on_tick();
         }
 
         while let Some(slot) = self.unconfirmed.pop_due(cx.now) {
@@ -395,6 +400,19 @@ impl Subsystems {
                 let (shards, mut services) = upper.shard_services(membership, cx);
                 Ok(shards.release(&set, shard, token, &mut services, cx))
             }
+            Command::Request(request) => {
+                let (requests, services) = upper.request_services(membership.peers());
+                requests.submit(&request, membership.members.id(), &services, cx)
+            }
+            Command::CancelRequest(id) => {
+                let (requests, services) = upper.request_services(membership.peers());
+                Ok(requests.cancel(id, &services, cx))
+            }
+            Command::TakeRequest { set, shard, token } => {
+                let (requests, services) = upper.request_services(membership.peers());
+                Ok(requests.take(&Destination { set, shard }, token, services.routes, cx))
+            }
+            Command::AnswerRequest { id, reply } => Ok(upper.requests.answer(id, reply, cx.now)),
             Command::Register(request) => {
                 quorum.require_lock_support(membership.peers(), cx)?;
                 upper.registers.submit(request, cx)
@@ -480,7 +498,8 @@ impl Subsystems {
             self.upper.get_mut().kv.try_start_sync(self.membership.peers(), cx);
         }
         if self.upper.get().leave.is_some() {
-            // A timer of the registers may complete the current stage of the leave.
+            // A timer of the requests or the registers may complete the current stage of the leave.
+            self.follow_requests(cx);
             self.follow_registers(cx);
             self.continue_leave(cx);
         }
@@ -509,7 +528,9 @@ impl Subsystems {
         }
 
         self.follow_shards(Shards::follow, cx);
-        let UpperLayers { broadcast, store, kv, .. } = self.upper.get_mut();
+        self.follow_requests(cx);
+        let UpperLayers { broadcast, store, kv, requests, .. } = self.upper.get_mut();
+        requests.flush(self.membership.peers(), cx);
         if store.has_changes() {
             store.notify_changes(cx);
         }
@@ -525,6 +546,14 @@ impl Subsystems {
         if !self.upper.get().shards.is_idle() {
             let (shards, mut services) = self.upper.get_mut().shard_services(&self.membership, cx);
             call(shards, &mut services, cx);
+        }
+    }
+
+    fn follow_requests(&mut self, cx: &mut Ctx<'_>) {
+        let UpperLayers { requests, queries, .. } = self.upper.get();
+        if requests.is_active() || queries.has_request_events() {
+            let (requests, mut services) = self.upper.get_mut().request_services(self.membership.peers());
+            requests.follow(&mut services, cx);
         }
     }
 
@@ -613,6 +642,13 @@ impl Subsystems {
         let Self { membership, upper, .. } = self;
         let upper = upper.get_mut();
         while let Some(signal) = cx.signals.pop() {
+            if matches!(
+                signal,
+                Signal::MemberKnown(_) | Signal::MemberShown(_) | Signal::MemberGone(_) | Signal::MemberBack
+            ) {
+                upper.requests.on_member_changed();
+            }
+
             let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = upper;
             match signal {
                 Signal::Started => {
@@ -701,6 +737,8 @@ impl Subsystems {
                     quorum.rosters.on_stopped(cx);
                     election.on_stopped(cx.now);
                     upper.locks_mut(cx).on_stopped(membership.peers(), cx);
+                    let (requests, services) = upper.request_services(membership.peers());
+                    requests.on_stopped(&services, cx);
                 }
             }
         }

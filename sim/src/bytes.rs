@@ -16,6 +16,7 @@ mod node;
 mod peer;
 mod quorum;
 mod registers;
+mod requests;
 mod slots;
 mod store;
 mod voters;
@@ -32,6 +33,7 @@ pub use node::node;
 pub use peer::peer;
 pub use quorum::quorum;
 pub use registers::registers;
+pub use requests::requests;
 pub use slots::slots;
 pub use store::store;
 pub use wire::wire;
@@ -62,6 +64,13 @@ mod tests {
             let len = random.position(max);
             (0..len).map(|_| u8::try_from(random.below(256)).expect("the value is below 256")).collect()
         })
+    }
+
+    #[test]
+    fn random_inputs_do_not_crash_the_requests_fuzz_target() {
+        for bytes in inputs(10, 300) {
+            requests(&bytes);
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ pub(crate) mod payload;
 pub(crate) mod queries;
 mod recorder;
 mod registers;
+pub(crate) mod requests;
 mod resources;
 mod shards;
 mod shared_state;

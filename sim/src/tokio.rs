@@ -294,6 +294,13 @@ impl<S: 'static> Test<S> {
         self
     }
 
+    /// Delays every datagram by `delay` in each direction, instead of by a few milliseconds. Use half of the
+    /// round trip between your hosts.
+    pub const fn link_delay(mut self, delay: Duration) -> Self {
+        self.inner.settings.link_delay = Some(delay);
+        self
+    }
+
     /// Sets how late a timer of the service may fire; 10 ms by default. The minimum of 1 ms matches Tokio, and
     /// makes a run several times as slow.
     pub fn timer_resolution(mut self, resolution: Duration) -> Self {

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The modules of `core/src`, the lowest first.
-const CORE_LAYERS: [&str; 22] = [
+const CORE_LAYERS: [&str; 23] = [
     "base",
     "status",
     "wire",
@@ -30,6 +30,7 @@ const CORE_LAYERS: [&str; 22] = [
     "locks",
     "placement",
     "shards",
+    "requests",
     "registers",
 ];
 /// The modules that combine the subsystems. They are above all modules in [`CORE_LAYERS`].

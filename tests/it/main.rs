@@ -30,6 +30,7 @@ mod quorum;
 mod registers;
 mod regressions;
 mod released;
+mod requests;
 mod rotation;
 mod sealed;
 mod services;

@@ -1,6 +1,7 @@
 //! Five voters under overload: the cluster slows down, and keeps its leader, locks and shards.
 //!
-//! With `--nocapture`, the tests print their figures.
+//! Targets for goodput apply to the median of five seeds, and no seed may have an outage. With `--nocapture`,
+//! the tests print their figures.
 
 use core::cell::RefCell;
 use core::time::Duration;
@@ -24,6 +25,7 @@ const QUEUE_BYTES: u32 = 64 << 10;
 const PAYLOAD_BYTES: u32 = 1_000;
 const LOAD_TIME: Duration = secs(30);
 const SAMPLE_INTERVAL: Duration = millis(100);
+const SEEDS: [u64; 5] = [1, 2, 3, 4, 5];
 
 /// The traffic and events since the warm-up, and the current shard ownership.
 #[derive(Default)]
@@ -98,22 +100,34 @@ fn network(round_trip: Duration) -> NetworkConfig {
     NetworkConfig::uniform(Link::with_delay(Delay::Constant(round_trip / 2)))
 }
 
+/// Returns the median of a measurement over [`SEEDS`].
+fn median(measure: impl FnMut(u64) -> Result<f64, Violation>) -> Result<f64, Violation> {
+    let mut values = SEEDS.into_iter().map(measure).collect::<Result<Vec<_>, _>>()?;
+    values.sort_by(f64::total_cmp);
+    Ok(values[values.len() / 2])
+}
+
 const fn put(node: Index, key: u32) -> Op {
     Op::Kv { node, key, count: 1, bytes: PAYLOAD_BYTES, ttl: None, if_absent: false }
 }
 
 impl Voters {
+    fn new(shards: u16) -> Result<Self, Violation> {
+        Self::with_seed(1, shards)
+    }
+
     /// Starts a cluster with unlimited bandwidth, in which each member holds one lock and its share of the
     /// shards.
-    fn new(shards: u16) -> Result<Self, Violation> {
+    fn with_seed(seed: u64, shards: u16) -> Result<Self, Violation> {
         let mut config = lan();
         config.election.mode = ElectionMode::Lease;
         let safety = ["CS2", "CS3", "CS5", "CB2", "CE1", "CE2", "CE4", "CH1"];
         let checks = Checks::new(&config, ROUND_TRIP, 0).only(&safety);
         let log = Rc::default();
 
-        let mut sim =
-            Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("the input is valid"));
+        let mut sim = Sim::new(seed, move |boot| {
+            Node::new(boot, config.clone(), Time::ZERO).expect("the input is valid")
+        });
         sim.check(checks);
         sim.check(Recorder(Rc::clone(&log)));
         sim.set_network(network(millis(1)))?;
@@ -201,12 +215,11 @@ enum Workload {
     Kv,
 }
 
-/// Runs a workload at `load` times the link capacity, and returns whether it met all of these targets:
+/// Runs a workload at `load` times the link capacity, and returns the goodput relative to that capacity.
 ///
-/// - There is no outage.
-/// - The goodput is at least `goodput_min`.
-/// - The traffic sent into each link exceeds the link's bandwidth by at most 5%.
-fn meets_targets(workload: Workload, senders: u32, load: f64, goodput_min: f64) -> Result<bool, Violation> {
+/// Asserts that there is no outage, and that the traffic sent into each link exceeds the link's bandwidth by
+/// at most 5%.
+fn goodput(seed: u64, workload: Workload, senders: u32, load: f64) -> Result<f64, Violation> {
     // Compute the capacity in messages per second. Each message crosses the sender's link once per receiver,
     // with headers.
     let copy_bytes = match workload {
@@ -216,7 +229,7 @@ fn meets_targets(workload: Workload, senders: u32, load: f64, goodput_min: f64) 
     let receivers = f64::from(MEMBERS - 1);
     let capacity = BYTES_PER_SECOND / copy_bytes / receivers * f64::from(senders);
 
-    let mut voters = Voters::new(64)?;
+    let mut voters = Voters::with_seed(seed, 64)?;
     voters.limit_links(LINK_KBIT_PER_SECOND)?;
     voters.offer_load(capacity * load, |voters, number| {
         let node = Index((voters.leader.0 + number % senders) % MEMBERS);
@@ -236,20 +249,21 @@ fn meets_targets(workload: Workload, senders: u32, load: f64, goodput_min: f64) 
     let busiest = log.egress.values().chain(log.ingress.values()).max().expect("the members send");
     let offered = *busiest as f64 / LOAD_TIME.as_secs_f64() / BYTES_PER_SECOND;
 
-    let outages = &voters.outages;
-    println!(
-        "{workload:?} from {senders} at {load}x: goodput {goodput:.2}, offered {offered:.2}, {outages:?}"
+    let case = format!(
+        "{workload:?} from {senders} at {load}x, seed {seed}: goodput {goodput:.3}, offered {offered:.2}"
     );
-    Ok(goodput >= goodput_min && offered <= 1.05 && *outages == Outages::default())
+    voters.assert_no_outage(&case);
+    assert!(offered <= 1.05, "{case}");
+    Ok(goodput)
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn one_sender_fills_its_link_without_flooding_it() -> Checked {
     let mut missed = Vec::new();
     for workload in [Workload::Broadcast, Workload::Kv] {
         for load in [1.0, 2.0, 10.0] {
-            if !meets_targets(workload, 1, load, 0.8)? {
+            if median(|seed| goodput(seed, workload, 1, load))? < 0.8 {
                 missed.push((workload, load));
             }
         }
@@ -261,15 +275,23 @@ fn one_sender_fills_its_link_without_flooding_it() -> Checked {
 #[test]
 #[ignore = "long"]
 fn five_senders_share_their_links_without_flooding_them() -> Checked {
-    assert!(meets_targets(Workload::Broadcast, MEMBERS, 2.0, 0.7)?);
+    let goodput = median(|seed| goodput(seed, Workload::Broadcast, MEMBERS, 2.0))?;
+    assert!(goodput >= 0.7, "the goodput is {goodput:.3}");
     Ok(())
 }
 
 #[test]
 #[ignore = "deep"]
 fn overload_from_32_senders_causes_no_failover_or_false_down() -> Checked {
+    let goodput = median(goodput_of_32_senders)?;
+    assert!(goodput >= 0.45, "the goodput is {goodput:.2}");
+    Ok(())
+}
+
+/// Returns the goodput at twice the capacity. Asserts that the leader stays, and no member is marked down.
+fn goodput_of_32_senders(seed: u64) -> Result<f64, Violation> {
     const SENDERS: u32 = 32;
-    let mut voters = Voters::new(64)?;
+    let mut voters = Voters::with_seed(seed, 64)?;
     voters.sim.spawn_many(SENDERS - MEMBERS)?;
     voters.sim.run_for(secs(15))?;
 
@@ -283,11 +305,10 @@ fn overload_from_32_senders_causes_no_failover_or_false_down() -> Checked {
 
     let log = voters.log.borrow();
     let goodput = log.deliveries as f64 / LOAD_TIME.as_secs_f64() / copies;
-    println!("Broadcast from {SENDERS} at 2x: goodput {goodput:.2}");
-    assert!(goodput >= 0.45, "the goodput is {goodput:.2}");
+    println!("Broadcast from {SENDERS} at 2x, seed {seed}: goodput {goodput:.2}");
     assert_eq!(log.marked_down, 0);
     assert_eq!(voters.outages.leader, Duration::ZERO);
-    Ok(())
+    Ok(goodput)
 }
 
 #[test]

@@ -99,6 +99,11 @@ fn stored_fuzz_inputs_for_a_congestion_window_cause_no_panic() {
 }
 
 #[test]
+fn stored_fuzz_inputs_for_requests_cause_no_panic() {
+    replay("requests", bytes::requests);
+}
+
+#[test]
 fn stored_fuzz_inputs_for_commands_cause_no_panic() {
     replay("commands", bytes::commands);
 }
@@ -146,6 +151,7 @@ fn every_fuzz_target_has_a_replay_test() {
             "peer",
             "quorum",
             "registers",
+            "requests",
             "slots",
             "store",
             "wire"

@@ -17,11 +17,11 @@ COUNTS = [1, 1, 1, 1, 1, 1, 2, 4, 5, 64]
 LEASE = 2.0
 
 
-def link(build: Path, program: Path) -> Path:
-    """Compiles the worker against the newest library in a build directory."""
+def link(build: Path, program: Path, worker: str = "worker.rs") -> Path:
+    """Compiles a worker against the newest library in a build directory."""
     deps = build / "deps"
     library = max(deps.glob("libbruit_udp-*.rlib"), key=os.path.getmtime)
-    source = Path(__file__).with_name("worker.rs")
+    source = Path(__file__).with_name(worker)
     options = ["--edition=2024", f"-Ldependency={deps}", f"--extern=bruit_udp={library}"]
     subprocess.run(["rustc", *options, str(source), "-o", str(program)], check=True)
     return program

@@ -123,7 +123,8 @@ impl Peers<'_> {
 
     /// Returns false if a member's release does not know the message, and would therefore drop its envelope.
     fn can_forward(self, id: NodeId, message: &Message<'_>) -> bool {
-        message.kind() != Kind::RegisterBatch || self.supports(id, Capability::Registers)
+        let lacks = |kind, capability| message.kind() == kind && !self.supports(id, capability);
+        !lacks(Kind::RegisterBatch, Capability::Registers) && !lacks(Kind::ChannelFrame, Capability::Requests)
     }
 
     /// Returns the members that should forward a retry: the last forwarder that worked, the failure

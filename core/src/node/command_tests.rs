@@ -15,6 +15,7 @@ use crate::limits::{
 };
 use crate::quorum::{NodeStatus, Roster, RosterChange, Seat, Voters};
 use crate::registers::{Fence, Recovery, RegisterRequest};
+use crate::requests::{RequestId, RequestReply, ShardRequest};
 use crate::shards::ShardSet;
 use crate::{
     Action, Admission, Broadcast, Command, Config, Discovery, ElectionMode, Event, MessageId, NodeId, Notice,
@@ -71,6 +72,7 @@ fn all_sizes() -> Vec<ArgumentSizes> {
 fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
     let ArgumentSizes { number, time, .. } = sizes;
     let id = NodeId(number);
+    let request_id = RequestId { sender: id, boot: number, number };
     let int = u32::try_from(number).unwrap_or(u32::MAX);
     let short = u16::try_from(number).unwrap_or(u16::MAX);
     let name = || "x".repeat(sizes.name);
@@ -126,6 +128,10 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::PersistBeforeStop,
         Command::ChangeRosterChecked(RosterChange::Add { id, seat: Seat::new(name()).domain(name()) }),
         Command::KeepVote,
+        Command::Request(ShardRequest::new(name(), name(), payload()).within(time)),
+        Command::CancelRequest(request_id),
+        Command::TakeRequest { set: name(), shard: short, token: number },
+        Command::AnswerRequest { id: request_id, reply: RequestReply::Response(payload()) },
     ]
 }
 
@@ -151,6 +157,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::KvIfChanged(_)
         | Command::QueryTo { .. }
         | Command::Register(_)
+        | Command::Request(_)
         | Command::OpenShards(_) => true,
         Command::Leave { .. }
         | Command::LeavePermanently { .. }
@@ -162,6 +169,9 @@ const fn has_limits(command: &Command) -> bool {
         | Command::RemovePeer(_)
         | Command::GiveUpVote
         | Command::KeepVote
+        | Command::CancelRequest(_)
+        | Command::TakeRequest { .. }
+        | Command::AnswerRequest { .. }
         | Command::SetStatus { .. }
         | Command::SetPriority(_)
         | Command::Resign

@@ -43,6 +43,14 @@ impl Node {
         self
     }
 
+    /// Makes an idle node send and receive requests like release 0.1.4, for rolling-upgrade tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_request_channels(mut self) -> Self {
+        self.subsystems.membership.members.disable_capabilities_since(Capability::Requests);
+        self
+    }
+
     /// Makes an idle node vote and lead like a release without lock summaries and TTLs, for rolling-upgrade
     /// tests.
     #[doc(hidden)]

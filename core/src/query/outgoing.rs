@@ -40,6 +40,8 @@ pub(super) struct OutgoingQuery {
     members: BTreeMap<NodeId, Progress>,
     /// The retransmission state of a direct query.
     pub(super) request: Option<Request>,
+    /// Whether the query carries a request to a shard, so that the application does not see it.
+    pub(super) carries_request: bool,
 }
 
 impl OutgoingQuery {
@@ -52,7 +54,7 @@ impl OutgoingQuery {
     ) -> Self {
         let progress = |is_supported| if is_supported { Progress::Awaited } else { Progress::Unsupported };
         let members = collect_by_insertion(members.map(|(id, is_supported)| (id, progress(is_supported))));
-        let mut query = Self { id, deadline, members, request: None };
+        let mut query = Self { id, deadline, members, request: None, carries_request: false };
         query.end_if_complete(now);
         query
     }
@@ -68,6 +70,11 @@ impl OutgoingQuery {
 
         self.end_if_complete(now);
         ResponseOutcome::New
+    }
+
+    /// Returns whether the release of any recipient supports the query.
+    pub(super) fn is_supported(&self) -> bool {
+        self.members.values().any(|progress| *progress != Progress::Unsupported)
     }
 
     pub(super) fn awaits(&self, id: NodeId) -> bool {

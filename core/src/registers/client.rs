@@ -277,17 +277,30 @@ impl Client {
     }
 
     fn expire(&mut self, env: &mut Env<'_>) {
-        let deadline = |pending: &PendingRequest| {
-            pending.deadline.min(pending.binding.map_or(Time::MAX, |binding| binding.gives_up_at))
-        };
-
-        while let Some(index) = self.pending.iter().position(|pending| env.is_due(deadline(pending)))
+        while let Some(index) = (0..self.pending.len()).find(|index| self.is_overdue(*index, env))
             && let Some(pending) = self.pending.remove(index)
         {
             let is_unknown = pending.binding.is_some() && pending.request.has_effect();
             let error = if is_unknown { RegisterError::Unknown } else { self.unavailable_error(env) };
             env.complete(pending.seq, Err(error));
         }
+    }
+
+    /// Returns whether a request must end without a result.
+    ///
+    /// A write that waits behind a sent write to its key gets only half of its timeout. If writes arrive faster
+    /// than they commit, each would otherwise be sent just before its deadline, and end as unknown.
+    fn is_overdue(&self, index: usize, env: &mut Env<'_>) -> bool {
+        let PendingRequest { request, deadline, binding, .. } = &self.pending[index];
+        if let Some(binding) = binding {
+            return env.is_due(binding.gives_up_at.min(*deadline));
+        }
+
+        let is_sent_write = |earlier: &PendingRequest| {
+            earlier.binding.is_some() && earlier.request.is_write() && earlier.request.key == request.key
+        };
+        let is_queued = request.is_write() && self.pending.range(..index).any(is_sent_write);
+        env.is_due(if is_queued { *deadline - env.request_timeout / 2 } else { *deadline })
     }
 
     /// Returns the error for a request that was not executed in time. It blames the leader if no reason is known.

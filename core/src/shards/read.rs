@@ -19,6 +19,10 @@ impl Shards {
     pub(crate) fn views<'a>(&'a self, locks: locks::View<'a>) -> impl Iterator<Item = View<'a>> {
         self.sets.values().map(move |set| View { set, locks })
     }
+
+    pub(crate) fn view<'a>(&'a self, name: &str, locks: locks::View<'a>) -> Option<View<'a>> {
+        self.sets.get(name).map(|set| View { set, locks })
+    }
 }
 
 impl ShardSet {

@@ -64,8 +64,8 @@ pub(super) fn parse_set_name_from_lock(lock: &str) -> Option<&str> {
 pub struct Participant {
     /// The id of the member.
     pub id: NodeId,
-    /// The state of the member in the local view. A member that is Down may still hold the locks of its
-    /// shards.
+    /// The state of the member in the local view, without flap damping. A member that is Down may still hold
+    /// the locks of its shards.
     pub state: MemberState,
     /// The number of shards with which the member has opened the set.
     pub count: u16,
@@ -151,9 +151,13 @@ pub(super) fn records(set_name: &str, maps: Maps<'_>, membership: &Membership) -
     records.collect()
 }
 
-/// Returns the public part of the [`records`].
+/// Returns the public part of the [`records`], with the liveness that the assignment uses.
 pub(crate) fn participants(set_name: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Participant> {
-    records(set_name, maps, membership).into_iter().map(|record| record.participant).collect()
+    let undamped = |Record { participant, is_live, .. }| {
+        let is_damped = is_live && !participant.state.is_live();
+        if is_damped { Participant { state: MemberState::Alive, ..participant } } else { participant }
+    };
+    records(set_name, maps, membership).into_iter().map(undamped).collect()
 }
 
 /// Returns the names of the sets that have a participant, in ascending order.

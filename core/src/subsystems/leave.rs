@@ -3,7 +3,7 @@
 //! ```text
 //! LeavePermanently ─► RemovingVote ─┐
 //!                           Leave ──┴─► DrainingShards ─► ReleasingLocks ─► HandingOverKv
-//!                                       ─► FinishingRegisters ─► announcement
+//!                                       ─► FinishingRequests ─► announcement
 //! ```
 //!
 //! The announcement comes last, because members ignore a member that has left. A stage without work is
@@ -23,8 +23,8 @@ use crate::shards::Shards;
 
 /// The time limit of the ordinary leave that follows the vote removal in a permanent leave.
 const FINAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest wait for register requests. They may have no quorum, and must not hold up the leave.
-const REGISTERS_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The longest wait for requests. They may have no quorum or no owner, and must not hold up the leave.
+const REQUESTS_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Stage {
@@ -32,7 +32,7 @@ enum Stage {
     DrainingShards,
     ReleasingLocks,
     HandingOverKv,
-    FinishingRegisters,
+    FinishingRequests,
 }
 
 /// A leave that is not announced yet.
@@ -50,7 +50,7 @@ impl Leave {
             Stage::RemovingVote => FINAL_LEAVE_TIMEOUT,
             Stage::DrainingShards | Stage::ReleasingLocks => within / 4,
             Stage::HandingOverKv => within / 5,
-            Stage::FinishingRegisters => within - REGISTERS_WAIT_MAX.min(within / 2),
+            Stage::FinishingRequests => within - REQUESTS_WAIT_MAX.min(within / 2),
         };
         Self { stage, stage_deadline: now + within.saturating_sub(reserved), deadline: now + within }
     }
@@ -123,6 +123,9 @@ impl Subsystems {
         upper.store.persist(cx);
         upper.kv.persist_on_stop(cx);
         upper.quorum.rosters.on_stopped(cx);
+
+        let (requests, services) = upper.request_services(self.membership.peers());
+        requests.reject_unsent(&services, cx);
         Answer::Done
     }
 
@@ -138,13 +141,20 @@ impl Subsystems {
         if !within.is_zero() && self.upper.get_mut().kv.hand_over(self.membership.peers(), cx) {
             return self.enter(Stage::HandingOverKv, within, cx);
         }
-        self.finish_registers(within, cx)
+        self.finish_requests(within, cx)
     }
 
-    /// Lets the register requests in flight finish, so that none has an unknown outcome.
-    fn finish_registers(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if !within.is_zero() && self.upper.get_mut().registers.begin_leave() {
-            return self.enter(Stage::FinishingRegisters, within, cx);
+    /// Lets the requests to shards and registers finish, so that none has an unknown outcome.
+    fn finish_requests(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        if within.is_zero() {
+            return self.announce_leave(within, cx);
+        }
+
+        let upper = self.upper.get_mut();
+        let has_register_requests = upper.registers.begin_leave();
+        let (requests, services) = upper.request_services(self.membership.peers());
+        if requests.begin_leave(&services, cx) || has_register_requests {
+            return self.enter(Stage::FinishingRequests, within, cx);
         }
         self.announce_leave(within, cx)
     }
@@ -196,8 +206,8 @@ impl Subsystems {
                 Stage::RemovingVote => self.leave(remaining.min(FINAL_LEAVE_TIMEOUT), cx),
                 Stage::DrainingShards => self.release_locks(remaining, cx),
                 Stage::ReleasingLocks => self.hand_over_kv(remaining, cx),
-                Stage::HandingOverKv => self.finish_registers(remaining, cx),
-                Stage::FinishingRegisters => self.announce_leave(remaining, cx),
+                Stage::HandingOverKv => self.finish_requests(remaining, cx),
+                Stage::FinishingRequests => self.announce_leave(remaining, cx),
             };
             self.drain_signals(cx);
         }
@@ -216,7 +226,9 @@ impl Subsystems {
             Stage::DrainingShards => upper.shards.are_drained(),
             Stage::ReleasingLocks => upper.locks().are_released(),
             Stage::HandingOverKv => upper.kv.has_handed_over(),
-            Stage::FinishingRegisters => upper.registers.has_wound_down(now),
+            Stage::FinishingRequests => {
+                upper.registers.has_wound_down(now) && upper.requests.has_wound_down()
+            }
         }
     }
 

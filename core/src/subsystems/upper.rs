@@ -20,12 +20,13 @@ use crate::context::Ctx;
 use crate::election::Election;
 use crate::error::{ConfigError, Rejected};
 use crate::kv::Kv;
-use crate::locks::Locks;
+use crate::locks::{self, Locks};
 use crate::membership::{Membership, Peers};
 use crate::query::Queries;
 use crate::quorum::{Evidence, Quorum, RosterChange};
 use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Peer, TABLES};
 use crate::registers::{self, Registers};
+use crate::requests::{self, Requests, Routes};
 use crate::shards::{Services, Shards};
 use crate::store::Store;
 use crate::wire::{self, KvSummary, LeaseTrailer, Message, Scuttle};
@@ -40,6 +41,7 @@ pub(crate) struct UpperLayers {
     pub(crate) quorum: Quorum,
     pub(crate) election: Election,
     pub(crate) shards: Shards,
+    pub(crate) requests: Requests,
     pub(crate) registers: Registers,
     pub(super) leave: Option<Leave>,
     /// Private, so that every change passes through [`UpperLayers::locks_mut`].
@@ -81,6 +83,7 @@ impl CachedUpperLayers {
             quorum,
             election: Election::new(boot, epoch, config, now)?,
             shards: Shards::default(),
+            requests: Requests::default(),
             registers: Registers::new(boot, generation)?,
             leave: None,
             locks: Locks::new(boot),
@@ -117,6 +120,7 @@ impl CachedUpperLayers {
         election.check();
         locks.check();
         self.layers.shards.check();
+        self.layers.requests.check();
         self.layers.registers.check();
 
         assert!(
@@ -172,7 +176,7 @@ impl UpperLayers {
         let tables = soonest(self.store.next_wake(), self.kv.next_wake());
         let messages = soonest(self.broadcast.next_wake(), self.queries.next_wake());
         let work = soonest(self.shards.next_wake(), self.leave.and_then(Leave::next_wake));
-        let work = soonest(work, self.registers.next_wake());
+        let work = soonest(work, soonest(self.requests.next_wake(), self.registers.next_wake()));
         soonest(soonest(messages, tables), soonest(work, self.next_coordination_wake()))
     }
 
@@ -230,6 +234,10 @@ impl UpperLayers {
             Message::Registers(wire::Registers::RegisterBatch(batch)) => {
                 let (registers, services) = self.register_services(peers);
                 registers.on_batch(from.id, *batch, services, cx)
+            }
+            Message::Requests(wire::Requests::ChannelFrame(frame)) => {
+                let (requests, services) = self.request_services(peers);
+                requests.on_frame(from.id, frame, &services, cx)
             }
             Message::Swim(_) | Message::Forwarding(_) | Message::Unknown { .. } => {}
         }
@@ -291,6 +299,17 @@ impl UpperLayers {
         let Self { shards, quorum, store, locks, .. } = self;
         let has_leader = locks.knows_leader() && quorum.rosters.require_leases().is_ok();
         (shards, Services { membership, quorum, store, locks, has_leader })
+    }
+
+    /// Returns the requests and the subsystems that they use. Tokens are checked against the clock, so expired
+    /// locks need not be dropped first.
+    pub(super) const fn request_services<'a>(
+        &'a mut self,
+        peers: Peers<'a>,
+    ) -> (&'a mut Requests, requests::Services<'a>) {
+        let Self { requests, shards, locks, queries, .. } = self;
+        let routes = Routes { shards, locks: locks::View { locks } };
+        (requests, requests::Services { peers, routes, queries })
     }
 
     /// Returns the registers and the subsystems that they use.

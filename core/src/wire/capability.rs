@@ -37,6 +37,8 @@ pub(crate) enum Capability {
     GrantsLeases,
     /// The member has `election.confirm_roster` (rule E33).
     ConfirmsRoster,
+    /// The member sends, receives and forwards requests through channels (rule J1).
+    Requests,
 }
 
 impl Capability {
@@ -69,7 +71,8 @@ impl Capabilities {
             | Capability::RecentKvKeys.bit()
             | Capability::DirectQuery.bit()
             | Capability::Registers.bit()
-            | Capability::Extended.bit(),
+            | Capability::Extended.bit()
+            | Capability::Requests.bit(),
     );
 
     /// Decodes the value of the extension. Later releases may append further bytes.
@@ -78,7 +81,7 @@ impl Capabilities {
         Self(known.fold(0, |bits, byte| (bits | u64::from(*byte)) << 8))
     }
 
-    pub(super) const fn contains(self, capability: Capability) -> bool {
+    pub(crate) const fn contains(self, capability: Capability) -> bool {
         self.0 & capability.bit() != 0
     }
 
@@ -116,6 +119,8 @@ mod tests {
     use crate::lan::addr;
     use crate::wire::{Record, RecordFields};
 
+    const FLAGS: Capabilities = Capabilities(Capabilities::INITIAL.0 & 0xff);
+
     fn record(capabilities: Capabilities) -> Vec<u8> {
         RecordFields::new(NodeId(1), Incarnation::first(1), addr(1)).encode_with(capabilities)
     }
@@ -132,8 +137,8 @@ mod tests {
 
     #[test]
     fn extension_is_present_only_if_it_has_a_bit() {
-        let plain = record(Capabilities::INITIAL);
-        let extended = record(Capabilities::INITIAL.with(Capability::GrantsLeases, true));
+        let plain = record(FLAGS);
+        let extended = record(FLAGS.with(Capability::GrantsLeases, true));
 
         assert_eq!(extended, [&plain[..], &[CAPABILITIES_TAG, 1, 0b100]].concat());
         assert!(supports(&extended, Capability::GrantsLeases) && !supports(&plain, Capability::GrantsLeases));
@@ -143,7 +148,7 @@ mod tests {
     // Rule G5.
     #[test]
     fn bits_of_later_releases_are_ignored() {
-        let mut later = record(Capabilities::INITIAL);
+        let mut later = record(FLAGS);
         later.extend([CAPABILITIES_TAG, 9, 0b1111_1000, 255, 255, 255, 255, 255, 255, 255, 255]);
 
         assert!(supports(&later, Capability::ConfirmsRoster) && !supports(&later, Capability::GrantsLeases));

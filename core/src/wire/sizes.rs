@@ -173,3 +173,10 @@ const _: () = assert!(FORWARDED_BYTES + ROSTER_PART_BYTES_MAX <= MESSAGE_SPACE_M
 /// The space for register messages in a forwarded batch, after its tag, length and origin. A test in the
 /// `registers` module checks that the largest messages fit.
 pub(crate) const REGISTER_BATCH_BYTES: usize = MESSAGE_SPACE_MIN - FORWARDED_BYTES - MESSAGE_BYTES - 8;
+
+/// A channel frame without its lists: tag, length, two boot numbers, two piece numbers, marker, two counts.
+pub(crate) const CHANNEL_FRAME_BYTES: usize = MESSAGE_BYTES + 4 * 8 + 4 + 1 + 1;
+/// The fields before the bytes of a piece: offset, index, count, time left, length.
+pub(super) const PIECE_HEADER_BYTES: usize = 2 + 1 + 1 + 4 + 2;
+const _: () =
+    assert!(FORWARDED_BYTES + CHANNEL_FRAME_BYTES + PIECE_HEADER_BYTES + FRAGMENT_BYTES <= MESSAGE_SPACE_MIN);

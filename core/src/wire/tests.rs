@@ -279,6 +279,13 @@ fn check_leases_locks_and_forwarding(golden: &mut GoldenChecker) {
     golden.check(Forwarded { from: NodeId(3), boot: 4, message }, &std::format!("forwarded from n3: {}", Message::Quorum(ask)),
         "81 1b00 0300000000000000 0400000000000000 60 0800 01000000 02000000");
     golden.check(RegisterBatch::new(7, &[1, 3]), "registers prepare", "90 0a00 0700000000000000 01 03");
+    let frame = ChannelFrame {
+        sender_boot: 1, receiver_boot: 2, floor: 3, received_below: 4, marker: 5,
+        echoes: &[[6, 0, 0, 0]], received: &[[64, 0, 0, 0, 0, 0, 0, 0]], pieces: &[7, 0, 0, 1, 9, 0, 0, 0, 1, 0, 0xaa],
+    };
+    golden.check(frame, "channel has <4 piece 10 marker 5 echo 6",
+        "a0 3d00 0100000000000000 0200000000000000 0300000000000000 0400000000000000 05000000 01 01 06000000 \
+         4000000000000000 0700 00 01 09000000 0100 aa");
 }
 
 #[test]

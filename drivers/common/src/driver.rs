@@ -26,7 +26,6 @@ use crate::trouble::Trouble;
 use crate::view::View;
 use crate::waiters::{Topic, Waiters};
 
-mod inbox;
 mod locks;
 mod monitoring;
 mod node_cell;
@@ -39,9 +38,6 @@ mod setup;
 mod shards;
 mod wall_clock;
 
-use inbox::Inbox;
-#[cfg(feature = "udp")]
-pub(crate) use inbox::{Incoming, failure_reply};
 use locks::LockUsers;
 #[cfg(feature = "udp")]
 pub(crate) use locks::finish_time;
@@ -50,7 +46,7 @@ use node_cell::NodeCell;
 use queries::QueryReaders;
 use recorder::Recorder;
 use registers::RegisterCallers;
-use requests::Requests;
+use requests::{RequestCallers, is_request_command};
 pub use settings::{Settings, Started};
 use setup::Lookup;
 use shards::ShardUsers;
@@ -102,8 +98,7 @@ pub struct Driver {
     readers: Readers,
     query_readers: QueryReaders,
     register_callers: RegisterCallers,
-    requests: Requests,
-    inbox: Inbox,
+    request_callers: RequestCallers,
     pub(crate) monitoring: Monitoring,
     pub(crate) waiters: Waiters,
     /// Set whenever the member's status changes. The owner of this driver clears it.
@@ -157,8 +152,7 @@ impl Driver {
             readers: Readers::default(),
             query_readers: QueryReaders::default(),
             register_callers: RegisterCallers::default(),
-            requests: Requests::default(),
-            inbox: Inbox::default(),
+            request_callers: RequestCallers::default(),
             monitoring: Monitoring::default(),
             waiters: Waiters::default(),
             has_changed: false,
@@ -260,6 +254,7 @@ impl Driver {
         }
 
         let phase = self.node.phase();
+        let is_request = is_request_command(&event);
         let was_giving_up_vote = self.node.quorum().gives_up_vote();
         let leave = self.prepare_leave(&event, now);
         if leave.is_some() && phase == Phase::Running {
@@ -283,10 +278,9 @@ impl Driver {
         self.lock_users.is_starting_leave = false;
         self.follow_leave(leave.filter(|_| matches!(answer, Some(Ok(_)))), phase);
         self.release_untaken_shards(out);
-        self.route_requests(out);
         self.submit_queued_register_requests(out);
 
-        let may_change_status = !matches!(answer, None | Some(Ok(Answer::Requested(_))));
+        let may_change_status = !is_request && !matches!(answer, None | Some(Ok(Answer::Requested(_))));
         let has_given_up_vote = was_giving_up_vote && !self.node.quorum().gives_up_vote();
         if may_change_status || has_given_up_vote || self.node.phase() != phase {
             self.on_status_change();
@@ -309,6 +303,8 @@ impl Driver {
                 Action::Answer(answer) => {
                     if let Ok(Answer::Requested(id)) = answer {
                         self.register_callers.on_accepted(id);
+                    } else if let Ok(Answer::RequestStarted(id)) = answer {
+                        self.request_callers.on_accepted(id);
                     }
                     result = Some(answer);
                 }
@@ -338,9 +334,7 @@ impl Driver {
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other notice concerns the driver")]
     fn notify(&mut self, notice: Notice<'static>) {
-        if self.inbox.on_notice(&notice, &self.clock) || self.requests.on_notice(&notice, &self.clock) {
-            return;
-        }
+        let Some(notice) = self.consume_request_notice(notice) else { return };
         self.monitoring.counters.count(&notice);
         self.waiters.on_notice(&notice);
         self.query_readers.on_notice(&notice);
@@ -480,15 +474,10 @@ impl Driver {
     /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
-        let wake = [
-            self.node.next_wake(),
-            self.locks_due(),
-            self.register_callers.next_deadline(),
-            self.requests.next_wake(),
-        ]
-        .into_iter()
-        .flatten()
-        .min();
+        let wake = [self.node.next_wake(), self.locks_due(), self.register_callers.next_deadline()]
+            .into_iter()
+            .flatten()
+            .min();
         if self.is_stopped() { None } else { wake }
     }
 
@@ -503,6 +492,17 @@ impl Driver {
     #[must_use]
     pub fn must_wake_loop(&self) -> bool {
         self.next_wake().is_some_and(|wake| wake < self.asleep_until)
+    }
+
+    /// Returns [`must_wake_loop`](Self::must_wake_loop), and assumes that the caller then wakes the loop.
+    /// Further commands need not wake it again.
+    #[cfg(feature = "udp")]
+    pub(crate) fn claim_wake_up(&mut self) -> bool {
+        let must_wake = self.must_wake_loop();
+        if must_wake {
+            self.asleep_until = Time::ZERO;
+        }
+        must_wake
     }
 
     /// Returns whether enough members acknowledged the last leave, or `None` if no leave has completed.
@@ -586,10 +586,11 @@ impl Driver {
         }
     }
 
-    /// Halts the node after it has issued its delayed disk writes. A node that has panicked is already
+    /// Halts the node after it has issued its delayed disk writes, and rejected its unsent requests. A node that has panicked is already
     /// halted, so its possibly inconsistent state is never written.
     pub(crate) fn persist_and_halt(&mut self, out: &mut Outbox) {
-        if self.store.is_some() || self.environment.simulator().is_some() {
+        if self.store.is_some() || self.environment.simulator().is_some() || !self.request_callers.is_empty()
+        {
             self.step(Event::Command(Command::PersistBeforeStop), out);
         }
         self.halt();
@@ -599,7 +600,7 @@ impl Driver {
     fn halt(&mut self) {
         self.state = RunState::Stopped;
         self.register_callers.on_stopped();
-        self.requests.on_stopped();
+        self.request_callers.on_stopped();
         self.has_changed = true;
         self.waiters.wake_all();
         if !self.defers_end {

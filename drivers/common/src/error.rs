@@ -14,9 +14,6 @@ use crate::register_call::RegisterError;
 use crate::state::StateError;
 use crate::text::harmless;
 
-/// The maximum number of requests that wait to be sent.
-pub(crate) const REQUEST_QUEUE_MAX: usize = 1_024;
-
 /// Formats an error with all its sources.
 #[cfg(feature = "udp")]
 pub(crate) fn with_sources(error: &dyn Error) -> String {
@@ -90,14 +87,14 @@ impl From<RegisterError> for ValueError {
 pub enum RequestError {
     /// No owner took the request in time. It was not handled, and never will be.
     Unavailable,
-    /// Too many requests of this member are waiting. The request was not sent.
+    /// The queue of the shard, or the path to its owner, is full. The request was not handled, and never will be.
     Overloaded,
     /// The request is too long, the set is closed, or the node has stopped. The request was not handled.
     Rejected(Rejected),
     /// The owner's task has responded with this failure.
     Failed(String),
-    /// **The request may have been handled.** The owner has failed, was too slow, or dropped the request, or
-    /// this member has left.
+    /// **The request may have been handled, or may still be.** The owner has failed, was too slow, or dropped the
+    /// request, or this member has left.
     Unknown,
     /// The request or the response is not valid JSON for its type.
     Json(String),
@@ -109,15 +106,14 @@ impl fmt::Display for RequestError {
             Self::Unavailable => {
                 f.write_str("request not handled: no owner took it in time; see the state of the shard set")
             }
-            Self::Overloaded => write!(
-                f,
-                "request not sent: {REQUEST_QUEUE_MAX} requests of this member are waiting; retry later"
-            ),
+            Self::Overloaded => {
+                f.write_str("request not handled: the queue of its shard or the path to its owner is full; retry later")
+            }
             Self::Rejected(rejected) => write!(f, "{rejected}"),
             Self::Failed(reason) => write!(f, "request failed at the owner: {}", harmless(reason)),
             Self::Unknown => f.write_str(
                 "outcome unknown: the owner may have handled the request, but did not respond; it has failed, its \
-                 task is too slow or never calls `next_request`, or this member has left",
+                 task is too slow or has dropped the request, or this member has left",
             ),
             Self::Json(error) => f.write_str(error),
         }

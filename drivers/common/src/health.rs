@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use bruit_core::election::Leadership;
 use bruit_core::quorum::FirstRoster;
+use bruit_core::requests::ShardRequest;
+use bruit_core::text::quoted;
 use bruit_core::{ElectionMode, Member, Node, NodeId, Phase, Readiness, Time};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +22,8 @@ use crate::text::{harmless, node_label, span};
 
 /// A member warns if another member's wall clock is ahead of the local clock by more than this.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
+/// A member warns about a shard whose task has not asked for its waiting requests for this long.
+const STUCK_AFTER: Duration = ShardRequest::TIMEOUT;
 /// The maximum number of peers that a warning's message names.
 const NAMED_PEERS_MAX: usize = 3;
 
@@ -69,6 +73,7 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         small_mtu(node),
         voters(node, voter_names),
         roster_without_leases(node),
+        stuck_shards(node, now),
     ];
     warnings.into_iter().flatten().chain(registers::warnings(node)).collect()
 }
@@ -124,6 +129,21 @@ fn small_mtu(node: &Node) -> Option<HealthWarning> {
         list_peers(&peers)
     );
     Some(HealthWarning { peers, ..HealthWarning::new("mtu", text) })
+}
+
+/// Returns a warning if the tasks of some shards take no requests.
+fn stuck_shards(node: &Node, now: Time) -> Option<HealthWarning> {
+    let stuck: Vec<_> = node.requests().unserved(now).filter(|(.., time)| *time >= STUCK_AFTER).collect();
+    let longest = span(stuck.iter().map(|(.., time)| *time).max()?);
+    let shards: Vec<_> =
+        stuck.iter().map(|(set, shard, _)| format!("shard {shard} of {}", quoted(set))).collect();
+
+    let text = format!(
+        "shard takes no requests: {} for up to {longest}; the task hangs or never calls `next_request`, so give \
+         its work a timeout",
+        list_peers(&shards)
+    );
+    Some(HealthWarning::new("requests", text))
 }
 
 /// Names the first peers, and counts the others.

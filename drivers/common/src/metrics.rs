@@ -2,6 +2,7 @@
 
 pub mod gauges;
 pub mod prometheus;
+mod requests;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
@@ -36,12 +37,16 @@ impl Metrics {
 
     /// Reads the node's own metrics. The caller adds the driver's counters.
     pub(crate) fn of(node: &Node, name: &str, now: Time, warnings: Vec<HealthWarning>) -> Self {
+        let counters = node.stats().iter().map(|(name, value, help)| Metric::new(name, value, help));
+        let mut gauges = gauges::all(node, now, &warnings);
+        gauges.extend(requests::gauges(node));
+
         Self {
             name: name.to_owned(),
             id: node.id().to_string(),
             cluster: node.config().cluster.clone(),
-            counters: node.stats().iter().map(|(name, value, help)| Metric::new(name, value, help)).collect(),
-            gauges: gauges::all(node, now, &warnings),
+            counters: counters.chain(requests::counters(node)).collect(),
+            gauges,
             warnings,
         }
     }

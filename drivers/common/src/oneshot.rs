@@ -42,11 +42,6 @@ impl<T, E> ResultSender<T, E> {
             None => self.0.completed.notify_one(),
         }
     }
-
-    /// Returns whether the caller has dropped its end.
-    pub(crate) fn is_abandoned(&self) -> bool {
-        Arc::strong_count(&self.0) == 1
-    }
 }
 
 /// A request that has started. Either await it or block on it.

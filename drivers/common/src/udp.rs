@@ -57,7 +57,7 @@ pub use multicast::{Interface, Multicast};
 pub use registers::{REGISTER_PROBE_TIMEOUT, RegisterClient, UpdateConflicts};
 pub use request::Request;
 #[doc(hidden)]
-pub use request::{REQUEST_TIMEOUT, RequestCall};
+pub use request::{CancelOnDrop, REQUEST_TIMEOUT, RequestCall};
 #[doc(hidden)]
 pub use setup::{NodeSetup, Opened, addresses};
 #[doc(hidden)]

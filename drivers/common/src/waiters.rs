@@ -30,6 +30,8 @@ pub enum Topic {
     Shards(String),
     /// One shard of a set.
     Shard(String, u16),
+    /// One shard of a set, or its requests.
+    Requests(String, u16),
 }
 
 /// The waiters of one node. They have their own mutex, so a [`Waiter`] can be dropped while the driver is
@@ -81,6 +83,7 @@ impl Waiters {
             Notice::Shards { set, .. } => self.wake(&Topic::Shards(set.to_string())),
             Notice::Shard { set, shard, .. } => {
                 self.wake(&Topic::Shard(set.to_string(), *shard));
+                self.wake(&Topic::Requests(set.to_string(), *shard));
                 self.wake(&Topic::Shards(set.to_string()));
             }
             _ => {}

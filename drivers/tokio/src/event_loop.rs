@@ -44,20 +44,24 @@ impl EventLoop {
         let mut sleep = pin!(tokio::time::sleep(SLEEP_MAX));
         let mut sockets = Sockets::Drained;
         while !self.turn.shared().is_asked_to_stop() {
-            match sockets {
-                // Yield, so that a flood of datagrams cannot starve the other tasks of this thread.
-                Sockets::HaveMore => tokio::task::yield_now().await,
-                Sockets::Drained => {
-                    let timeout = self.turn.sleep().unwrap_or(SLEEP_MAX).min(SLEEP_MAX);
-                    sleep.as_mut().reset(Instant::now() + timeout);
-                    if let Err(error) = self.wait(sleep.as_mut()).await {
-                        // A custom socket has failed, or the runtime is shutting down.
-                        match self.sockets {
-                            Receivers::Custom(_) => self.turn.shared().on_socket_failure(&error),
-                            Receivers::System(_) => self.turn.shared().count_receive_error(),
-                        }
-                        break;
+            let timeout = match sockets {
+                Sockets::HaveMore => Duration::ZERO,
+                Sockets::Drained => self.turn.sleep().unwrap_or(SLEEP_MAX).min(SLEEP_MAX),
+            };
+
+            // A timer would round a timeout of zero up to a millisecond. Yield instead, so that a flood of
+            // datagrams cannot starve the other tasks of this thread.
+            if timeout.is_zero() {
+                tokio::task::yield_now().await;
+            } else {
+                sleep.as_mut().reset(Instant::now() + timeout);
+                if let Err(error) = self.wait(sleep.as_mut()).await {
+                    // A custom socket has failed, or the runtime is shutting down.
+                    match self.sockets {
+                        Receivers::Custom(_) => self.turn.shared().on_socket_failure(&error),
+                        Receivers::System(_) => self.turn.shared().count_receive_error(),
                     }
+                    break;
                 }
             }
 

@@ -37,7 +37,7 @@ impl<F: Follows> Follow<F> {
         poll_fn(|cx| self.poll_update(cx)).await
     }
 
-    fn poll_update(&mut self, cx: &Context<'_>) -> Poll<Option<F::Update>> {
+    fn poll_update(&mut self, cx: &mut Context<'_>) -> Poll<Option<F::Update>> {
         poll(&self.shared, &self.waiter, cx, |driver| self.follower.next_of(driver.node()))
     }
 }

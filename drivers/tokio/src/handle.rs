@@ -12,6 +12,7 @@ use bruit_driver::udp::{
     has_given_up_vote,
 };
 use bruit_driver::{AcquireError, Driver};
+use tokio::task::coop::consume_budget;
 
 use crate::follow::Follow;
 use crate::kv::Kv;
@@ -169,6 +170,7 @@ impl Bruit {
     ///
     /// Fails like [`leave_permanently`](Self::leave_permanently).
     pub async fn give_up_vote(&self, within: Duration) -> Result<bool, Rejected> {
+        consume_budget().await;
         let removal = VoteRemoval::request(&self.shared)?;
         wait(&self.shared, Topic::Status, within, has_given_up_vote).await;
         Ok(removal.finish())
@@ -319,6 +321,7 @@ impl Bruit {
     /// Fails like [`change_roster`](Self::change_roster), or with [`Rejected::AwaitingVoters`] after two
     /// lease durations.
     pub async fn change_roster_checked(&self, change: RosterChange) -> Result<RosterVersion, Rejected> {
+        consume_budget().await;
         for delay in self.shared.roster_retry_delays() {
             match self.shared.try_change_roster(change.clone()) {
                 Err(Rejected::AwaitingVoters) => tokio::time::sleep(delay).await,
@@ -359,6 +362,7 @@ impl Bruit {
     ///
     /// Fails on timeout, if the node stops, and for the same reasons as [`lock`](Self::lock).
     pub async fn acquire(&self, name: impl Into<String>, within: Duration) -> Result<Lock, AcquireError> {
+        consume_budget().await;
         self.lock(name)?.acquired(within).await
     }
 
@@ -373,6 +377,7 @@ impl Bruit {
         ttl: Duration,
         within: Duration,
     ) -> Result<Lock, AcquireError> {
+        consume_budget().await;
         self.lock_for(name, ttl)?.acquired(within).await
     }
 
@@ -470,6 +475,7 @@ impl Bruit {
     ///
     /// Fails if the local node rejects the ping or has stopped.
     pub async fn ping(&self, id: NodeId, addr: SocketAddr) -> Result<Option<Duration>, Rejected> {
+        consume_budget().await;
         let ping = self.shared.start_ping(id, addr)?;
         let waiting = AwaitedPing { shared: &self.shared, ping };
         wait(&self.shared, Topic::Status, PING_TIMEOUT, |driver| driver.ping_end(ping).is_some()).await;

@@ -7,6 +7,8 @@ use std::task::{Context, Poll};
 use bruit_driver::Message;
 use futures_core::Stream;
 
+use crate::wake::with_budget;
+
 /// The broadcasts of one topic, in delivery order.
 ///
 /// Await them one at a time, or use this type as a [`Stream`].
@@ -28,7 +30,7 @@ impl Messages {
     /// Waits for the next message. Returns `None` once the node has stopped and all messages are read. This
     /// method is cancel safe.
     pub async fn next(&mut self) -> Option<Message> {
-        poll_fn(|cx| self.inner.poll_next(cx)).await
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 }
 
@@ -36,6 +38,6 @@ impl Stream for Messages {
     type Item = Message;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Message>> {
-        self.inner.poll_next(cx)
+        with_budget(cx, |cx| self.inner.poll_next(cx))
     }
 }

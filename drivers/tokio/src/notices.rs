@@ -7,6 +7,8 @@ use std::task::{Context, Poll};
 use bruit_driver::DriverNotice;
 use futures_core::Stream;
 
+use crate::wake::with_budget;
+
 /// A subscription to a node's notices. Await them one at a time, or use this type as a [`Stream`].
 ///
 /// The queue is bounded, so a slow reader never blocks the node. The oldest notices are dropped first, and
@@ -27,7 +29,7 @@ impl Notices {
     /// Waits for the next notice. Returns `None` once the node has stopped and all notices are read. This
     /// method is cancel safe.
     pub async fn recv(&mut self) -> Option<DriverNotice> {
-        poll_fn(|cx| self.inner.poll_recv(cx)).await
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 
     /// Returns the next notice if one is queued, without waiting.
@@ -40,6 +42,6 @@ impl Stream for Notices {
     type Item = DriverNotice;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<DriverNotice>> {
-        self.inner.poll_recv(cx)
+        with_budget(cx, |cx| self.inner.poll_recv(cx))
     }
 }

@@ -8,6 +8,7 @@ use bruit_driver::udp::exports::{
     RegisterState, Version,
 };
 use bruit_driver::udp::{RegisterCall, RegisterClient};
+use tokio::task::coop::cooperative;
 use tokio::time::sleep;
 
 use crate::wake::TaskWakeUp;
@@ -54,12 +55,12 @@ impl Registers {
 }
 
 async fn wait(call: RegisterCall) -> Result<RegisterResponse, RegisterError> {
-    call.await
+    cooperative(call).await
 }
 
 async fn wait_timeout(
     call: RegisterCall,
     timeout: Duration,
 ) -> Option<Result<RegisterResponse, RegisterError>> {
-    tokio::time::timeout(timeout, call).await.ok()
+    tokio::time::timeout(timeout, cooperative(call)).await.ok()
 }

@@ -8,6 +8,8 @@ use bruit_core::MessageId;
 use bruit_driver::{QueryEnd, Response};
 use futures_core::Stream;
 
+use crate::wake::with_budget;
+
 /// The responses to one query, in arrival order.
 ///
 /// Await them one at a time, or use this type as a [`Stream`].
@@ -41,7 +43,7 @@ impl Responses {
 
     /// Waits for the next response. Returns `None` once the query has completed. This method is cancel safe.
     pub async fn next(&mut self) -> Option<Response> {
-        poll_fn(|cx| self.inner.poll_next(cx)).await
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 }
 
@@ -49,6 +51,6 @@ impl Stream for Responses {
     type Item = Response;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Response>> {
-        self.inner.poll_next(cx)
+        with_budget(cx, |cx| self.inner.poll_next(cx))
     }
 }

@@ -11,6 +11,7 @@ use bruit_core::shards::ShardsState;
 use bruit_driver::udp::{Request, RequestCall, ShardUse, ShardsUse, Waiter};
 use bruit_driver::{Driver, RequestError};
 use futures_core::Stream;
+use tokio::task::coop::{consume_budget, cooperative};
 
 use crate::registers::Registers;
 use crate::wake::{TaskWakeUp, poll, wait};
@@ -49,6 +50,7 @@ impl Shards {
     ///
     /// Fails if the set is closed, or if the node is leaving or has stopped.
     pub async fn drain(&self, within: Duration) -> Result<bool, Rejected> {
+        consume_budget().await;
         self.set_weight(0)?;
         wait(self.inner.shared(), self.inner.topic(), within, |driver| self.inner.has_drained(driver)).await;
         Ok(self.state() == ShardsState::Drained)
@@ -90,12 +92,15 @@ impl Shard {
     /// Waits for the next [request](crate::ShardTasks::request) for a key of this shard. Returns `None` once the
     /// shard must move or is lost. The remaining requests then go to the next owner. This method is cancel safe.
     pub async fn next_request(&self) -> Option<Request> {
+        consume_budget().await;
+
         let is_ready = |driver: &Driver| self.inner.is_request_ready(driver);
         loop {
             if let Poll::Ready(request) = self.inner.poll_request() {
                 return request;
             }
-            wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), is_ready).await;
+            wait(self.inner.shared(), self.inner.request_topic(), self.inner.check_interval(), is_ready)
+                .await;
         }
     }
 
@@ -108,5 +113,5 @@ impl Shard {
 }
 
 pub(crate) async fn response(call: RequestCall) -> Result<Vec<u8>, RequestError> {
-    call.await
+    cooperative(call).await
 }

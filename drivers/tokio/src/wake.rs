@@ -2,12 +2,13 @@
 
 use std::future::poll_fn;
 use std::sync::{Mutex, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bruit_driver::Driver;
 use bruit_driver::udp::{Shared, Status, Topic, Waiter, WakeUp};
 use tokio::sync::Notify;
+use tokio::task::coop::poll_proceed;
 
 /// The runtime that runs the node's task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,17 +64,33 @@ impl WakeUp for TaskWakeUp {
 pub(crate) fn poll<T>(
     shared: &Shared<TaskWakeUp>,
     waiter: &Waiter,
-    cx: &Context<'_>,
+    cx: &mut Context<'_>,
     read: impl FnOnce(&mut Driver) -> Option<T>,
 ) -> Poll<Option<T>> {
-    let mut driver = shared.lock();
-    let value = read(&mut driver);
-    if value.is_some() || driver.has_ended() {
-        return Poll::Ready(value);
-    }
+    with_budget(cx, |cx| {
+        let mut driver = shared.lock();
+        let value = read(&mut driver);
+        if value.is_some() || driver.has_ended() {
+            return Poll::Ready(value);
+        }
 
-    waiter.register(cx.waker());
-    Poll::Pending
+        waiter.register(cx.waker());
+        Poll::Pending
+    })
+}
+
+/// Polls within the task's cooperative budget. A source that is always ready would otherwise starve the other
+/// tasks of the thread, and its timers.
+pub(crate) fn with_budget<T>(
+    cx: &mut Context<'_>,
+    poll: impl FnOnce(&mut Context<'_>) -> Poll<T>,
+) -> Poll<T> {
+    let budget = ready!(poll_proceed(cx));
+    let result = poll(cx);
+    if result.is_ready() {
+        budget.made_progress();
+    }
+    result
 }
 
 /// Waits until `done` is true or the node has ended, and returns the last result of `done`.

@@ -42,6 +42,8 @@ impl Watch {
     /// Waits until the status satisfies `wanted`, starting with the current status. Returns `None` if the
     /// node stops first.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&Status) -> bool) -> Option<Status> {
+        tokio::task::coop::consume_budget().await;
+
         let mut status = self.mark_seen();
         while !wanted(&status) {
             status = self.changed().await?;

@@ -94,7 +94,12 @@ impl Shard {
             if let Poll::Ready(request) = self.inner.poll_request() {
                 return request;
             }
-            drop(wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), is_ready));
+            drop(wait(
+                self.inner.shared(),
+                self.inner.request_topic(),
+                self.inner.check_interval(),
+                is_ready,
+            ));
         }
     }
 

@@ -4,16 +4,18 @@ use core::time::Duration;
 
 use bruit_core::quorum::{self, NodeStatus};
 use bruit_core::registers::{Fence, Recovery, RegisterRequest};
+use bruit_core::requests::{RequestReply, ShardRequest};
 use bruit_core::{Admission, Command, Expect, MessageId, Node, Version};
 
 use super::arguments::Arguments;
 use super::choices::Choices;
 use super::keyring;
+use super::requests::id as request_id;
 use super::voters::{VOTERS, Voters};
 
 const STEPS_MAX: usize = 24;
-/// The number of byte values that select a command. Some values are unused, so that a new command can be
-/// added without changing the meaning of stored fuzz inputs.
+/// The number of byte values that select a command. Raising it changes the meaning of the stored fuzz inputs
+/// that have a higher byte in such a position.
 const COMMAND_CODE_COUNT: u8 = 48;
 
 /// Runs the fuzz target `commands`. In a cluster with a leader, KV keys and held locks, the members receive
@@ -95,6 +97,20 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         41 => Command::PersistBeforeStop,
         42 => Command::ChangeRosterChecked(arguments.roster_change()),
         43 => Command::KeepVote,
+        44 => {
+            let payload = vec![7; arguments.one_of(&[0, 1_000, 65_000, 65_537])];
+            Command::Request(
+                ShardRequest::new(arguments.text(), arguments.text(), payload).within(arguments.duration()),
+            )
+        }
+        45 => Command::CancelRequest(request_id(node, arguments.number(u64::MAX))),
+        46 => {
+            Command::TakeRequest { set: arguments.text(), shard: arguments.number(u16::MAX), token: u64::MAX }
+        }
+        47 => {
+            let id = request_id(node, arguments.number(u64::MAX));
+            Command::AnswerRequest { id, reply: RequestReply::Failed(arguments.text()) }
+        }
         _ => return None,
     })
 }

@@ -8,6 +8,8 @@ use std::sync::LazyLock;
 use bruit_core::broadcast::PersistSeen;
 use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::registers::RegisterRequest;
+use bruit_core::requests::ShardRequest;
+use bruit_core::shards::ShardSet;
 use bruit_core::wire::{self, Header, Kind, Message, cluster_tag};
 use bruit_core::{
     Action, Boot, Broadcast, Command, Config, ConfigError, ElectionMode, Event, Node, NodeId, Slot, Time,
@@ -53,6 +55,8 @@ pub(super) struct Voters {
 }
 
 impl Voters {
+    pub(super) const SHARD_SET: &str = "work";
+
     /// Returns a cluster whose KV store fits in one storage slot on disk.
     pub(super) fn small() -> Self {
         static SMALL: LazyLock<Voters> = LazyLock::new(|| Voters::elected().populated());
@@ -98,6 +102,27 @@ impl Voters {
             voters
         });
         WITH_REGISTERS.clone()
+    }
+
+    /// Returns a cluster in which each voter owns one shard, and has requests waiting from the others.
+    pub(super) fn with_requests() -> Self {
+        static WITH_REQUESTS: LazyLock<Voters> = LazyLock::new(|| {
+            let mut voters = Voters::small();
+            for index in indices() {
+                voters.command(index, Command::OpenShards(ShardSet::new(Voters::SHARD_SET, VOTERS.into())));
+            }
+            voters.run(Duration::from_secs(10));
+
+            for (index, key) in indices().flat_map(|index| (0..6).map(move |key| (index, key))) {
+                voters
+                    .command(index, Command::Request(ShardRequest::new(Voters::SHARD_SET, [key], "payload")));
+            }
+            voters.run(LATENCY);
+
+            assert!(voters.samples.keys().any(|(kind, _)| *kind == Kind::ChannelFrame), "frames were sent");
+            voters
+        });
+        WITH_REQUESTS.clone()
     }
 
     fn register(&mut self, index: usize, request: RegisterRequest) {

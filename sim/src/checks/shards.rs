@@ -1,10 +1,12 @@
-//! The checks of shard sets: CH1 to CH5.
+//! The checks of shard sets: CH1 to CH8.
 
 mod balance;
 mod owners;
+mod requests;
 
 pub(super) use balance::{Balance, FewMoves};
 pub(super) use owners::{OneOwner, ShardTokens, TimeToFinish};
+pub(super) use requests::{TakenByOwner, TakenOnce, TrueResults};
 
 #[cfg(test)]
 mod fixture {

@@ -235,6 +235,12 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         Notice::Roster { version, overruled: false } => Some(format!("adopts the roster {version}")),
         Notice::Register { id, result } => (detail >= Detail::Notices)
             .then(|| format!("completes register request {}: {}", id.0, describe_register_result(result))),
+        Notice::RequestWaiting { .. } => None,
+        Notice::RequestTaken(request) => {
+            (detail >= Detail::Notices).then(|| format!("takes request {}", request.id))
+        }
+        Notice::RequestEnded { id, result } => (detail >= Detail::Notices)
+            .then(|| format!("completes request {id}: {:?}", result.as_ref().map(Vec::len))),
         Notice::RegisterState(state) => Some(format!("registers: {state}")),
         Notice::RegistersReplaced { keys } => Some(format!("replaces its copy of {keys} registers")),
         other => Some(format!("reports {other:?}")),
@@ -327,6 +333,12 @@ fn describe_command(command: &Command) -> String {
     }
     if let Command::OpenShards(set) = command {
         return format!("open {} shards of {:?}, with weight {}", set.count, set.name, set.weight);
+    }
+    if let Command::Request(request) = command {
+        return format!("request to {:?}{}", request.set, describe_payload("", &request.payload));
+    }
+    if let Command::AnswerRequest { id, .. } = command {
+        return format!("reply to request {id}");
     }
     if let Command::ReleaseShard { set, shard, .. } = command {
         return format!("release shard {shard} of {set:?}");

@@ -10,6 +10,7 @@ mod lasting;
 mod outdated_roster;
 mod overload;
 mod registers;
+mod requests;
 mod restarts;
 mod voter_removals;
 
@@ -76,6 +77,7 @@ pub(super) fn plan(seed: u64, size: Size) -> Plan {
         builder.overload();
     }
     builder.registers();
+    builder.requests();
 
     builder.plan.acts.sort_by_key(|act| act.at);
     builder.plan

@@ -6,6 +6,7 @@
 //! Each stage ends as soon as its conditions hold, so a bound is only a timeout.
 //! If the faults have left no intact quorum, it heals all members and does what an operator would have to do.
 
+mod answers;
 mod disks;
 mod group;
 mod operator;
@@ -26,6 +27,7 @@ use crate::base::{Index, names::print_group};
 use crate::checks::{Audit, Checks, Exemption, is_quiescent, must_stop_when_idle};
 use crate::kernel::{Applied, Check, Cluster, Happening, Op, Sim, Violation};
 use crate::network::BRUIT_PORT;
+use answers::Answered;
 use disks::Disks;
 use group::Group;
 use operator::Operator;
@@ -50,6 +52,7 @@ pub(super) struct Oracle {
 struct State {
     checks: Checks,
     results: Results,
+    answered: Answered,
     /// The time of the latest message that an idle cluster does not send. `None` while that is not tracked.
     busy_at: Option<Time>,
     /// The check that covers that message, and its sender.
@@ -67,6 +70,7 @@ impl Oracle {
         let state = State {
             checks,
             results: Results::default(),
+            answered: Answered::default(),
             busy_at: None,
             busy_with: None,
             in_contact: BTreeSet::new(),
@@ -240,6 +244,35 @@ impl Oracle {
         }
     }
 
+    /// Runs until every owned shard has answered, if the plan sends requests.
+    pub(super) fn await_answers(&self, sim: &mut Sim<Node>, plan: &Plan) -> Result<(), Violation> {
+        let ops = || plan.acts.iter().flat_map(|act| act.op.flatten());
+        let set = ops().find_map(|op| if let Op::OpenShards { name, .. } = op { Some(name) } else { None });
+        let Some(set) = set.filter(|_| ops().any(|op| matches!(op, Op::ShardRequest { .. }))) else {
+            return Ok(());
+        };
+
+        let deadline = sim.now() + self.timeout();
+        loop {
+            let probes = answers::probes(sim.cluster(), set);
+            let open: Vec<_> = probes.difference(&self.state.borrow().answered.0).copied().collect();
+            let Some((sender, shard)) = open.first() else {
+                probes.iter().for_each(|_| self.audit.count("CH9"));
+                return Ok(());
+            };
+            if sim.now() > deadline {
+                let text = format!(
+                    "shard {shard} of {set} has an owner, but does not answer within {:.0?}",
+                    self.timeout()
+                );
+                return Err(Violation::new("CH9", sim.now(), text).at_node(*sender));
+            }
+
+            answers::send(sim, set, &open, RETRY_INTERVAL)?;
+            sim.run_for(RETRY_INTERVAL)?;
+        }
+    }
+
     /// Adds what the first stage has required and judged to the simulator's counts in `applied`.
     pub(super) fn add_to(&self, applied: Applied) -> Applied {
         let State { required, served, has_left_members_out, .. } = &*self.state.borrow();
@@ -270,6 +303,7 @@ impl Check<Cluster<Node>> for Oracle {
             _ => {}
         }
 
+        state.answered.observe(happening);
         if !state.required.is_empty() {
             state.results.observe(happening);
         }

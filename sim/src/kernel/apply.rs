@@ -158,6 +158,7 @@ impl<P: Process> Sim<P> {
                 self.submit_register_request(node, request, if_unchanged, fence)
             }
             Op::RecoverRegisters { force } => self.recover_registers(force),
+            Op::ShardRequest { node, bytes, count, within } => self.send_requests(node, bytes, count, within),
             Op::Upgrade => self.upgrade(),
             // The trial reads this operation from its plan.
             Op::HealQuorumFirst => Ok(()),

@@ -335,6 +335,7 @@ impl<P: Process> Sim<P> {
         let files = core::mem::take(&mut host.files.confirmed);
         self.hash_operation(4, index);
         self.observe(&Happening::Resumed { node: index })?;
+        self.resume_tasks(index);
 
         for (slot, serial) in confirmed {
             self.input(index, serial, Input::Stored { slot, serial })?;

@@ -680,6 +680,20 @@ pub enum Op {
     /// Makes a plan heal only a quorum at the end of its safety phase. That group must serve fresh requests
     /// before the other faults end. The operation must be at time zero, and is not available in scenarios.
     HealQuorumFirst,
+    /// Makes a member send requests to random keys of each set of [`OpenShards`](Self::OpenShards). The simulator
+    /// acts as the tasks: it echoes most requests at once, works on some for up to 2 s, and fails or drops a few.
+    ShardRequest {
+        /// The sender.
+        node: Index,
+        /// The size of each payload, at least 24.
+        bytes: u32,
+        /// The number of requests.
+        #[serde(default = "one")]
+        count: u32,
+        /// The timeout.
+        #[serde(with = "crate::base::span")]
+        within: Duration,
+    },
 }
 
 const fn first_network() -> u8 {

@@ -271,6 +271,9 @@ impl<P: Process> Sim<P> {
         if !self.engine.shard_changes.is_empty() {
             self.schedule_shard_releases(index);
         }
+        if !self.engine.task_events.is_empty() {
+            self.schedule_tasks(index);
+        }
         if !self.engine.delivered_queries.is_empty() {
             self.respond(index);
         }

@@ -1,15 +1,22 @@
 //! The digests of notices and commands: each enters the trace hash as one 64-bit word.
 
 use bruit_core::registers::RegisterResponse;
+use bruit_core::requests::RequestReply;
 use bruit_core::{Command, MemberChange, MemberState, Notice, Reply};
 
 use crate::base::{hash_bytes, mix};
 
-/// Hashes a command's `Debug` text. Broadcast payloads can be long, so they are hashed as raw bytes.
+/// Hashes a command's `Debug` text. Payloads can be long, so they are hashed as raw bytes.
 pub(crate) fn command(command: &Command) -> u64 {
     if let Command::Broadcast(broadcast) = command {
         let options = format!("{} {:?} {:?}", broadcast.topic, broadcast.report, broadcast.first);
         return mix(hash_bytes(options.as_bytes()), hash_bytes(&broadcast.payload));
+    }
+    if let Command::Request(request) = command {
+        return mix(hash_bytes(&request.key), hash_bytes(&request.payload));
+    }
+    if let Command::AnswerRequest { id, reply: RequestReply::Response(response) } = command {
+        return mix(id.number, hash_bytes(response));
     }
     hash_bytes(format!("{command:?}").as_bytes())
 }
@@ -46,6 +53,8 @@ pub(crate) fn notice(notice: &Notice<'_>) -> u64 {
                 mix(mix(hash, version), mix(hash_bytes(key.as_bytes()), hash_bytes(&register.value)))
             })
         }
+        Notice::RequestTaken(request) => mix(mix(53, request.id.number), hash_bytes(&request.payload)),
+        Notice::RequestEnded { id, result: Ok(response) } => mix(mix(54, id.number), hash_bytes(response)),
         other => hash_bytes(format!("{other:?}").as_bytes()),
     }
 }

@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 use core::ops::Range;
 use core::time::Duration;
 
+use bruit_core::requests::TakenRequest;
 use bruit_core::{Answer, MessageId, NodeId, Notice, Outbox, Rejected, Slot, Time};
 
 use super::files::FileWrite;
@@ -46,6 +47,8 @@ pub(crate) struct Engine {
     pub(crate) shard_changes: Vec<(String, u16, bruit_core::shards::ShardChange)>,
     /// The queries that the node delivered during the current input.
     pub(crate) delivered_queries: Vec<MessageId>,
+    /// What the node reported about incoming requests during the current input.
+    pub(crate) task_events: Vec<TaskEvent>,
     pub(crate) register_clients: RegisterClients,
     /// The datagrams that were sent to spoofers during the current input.
     pub(crate) intercepted: Vec<InterceptedDatagram>,
@@ -53,6 +56,13 @@ pub(crate) struct Engine {
     pub(crate) spoofer_responses: (u64, u32),
     /// The outbox that all nodes share, or `None` while it is in use.
     pub(super) outbox: Option<Box<Outbox>>,
+}
+
+/// A notice to which the simulated task of a shard reacts.
+#[derive(Clone, Debug)]
+pub(crate) enum TaskEvent {
+    Waiting(String, u16),
+    Taken(TakenRequest),
 }
 
 /// A datagram that is addressed to a spoofer.
@@ -165,6 +175,7 @@ impl Engine {
             admission_requests: Vec::new(),
             shard_changes: Vec::new(),
             delivered_queries: Vec::new(),
+            task_events: Vec::new(),
             register_clients: RegisterClients::default(),
             intercepted: Vec::new(),
             spoofer_responses: (0, 0),

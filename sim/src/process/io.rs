@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bruit_core::{Action, Answer, Event, MemberChange, Node, Notice, Outbox, Rejected, Slot, Time};
 
 use super::digest;
-use super::engine::{Engine, Output, Write};
+use super::engine::{Engine, Output, TaskEvent, Write};
 use super::files::FileWrite;
 use super::host::{Host, Shutdown};
 use super::queue::Due;
@@ -248,6 +248,12 @@ impl Io<'_> {
         }
         if let Notice::Query { id, .. } = notice {
             self.engine.delivered_queries.push(*id);
+        }
+        if let Notice::RequestWaiting { set, shard } = notice {
+            self.engine.task_events.push(TaskEvent::Waiting(set.to_string(), *shard));
+        }
+        if let Notice::RequestTaken(request) = notice {
+            self.engine.task_events.push(TaskEvent::Taken(request.clone()));
         }
         self.engine.register_clients.on_notice(self.me, notice);
 

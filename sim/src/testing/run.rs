@@ -162,7 +162,11 @@ impl<P: Process + 'static> Runner<'_, P> {
         self.begin(sim, plan)?;
         sim.run_for(plan.safety)?;
 
-        for op in plan.healing() {
+        for mut op in plan.healing() {
+            // The delay of the links is no fault.
+            if let Op::Network { network } = &mut op {
+                network.link.delay = plan.network.link.delay;
+            }
             sim.apply(op)?;
         }
         sim.finish_restarts()?;

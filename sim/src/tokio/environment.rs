@@ -10,6 +10,7 @@ pub(super) struct HostSettings {
     /// The variables that the test has set. They replace the host's own.
     pub(super) variables: BTreeMap<String, String>,
     pub(super) request_delay_max: Duration,
+    pub(super) link_delay: Option<Duration>,
     /// The interval at which a runtime is polled, because Tokio does not expose its next deadline.
     pub(super) timer_resolution: Duration,
 }
@@ -19,6 +20,7 @@ impl Default for HostSettings {
         Self {
             variables: BTreeMap::new(),
             request_delay_max: Duration::ZERO,
+            link_delay: None,
             timer_resolution: Duration::from_millis(10),
         }
     }

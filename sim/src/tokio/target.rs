@@ -14,6 +14,7 @@ use super::watchdog::Watchdog;
 use crate::checks::timeline::Line;
 use crate::faults::{Kind, Plan, app};
 use crate::kernel::{SharedState, Sim, Violation};
+use crate::network::Delay;
 use crate::testing::options::Options;
 use crate::testing::run::{Runner, Target};
 use crate::testing::{DEPLOYMENT_FAULTS, FAULTS, Failure};
@@ -81,6 +82,9 @@ impl Target<Service> for ServiceTest {
     fn plan(&self, seed: u64) -> Plan {
         let mut plan = app::generate(seed, &self.options.nodes, &self.options.faults, false);
         app::adapt_to_locks(&mut plan);
+        if let Some(delay) = self.settings.link_delay {
+            plan.network.link.delay = Delay::Constant(delay);
+        }
         plan
     }
 

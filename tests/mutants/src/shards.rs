@@ -51,4 +51,40 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
         by: By::MixedSweep,
     },
+    Mutant {
+        name: "a-duplicate-piece-is-accepted",
+        checks: &["CH6"],
+        patches: &[(
+            "core/src/requests/channel/inbound.rs",
+            "        if self.accepted.contains(piece.number) {\n",
+            "        if self.accepted.contains(piece.number) {\n            if piece.count == 1 {\n                let deadline = now + Duration::from_millis(piece.millis_left.into());\n                return Some(Delivery { bytes: Cow::Borrowed(piece.bytes), deadline });\n            }\n",
+        )],
+        by: By::MixedSweep,
+    },
+    Mutant {
+        name: "a-shard-that-must-move-takes-requests",
+        checks: &["CH7"],
+        patches: &[("core/src/requests/routes.rs", "?.token(destination.shard, now)", "?.final_token(destination.shard, now)")],
+        by: By::MixedSweep,
+    },
+    Mutant {
+        name: "a-request-that-times-out-counts-as-unhandled",
+        checks: &["CH8"],
+        patches: &[(
+            "core/src/requests/sender.rs",
+            "then_some(RequestFailure::Unknown)",
+            "then_some(RequestFailure::Unavailable)",
+        )],
+        by: By::MixedSweep,
+    },
+    Mutant {
+        name: "a-silent-owner-is-never-polled",
+        checks: &["CH9"],
+        patches: &[(
+            "core/src/requests/channel/connection.rs",
+            "(!self.backlog.is_empty() && due < Time::MAX)",
+            "(!self.backlog.is_empty() && due < Time::MAX && self.timeouts == 0)",
+        )],
+        by: By::MixedSweep,
+    },
 ];

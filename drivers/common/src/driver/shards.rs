@@ -39,6 +39,10 @@ impl ShardUsers {
         }
     }
 
+    pub(super) fn has_handle(&self, name: &str) -> bool {
+        self.sets.contains_key(name)
+    }
+
     pub(super) fn on_closed(&mut self, name: &str) {
         self.sets.remove(name);
     }
@@ -118,8 +122,6 @@ impl Driver {
     }
 
     pub(crate) fn run_shard_command(&mut self, command: Command, out: &mut Outbox) -> Result<(), Rejected> {
-        // A release causes no notice.
-        self.inbox.on_release();
         self.step(Event::Command(command), out).expect("every command returns a result").map(drop)
     }
 }

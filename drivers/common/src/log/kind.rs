@@ -99,6 +99,9 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::KvReturned { .. } => ("kv-returned", Store, WARN),
         Notice::KvNotHandedOver { .. } => ("kv-left", Store, WARN),
         Notice::KvForgetful { .. } => ("kv-forgetful", Store, WARN),
+        Notice::RequestWaiting { .. } | Notice::RequestTaken(_) | Notice::RequestEnded { .. } => {
+            ("request", Store, DEBUG)
+        }
         Notice::Register { .. } => ("register", Store, DEBUG),
         Notice::RegisterState(RegisterState::Serving) => ("registers", Store, INFO),
         Notice::RegisterState(_) => ("registers", Store, WARN),

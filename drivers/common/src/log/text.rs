@@ -280,6 +280,12 @@ fn register_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Optio
     };
 
     Some(match notice {
+        Notice::RequestWaiting { set, shard } => {
+            format!("a request waits for shard {shard} of {}", quoted(set))
+        }
+        Notice::RequestTaken(request) => format!("request {} taken", request.id),
+        Notice::RequestEnded { id, result: Ok(_) } => format!("request {id} succeeded"),
+        Notice::RequestEnded { id, result: Err(_) } => format!("request {id} has no response"),
         Notice::Register { id, result: Ok(_) } => format!("request {} succeeded", id.0),
         Notice::Register { id, result: Err(error) } => format!("request {} failed: {error}", id.0),
         Notice::RegisterState(RegisterState::Serving) => "this member serves the registers".to_owned(),

@@ -1,34 +1,56 @@
-//! A request that has reached the task of a shard.
+//! A request that has reached the task of a shard, and the caller's side of one.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::limits::QUERY_BYTES_MAX;
-use bruit_core::{Command, MessageId, Reply};
+use bruit_core::Command;
+use bruit_core::requests::{RequestId, RequestReply, ShardRequest, TakenRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::driver::{Incoming, failure_reply};
 use crate::error::{RequestError, ValueError};
 use crate::oneshot::Call;
 use crate::udp::shared::{Shared, WakeUp};
 
 /// How long a request waits by default. That covers a hand-over, but not always the crash of an owner.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub const REQUEST_TIMEOUT: Duration = ShardRequest::TIMEOUT;
 
 /// A request to the owner of a shard that has started.
 pub type RequestCall = Call<Vec<u8>, RequestError>;
 
+/// Cancels a request if its caller is dropped before the result has arrived.
+#[derive(Debug)]
+#[must_use = "dropping it cancels the request"]
+pub struct CancelOnDrop<'a, W: WakeUp> {
+    pub(super) shared: &'a Shared<W>,
+    pub(super) id: Option<RequestId>,
+}
+
+impl<W: WakeUp> CancelOnDrop<'_, W> {
+    /// Lets the request run to its end.
+    pub fn disarm(mut self) {
+        self.id = None;
+    }
+}
+
+impl<W: WakeUp> Drop for CancelOnDrop<'_, W> {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.shared.change(|driver, out| driver.cancel_request(id, out));
+        }
+    }
+}
+
 /// Hides the driver's type from [`Request`].
 trait Responder: Send + Sync {
-    fn reply(&self, query: MessageId, response: Reply);
+    fn reply(&self, id: RequestId, reply: RequestReply);
 }
 
 impl<W: WakeUp> Responder for Shared<W> {
-    fn reply(&self, query: MessageId, response: Reply) {
-        // An error means that the requester no longer waits, and has reported an unknown outcome.
-        let _ = self.command(Command::Respond { query, response });
+    fn reply(&self, id: RequestId, reply: RequestReply) {
+        // An error means that the node has stopped. The requester then reports an unknown outcome.
+        let _ = self.command(Command::AnswerRequest { id, reply });
     }
 }
 
@@ -37,26 +59,26 @@ impl<W: WakeUp> Responder for Shared<W> {
 /// If you drop it without a response, the requester gets [`RequestError::Unknown`].
 #[must_use = "the requester waits for a response"]
 pub struct Request {
-    incoming: Incoming,
+    taken: TakenRequest,
     /// The node, until the request has its response.
     responder: Option<Arc<dyn Responder>>,
 }
 
 impl Request {
-    pub(super) fn new<W: WakeUp>(incoming: Incoming, shared: &Arc<Shared<W>>) -> Self {
-        Self { incoming, responder: Some(Arc::<Shared<W>>::clone(shared)) }
+    pub(super) fn new<W: WakeUp>(taken: TakenRequest, shared: &Arc<Shared<W>>) -> Self {
+        Self { taken, responder: Some(Arc::<Shared<W>>::clone(shared)) }
     }
 
     /// Returns the key by which the request was routed.
     #[must_use]
     pub fn key(&self) -> &[u8] {
-        &self.incoming.key
+        &self.taken.key
     }
 
     /// Returns the payload.
     #[must_use]
     pub fn payload(&self) -> &[u8] {
-        &self.incoming.payload
+        &self.taken.payload
     }
 
     /// Deserialises the payload from JSON.
@@ -68,14 +90,9 @@ impl Request {
         crate::from_json(self.payload())
     }
 
-    /// Sends the response. If it exceeds 1,024 bytes, the requester gets [`RequestError::Failed`] instead.
+    /// Sends the response. If it exceeds 64 KiB, the requester gets [`RequestError::Failed`] instead.
     pub fn respond(mut self, response: impl Into<Vec<u8>>) {
-        let response = response.into();
-        if response.len() > QUERY_BYTES_MAX {
-            let len = response.len();
-            return self.fail(format!("response too long: {len} bytes, maximum {QUERY_BYTES_MAX}"));
-        }
-        self.reply(Reply::This(response));
+        self.reply(RequestReply::Response(response.into()));
     }
 
     /// Sends a value as JSON. If it cannot be serialised, the requester gets [`RequestError::Failed`].
@@ -88,24 +105,24 @@ impl Request {
 
     /// Reports a failure, which the requester gets as [`RequestError::Failed`].
     pub fn fail(mut self, reason: impl fmt::Display) {
-        self.reply(failure_reply(&reason.to_string()));
+        self.reply(RequestReply::Failed(reason.to_string()));
     }
 
-    fn reply(&mut self, reply: Reply) {
+    fn reply(&mut self, reply: RequestReply) {
         if let Some(responder) = self.responder.take() {
-            responder.reply(self.incoming.id, reply);
+            responder.reply(self.taken.id, reply);
         }
     }
 }
 
 impl Drop for Request {
     fn drop(&mut self) {
-        self.reply(Reply::Failed("the task has dropped the request".to_owned()));
+        self.reply(RequestReply::Dropped);
     }
 }
 
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Request({})", self.incoming.id)
+        write!(f, "Request({})", self.taken.id)
     }
 }

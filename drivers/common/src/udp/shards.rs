@@ -5,13 +5,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bruit_core::registers::Fence;
+use bruit_core::requests::ShardRequest;
 use bruit_core::shards::{ShardSet, ShardsState, View};
 use bruit_core::text::quoted;
-use bruit_core::{Command, Member, Rejected};
+use bruit_core::{Command, Member, MemberState, Rejected};
 
 use crate::driver::Driver;
 use crate::udp::registers::RegisterClient;
-use crate::udp::request::{Request, RequestCall};
+use crate::udp::request::{CancelOnDrop, Request, RequestCall};
 use crate::udp::shared::{Shared, WakeUp};
 use crate::udp::tasks::TaskEnd;
 use crate::waiters::Topic;
@@ -67,7 +68,13 @@ impl<W: WakeUp> ShardsUse<W> {
     #[must_use]
     pub fn owner_of(&self, shard: u16) -> Option<Member<'static>> {
         let driver = self.shared.lock();
-        driver.node().member(self.view(&driver)?.owner_of(shard)?).map(Member::into_owned)
+        let mut owner = driver.node().member(self.view(&driver)?.owner_of(shard)?)?.into_owned();
+
+        // Flap damping shows a member as Down, although it gains shards and serves them.
+        if !owner.state.is_live() && driver.node().is_live(owner.id) {
+            owner.state = MemberState::Alive;
+        }
+        Some(owner)
     }
 
     /// Returns this member's token for a shard, if the application should work on it now.
@@ -118,7 +125,21 @@ impl<W: WakeUp> ShardsUse<W> {
 
     /// Starts a request to the owner of a key.
     pub fn start_request(&self, key: &[u8], payload: &[u8], within: Duration) -> RequestCall {
-        self.shared.change(|driver, out| driver.start_request(&self.options.name, key, payload, within, out))
+        let (call, cancellation) = self.start_cancellable_request(key, payload, within);
+        cancellation.disarm();
+        call
+    }
+
+    /// Starts a request like [`start_request`](Self::start_request), for a caller that may be dropped.
+    pub fn start_cancellable_request(
+        &self,
+        key: &[u8],
+        payload: &[u8],
+        within: Duration,
+    ) -> (RequestCall, CancelOnDrop<'_, W>) {
+        let request = ShardRequest::new(&self.options.name, key, payload).within(within);
+        let (call, id) = self.shared.change(|driver, out| driver.start_request(request, out));
+        (call, CancelOnDrop { shared: &self.shared, id })
     }
 
     /// Drains and closes the set, as a drop does.
@@ -171,17 +192,29 @@ impl<W: WakeUp> ShardUse<W> {
     /// Returns whether [`poll_request`](Self::poll_request) is ready.
     #[must_use]
     pub fn is_request_ready(&self, driver: &Driver) -> bool {
-        driver.has_request(&self.set, self.number, self.token) || self.token(driver).is_none()
+        driver.node().requests().has_request(&self.set, self.number) || self.token(driver).is_none()
     }
 
     /// Takes the next request for this shard. Returns `None` once the shard must move or is lost.
     pub fn poll_request(&self) -> Poll<Option<Request>> {
-        let mut driver = self.shared.lock();
+        let driver = self.shared.lock();
         if self.token(&driver).is_none() {
             return Poll::Ready(None);
         }
-        let incoming = driver.take_request(&self.set, self.number, self.token);
-        incoming.map_or(Poll::Pending, |incoming| Poll::Ready(Some(Request::new(incoming, &self.shared))))
+        if !driver.node().requests().has_request(&self.set, self.number) {
+            return Poll::Pending;
+        }
+
+        let taken = self.shared.change_locked(driver, |driver, out| {
+            driver.take_request(&self.set, self.number, self.token, out)
+        });
+        taken.map_or(Poll::Pending, |taken| Poll::Ready(Some(Request::new(taken, &self.shared))))
+    }
+
+    /// Returns the topic for [`is_request_ready`](Self::is_request_ready).
+    #[must_use]
+    pub fn request_topic(&self) -> Topic {
+        Topic::Requests(self.set.clone(), self.number)
     }
 
     /// Returns the state that the driver shares with the handles.

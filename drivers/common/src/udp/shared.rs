@@ -280,8 +280,16 @@ impl<W: WakeUp> Shared<W> {
     /// Calls `change` with the driver locked, and sends the resulting datagrams. Other threads use this
     /// method, so it wakes the event loop if the next deadline has moved earlier.
     pub(super) fn change<R>(&self, change: impl FnOnce(&mut Driver, &mut Outbox) -> R) -> R {
+        self.change_locked(self.lock(), change)
+    }
+
+    /// Like [`change`](Self::change), for a caller that has locked the driver.
+    pub(super) fn change_locked<R>(
+        &self,
+        mut driver: MutexGuard<'_, Driver>,
+        change: impl FnOnce(&mut Driver, &mut Outbox) -> R,
+    ) -> R {
         let mut out = Outbox::new();
-        let mut driver = self.lock();
         let result = panic::catch_unwind(AssertUnwindSafe(|| change(&mut driver, &mut out)));
         let result = result.unwrap_or_else(|cause| {
             // The panic unwinds only this thread, so end the event loop explicitly. That releases the socket
@@ -290,7 +298,7 @@ impl<W: WakeUp> Shared<W> {
             panic::resume_unwind(cause)
         });
 
-        let must_wake = driver.must_wake_loop();
+        let must_wake = driver.claim_wake_up();
         self.end_step(driver, &mut out);
         if must_wake {
             self.wake_up.wake_loop();

@@ -92,7 +92,7 @@ conformance! {
     shards::the_handle_of_a_shard_lost_in_a_partition_stays_invalid,
     shards::all_views_choose_the_same_owners,
     tasks::a_task_that_returns_early_is_restarted_with_a_backoff,
-    requests::requests_beyond_the_open_queries_wait_in_a_queue,
+    requests::concurrent_requests_are_in_flight_together,
     requests::each_request_is_handled_once_during_hand_overs,
     requests::a_failed_request_tells_whether_it_may_have_been_handled,
     monitoring::readiness_and_metrics_follow_the_member,

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use bruit_core::limits::REQUEST_BYTES_MAX;
 use bruit_tokio::{MemoryNetwork, Rejected, Request, RequestError, ShardSet, ShardsState};
 
 use crate::support::{DriverKind, Node, TIMEOUT, until};
@@ -75,7 +76,7 @@ fn echo(request: Request) {
     request.respond(key);
 }
 
-pub(crate) fn requests_beyond_the_open_queries_wait_in_a_queue(kinds: [DriverKind; 3]) {
+pub(crate) fn concurrent_requests_are_in_flight_together(kinds: [DriverKind; 3]) {
     let [a, b, _c] = cluster(kinds, &MemoryNetwork::new());
     let held = Arc::new(Mutex::new(Vec::new()));
     let inbox = Arc::clone(&held);
@@ -86,13 +87,9 @@ pub(crate) fn requests_beyond_the_open_queries_wait_in_a_queue(kinds: [DriverKin
         let ask = |number: u32| move || (number, client.request(&number.to_string(), b"", TIMEOUT));
         let callers: Vec<_> = (0..32).map(|number| scope.spawn(ask(number))).collect();
 
-        // The owner responds only when it has as many requests as one member may send to it.
-        for _ in 0..4 {
-            until("eight requests have arrived", || locked(&held).len() >= 8);
-            let requests = std::mem::take(&mut *locked(&held));
-            assert_eq!(requests.len(), 8);
-            requests.into_iter().for_each(echo);
-        }
+        until("all requests have arrived", || locked(&held).len() == callers.len());
+        std::mem::take(&mut *locked(&held)).into_iter().for_each(echo);
+
         for (number, result) in callers.into_iter().map(|caller| caller.join().expect("no panic")) {
             assert_eq!(result, Ok(number.to_string().into_bytes()));
         }
@@ -144,7 +141,7 @@ pub(crate) fn a_failed_request_tells_whether_it_may_have_been_handled(kinds: [Dr
 
     let _owner = Tasks::spawn(&a, 1, |request| match request.key() {
         b"fail" => request.fail("no such account"),
-        b"long" => request.respond([0; 1_025]),
+        b"long" => request.respond(vec![0; REQUEST_BYTES_MAX + 1]),
         b"drop" => drop(request),
         _ => echo(request),
     });
@@ -155,8 +152,8 @@ pub(crate) fn a_failed_request_tells_whether_it_may_have_been_handled(kinds: [Dr
     );
     assert_eq!(ask("drop"), Err(RequestError::Unknown));
 
-    assert_eq!(client.request("k", &[0; 899], TIMEOUT), Ok(b"k".to_vec()));
-    let too_long = client.request("k", &[0; 900], TIMEOUT);
+    assert_eq!(client.request("k", &vec![0; REQUEST_BYTES_MAX - 1], TIMEOUT), Ok(b"k".to_vec()));
+    let too_long = client.request("k", &vec![0; REQUEST_BYTES_MAX], TIMEOUT);
     assert!(matches!(too_long, Err(RequestError::Rejected(Rejected::Oversized { .. }))), "{too_long:?}");
     b.stop();
     assert_eq!(ask("k"), Err(RequestError::Rejected(Rejected::Stopped)));

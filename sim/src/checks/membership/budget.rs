@@ -170,8 +170,8 @@ fn is_contact_attempt(bytes: &[u8], cluster: &str) -> bool {
     }
 }
 
-/// Returns the length of a datagram without the messages that the estimate excludes: locks and registers,
-/// which depend on the application, and the digests of pull repair. The header counts if any message does.
+/// Returns the length of a datagram without the messages that the estimate excludes: locks, registers and
+/// requests, which depend on the application, and the digests of pull repair. The header counts if any message does.
 fn budgeted_bytes(bytes: &[u8], cx: &CheckContext<'_>) -> usize {
     let Ok(mut datagram) = open(bytes, cluster_tag(&cx.config.cluster)) else { return bytes.len() };
     let mut excluded = Vec::new();
@@ -180,7 +180,7 @@ fn budgeted_bytes(bytes: &[u8], cx: &CheckContext<'_>) -> usize {
 
     while let Some(Ok(message)) = datagram.messages.next_whole() {
         match message.kind() {
-            Kind::Lock | Kind::RegisterBatch | Kind::Forward | Kind::Forwarded => {
+            Kind::Lock | Kind::RegisterBatch | Kind::ChannelFrame | Kind::Forward | Kind::Forwarded => {
                 message.encode(&mut excluded)
             }
             Kind::States if matches!(cx.config.broadcast.repair, Repair::Ask(_)) => {

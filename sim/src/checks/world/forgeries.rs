@@ -13,6 +13,8 @@ pub(crate) struct Forgeries {
     pub(crate) has_vote: bool,
     /// Whether a spoofer has responded in place of a register leader or replica.
     pub(crate) has_register_message: bool,
+    /// Whether a spoofer has responded in place of a shard's owner.
+    pub(crate) has_request_result: bool,
 }
 
 impl Forgeries {
@@ -22,6 +24,7 @@ impl Forgeries {
         for kind in datagram.kinds() {
             self.has_vote |= kind == Kind::LeaseVote;
             self.has_register_message |= kind == Kind::RegisterBatch;
+            self.has_request_result |= matches!(kind, Kind::ChannelFrame | Kind::Response);
         }
     }
 }

@@ -7,8 +7,8 @@ use core::time::Duration;
 use bruit_core::Config;
 use bruit_core::limits::{
     FRAGMENT_BYTES, FRAGMENTS_MAX, KEY_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, QUERY_BYTES_MAX,
-    QUERY_MEMBERS_MAX, QUERY_TIME_MAX, REGISTER_BYTES_MAX, ROSTER_BYTES_MAX, SHARDS_MAX, TOPIC_BYTES_MAX,
-    WRITE_BYTES_MAX,
+    QUERY_MEMBERS_MAX, QUERY_TIME_MAX, REGISTER_BYTES_MAX, REQUEST_BYTES_MAX, ROSTER_BYTES_MAX, SHARDS_MAX,
+    TOPIC_BYTES_MAX, WRITE_BYTES_MAX,
 };
 
 use super::network;
@@ -125,6 +125,10 @@ fn validate_command(op: &Op) -> Result<(), String> {
         Op::Register { key, bytes, .. } => {
             length_in("key", key, 0..=KEY_BYTES_MAX)?;
             at_most("bytes", *bytes, REGISTER_BYTES_MAX - key.len())
+        }
+        Op::ShardRequest { bytes, count, .. } => {
+            at_most("bytes", *bytes, REQUEST_BYTES_MAX)?;
+            at_most("count", *count, 10_000)
         }
         Op::ToggleLock { name, .. } => length_in("name", name, 1..=KEY_BYTES_MAX),
         Op::OpenShards { count, .. } if !(1..=SHARDS_MAX).contains(&usize::from(*count)) => {

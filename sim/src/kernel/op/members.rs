@@ -58,6 +58,7 @@ impl Op {
             | Self::ToggleLock { node, .. }
             | Self::Register { node, .. }
             | Self::ShardWeight { node, .. }
+            | Self::ShardRequest { node, .. }
             | Self::Expect { that: Assertion::Holds { node, .. } | Assertion::Leads(node), .. }
             | Self::Replace { former: node }
             | Self::Spawn { through: Some(node), .. }

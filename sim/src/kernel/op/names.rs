@@ -99,4 +99,5 @@ names! {
     RecoverRegisters => "recover-registers",
     Upgrade => "upgrade",
     HealQuorumFirst => "heal-quorum-first",
+    ShardRequest => "shard-request",
 }

@@ -141,6 +141,11 @@ impl Runner {
 
         let shares = self.context.oracle().finish_shards(self.context.now());
         self.context.log(&format!("shards per worker: {shares:?}"));
+        let (taken, refused) = super::worker::requests::count(&self.context.dir)?;
+        self.context.log(&format!("requests to shards: {taken} taken, {refused} refused"));
+        if taken == 0 {
+            self.context.add_finding(Check::RequestProgress, "no request to a shard was taken".to_owned());
+        }
         self.context.log(&disks::summary(&self.context));
         self.context.oracle().finish(self.context.now());
         Ok(())

@@ -1,6 +1,7 @@
 //! Runs a sharded service as a separate member on each agent's host.
 
 mod audit;
+pub(super) mod requests;
 mod service;
 
 use std::os::unix::process::ExitStatusExt;
@@ -24,6 +25,8 @@ use crate::options::{Preset, WorkerOptions};
 use crate::oracle::{AgentId, Check, Launch, SHARDS, Time, VOTERS};
 
 const STATE: &str = "worker-state";
+/// The number of threads that send requests.
+const SENDERS: usize = 2;
 
 /// Runs the service in this process until SIGTERM.
 pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Error>> {
@@ -51,7 +54,16 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
     let log_dir = dir.clone();
     thread::spawn(move || or_exit(audit::run(&audited, &log_dir, agent)));
 
-    service::run(&bruit, notices, &shards, &stop, |shard, token| {
+    let witness = Arc::new(requests::Witness::open(dir)?);
+    for _ in 0..SENDERS {
+        let witness = Arc::clone(&witness);
+        let shards = shards.clone();
+        let stop = Arc::clone(&stop);
+        thread::spawn(move || or_exit(witness.send(&shards, &stop)));
+    }
+
+    let on_request = |request| or_exit(witness.handle(request));
+    service::run(&bruit, notices, &shards, &stop, on_request, |shard, token| {
         // Record the time, and then check the fencing token again. The service has already checked it, but
         // the process may have been paused since.
         let launch = Launch { at: monotonic(), ttl };
@@ -63,7 +75,7 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
 /// Exits the process on an error, so that the test notices when shard monitoring fails.
 fn or_exit<T>(result: io::Result<T>) -> T {
     result.unwrap_or_else(|error| {
-        eprintln!("cannot witness the shards: {error}");
+        eprintln!("the shards or their witness have failed: {error}");
         std::process::exit(2)
     })
 }

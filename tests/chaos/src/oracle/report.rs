@@ -32,6 +32,7 @@ pub(crate) enum Check {
     /// The counter contains a write that was refused or never sent.
     CounterPhantom,
     RegisterProgress,
+    RequestProgress,
 }
 
 /// A reason to tolerate a failed check. Each reason is a documented limit of bruit's guarantees.

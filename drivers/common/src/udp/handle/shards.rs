@@ -77,11 +77,11 @@ macro_rules! shard_methods {
         /// [`Shard::next_request`](crate::Shard::next_request).
         ///
         /// The request waits up to ten seconds, also through a hand-over, and is **handled at most once**. The
-        /// key and the payload together have at most 900 bytes, and the response at most 1,024.
+        /// key and the payload together have at most 64 KiB, and so has the response. Concurrent requests are
+        /// unordered. If a future is dropped, its request is cancelled unless the task has taken it.
         ///
-        /// A member has at most 16 requests and queries in flight, of which at most 8 requests go to one
-        /// owner. Up to 1,024 further requests wait in a queue. For larger messages or higher rates, use your
-        /// own RPC with the address of the [`owner`](Self::owner).
+        /// With a member of release 0.1.4 at either end or in between, the limits are 900 and 1,024 bytes, and 8
+        /// requests in flight to one owner.
         ///
         /// # Errors
         ///
@@ -109,7 +109,10 @@ macro_rules! shard_methods {
             payload: impl AsRef<[u8]>,
             within: std::time::Duration,
         ) -> Result<Vec<u8>, $crate::RequestError> {
-            response(self.inner.start_request(key.as_ref(), payload.as_ref(), within))$(.$await)?
+            let (call, cancellation) = self.inner.start_cancellable_request(key.as_ref(), payload.as_ref(), within);
+            let result = response(call)$(.$await)?;
+            cancellation.disarm();
+            result
         }
 
         /// Sends a request like [`request`](Self::request), with the payload and the response in JSON.

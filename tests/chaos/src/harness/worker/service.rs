@@ -1,4 +1,4 @@
-//! A sharded service that only holds its shards.
+//! A sharded service that holds its shards, and answers their requests.
 //!
 //! It uses no registers, so it also runs with voters of an earlier release. Its work starts as soon as it
 //! gains a shard, so no round trip can hide an overlap with the previous owner.
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use bruit::{Bruit, Notice, Notices, Shards};
+use bruit::{Bruit, Notice, Notices, Request, Shards};
 
 /// Holds this member's shards until `stop` is set, and then hands them over and leaves.
 ///
@@ -18,9 +18,11 @@ pub(super) fn run<T>(
     notices: Notices,
     shards: &Shards,
     stop: &AtomicBool,
+    on_request: impl Fn(Request) + Sync,
     on_start: impl Fn(u16, u64) -> T + Sync,
 ) -> Result<(), Box<dyn Error>> {
     let on_start = &on_start;
+    let on_request = &on_request;
     thread::scope(|scope| {
         scope.spawn(|| decline_queries(bruit, notices));
         while !stop.load(Ordering::Relaxed) && !bruit.is_stopped() {
@@ -28,7 +30,9 @@ pub(super) fn run<T>(
             scope.spawn(move || {
                 let Some(token) = shard.token() else { return };
                 let _working = on_start(shard.number(), token);
-                shard.ended();
+                while let Some(request) = shard.next_request() {
+                    on_request(request);
+                }
             });
         }
 

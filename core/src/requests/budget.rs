@@ -1,0 +1,99 @@
+//! The memory limits of requests (rule J6).
+//!
+//! Outgoing requests, incoming requests, unacknowledged results and partly received messages each have one
+//! budget, so that none of them waits for another.
+
+use alloc::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::routes::Destination;
+use crate::base::limits::{REQUEST_BUDGET_BYTES, REQUEST_BYTES_MAX};
+use crate::config::Config;
+
+/// The approximate memory of the bookkeeping for one request or message.
+const ENTRY_BYTES: usize = 256;
+
+/// The limits for a device that has a small broadcast cache, as with [`Config::small`].
+const COMPACT_BUDGET_BYTES: usize = 32 << 10;
+const COMPACT_REQUEST_BYTES_MAX: usize = 4 << 10;
+
+/// Returns the most bytes in the key and the payload of a request, or in a response.
+pub(super) const fn request_bytes_max(config: &Config) -> usize {
+    if config.broadcast.is_compact() { COMPACT_REQUEST_BYTES_MAX } else { REQUEST_BYTES_MAX }
+}
+
+/// Returns the bytes with which a message of this length is charged.
+pub(super) const fn cost(len: usize) -> usize {
+    ENTRY_BYTES + len
+}
+
+/// Returns the unused bytes of a budget.
+pub(super) const fn free(used: usize, config: &Config) -> usize {
+    let limit = if config.broadcast.is_compact() { COMPACT_BUDGET_BYTES } else { REQUEST_BUDGET_BYTES };
+    limit.saturating_sub(used)
+}
+
+/// Returns whether an account that holds `held` bytes may take `cost` more.
+///
+/// An account never grows beyond what is free. One stuck shard or peer therefore takes at most half of a
+/// budget, and any number of them leave as much as each one holds (Choudhury and Hahne, 1998).
+pub(super) const fn has_room(held: usize, cost: usize, free: usize) -> bool {
+    held + cost <= free
+}
+
+/// A budget with one account for each destination.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Budget {
+    used: usize,
+    accounts: BTreeMap<Destination, usize>,
+}
+
+impl Budget {
+    pub(super) const fn used(&self) -> usize {
+        self.used
+    }
+
+    /// Charges an account if it has room, and returns whether it had.
+    pub(super) fn try_charge(&mut self, account: &Destination, cost: usize, config: &Config) -> bool {
+        let held = self.accounts.get_mut(account);
+        if !has_room(held.as_deref().copied().unwrap_or(0), cost, free(self.used, config)) {
+            return false;
+        }
+
+        self.used += cost;
+        if let Some(held) = held {
+            *held += cost;
+        } else {
+            self.accounts.insert(account.clone(), cost);
+        }
+        true
+    }
+
+    pub(super) fn refund(&mut self, account: &Destination, cost: usize) {
+        let held = self.accounts.get_mut(account).expect("only a charged account is refunded");
+        self.used -= cost;
+        *held -= cost;
+        if *held == 0 {
+            self.accounts.remove(account);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stuck_shards_leave_room_for_another_one() {
+        let config = Config::lan("test");
+        let shard = |shard| Destination { set: "s".into(), shard };
+        let mut budget = Budget::default();
+
+        while budget.try_charge(&shard(0), 1_024, &config) {}
+        assert_eq!(budget.used(), REQUEST_BUDGET_BYTES / 2);
+
+        while (1..100).filter(|number| budget.try_charge(&shard(*number), 1_024, &config)).count() > 0 {}
+        assert!(budget.try_charge(&shard(100), cost(REQUEST_BYTES_MAX), &config));
+    }
+}

@@ -1,0 +1,299 @@
+//! The receiving side: requests wait in one queue for each destination, until the application takes them.
+//!
+//! ```text
+//! arrival ─► Waiting ── taken with the token ─► Taken ─► Response, Failed or Dropped
+//!    └──────────┴─► Moved, Expired or Full
+//! ```
+//!
+//! A request leaves the table with its one outcome, so a taken request is never reported as unhandled (rule
+//! J4).
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::budget::{self, Budget};
+use super::channel::Process;
+use super::message::{Body, Outcome};
+use super::routes::{Destination, Routes};
+use crate::api::action::Notice;
+use crate::api::request::{RequestId, TakenRequest};
+use crate::base::id::MessageId;
+use crate::base::round_trip::RoundTrip;
+use crate::base::time::Time;
+use crate::context::Ctx;
+
+/// The way by which a request has arrived, and by which its outcome returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Source {
+    Local,
+    Channel(Process),
+    Query(MessageId),
+}
+
+/// What is known about a request besides its content.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Arrival {
+    pub(super) id: RequestId,
+    pub(super) source: Source,
+    /// The whole time that the caller has allowed.
+    pub(super) timeout: Duration,
+    pub(super) deadline: Time,
+    pub(super) round_trip: Duration,
+}
+
+impl Arrival {
+    /// Returns the time at which a waiting request is refused, so that the refusal still arrives in time.
+    fn expires_at(&self) -> Time {
+        self.deadline - self.timeout / 10 - self.round_trip.min(self.timeout / 4)
+    }
+
+    /// Returns whether work of this duration would probably end too late. The cap lets a fresh request pass,
+    /// even after very slow work (rule J5).
+    fn is_too_late(&self, work: Duration, now: Time) -> bool {
+        now + work.min(self.timeout * 2 / 5) >= self.expires_at()
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Stage {
+    Waiting { position: u64, key: Vec<u8>, payload: Vec<u8> },
+    Taken { at: Time },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Incoming {
+    arrival: Arrival,
+    destination: Destination,
+    cost: usize,
+    stage: Stage,
+}
+
+impl Incoming {
+    fn due(&self) -> Time {
+        match self.stage {
+            Stage::Waiting { .. } => self.arrival.expires_at(),
+            Stage::Taken { .. } => self.arrival.deadline,
+        }
+    }
+}
+
+/// The waiting requests of one ownership.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Queue {
+    token: u64,
+    by_position: BTreeMap<u64, RequestId>,
+    /// The time from a take to its reply.
+    work: RoundTrip,
+    /// Since when the application has had something to take, without asking for it.
+    unserved_since: Option<Time>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Owner {
+    requests: BTreeMap<RequestId, Incoming>,
+    queues: BTreeMap<Destination, Queue>,
+    timers: BTreeSet<(Time, RequestId)>,
+    last_position: u64,
+    budget: Budget,
+    /// The outcomes that must be sent back.
+    pub(super) outcomes: Vec<(Arrival, Outcome)>,
+}
+
+impl Owner {
+    pub(super) fn next_wake(&self) -> Option<Time> {
+        self.timers.first().map(|(due, _)| *due).filter(|due| *due < Time::MAX)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.queues.values().map(|queue| queue.by_position.len()).sum()
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.budget.used()
+    }
+
+    pub(super) fn unserved_since(&self, destination: &Destination) -> Option<Time> {
+        self.queues.get(destination)?.unserved_since
+    }
+
+    pub(super) fn unserved(&self) -> impl Iterator<Item = (&Destination, Time)> {
+        self.queues.iter().filter_map(|(destination, queue)| Some((destination, queue.unserved_since?)))
+    }
+
+    /// Queues a request, or refuses it.
+    pub(super) fn accept(&mut self, arrival: Arrival, body: Body<'_>, routes: Routes<'_>, cx: &mut Ctx<'_>) {
+        // Only a faulty sender, or a copy of its process, uses an id twice.
+        if self.requests.contains_key(&arrival.id) {
+            return;
+        }
+
+        let destination = routes.destination(body.set, body.key);
+        let token = destination.as_ref().and_then(|destination| routes.token(destination, cx.now));
+        let Some((destination, token)) = destination.zip(token) else {
+            return self.outcomes.push((arrival, Outcome::Moved));
+        };
+        if self.queues.get(&destination).is_none_or(|queue| queue.token != token) {
+            self.close(&destination);
+            self.queues.insert(destination.clone(), Queue { token, ..Queue::default() });
+        }
+
+        let cost = budget::cost(body.len());
+        if !self.budget.try_charge(&destination, cost, cx.config) {
+            return self.outcomes.push((arrival, Outcome::Full));
+        }
+
+        self.last_position += 1;
+        let queue = self.queues.get_mut(&destination).expect("the queue was just created");
+        queue.by_position.insert(self.last_position, arrival.id);
+        if queue.unserved_since.is_none() {
+            queue.unserved_since = Some(cx.now);
+            cx.out.notify(Notice::RequestWaiting {
+                set: destination.set.clone().into(),
+                shard: destination.shard,
+            });
+        }
+
+        let stage = Stage::Waiting {
+            position: self.last_position,
+            key: body.key.into(),
+            payload: body.payload.into(),
+        };
+        let incoming = Incoming { arrival, destination, cost, stage };
+        self.timers.insert((incoming.due(), arrival.id));
+        self.requests.insert(arrival.id, incoming);
+    }
+
+    /// Takes the oldest request of an ownership that can still succeed, and refuses those before it.
+    /// `can_reply` tells whether the way back has room for another response.
+    pub(super) fn take(
+        &mut self,
+        destination: &Destination,
+        token: u64,
+        routes: Routes<'_>,
+        can_reply: impl Fn(&Arrival) -> bool,
+        now: Time,
+    ) -> Option<TakenRequest> {
+        if routes.token(destination, now) != Some(token) {
+            return None;
+        }
+
+        loop {
+            let queue = self.queues.get_mut(destination).filter(|queue| queue.token == token)?;
+            let oldest = queue.by_position.pop_first();
+            queue.unserved_since = (!queue.by_position.is_empty()).then_some(now);
+
+            let (_, id) = oldest?;
+            let arrival = self.requests[&id].arrival;
+            if arrival.is_too_late(queue.work.timeout().unwrap_or_default(), now) {
+                self.finish(id, Outcome::Expired);
+            } else if can_reply(&arrival) {
+                return self.mark_taken(id, now);
+            } else {
+                self.finish(id, Outcome::Full);
+            }
+        }
+    }
+
+    fn mark_taken(&mut self, id: RequestId, now: Time) -> Option<TakenRequest> {
+        let incoming = self.requests.get_mut(&id)?;
+        self.timers.remove(&(incoming.due(), id));
+        let stage = core::mem::replace(&mut incoming.stage, Stage::Taken { at: now });
+        self.timers.insert((incoming.due(), id));
+
+        let Stage::Waiting { key, payload, .. } = stage else { unreachable!("a queue has no taken request") };
+        Some(TakenRequest { id, key, payload })
+    }
+
+    /// Returns the application's reply to the sender, unless the request has timed out.
+    pub(super) fn answer(&mut self, id: RequestId, outcome: Outcome, now: Time) {
+        let Some(Incoming { stage: Stage::Taken { at }, destination, .. }) = self.requests.get(&id) else {
+            return;
+        };
+        if let Some(queue) = self.queues.get_mut(destination) {
+            queue.work.measure(now.since(*at));
+        }
+        self.finish(id, outcome);
+    }
+
+    /// Forgets a request whose caller no longer waits.
+    pub(super) fn cancel(&mut self, id: RequestId) {
+        self.remove(id);
+    }
+
+    pub(super) fn is_waiting(&self, id: RequestId) -> bool {
+        self.requests.get(&id).is_some_and(|incoming| matches!(incoming.stage, Stage::Waiting { .. }))
+    }
+
+    fn finish(&mut self, id: RequestId, outcome: Outcome) {
+        if let Some(arrival) = self.remove(id) {
+            self.outcomes.push((arrival, outcome));
+        }
+    }
+
+    fn remove(&mut self, id: RequestId) -> Option<Arrival> {
+        let incoming = self.requests.remove(&id)?;
+        self.timers.remove(&(incoming.due(), id));
+        self.budget.refund(&incoming.destination, incoming.cost);
+
+        if let Stage::Waiting { position, .. } = incoming.stage
+            && let Some(queue) = self.queues.get_mut(&incoming.destination)
+        {
+            queue.by_position.remove(&position);
+        }
+        Some(incoming.arrival)
+    }
+
+    /// Removes the queue of an ownership that has ended, and hands its requests back.
+    fn close(&mut self, destination: &Destination) {
+        for id in
+            self.queues.remove(destination).into_iter().flat_map(|queue| queue.by_position.into_values())
+        {
+            self.finish(id, Outcome::Moved);
+        }
+    }
+
+    /// Closes the queues whose token has ended, and forgets the waiting requests of replaced processes.
+    pub(super) fn review(&mut self, routes: Routes<'_>, is_replaced: impl Fn(Process) -> bool, now: Time) {
+        let ended = self
+            .queues
+            .iter()
+            .filter(|(destination, queue)| routes.token(destination, now) != Some(queue.token));
+        for destination in ended.map(|(destination, _)| destination.clone()).collect::<Vec<_>>() {
+            self.close(&destination);
+        }
+
+        let is_orphan = |incoming: &&Incoming| matches!(incoming.arrival.source, Source::Channel(sender) if is_replaced(sender));
+        for id in
+            self.requests.values().filter(is_orphan).map(|incoming| incoming.arrival.id).collect::<Vec<_>>()
+        {
+            self.cancel(id);
+        }
+    }
+
+    /// Refuses the waiting requests that have expired, and forgets the taken ones that have timed out.
+    pub(super) fn expire(&mut self, now: Time) {
+        while let Some(&(_, id)) = self.timers.first().filter(|(due, _)| *due <= now) {
+            if self.is_waiting(id) {
+                self.finish(id, Outcome::Expired);
+            } else {
+                self.remove(id);
+            }
+        }
+    }
+
+    pub(super) fn check(&self) {
+        let waiting = self.requests.keys().filter(|id| self.is_waiting(**id)).count();
+        assert_eq!(waiting, self.waiting(), "each waiting request is in its queue");
+        assert_eq!(self.timers.len(), self.requests.len(), "each incoming request has a timer");
+
+        let cost: usize = self.requests.values().map(|incoming| incoming.cost).sum();
+        assert_eq!(cost, self.budget.used(), "incoming requests are charged");
+    }
+}

@@ -1,0 +1,54 @@
+//! The requests to shards in a mixed plan.
+
+use core::time::Duration;
+
+use super::{Builder, WARM_UP};
+use crate::base::{Purpose, Random};
+use crate::kernel::Op;
+
+/// The number of concurrent streams that span the whole plan, and the length of each.
+const STREAMS: u32 = 2;
+const REQUESTS_PER_STREAM: u32 = 80;
+/// The number of faults and hand-overs that coincide with a burst of requests.
+const BURSTS: usize = 6;
+
+impl Builder {
+    /// Adds requests to most plans with shards. This step has a random stream of its own, to keep the rest of the
+    /// plan unchanged.
+    pub(super) fn requests(&mut self) {
+        self.random = Random::of(self.plan.seed, Purpose::Mixed, 6);
+        let has_shards = self.plan.acts.iter().any(|act| matches!(act.op, Op::OpenShards { .. }));
+        if !has_shards || !self.random.chance(850_000) {
+            return;
+        }
+
+        let until = self.plan.safety + self.lease() * 12;
+        for _ in 0..STREAMS {
+            let ops = (0..8).map(|_| self.request(1)).collect();
+            let period = self.duration((until - WARM_UP) / REQUESTS_PER_STREAM, until / REQUESTS_PER_STREAM);
+            self.act(WARM_UP, Op::Every { period, until, ops });
+        }
+
+        // A burst queues behind slow work, so that the fault or the hand-over finds requests in every stage.
+        let is_disturbance = |op: &Op| {
+            matches!(op, Op::Crash { .. } | Op::Cut { .. } | Op::Leave { .. } | Op::Pause { .. })
+                || matches!(op, Op::ShardWeight { .. } | Op::HandOver { .. } | Op::AwaitLeader { .. })
+        };
+        let late = self.plan.acts.iter().rev().filter(|act| act.at > WARM_UP * 2 && is_disturbance(&act.op));
+        for at in late.map(|act| act.at).take(BURSTS).collect::<Vec<_>>() {
+            let lead = self.duration(Duration::ZERO, Duration::from_millis(100));
+            let burst = self.request(24);
+            self.act(at - lead, burst);
+        }
+    }
+
+    fn request(&mut self, count: u32) -> Op {
+        let bytes = match self.random.below(20) {
+            0 if count == 1 => 65_000,
+            0..4 => self.number(900, 3_000),
+            _ => self.number(24, 300),
+        };
+        let within = [1, 10, 10, 40][self.random.position(4)];
+        Op::ShardRequest { node: self.node(), bytes, count, within: Duration::from_secs(within) }
+    }
+}

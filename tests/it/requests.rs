@@ -1,0 +1,205 @@
+//! Requests to shards on slow, thin and lossy links. With `--nocapture`, the tests print their figures.
+
+use core::cell::RefCell;
+use core::time::Duration;
+use std::rc::Rc;
+
+use bruit_core::locks::LockState;
+use bruit_core::registers::RegisterRequest;
+use bruit_core::requests::{RequestStats, ShardRequest};
+use bruit_core::shards::{ShardChange, ShardSet};
+use bruit_core::{Command, ElectionMode, MemberChange, Node, Notice, Time};
+use bruit_sim::checks::Checks;
+use bruit_sim::{
+    Check, Cluster, Delay, Happening, Index, Link, Loss, NetworkConfig, Op, Partition, Sim, Violation,
+};
+
+use crate::support::{Checked, ROUND_TRIP, lan, millis, secs};
+
+const SET: &str = "orders";
+const VOTERS: u32 = 3;
+const SENDER: Index = Index(0);
+/// The owner of all shards. It is the leader too, so that leases and commits share its link with the requests.
+const OWNER: Index = Index(2);
+const QUEUE_BYTES: u32 = 64 << 10;
+
+/// Counts the notices that show a starved protocol.
+struct Disruptions(Rc<RefCell<Vec<String>>>);
+
+impl Check<Cluster<Node>> for Disruptions {
+    fn observe(&mut self, happening: &Happening<'_>, _: &Cluster<Node>) -> Checked {
+        if let Happening::Notice { notice, .. } = *happening
+            && let Notice::Member { change: MemberChange::Down, .. }
+            | Notice::Leadership(_)
+            | Notice::Lock { state: LockState::Lost { .. }, .. }
+            | Notice::Shard { change: ShardChange::Lost { .. }, .. }
+            | Notice::Register { result: Err(_), .. } = notice
+        {
+            self.0.borrow_mut().push(format!("{notice:?}"));
+        }
+        Ok(())
+    }
+}
+
+struct Service {
+    sim: Sim<Node>,
+    disruptions: Rc<RefCell<Vec<String>>>,
+}
+
+impl Service {
+    fn new(seed: u64, members: u32, round_trip: Duration) -> Result<Self, Violation> {
+        let mut config = lan();
+        config.election.mode = ElectionMode::Lease;
+        let checks = Checks::new(&config, ROUND_TRIP, 0).only(&["CH1", "CH6", "CH7", "CH8"]);
+        let mut sim =
+            Sim::new(seed, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a valid node"));
+
+        sim.check(checks);
+        sim.set_network(NetworkConfig::uniform(Link::with_delay(Delay::Constant(round_trip / 2))))?;
+        sim.apply(Op::NameVoters { voters: VOTERS })?;
+        sim.apply(Op::NewCluster)?;
+        sim.spawn_many(members)?;
+        sim.apply(Op::OpenShards { name: SET.into(), count: 8, min_members: 1, ttl: None })?;
+        for node in (0..members).map(Index).filter(|node| *node != OWNER) {
+            sim.command(node, Command::OpenShards(ShardSet::new(SET, 8).weight(0)))?;
+        }
+        sim.run_for(secs(15))?;
+
+        let disruptions = Rc::default();
+        sim.check(Disruptions(Rc::clone(&disruptions)));
+        Ok(Self { sim, disruptions })
+    }
+
+    fn limit_links(&mut self, kbit: u32) -> Checked {
+        [SENDER, OWNER]
+            .into_iter()
+            .try_for_each(|node| self.sim.apply(Op::LinkRate { node, kbit, queue_bytes: QUEUE_BYTES }))
+    }
+
+    /// Sends a payload that a task echoes at once.
+    fn send(&mut self, from: Index, key: u32, bytes: usize) -> Checked {
+        self.sim.command(from, Command::Request(ShardRequest::new(SET, key.to_le_bytes(), vec![7; bytes])))
+    }
+
+    /// Sends requests at a constant rate, and writes a register each second. Returns the sender's counters.
+    fn run_load(&mut self, bytes: usize, per_second: u32, seconds: u32) -> Result<RequestStats, Violation> {
+        for number in 0..per_second * seconds {
+            self.send(SENDER, number, bytes)?;
+            if number % per_second == 0 {
+                self.sim.command(SENDER, Command::Register(RegisterRequest::put("checkpoint", "1")))?;
+            }
+            self.sim.run_for(secs(1) / per_second)?;
+        }
+
+        self.sim.run_for(ShardRequest::TIMEOUT)?;
+        let stats = self.node(SENDER).requests().stats();
+        println!("{per_second} requests of {bytes} bytes a second for {seconds} s: {stats:?}");
+        Ok(stats)
+    }
+
+    fn node(&self, index: Index) -> &Node {
+        self.sim.cluster().node(index).expect("the member runs")
+    }
+}
+
+/// Returns the requests per second that a link carries, with the headers of their datagrams.
+const fn capacity(kbit: u32, bytes: u32) -> u32 {
+    kbit * 125 / (bytes + 30 + bytes.div_ceil(1_024) * 145)
+}
+
+fn assert_no_request_fails_on_a_lossy_link(seed: u64, kbit: u32, bytes: u32, seconds: u32) -> Checked {
+    let mut service = Service::new(seed, VOTERS, millis(80))?;
+    let link =
+        Link { loss: Loss::Independent { ppm: 50_000 }, ..Link::with_delay(Delay::Constant(millis(40))) };
+    service.sim.set_network(NetworkConfig::uniform(link))?;
+    service.limit_links(kbit)?;
+
+    let per_second = capacity(kbit, bytes) / 2;
+    let stats = service.run_load(bytes as usize, per_second, seconds)?;
+    assert_eq!(stats.succeeded, u64::from(per_second * seconds), "seed {seed}, {kbit} kbit/s");
+    Ok(())
+}
+
+// Rule J1.
+#[test]
+fn no_request_fails_at_half_of_a_thin_lossy_link() -> Checked {
+    assert_no_request_fails_on_a_lossy_link(1, 1_000, 900, 10)
+}
+
+#[test]
+#[ignore = "long"]
+fn no_request_fails_at_half_of_any_lossy_link() -> Checked {
+    for (kbit, bytes) in [(1_000, 100), (1_000, 16_000), (10_000, 900), (10_000, 65_000)] {
+        (1..=3).try_for_each(|seed| assert_no_request_fails_on_a_lossy_link(seed, kbit, bytes, 20))?;
+    }
+    Ok(())
+}
+
+// Rules J1 and J5.
+#[test]
+#[ignore = "long"]
+fn ten_times_the_capacity_of_a_thin_link_starves_no_other_protocol() -> Checked {
+    for (kbit, bytes) in [(256, 900), (1_000, 900), (1_000, 16_000)] {
+        let mut service = Service::new(1, VOTERS, millis(20))?;
+        service.limit_links(kbit)?;
+        let stats = service.run_load(bytes as usize, capacity(kbit, bytes) * 10, 30)?;
+
+        assert_eq!(*service.disruptions.borrow(), [""; 0]);
+        assert!(stats.succeeded >= u64::from(capacity(kbit, bytes)) * 30 * 7 / 10, "{kbit} kbit/s");
+        assert!(stats.unknown <= stats.succeeded / 20, "the other requests are safe to repeat");
+    }
+    Ok(())
+}
+
+// Rule J6.
+#[test]
+#[ignore = "deep"]
+fn memory_of_an_owner_is_bounded_with_a_thousand_senders() -> Checked {
+    const MEMBERS: u32 = 1_001;
+    let mut service = Service::new(1, MEMBERS, millis(2))?;
+    service.sim.run_for(secs(15))?;
+    for sender in (0..MEMBERS).map(Index).filter(|node| *node != OWNER) {
+        service.send(sender, sender.0, 65_000)?;
+    }
+
+    let mut peak = 0;
+    for _ in 0..11_000 {
+        service.sim.run_for(millis(1))?;
+        peak = peak.max(service.node(OWNER).requests().bytes());
+    }
+
+    let stats = || (0..MEMBERS).map(|index| service.node(Index(index)).requests().stats());
+    let succeeded: u64 = stats().map(|stats| stats.succeeded).sum();
+    let refused: u64 = stats().map(|stats| stats.overloaded + stats.unavailable).sum();
+    println!("{succeeded} succeeded, {refused} were refused, and the owner held at most {peak} bytes");
+    assert!(peak <= 3 * bruit_core::limits::REQUEST_BUDGET_BYTES);
+    assert!(succeeded >= 100 && succeeded + refused == 1_000);
+    Ok(())
+}
+
+// Rule H7.
+#[test]
+fn owner_on_probation_gets_requests_and_counts_as_live() -> Checked {
+    let mut service = Service::new(1, VOTERS, millis(2))?;
+    let owner = service.sim.cluster().id(OWNER);
+    while service.node(SENDER).probation(owner).is_none() {
+        let cut = service.sim.partition(&Partition::Isolate { nodes: vec![OWNER] })?;
+        service.sim.run_for(secs(12))?;
+        service.sim.heal(cut)?;
+        service.sim.run_for(secs(6))?;
+        assert!(service.sim.now() < Time::from_secs(200), "the owner is never damped");
+    }
+
+    let owns_all = |cluster: &Cluster<Node>| {
+        cluster.node(OWNER).and_then(|node| node.shards(SET)).is_some_and(|set| set.owned().count() == 8)
+    };
+    service.sim.run_until(secs(40), owns_all)?.expect("the owner regains its shards");
+    service.send(SENDER, 0, 100)?;
+    service.sim.run_for(secs(2))?;
+
+    let sender = service.node(SENDER);
+    assert!(sender.probation(owner).is_some());
+    assert_eq!(sender.requests().stats().succeeded, 1);
+    assert!(sender.shard_participants(SET).iter().all(|participant| participant.state.is_live()));
+    Ok(())
+}
