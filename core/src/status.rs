@@ -10,6 +10,30 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
 
+/// A wait for leases or locks from before a start or a failover to expire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StartupWait {
+    /// What may still be valid.
+    pub reason: WaitReason,
+    /// The longest time that the wait can still last.
+    pub remaining: Duration,
+}
+
+/// The reason for a [`StartupWait`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum WaitReason {
+    /// This voter does not vote, because it may have granted a lease before its start.
+    Abstention,
+    /// The leader grants no new lock or shard, because its voters could not tell which ones are held.
+    UnknownLocks,
+    /// This leader holds back the locks and shards that were held before its election, and that no member has
+    /// claimed since. It grants all others.
+    UnclaimedLocks,
+}
+
 /// The quorum state of a node: whether it sees a majority of the voters.
 ///
 /// ```text

@@ -74,6 +74,9 @@ impl Subsystems {
             membership.members.add_capability(Capability::ConfirmsRoster);
         }
         membership.members.set_register_use(upper.get().registers.known_use());
+        if let Some(boot) = upper.get().election.saved_boot() {
+            membership.members.declare_ended(boot);
+        }
 
         let shares = Shares::new(Class::ALL.len());
         Ok(Self { upper, membership, unconfirmed: UnconfirmedWrites::default(), shares })
@@ -276,9 +279,12 @@ impl Subsystems {
     }
 
     pub(crate) fn on_command(&mut self, command: Command, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        // Do not write the cluster name for these two commands. They store nothing, and a driver may issue
-        // them before its disk is ready.
-        if !matches!(command, Command::SetKeyring(_) | Command::SetWallClock { .. }) {
+        // Do not write the cluster name for these commands. They store nothing, and a driver may issue them
+        // before its disk is ready.
+        if !matches!(
+            command,
+            Command::SetKeyring(_) | Command::SetWallClock { .. } | Command::PredecessorEnded { .. }
+        ) {
             self.upper.get_mut().quorum.rosters.disk.write_cluster_name(cx);
         }
 
@@ -382,6 +388,14 @@ impl Subsystems {
             Command::Respond { query, response } => queries.respond(query, response, membership.peers(), cx),
             Command::Lock(name) => upper.lock(&name, cx.config.election.lock_ttl(), membership.peers(), cx),
             Command::LockFor { name, ttl } => upper.lock(&name, ttl, membership.peers(), cx),
+            Command::PredecessorEnded { boot, stopped_for } => {
+                // Without a roster, the process had neither a lease nor a lock.
+                if quorum.rosters.is_restored {
+                    membership.members.declare_ended(boot);
+                    election.on_predecessor_ended(boot, stopped_for, cx.now);
+                }
+                Ok(Answer::Done)
+            }
             Command::NewCluster => upper.declare_new_cluster(membership.peers(), cx),
             Command::ListLocks { from, skip } => {
                 quorum.rosters.require_leases()?;
@@ -487,6 +501,7 @@ impl Subsystems {
     fn update_upper_layers(&mut self, cx: &mut Ctx<'_>) {
         if self.upper.get().quorum.is_bootstrapping() {
             self.upper.get_mut().quorum.follow_named_voters(self.membership.peers(), cx);
+            self.drain_signals(cx);
         }
         if self.upper.get().quorum.has_roster() {
             self.follow_quorum(cx);
@@ -601,7 +616,12 @@ impl Subsystems {
         let UpperLayers { quorum, election, .. } = upper;
         election.is_impaired = self.unconfirmed.has_stalled_registers(cx.config.election.lease, cx.now);
         let quorum_state = quorum.view(&self.membership).quorum_state();
-        election.follow(quorum_state, &quorum.rosters.local, self.membership.peers(), cx);
+        let peers = self.membership.peers();
+        election.follow(quorum_state, &quorum.rosters.local, peers, cx);
+        if election.may_be_founder(cx) && quorum.rosters.is_founder(peers) {
+            election.on_founded(cx.now);
+        }
+        election.report_abstention(peers, cx);
         self.drain_signals(cx);
     }
 
@@ -657,6 +677,7 @@ impl Subsystems {
                     kv.on_started(membership.peers(), cx);
                     quorum.rosters.on_started(membership.peers(), cx);
                     election.on_started(membership.peers().epoch(), cx);
+                    membership.members.schedule_end_of_declaration(cx);
                 }
                 Signal::FirstContact => {
                     broadcast.on_first_contact(membership.peers(), cx);
@@ -668,6 +689,9 @@ impl Subsystems {
                     store.on_member_epoch(id, membership.peers(), cx);
                     // The member's map is now visible to readers, even if the member has failed.
                     store.mark_all_changed(id);
+                    if let Some(boot) = membership.peers().ended_boot(id) {
+                        upper.locks_mut(cx).on_process_ended(id, boot, membership.peers(), cx);
+                    }
                 }
                 Signal::MemberEpoch(id) => store.on_member_epoch(id, membership.peers(), cx),
                 Signal::MemberShown(id) => store.mark_all_changed(id),
@@ -727,7 +751,7 @@ impl Subsystems {
                     upper.registers.call_roll();
                 }
                 Signal::VoterPresent(id) => quorum.rosters.on_present(id),
-                Signal::AckRelayed(id) => quorum.rosters.on_probe_answered(id),
+                Signal::AckRelayed(id) => quorum.on_ack(id),
                 Signal::SoleVoterForced => membership.stand_alone(),
                 Signal::Stopped => {
                     broadcast.on_stopped(membership.peers(), cx);

@@ -66,6 +66,13 @@ pub struct ExtendedElectionConfig {
     /// Set it on all members, and give the voters state directories. A majority of the voters must be running
     /// when a roster is created or forced.
     pub confirm_roster: bool,
+    /// Whether this voter relies on its state directory to skip the start-up waits, in a new cluster and after a
+    /// graceful stop. It has no effect without `election.durable`.
+    ///
+    /// Default `false` in every preset, because it narrows the guarantees. **A lock can have two holders if a
+    /// majority of the voters loses its directories while other members run, or if a voter starts with an outdated
+    /// `locks.slot`.** Set it only if the directory outlives the process and its container.
+    pub trust_disk: bool,
 }
 
 /// Settings for [registers](crate::registers).
@@ -121,6 +128,20 @@ impl RegistersConfig {
 }
 
 impl ExtendedConfig {
+    /// Turns on the settings for voters that keep their state directories, which start and fail over within seconds.
+    ///
+    /// They are `election.confirm_roster`, `election.trust_disk` unless `registers.trust_disk` is off, and an
+    /// `election.lease_term` of a fifth of the lease unless a term is set.
+    #[must_use]
+    pub fn with_persistent_voters(mut self, config: &Config) -> Self {
+        let ElectionConfig { lease, patience, .. } = config.election;
+
+        self.election.confirm_roster = true;
+        self.election.trust_disk |= self.registers.trust_disk;
+        self.election.lease_term.get_or_insert(patience.max(lease / 5));
+        self
+    }
+
     /// Checks the range of every setting, which may depend on `config`. `Node::new_extended` calls this.
     ///
     /// # Errors

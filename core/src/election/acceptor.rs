@@ -97,6 +97,13 @@ impl Acceptor {
         self.grant.map(|grant| grant.until).filter(|until| now < *until)
     }
 
+    /// Whether this voter has promised a round whose lease it has not been asked to grant yet.
+    pub(crate) fn awaits_proposal(&self, now: Time) -> bool {
+        self.promised_to.is_some()
+            && self.leases_ended_below_round < self.promised
+            && now < self.promise_expires_at
+    }
+
     /// Votes on a request. A release gets no vote (rule E6).
     pub(crate) fn on_request(
         &mut self,

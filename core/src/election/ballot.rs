@@ -14,7 +14,7 @@ use crate::error::ConfigError;
 
 /// A restored ballot must be below this bound, which leaves room for later rounds (rule A3). Rounds start
 /// above the epoch, so the bound is well above the greatest epoch, 2⁶³.
-const BALLOT_END: u64 = 3 << 62;
+pub(super) const BALLOT_END: u64 = 3 << 62;
 
 /// The maximum number of unconfirmed writes that are remembered.
 const UNCONFIRMED_WRITES_MAX: usize = 16;
@@ -27,13 +27,17 @@ pub(super) struct Ballot {
     /// The serial number and the bound of each unconfirmed write, oldest first.
     writes: Vec<(u64, u64)>,
     serial: u64,
+    /// The bound that `locks.slot` names. That slot stays valid until a greater bound is stored, so no vote may
+    /// precede such a write (rule E25).
+    saved: u64,
 }
 
 /// Returns how many extra rounds each disk write reserves, so that a contested election needs only one write.
 ///
 /// Round numbers count nanoseconds, and a restarted voter skips all reserved rounds. The margin is much
 /// shorter than the time for which that voter abstains, so fencing tokens never run ahead of the wall clock.
-/// Tokens taken from the wall clock therefore still increase if all disks are lost.
+/// Tokens taken from the wall clock therefore still increase if all disks are lost. Voters that trust their disks
+/// do not abstain, and give that up.
 pub(super) fn margin(lease: Duration) -> u64 {
     nanos(lease / 2).min(4 * LOCK_TOKENS)
 }
@@ -51,7 +55,12 @@ impl Ballot {
     }
 
     pub(super) const fn covers(&self, round: u64) -> bool {
-        round < self.durable
+        round < self.durable && self.saved < self.durable
+    }
+
+    /// Notes the bound in the saved state, which this process has written or found.
+    pub(super) const fn on_saved(&mut self, bound: u64) {
+        self.saved = bound;
     }
 
     /// Returns the bound of the latest write, whether or not it is confirmed, or 0 if there was none.
@@ -62,13 +71,13 @@ impl Ballot {
     /// Starts a disk write that raises the stored bound above `round`, unless an earlier write already does
     /// so.
     pub(super) fn cover(&mut self, round: u64, margin: u64, cx: &mut Ctx<'_>) {
-        if round < self.written() {
+        if round.max(self.saved) < self.written() {
             return;
         }
 
         // The oldest writes complete first, so a full list drops its newest entry.
         self.writes.truncate(UNCONFIRMED_WRITES_MAX - 1);
-        let bound = round + margin.max(1);
+        let bound = (round + margin.max(1)).max(self.saved + 1);
         self.serial += 1;
         self.writes.push((self.serial, bound));
         cx.out.store(Slot::Ballot, self.serial, &bound.to_le_bytes());

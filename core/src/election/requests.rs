@@ -1,5 +1,6 @@
 //! The candidate's and the leader's side of the lease messages: it sends requests and counts their votes.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -76,9 +77,12 @@ impl Election {
         self.inherited.take()
     }
 
-    /// Sets the summary of held locks that this leader sends with its next lease renewals.
+    /// Sets the summary of held locks that this leader sends with its next lease renewals, or with its release.
     pub(crate) fn set_summary(&mut self, version: u64, summary: &LockSummary) {
-        self.publisher.set(version, summary.encode());
+        match &mut self.delayed_release {
+            Some(release) => release.summary = summary.encode(),
+            None => self.publisher.set(version, summary.encode()),
+        }
     }
 
     /// Renews the lease early if the voters lack the latest summary of held locks. Returns the latest summary
@@ -184,9 +188,29 @@ impl Election {
         self.deadlines.cancel(Timer::Expire);
         if let Some(vote_request) = self.proposer.stop() {
             let request = OutgoingRequest { successor, ..self.compose(vote_request, peers) };
-            self.transmit(&request, attempt, peers, cx);
+            if cx.now < self.release_due && !request.summary.is_empty() {
+                self.delayed_release = Some(Box::new(request));
+            } else {
+                self.transmit(&request, attempt, peers, cx);
+            }
         }
         self.publish(0, cx);
+    }
+
+    /// Makes the next release wait until `due`. This node stops leading at once all the same (rule E35).
+    pub(crate) const fn delay_release(&mut self, due: Time) {
+        self.release_due = due;
+    }
+
+    pub(crate) const fn delays_release(&self) -> bool {
+        self.delayed_release.is_some()
+    }
+
+    pub(crate) fn send_delayed_release(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if let Some(request) = self.delayed_release.take() {
+            self.release_due = Time::ZERO;
+            self.transmit(&request, Attempt::First, peers, cx);
+        }
     }
 
     /// Releases a lease that has expired. The voters may have granted renewals whose votes were lost, and

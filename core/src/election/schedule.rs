@@ -118,6 +118,11 @@ impl Election {
     }
 
     pub(super) fn stand(&mut self, ended: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if self.is_leaving {
+            return;
+        }
+
+        self.send_delayed_release(peers, cx);
         let vote_request = self.proposer.stand(ended, cx.now);
         self.begin_step(vote_request, peers, cx);
     }

@@ -36,6 +36,10 @@ fn is_within_half_lease(sent: Time, lease: Duration, now: Time) -> bool {
     now.since(sent) < lease / 2
 }
 
+fn saturating_millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
 /// A voter's copy of the leader's summary of held locks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct SummaryStore {
@@ -51,6 +55,8 @@ pub(super) struct SummaryStore {
     /// The time from which the lock summary's age is measured. No request that this voter has received
     /// extends a lease beyond this time (rule E30).
     age_measured_from: Time,
+    /// The age in milliseconds that the summary had reached by then, while this voter was stopped.
+    initial_age: u32,
 }
 
 impl SummaryStore {
@@ -62,6 +68,7 @@ impl SummaryStore {
             cookie: random >> 2 | COOKIE_BIT,
             summary: Vec::new(),
             age_measured_from: Time::MAX,
+            initial_age: 0,
         }
     }
 
@@ -77,6 +84,14 @@ impl SummaryStore {
         self.reset();
         self.summary = summary;
         self.age_measured_from = Time::MAX;
+        self.initial_age = 0;
+    }
+
+    /// Stores the summary of this voter's previous process. It has the age `age` at the time `at`.
+    pub(super) fn resume(&mut self, summary: Vec<u8>, at: Time, age: Duration) {
+        self.assume(summary);
+        self.age_measured_from = at;
+        self.initial_age = saturating_millis(age);
     }
 
     pub(super) fn summary(&self) -> &[u8] {
@@ -95,6 +110,7 @@ impl SummaryStore {
     ) {
         if vote_request.step == Step::Propose || !trailer.summary.is_empty() {
             self.age_measured_from = grant_end;
+            self.initial_age = 0;
         }
 
         let is_same_lease = self.lease == Some((owner, vote_request.round));
@@ -131,7 +147,8 @@ impl SummaryStore {
     pub(super) fn trailer(&self, step: Step, is_granted: bool, now: Time) -> Option<LeaseTrailer<'_>> {
         match step {
             Step::Prepare if is_granted => {
-                let age = u32::try_from(now.since(self.age_measured_from).as_millis()).unwrap_or(u32::MAX);
+                let age =
+                    saturating_millis(now.since(self.age_measured_from)).saturating_add(self.initial_age);
                 Some(LeaseTrailer { cookie: age.into(), summary: &self.summary })
             }
             Step::Propose => Some(LeaseTrailer { cookie: self.cookie, summary: &[] }),

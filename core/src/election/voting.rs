@@ -8,6 +8,7 @@ use super::acceptor::{GrantTimes, Owner, Vote, VoteRequest};
 use super::proposer::Stage;
 use super::{Election, ballot};
 use crate::base::id::NodeId;
+use crate::base::time::Time;
 use crate::config::ElectionMode;
 use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
@@ -116,9 +117,11 @@ impl Election {
         self.summary_store.on_request(owner, vote_request, is_accepted, trailer, cx.now + times.whole);
         let Some(mut vote) = vote else { return false };
 
-        let may_keep_boot = request.is_forwarded && !peers.supports(owner.id, Capability::NEW_BOOT_AT_REJOIN);
-        if vote_request.step == Step::Propose && vote.granted && may_keep_boot {
-            self.ignores_leaves_until = cx.now + times.whole;
+        if vote_request.step == Step::Propose && vote.granted {
+            self.resumed_votes_until = Time::ZERO;
+            if request.is_forwarded && !peers.supports(owner.id, Capability::NEW_BOOT_AT_REJOIN) {
+                self.ignores_leaves_until = cx.now + times.whole;
+            }
         }
         if vote_request.step == Step::PreVote && owner.id != self.me {
             vote.wait = vote.wait.max(self.schedule.penalty(owner, settings.lease, cx.now));
@@ -193,6 +196,18 @@ impl Election {
                     self.defer_after_write(request.owner, request.vote_request, peers, cx);
                 }
             }
+        }
+    }
+
+    /// Ends the lease of a process that its successor has declared ended (rule E28). Unless that process has
+    /// handed over, its member still ranks last.
+    pub(super) fn end_lease_of_ended_process(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        if let Some(owner) = self.acceptor.grant.map(|grant| grant.owner)
+            && peers.ended_boot(owner.id) == Some(owner.boot)
+            && self.acceptor.on_left(owner, cx.now)
+        {
+            self.resumed_votes_until = Time::ZERO;
+            self.defer_until(cx.now, peers, cx);
         }
     }
 

@@ -22,6 +22,9 @@ pub(super) enum HandOver {
 impl Kv {
     /// Starts the handover. Returns whether the leave must wait for it.
     pub(crate) fn hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
+        // Even without a handover, the store must take no further keys while the leave has other work.
+        self.hand_over = Some(HandOver::Ended);
+
         let may_have_peers = self.supports_sync && peers.is_running() && peers.may_publish().is_ok();
         if self.table.len() == 0 || !may_have_peers || !self.may_have_only_copy() {
             return false;
@@ -48,9 +51,10 @@ impl Kv {
     }
 
     /// Whether this member may confirm a peer's handover. If this member is leaving too, it confirms only
-    /// peers with a lower id, so that two leaving members never rely on each other.
+    /// peers with a lower id, so that two leaving members never rely on each other. After its own handover, it
+    /// would pass their keys on to nobody.
     pub(super) fn may_confirm(&self, to: NodeId) -> bool {
-        self.hand_over.is_none() || to < self.me
+        self.hand_over.is_none_or(|hand_over| hand_over == HandOver::Running && to < self.me)
     }
 
     /// Finishes the handover, and notifies the application if no member has confirmed it.

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::stop_grace;
 use crate::base::time::Time;
 use crate::config::ElectionConfig;
+use crate::status::{StartupWait, WaitReason};
 use crate::wire::{Counter, LockSummary};
 
 /// The maximum time for which the leader reserves a lock, in lease durations.
@@ -118,6 +119,17 @@ impl Counters {
     /// Whether a lock that hashes to this counter may still be held under an earlier leader's grant.
     pub(super) fn may_be_held(&self, index: u16, now: Time) -> bool {
         self.is_unknown(now) || self.unclaimed.get(&index).is_some_and(|locks| now < locks.until)
+    }
+
+    /// Returns the wait for the locks that earlier leaders may have granted.
+    pub(super) fn startup_wait(&self, now: Time) -> Option<StartupWait> {
+        let expiries = self.unclaimed.values().map(|locks| locks.until).chain(self.holders_unknown_until);
+        let remaining = expiries.max().filter(|until| now < *until)?.since(now);
+
+        // A predecessor passes its own wait for unknown locks on by saturating all counters.
+        let blocks_all = self.is_unknown(now) || self.unclaimed.len() == usize::from(self.len);
+        let reason = if blocks_all { WaitReason::UnknownLocks } else { WaitReason::UnclaimedLocks };
+        Some(StartupWait { reason, remaining })
     }
 
     /// Handles a holder's first report that it holds a lock. Returns whether the leader may now grant the

@@ -7,10 +7,13 @@ use core::time::Duration;
 use super::counters::Reservation;
 use super::table::{QueueEntry, Requester};
 use super::{Batches, Locks, Timer};
+use crate::api::action::Notice;
 use crate::base::id::NodeId;
+use crate::base::time::Time;
 use crate::context::{Ctx, Signal};
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Peer;
+use crate::status::StartupWait;
 use crate::wire::{Lock, LockEntries, LockEntry, LockOp, LockSummary};
 
 /// The delay before the lock table is scanned for locks that have become grantable. After a failover many
@@ -19,6 +22,13 @@ const SWEEP_DELAY: Duration = Duration::from_millis(10);
 
 /// The responses to send, grouped by requesting process and send time.
 type Responses = BTreeMap<Requester, Batches>;
+
+/// Returns the time within which an unlock normally follows the confirmation of a claim. The minimum allows for
+/// the scheduling of a holder on a fast network.
+fn unlock_delay_max(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
+    let lease = cx.config.election.lease;
+    peers.timeout().map_or(lease, |timeout| timeout * 2).clamp(lease / 250, lease / 10)
+}
 
 impl Locks {
     /// Starts a new lock table if this node has won a lease. `inherited` returns the summary of the locks
@@ -35,10 +45,34 @@ impl Locks {
                 let (summary, age) = inherited().unzip();
                 self.table.begin(lease, summary.as_ref(), &cx.config.election, cx.now);
                 self.table.counters.shorten_inherited(age.unwrap_or_default(), cx.now);
-                self.deadlines.arm(Timer::Sweep, cx.now + cx.config.election.lease / 8, cx.now);
+                self.is_closing = false;
+
+                // Running holders have claimed their locks by the first sweep.
+                self.reports_wait_at = cx.now + cx.config.election.lease / 8;
+                self.deadlines.arm(Timer::Sweep, self.reports_wait_at, cx.now);
             }
+            None if self.finishes_unlocks(cx.now) => {}
             None => self.table.end(),
         }
+    }
+
+    /// Stops granting and confirming locks, because the lease is about to be released. Returns the time until
+    /// which unlocks may still arrive.
+    ///
+    /// A holder forgets its claim once a leader has confirmed it. If the unlock then missed that leader, the
+    /// successor would wait for the lock to expire (rule E35).
+    pub(crate) const fn begin_closing(&mut self) -> Time {
+        self.is_closing = true;
+        self.expects_unlocks_until
+    }
+
+    pub(super) fn finishes_unlocks(&self, now: Time) -> bool {
+        self.is_closing && now < self.expects_unlocks_until
+    }
+
+    /// Returns this leader's wait for the locks of its predecessors.
+    pub(crate) fn startup_wait(&self, now: Time) -> Option<StartupWait> {
+        self.table.counters.startup_wait(now)
     }
 
     pub(super) fn on_request(
@@ -82,6 +116,11 @@ impl Locks {
                 self.add_response(entry.name, winner.requester, winner.requested_at, &mut responses, cx);
             }
 
+            // A claim without a response is repeated at the successor.
+            if self.is_closing && entry.says != LockOp::Nothing {
+                continue;
+            }
+
             let response = self.table.response(requester, entry);
             // The response is deferred until a majority of the voters has a lock summary that includes this
             // lock.
@@ -106,7 +145,7 @@ impl Locks {
             id == self.me
                 || peers.receiver(id).is_some() && peers.boot_of(id).is_none_or(|current| current == boot)
         };
-        self.table.grant(name, is_running, cx.now)
+        self.table.grant(name, |requester| !self.is_closing && is_running(requester), cx.now)
     }
 
     /// Adds the response for a process that is queued for the lock `name`.
@@ -135,6 +174,12 @@ impl Locks {
         self.deadlines.arm(Timer::Sweep, cx.now + cx.config.election.lease / 8, cx.now);
         self.table.forget_withdrawals(cx.now);
         self.table.counters.expire(cx.now);
+        if self.reports_wait_at <= cx.now {
+            self.reports_wait_at = Time::MAX;
+            if let Some(wait) = self.startup_wait(cx.now) {
+                cx.out.notify(Notice::StartupWait(wait));
+            }
+        }
 
         let mut responses = Responses::new();
         for name in self.table.names_to_sweep(cx.now) {
@@ -196,6 +241,10 @@ impl Locks {
         if id == self.me {
             self.on_responses(sent, ttl, entries, peers, cx);
         } else if let Some(addr) = peers.receiver(id) {
+            if entries.iter().any(|entry| entry.says == LockOp::Holds) {
+                self.expects_unlocks_until = cx.now + unlock_delay_max(peers, cx);
+            }
+
             let ttl_ms = u32::try_from(ttl.as_millis()).unwrap_or(u32::MAX);
             let response = Lock { lease: self.table.lease, boot, sent, lasts: ttl_ms, words: entries }.into();
             let attempt = Attempt::retry_if(self.forwarded.contains(&id));
@@ -204,9 +253,14 @@ impl Locks {
     }
 
     pub(crate) fn on_member_left(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if self.table.lease != 0
-            && let Some(boot) = peers.boot_of_left_member(id)
-        {
+        if let Some(boot) = peers.boot_of_left_member(id) {
+            self.on_process_ended(id, boot, peers, cx);
+        }
+    }
+
+    /// Frees the locks of a process that has left or exited, after their time to stop (rule E28).
+    pub(crate) fn on_process_ended(&mut self, id: NodeId, boot: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if self.table.lease != 0 {
             self.table.on_left(id, boot, cx.now + cx.config.election.grant());
             self.sweep(peers, cx);
         }

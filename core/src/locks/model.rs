@@ -5,6 +5,7 @@
 //!   immediately.
 //! - A successor inherits no summary, the acknowledged one, the latest one, or its maximum with older ones.
 //!   The model in `election/summary_model.rs` checks that the voters never report less.
+//! - A leader that resigns first applies further unlocks, but grants and confirms nothing (rule E35).
 //! - An old leader, of a release without summaries, ignores TTLs and grants without an acknowledgement.
 
 use alloc::collections::BTreeSet;
@@ -56,6 +57,7 @@ struct World {
     members: &'static [Member],
     budget: Budget,
     has_legacy_leaders: bool,
+    has_hand_overs: bool,
     /// How many times the leader repeats a grant that the requester has not acknowledged. With 0, it never
     /// repeats a grant.
     grant_repeats: u8,
@@ -87,6 +89,8 @@ struct State {
     now: Time,
     table: LockTable,
     is_legacy: bool,
+    /// Whether the leader has stepped down, but has not released its lease yet.
+    is_closing: bool,
     leads_since: Time,
     /// The summary that this lease inherited.
     inherited: Option<LockSummary>,
@@ -124,6 +128,7 @@ enum Step {
     Repeat(usize),
     Deliver(Message),
     Acknowledge,
+    Close,
     FailOver(Inheritance),
     Tick,
 }
@@ -178,7 +183,7 @@ impl World {
     }
 
     fn grant(&self, state: &mut State, name: &str) {
-        let mut winner = state.table.grant(name, |_| true, state.now);
+        let mut winner = state.table.grant(name, |_| !state.is_closing, state.now);
         if state.is_legacy && !state.table.counters.take_pending(u64::MAX).is_empty() {
             winner = winner.or_else(|| state.table.grant(name, |_| true, state.now));
         }
@@ -203,7 +208,7 @@ impl World {
         let reservation = Reservation::for_ttl(if state.is_legacy { LONG_TTL } else { ttl }, &SETTINGS);
         if state.table.on_request(requester, entry, reservation, state.now).is_some() {
             self.grant(state, entry.name);
-            if says == LockOp::Nothing || !state.table.counters.is_pending(entry.name) {
+            if says == LockOp::Nothing || !state.is_closing && !state.table.counters.is_pending(entry.name) {
                 self.respond(state, requester, entry);
             }
         }
@@ -257,7 +262,7 @@ impl World {
     }
 
     fn acknowledge(&self, state: &mut State) {
-        let Some((version, summary)) = state.latest.clone() else { return };
+        let Some((version, summary)) = state.latest.clone().filter(|_| !state.is_closing) else { return };
         state.acknowledged = Some(summary);
         for name in state.table.counters.take_pending(version) {
             self.grant(state, &name);
@@ -290,6 +295,10 @@ impl World {
             Step::Repeat(member) => self.send_request(state, member),
             Step::Deliver(message) => self.deliver(state, message),
             Step::Acknowledge => self.acknowledge(state),
+            Step::Close => {
+                state.is_closing = true;
+                state.table.cancel_pending_grants();
+            }
             Step::FailOver(inheritance) => state.fail_over(inheritance),
             Step::Tick => self.tick(state),
         }
@@ -324,6 +333,7 @@ impl State {
         };
 
         self.is_legacy = inheritance == Inheritance::Legacy;
+        self.is_closing = false;
         self.leads_since = self.now;
         self.table.begin(self.table.lease + LOCK_TOKENS, self.inherited.as_ref(), &SETTINGS, self.now);
         self.delayed.retain(|message| message.lease == 0);
@@ -344,6 +354,7 @@ impl Model for World {
             now: Time::ZERO + LEASE,
             table,
             is_legacy: self.has_legacy_leaders,
+            is_closing: false,
             leads_since: Time::ZERO,
             inherited: None,
             acknowledged: None,
@@ -392,6 +403,10 @@ impl Model for World {
         actions.extend(steps.into_iter().flat_map(|step| delays.iter().map(move |delay| (step, *delay))));
 
         if successors > 0 {
+            if self.has_hand_overs {
+                actions.push((Step::Close, None));
+            }
+
             let all =
                 [Inheritance::Nothing, Inheritance::Acknowledged, Inheritance::Latest, Inheritance::Maximum];
             let all = all.into_iter().chain(self.has_legacy_leaders.then_some(Inheritance::Legacy));
@@ -408,7 +423,7 @@ impl Model for World {
             Step::Repeat(_) => state.budget.repeats -= 1,
             Step::FailOver(_) => state.budget.successors -= 1,
             Step::Tick => state.budget.ticks -= 1,
-            Step::Deliver(_) | Step::Acknowledge => {}
+            Step::Deliver(_) | Step::Acknowledge | Step::Close => {}
         }
 
         self.apply(&mut state, step);
@@ -449,9 +464,12 @@ impl Model for World {
 fn check(members: &'static [Member], budget: [u8; 5], has_legacy_leaders: bool, grant_repeats: u8) {
     let [commands, repeats, delays, successors, ticks] = budget;
     let budget = Budget { commands, repeats, delays, successors, ticks };
-    let checker = World { members, budget, has_legacy_leaders, grant_repeats }.checker();
-    let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-    std::eprintln!("{budget:?}: {} states", checker.unique_state_count());
+    search(World { members, budget, has_legacy_leaders, has_hand_overs: false, grant_repeats });
+}
+
+fn search(world: World) {
+    let checker = world.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+    std::eprintln!("{:?}: {} states", world.budget, checker.unique_state_count());
     checker.assert_properties();
 }
 
@@ -495,4 +513,19 @@ fn successor_continues_the_wait_for_unknown_locks() {
 fn lock_is_exclusive_with_mixed_ttls_and_legacy_leaders() {
     const MEMBERS: &[Member] = &[holder("x", SHORT_TTL), waiter("x", LONG_TTL)];
     check(MEMBERS, [2, 1, 1, 2, 2], true, 8);
+}
+
+// Rule E35.
+#[test]
+#[ignore = "long"]
+fn locks_stay_exclusive_if_a_resigned_leader_applies_unlocks() {
+    const MEMBERS: &[Member] = &[holder("x", LONG_TTL), holder("y", LONG_TTL), waiter("y", SHORT_TTL)];
+    let budget = Budget { commands: 3, repeats: 1, delays: 1, successors: 1, ticks: 1 };
+    search(World {
+        members: MEMBERS,
+        budget,
+        has_legacy_leaders: false,
+        has_hand_overs: true,
+        grant_repeats: 8,
+    });
 }

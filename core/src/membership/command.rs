@@ -21,6 +21,9 @@ use crate::context::{Ctx, Signal};
 use crate::error::{Field, Rejected};
 use crate::wire::Candidacy;
 
+/// How long the local record names an ended predecessor, in lease durations. No lock is reserved for longer.
+const DECLARATION_LEASES: u32 = 5;
+
 impl Members {
     /// Rejects a command unless the node is running.
     pub(super) const fn ensure_running(&self) -> Result<(), Rejected> {
@@ -97,6 +100,30 @@ impl Members {
             self.local.gives_up_vote = gives_up;
             self.publish_change(cx);
         }
+    }
+
+    /// Names an earlier process that has exited, in the first record of this process (rule E28).
+    pub(crate) fn declare_ended(&mut self, boot: u64) {
+        if self.phase == Phase::Idle && boot != self.local.boot() {
+            self.local.ended_boot.get_or_insert(boot);
+        }
+    }
+
+    /// Withdraws that declaration when the locks of the process have expired anyway. Until then, other members
+    /// cannot share the storage of this member's record with similar ones.
+    pub(crate) fn schedule_end_of_declaration(&mut self, cx: &Ctx<'_>) {
+        if self.local.ended_boot.is_some() {
+            self.deadlines.arm(
+                Timer::Declaration,
+                cx.now + cx.config.election.lease * DECLARATION_LEASES,
+                cx.now,
+            );
+        }
+    }
+
+    pub(super) fn end_declaration(&mut self, cx: &mut Ctx<'_>) {
+        self.local.ended_boot = None;
+        self.publish_change(cx);
     }
 
     /// Publishes a change to the local record, unless the record has never been published.

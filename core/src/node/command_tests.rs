@@ -132,6 +132,7 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::CancelRequest(request_id),
         Command::TakeRequest { set: name(), shard: short, token: number },
         Command::AnswerRequest { id: request_id, reply: RequestReply::Response(payload()) },
+        Command::PredecessorEnded { boot: number, stopped_for: time },
     ]
 }
 
@@ -182,6 +183,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::Unlock(_)
         | Command::Discovery(_)
         | Command::NewCluster
+        | Command::PredecessorEnded { .. }
         | Command::PersistBeforeStop
         | Command::SetWallClock { .. }
         | Command::ReleaseShard { .. }

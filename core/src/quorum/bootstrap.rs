@@ -3,6 +3,7 @@
 //! The first running voter in the list creates the roster. If no roster appears, the other voters take over,
 //! one at a time.
 
+use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -14,7 +15,7 @@ use crate::api::command::Answer;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::{Config, ElectionMode};
-use crate::context::Ctx;
+use crate::context::{Ctx, Signal};
 use crate::error::Rejected;
 use crate::membership::Peers;
 
@@ -119,6 +120,9 @@ pub(super) struct Bootstrap {
     role: Role,
     /// The version of the view when the creator was last determined, and whether this node had joined.
     inputs: Option<(u64, bool)>,
+    /// The voters that this process has pinged, and whether each has answered. Gossip can repeat a record from
+    /// before a voter had a roster, but an ack reveals its current incarnation.
+    pinged: BTreeMap<NodeId, bool>,
 }
 
 impl Quorum {
@@ -127,8 +131,13 @@ impl Quorum {
         let roster = roster.with_change(RosterChange::Replace(roster.clone()), self.rosters.local.me)?;
 
         let is_needed = !roster.nodes.is_empty() && !self.has_roster();
-        self.bootstrap =
-            is_needed.then(|| Bootstrap { ids: voters.ids(), roster, role: Role::Passive, inputs: None });
+        self.bootstrap = is_needed.then(|| Bootstrap {
+            ids: voters.ids(),
+            roster,
+            role: Role::Passive,
+            inputs: None,
+            pinged: BTreeMap::new(),
+        });
         self.deadlines.cancel(Timer::FirstRoster);
         self.has_named_voters = !voters.ids().is_empty();
         Ok(Answer::Done)
@@ -147,7 +156,7 @@ impl Quorum {
     }
 
     /// Starts or cancels the wait before this node creates the roster. Called at the end of each event.
-    pub(crate) fn follow_named_voters(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+    pub(crate) fn follow_named_voters(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.has_roster() {
             self.bootstrap = None;
         }
@@ -161,11 +170,44 @@ impl Quorum {
             if core::mem::replace(&mut bootstrap.role, role) != role {
                 self.deadlines.cancel(Timer::FirstRoster);
             }
+            if role != Role::Passive && cx.trusts_disk() {
+                self.ping_named_voters(&mut bootstrap, peers, cx);
+            }
             if let Some(due) = self.creation_time(&bootstrap, peers, cx) {
                 self.deadlines.arm_by(Timer::FirstRoster, due, cx.now);
             }
         }
         self.bootstrap = Some(bootstrap);
+    }
+
+    fn ping_named_voters(&self, bootstrap: &mut Bootstrap, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        for &id in bootstrap.ids.iter().filter(|id| **id != self.rosters.local.me) {
+            if let Some(addr) = peers.live_addr(id).filter(|_| !bootstrap.pinged.contains_key(&id)) {
+                bootstrap.pinged.insert(id, false);
+                cx.signals.push(Signal::PingVoter { id, addr });
+            }
+        }
+    }
+
+    /// Handles an ack for this process, which another member may have relayed.
+    pub(crate) fn on_ack(&mut self, id: NodeId) {
+        self.rosters.on_probe_answered(id);
+        if let Some(bootstrap) = self.bootstrap.as_mut().filter(|bootstrap| bootstrap.ids.contains(&id)) {
+            bootstrap.pinged.insert(id, true);
+            bootstrap.inputs = None;
+        }
+    }
+
+    /// Counts the named voters that have shown this process that they have no roster, including this node. Any
+    /// member with a roster proves that the cluster has a past (rule E25).
+    fn count_blank_voters(&self, bootstrap: &Bootstrap, peers: Peers<'_>, cx: &Ctx<'_>) -> usize {
+        if !cx.trusts_disk() || peers.live_roster_refs().any(|(_, roster_ref)| roster_ref.is_some()) {
+            return 0;
+        }
+
+        let has_answered = |id| bootstrap.pinged.get(&id) == Some(&true) && peers.has_current_record(id);
+        let running = bootstrap.ids.iter().filter(|id| self.is_running(**id, peers));
+        running.filter(|id| **id == self.rosters.local.me || has_answered(**id)).count()
     }
 
     /// Returns when this node creates the roster if it keeps its role.
@@ -176,8 +218,10 @@ impl Quorum {
             Role::First => {
                 // A new cluster whose voters are all running need not wait: no roster can be in transit, and
                 // the creator cannot change.
-                let is_certain =
+                let is_declared =
                     self.is_new_cluster && bootstrap.ids.iter().all(|id| self.is_running(*id, peers));
+                let is_certain =
+                    is_declared || self.count_blank_voters(bootstrap, peers, cx) == bootstrap.ids.len();
                 Some(if is_certain { cx.now } else { stable })
             }
             Role::Fallback { since, lower_ids } => {
@@ -189,18 +233,18 @@ impl Quorum {
     pub(super) fn create_first_roster(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Some(mut bootstrap) = self.bootstrap.take() else { return };
         if self.role(&bootstrap, peers, cx.now) == bootstrap.role {
+            let has_no_past = self.count_blank_voters(&bootstrap, peers, cx) > bootstrap.ids.len() / 2;
+            let change = RosterChange::Replace(bootstrap.roster.clone());
+
             // If the change is rejected, the wait starts again.
-            drop(self.rosters.change(
-                RosterChange::Replace(bootstrap.roster.clone()),
-                Evidence::View,
-                None,
-                peers,
-                cx,
-            ));
+            if self.rosters.change(change, Evidence::View, None, peers, cx).is_ok() && has_no_past {
+                self.rosters.declare_founded(peers);
+            }
             bootstrap.role = Role::Passive;
         }
 
         bootstrap.inputs = None;
+        bootstrap.pinged.clear();
         self.is_new_cluster = false;
         self.bootstrap = Some(bootstrap);
     }

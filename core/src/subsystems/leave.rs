@@ -3,7 +3,8 @@
 //! ```text
 //! LeavePermanently ─► RemovingVote ─┐
 //!                           Leave ──┴─► DrainingShards ─► ReleasingLocks ─► HandingOverKv
-//!                                       ─► FinishingRequests ─► announcement
+//!                                       ─► AwaitingUnlocks ─► FinishingRequests ─► ReleasingLease
+//!                                       ─► announcement
 //! ```
 //!
 //! The announcement comes last, because members ignore a member that has left. A stage without work is
@@ -25,6 +26,8 @@ use crate::shards::Shards;
 const FINAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for requests. They may have no quorum or no owner, and must not hold up the leave.
 const REQUESTS_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The longest wait for the unlocks of other members. Those that keep running keep their locks.
+const UNLOCKS_WAIT_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Stage {
@@ -32,7 +35,12 @@ enum Stage {
     DrainingShards,
     ReleasingLocks,
     HandingOverKv,
+    /// A voter keeps voting and serving the registers, so that members that stop at the same time can finish their
+    /// work and release their locks (rule E25).
+    AwaitingUnlocks,
     FinishingRequests,
+    /// The leader has stepped down, but has not told the voters yet (rule E35).
+    ReleasingLease,
 }
 
 /// A leave that is not announced yet.
@@ -51,6 +59,8 @@ impl Leave {
             Stage::DrainingShards | Stage::ReleasingLocks => within / 4,
             Stage::HandingOverKv => within / 5,
             Stage::FinishingRequests => within - REQUESTS_WAIT_MAX.min(within / 2),
+            Stage::AwaitingUnlocks => within - UNLOCKS_WAIT_MAX.min(within / 2),
+            Stage::ReleasingLease => within / 2,
         };
         Self { stage, stage_deadline: now + within.saturating_sub(reserved), deadline: now + within }
     }
@@ -98,7 +108,7 @@ impl Subsystems {
 
         let within = current.map_or(within, |leave| within.min(leave.deadline.since(cx.now)));
         if within.is_zero() || !self.is_running() {
-            return self.announce_leave(within, cx);
+            return self.release_lease(within, cx);
         }
 
         self.follow_shards(Shards::drain, cx);
@@ -141,13 +151,22 @@ impl Subsystems {
         if !within.is_zero() && self.upper.get_mut().kv.hand_over(self.membership.peers(), cx) {
             return self.enter(Stage::HandingOverKv, within, cx);
         }
+        self.await_unlocks(within, cx)
+    }
+
+    fn await_unlocks(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        let election = &mut self.upper.get_mut().election;
+        if !within.is_zero() && election.awaits_unlocks(cx) {
+            election.stop_standing();
+            return self.enter(Stage::AwaitingUnlocks, within, cx);
+        }
         self.finish_requests(within, cx)
     }
 
     /// Lets the requests to shards and registers finish, so that none has an unknown outcome.
     fn finish_requests(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         if within.is_zero() {
-            return self.announce_leave(within, cx);
+            return self.release_lease(within, cx);
         }
 
         let upper = self.upper.get_mut();
@@ -155,6 +174,21 @@ impl Subsystems {
         let (requests, services) = upper.request_services(self.membership.peers());
         if requests.begin_leave(&services, cx) || has_register_requests {
             return self.enter(Stage::FinishingRequests, within, cx);
+        }
+        self.release_lease(within, cx)
+    }
+
+    fn release_lease(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        let may_wait = !within.is_zero() && self.is_running();
+        let upper = self.upper.get_mut();
+        let peers = self.membership.peers();
+        upper.locks_mut(cx).on_stopped(peers, cx);
+
+        upper.prepare_handover(cx);
+        upper.election.step_down(peers, cx);
+        if may_wait && upper.election.delays_release() {
+            upper.election.stop_standing();
+            return self.enter(Stage::ReleasingLease, within, cx);
         }
         self.announce_leave(within, cx)
     }
@@ -164,12 +198,10 @@ impl Subsystems {
         let peers = self.membership.peers();
         upper.leave = None;
         upper.kv.close_hand_over(cx);
-        upper.locks_mut(cx).on_stopped(peers, cx);
 
-        upper.prepare_handover(cx);
-        upper.election.step_down(peers, cx);
+        upper.election.send_delayed_release(peers, cx);
         if peers.phase() == Phase::Running {
-            upper.election.save_summary(self.membership.members.incarnation().epoch, cx);
+            upper.election.save_state(peers, cx);
         }
         self.drain_signals(cx);
 
@@ -195,25 +227,27 @@ impl Subsystems {
     /// Advances past the stages that are complete or have timed out.
     pub(super) fn continue_leave(&mut self, cx: &mut Ctx<'_>) {
         while let Some(Leave { stage, stage_deadline, deadline }) = self.upper.get().leave
-            && (stage_deadline <= cx.now || self.is_complete(stage, cx.now) || !self.is_running())
+            && (stage_deadline <= cx.now || self.is_complete(stage, cx) || !self.is_running())
         {
             self.upper.get_mut().leave = None;
             let remaining = deadline.since(cx.now);
 
             // An error means that the node has stopped in the meantime.
             let _ = match stage {
-                _ if !self.is_running() => self.announce_leave(remaining, cx),
+                Stage::ReleasingLease => self.announce_leave(remaining, cx),
+                _ if !self.is_running() => self.release_lease(remaining, cx),
                 Stage::RemovingVote => self.leave(remaining.min(FINAL_LEAVE_TIMEOUT), cx),
                 Stage::DrainingShards => self.release_locks(remaining, cx),
                 Stage::ReleasingLocks => self.hand_over_kv(remaining, cx),
-                Stage::HandingOverKv => self.finish_requests(remaining, cx),
-                Stage::FinishingRequests => self.announce_leave(remaining, cx),
+                Stage::HandingOverKv => self.await_unlocks(remaining, cx),
+                Stage::AwaitingUnlocks => self.finish_requests(remaining, cx),
+                Stage::FinishingRequests => self.release_lease(remaining, cx),
             };
             self.drain_signals(cx);
         }
     }
 
-    fn is_complete(&self, stage: Stage, now: Time) -> bool {
+    fn is_complete(&self, stage: Stage, cx: &Ctx<'_>) -> bool {
         let upper = self.upper.get();
         match stage {
             Stage::RemovingVote => {
@@ -227,8 +261,10 @@ impl Subsystems {
             Stage::ReleasingLocks => upper.locks().are_released(),
             Stage::HandingOverKv => upper.kv.has_handed_over(),
             Stage::FinishingRequests => {
-                upper.registers.has_wound_down(now) && upper.requests.has_wound_down()
+                upper.registers.has_wound_down(cx.now) && upper.requests.has_wound_down()
             }
+            Stage::AwaitingUnlocks => !upper.election.awaits_unlocks(cx),
+            Stage::ReleasingLease => !upper.election.delays_release(),
         }
     }
 

@@ -378,6 +378,10 @@ impl UpperLayers {
             self.locks.follow_leader(leader, peers, cx);
         }
 
+        if self.election.delays_release() {
+            self.pass_lock_summary_to_election(cx);
+        }
+
         // Loop, because a sole voter acknowledges the lock summary immediately, and the resulting grants can
         // change the summary again.
         while lease.is_some() {
@@ -402,10 +406,14 @@ impl UpperLayers {
     }
 
     /// Removes the locks without a holder from the summary of held locks before the lease is released. The
-    /// next leader can then grant these locks without waiting.
+    /// next leader can then grant these locks without waiting. The release also waits for the unlocks that may be on
+    /// their way (rule E35).
     pub(super) fn prepare_handover(&mut self, cx: &mut Ctx<'_>) {
         self.locks_mut(cx).cancel_pending_grants();
         self.pass_lock_summary_to_election(cx);
+        if self.supports_lock_summaries && self.lease(cx).is_some() {
+            self.election.delay_release(self.locks.begin_closing());
+        }
     }
 
     /// Passes the lease to another voter. This node remains a candidate.

@@ -39,6 +39,8 @@ pub(crate) enum Capability {
     ConfirmsRoster,
     /// The member sends, receives and forwards requests through channels (rule J1).
     Requests,
+    /// The founders that the member lists are older than every lease of their generation (rule E25).
+    HasFoundedCluster = 16,
 }
 
 impl Capability {

@@ -81,7 +81,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads `N` integers with a single bounds check.
-    pub(super) fn u64s<const N: usize>(&mut self) -> Result<[u64; N], DecodeError> {
+    pub(crate) fn u64s<const N: usize>(&mut self) -> Result<[u64; N], DecodeError> {
         let (numbers, _) = self.bytes(8 * N)?.as_chunks();
         Ok(core::array::from_fn(|index| u64::from_le_bytes(numbers[index])))
     }

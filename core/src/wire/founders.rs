@@ -11,19 +11,20 @@ pub(super) const FOUNDERS_TAG: u8 = 4;
 
 /// The processes of the voters that were running when this member created or forced its roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Founders(Vec<u8>);
+pub(crate) struct Founders {
+    boot_prefixes: Vec<u8>,
+    /// Whether a majority of the voters has shown that it had no roster before (rule E25).
+    pub(crate) have_no_past: bool,
+}
 
 impl Founders {
     /// The number of processes that fit into the record. With the author, they are a majority of 19 voters.
     pub(crate) const MAX: usize = FOUNDERS_MAX;
 
     pub(crate) fn of(boots: impl Iterator<Item = u64>) -> Self {
-        Self(
-            boots
-                .take(Self::MAX)
-                .flat_map(|boot| boot.to_le_bytes().into_iter().take(FOUNDER_BYTES))
-                .collect(),
-        )
+        let prefixes =
+            boots.take(Self::MAX).flat_map(|boot| boot.to_le_bytes().into_iter().take(FOUNDER_BYTES));
+        Self { boot_prefixes: prefixes.collect(), have_no_past: false }
     }
 
     /// Returns whether the value of an extension lists a process.
@@ -32,10 +33,10 @@ impl Founders {
     }
 
     pub(crate) fn append_to(&self, record: &mut Vec<u8>) {
-        if !self.0.is_empty() {
+        if !self.boot_prefixes.is_empty() {
             record.put_u8(FOUNDERS_TAG);
-            record.put_u8(u8::try_from(self.0.len()).expect("the number of founders is bounded"));
-            record.put(&self.0);
+            record.put_u8(u8::try_from(self.boot_prefixes.len()).expect("the number of founders is bounded"));
+            record.put(&self.boot_prefixes);
         }
     }
 }

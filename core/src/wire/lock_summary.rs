@@ -132,6 +132,12 @@ impl LockSummary {
         }
     }
 
+    /// Returns the lease durations for which any lock may be held, if all counters are saturated.
+    pub(crate) fn saturated_leases(&self) -> Option<u8> {
+        let leases = |index| Some(self.get(index)).filter(|counter| counter.count == Counter::SATURATED);
+        (0..Self::COUNTERS).try_fold(u8::MAX, |least, index| Some(least.min(leases(index)?.leases)))
+    }
+
     /// Merges another summary by taking the maximum of each counter.
     pub(crate) fn merge(&mut self, other: &Self) {
         for (index, Counter { count, leases }) in other.counters() {

@@ -103,6 +103,10 @@ impl<'a> Profile<'a> {
         Founders::lists(self.extensions().founders, boot)
     }
 
+    pub(crate) fn ended_boot(self) -> Option<u64> {
+        self.extensions().ended_boot.first_chunk().copied().map(u64::from_le_bytes)
+    }
+
     pub(crate) fn zone(self) -> &'a str {
         let mut rest = Reader::new(self.rest);
         read_prefixed(&mut rest, ZONE_BYTES_MAX, "zone").and_then(utf8).expect(VALIDATED)
@@ -174,6 +178,13 @@ pub(super) const GIVES_UP_VOTE: u8 = 2;
 pub(super) const LEADER_TAG: u8 = 1;
 /// The tag of the extension that identifies the member's roster.
 pub(super) const ROSTER_TAG: u8 = 2;
+/// The tag of the extension that names an earlier process of the member that has exited (rule E28).
+const ENDED_BOOT_TAG: u8 = 5;
+
+pub(crate) fn append_ended_boot(boot: u64, record: &mut Vec<u8>) {
+    record.extend([ENDED_BOOT_TAG, 8]);
+    record.extend(boot.to_le_bytes());
+}
 
 /// The known extensions of a record.
 #[derive(Clone, Copy, Debug, Default)]
@@ -182,6 +193,7 @@ struct Extensions<'a> {
     leader_token: u64,
     roster: Option<HeldRoster>,
     founders: &'a [u8],
+    ended_boot: &'a [u8],
     capabilities: &'a [u8],
 }
 
@@ -203,6 +215,7 @@ impl<'a> Extensions<'a> {
                 }
                 ROSTER_TAG => extensions.roster = HeldRoster::read(value),
                 FOUNDERS_TAG => extensions.founders = value,
+                ENDED_BOOT_TAG => extensions.ended_boot = value,
                 CAPABILITIES_TAG => extensions.capabilities = value,
                 _ => {}
             }

@@ -85,7 +85,7 @@ const FOUNDERS_EXTENSION_BYTES: usize = 2 + FOUNDER_BYTES * FOUNDERS_MAX;
 /// Boot numbers are random, so their lowest bytes identify a founder's process.
 pub(super) const FOUNDER_BYTES: usize = 4;
 pub(super) const FOUNDERS_MAX: usize = 9;
-/// The space that is reserved for extension 5: tag, length, the boot number of an ended predecessor.
+/// The predecessor extension of a record: tag, length, the boot number of a process that has exited.
 const PREDECESSOR_EXTENSION_BYTES: usize = 2 + 8;
 /// The longest capability extension of a record: tag, length, bits.
 pub(super) const CAPABILITIES_EXTENSION_BYTES: usize = 2 + CAPABILITY_BYTES_MAX;

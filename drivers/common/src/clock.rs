@@ -52,19 +52,19 @@ fn nanos_of(reading: Duration) -> u64 {
 }
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
-fn raw_nanos() -> u64 {
+pub(crate) fn raw_nanos() -> u64 {
     nanos(rustix::time::clock_gettime(rustix::time::ClockId::Boottime))
 }
 
 #[cfg(target_vendor = "apple")]
-fn raw_nanos() -> u64 {
+pub(crate) fn raw_nanos() -> u64 {
     use nix::{libc::CLOCK_MONOTONIC_RAW, time::ClockId};
     let time = ClockId::from_raw(CLOCK_MONOTONIC_RAW).now().expect("all of these systems have this clock");
     nanos_of(time.into())
 }
 
 #[cfg(all(unix, not(any(target_os = "linux", target_os = "android", target_vendor = "apple"))))]
-fn raw_nanos() -> u64 {
+pub(crate) fn raw_nanos() -> u64 {
     nanos(rustix::time::clock_gettime(rustix::time::ClockId::Monotonic))
 }
 
@@ -76,7 +76,7 @@ fn nanos(time: rustix::time::Timespec) -> u64 {
 }
 
 #[cfg(not(unix))]
-fn raw_nanos() -> u64 {
+pub(crate) fn raw_nanos() -> u64 {
     static ORIGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
     let elapsed = ORIGIN.get_or_init(std::time::Instant::now).elapsed();
     u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX)

@@ -20,7 +20,7 @@ use crate::messages::Messages;
 use crate::notices::{DriverNotice, Notices};
 use crate::readers::Readers;
 use crate::runtime::{Environment, Runtime};
-use crate::state::{StateDir, StateError};
+use crate::state::{Predecessor, StateDir, StateError};
 use crate::store::{STALL_MAX, Store, Unwritten};
 use crate::trouble::Trouble;
 use crate::view::View;
@@ -182,16 +182,28 @@ impl Driver {
     /// thread calls `done` after each write. `done` must pass [`Event::Stored`] to the node if the write
     /// succeeded, and report [`Trouble::Store`] if it failed.
     ///
+    /// Call it before the join. It also tells the node if the lock of `state` proves that its previous process has
+    /// exited, so that the lease and the locks of that process end sooner.
+    ///
     /// # Errors
-    /// The thread could not be started.
+    /// The thread could not be started, which stops the node, or the node already has a directory.
     pub fn keep_slots_in(
         &mut self,
         state: StateDir,
         done: impl FnMut(Slot, u64, Result<(), StateError>) + Send + 'static,
     ) -> io::Result<()> {
-        let store = Store::start(state, done)?;
+        // A node must not outlive a lock whose file names it, or the next process would declare it ended.
+        if self.store.is_some() {
+            return Err(io::Error::other("the node already has a state directory"));
+        }
+        let predecessor = state.succeed_predecessor(self.node.boot());
+        let store = Store::start(state, done).inspect_err(|_| self.halt())?;
         self.unwritten = store.unwritten.clone();
         self.store = Some(store);
+
+        if let Some(Predecessor { boot, stopped_for }) = predecessor {
+            self.step(Event::Command(Command::PredecessorEnded { boot, stopped_for }), &mut Outbox::new());
+        }
         Ok(())
     }
 
@@ -263,6 +275,9 @@ impl Driver {
 
         assert!(!self.panics_at.is_some_and(|selects| selects(&event)), "a test has injected this panic");
         self.node.handle_into(event, now, out);
+        if let Some(dir) = self.store.as_ref().and_then(|store| store.dir.as_ref()) {
+            dir.set_boot(self.node.boot());
+        }
 
         let capacity = SENDS_ANEW_MAX.saturating_sub(self.sends_anew.len());
         let sends = self.node.sends_anew().take(capacity);
@@ -586,8 +601,8 @@ impl Driver {
         }
     }
 
-    /// Halts the node after it has issued its delayed disk writes, and rejected its unsent requests. A node that has panicked is already
-    /// halted, so its possibly inconsistent state is never written.
+    /// Halts the node after it has issued its delayed disk writes, and rejected its unsent requests. A node that
+    /// has panicked is already halted, so its possibly inconsistent state is never written.
     pub(crate) fn persist_and_halt(&mut self, out: &mut Outbox) {
         if self.store.is_some() || self.environment.simulator().is_some() || !self.request_callers.is_empty()
         {

@@ -212,6 +212,8 @@ pub enum StartError {
         /// The member's name.
         name: String,
     },
+    /// The voters are declared persistent, and this member is one of them, but it has no state directory.
+    DisklessVoter,
 }
 
 impl StartError {
@@ -242,6 +244,10 @@ impl fmt::Display for StartError {
             Self::NoStateDir => {
                 write!(f, "broadcast.persist_seen and election.durable need a state directory")
             }
+            Self::DisklessVoter => write!(
+                f,
+                "a persistent voter needs a state directory: set BRUIT_STATE, or turn BRUIT_PERSISTENT_VOTERS off"
+            ),
             Self::Journal(error) => write!(f, "{error}"),
             Self::Randomness(error) => {
                 write!(f, "cannot get random bytes from the operating system: {error}")
@@ -270,7 +276,7 @@ impl fmt::Display for StartError {
 debug_with_text! {
     StartError:
     Bind Multicast Address Config KeyFile Key State NoStateDir Journal Randomness System EpochEnd NotNew
-    Variable Join Stopped
+    Variable Join Stopped DisklessVoter
 }
 
 impl Error for StartError {
@@ -289,6 +295,7 @@ impl Error for StartError {
             Self::Journal(error) => error.source(),
             Self::Join(error) => error.source(),
             Self::NoStateDir
+            | Self::DisklessVoter
             | Self::Randomness(_)
             | Self::EpochEnd(_)
             | Self::NotNew

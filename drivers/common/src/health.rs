@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bruit_core::election::Leadership;
+use bruit_core::election::{StartupWait, WaitReason};
 use bruit_core::quorum::FirstRoster;
 use bruit_core::requests::ShardRequest;
 use bruit_core::text::quoted;
@@ -73,6 +74,7 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         small_mtu(node),
         voters(node, voter_names),
         roster_without_leases(node),
+        diskless_voter(node),
         stuck_shards(node, now),
     ];
     warnings.into_iter().flatten().chain(registers::warnings(node)).collect()
@@ -213,6 +215,40 @@ fn roster_without_leases(node: &Node) -> Option<HealthWarning> {
                     leases; run `bruit roster set` on the leader";
         HealthWarning::new("leader", text.to_owned())
     })
+}
+
+/// Returns a warning if this member should trust its disk, but has become a voter without one.
+fn diskless_voter(node: &Node) -> Option<HealthWarning> {
+    let lacks_disk = node.extended_config().election.trust_disk && !node.config().election.durable;
+
+    (lacks_disk && node.quorum().votes(node.id())).then(|| {
+        let text = "diskless voter: the voters are declared persistent, but this one stores no votes, so it waits \
+                    after each start; give it a state directory, and leave `election.durable` on";
+        HealthWarning::new("leader", text.to_owned())
+    })
+}
+
+/// Describes how long a wait lasts, why, and what avoids it.
+#[must_use]
+pub fn describe_wait(wait: StartupWait) -> String {
+    const REMEDY: &str =
+        "voters with BRUIT_PERSISTENT_VOTERS skip this wait in a new cluster and after a graceful stop";
+
+    let time = span(wait.remaining);
+    match wait.reason {
+        WaitReason::Abstention => {
+            format!(
+                "this voter abstains for {time}, because it may have granted a lease before its start; {REMEDY}"
+            )
+        }
+        WaitReason::UnknownLocks => format!(
+            "no new locks or shards for up to {time}, because the voters do not know which are still held; {REMEDY}"
+        ),
+        WaitReason::UnclaimedLocks | _ => format!(
+            "some locks or shards stay reserved for up to {time}, because their holders have not contacted the new \
+             leader; to avoid this, stop the holders before or together with the voters, or use a shorter TTL"
+        ),
+    }
 }
 
 /// Explains why the running voters elect no leader, if the cause is known.

@@ -2,7 +2,7 @@
 //! other's election promises.
 
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Seek as _, Write as _};
 use std::path::Path;
 
 /// The mode of a file that only its owner can read.
@@ -14,15 +14,63 @@ pub(crate) const LOCK_FILE: &str = "lock";
 
 /// The lock of a directory. Dropping it releases the lock.
 #[derive(Debug)]
-pub(crate) struct DirLock(
-    #[cfg_attr(not(unix), expect(dead_code, reason = "the open file is the lock"))] File,
-);
+pub(crate) struct DirLock {
+    file: File,
+    process: u32,
+}
+
+impl DirLock {
+    fn new(file: File) -> Self {
+        Self { file, process: std::process::id() }
+    }
+
+    /// Returns false in a forked child, which shares the lock with its parent.
+    pub(crate) fn belongs_to_this_process(&self) -> bool {
+        self.process == std::process::id()
+    }
+
+    /// Returns the device and the inode of the locked file.
+    #[cfg(unix)]
+    pub(crate) fn identity(&self) -> Option<(u64, u64)> {
+        use std::os::unix::fs::MetadataExt;
+        self.file.metadata().ok().map(|held| (held.dev(), held.ino()))
+    }
+
+    #[cfg(not(unix))]
+    #[expect(clippy::unused_self, reason = "the signature is the same on all platforms")]
+    pub(crate) const fn identity(&self) -> Option<(u64, u64)> {
+        None
+    }
+
+    pub(crate) fn replace_content(&self, text: &str) -> io::Result<()> {
+        let mut file = &self.file;
+        file.set_len(0)?;
+        file.rewind()?;
+        file.write_all(text.as_bytes())
+    }
+
+    /// Returns whether a change of the locked file shows in the lock file of `dir`. Unlike a comparison of inodes,
+    /// this also works after the file system has renumbered them.
+    pub(crate) fn is_visible_in(&self, dir: &Path) -> bool {
+        let Ok(len) = self.file.metadata().map(|held| held.len()) else { return false };
+        let shows = |len| {
+            self.file.set_len(len).is_ok()
+                && std::fs::metadata(dir.join(LOCK_FILE)).is_ok_and(|file| file.len() == len)
+        };
+
+        let shows_growth = shows(len + 1);
+        shows(len) && shows_growth
+    }
+}
 
 impl Drop for DirLock {
     fn drop(&mut self) {
         // Unlock explicitly. If another thread is spawning a child process, the child shares the open file
-        // until its `exec`, so closing the file would not release the lock.
-        unlock(self);
+        // until its `exec`, so closing the file would not release the lock. A child must not release it.
+        #[cfg(unix)]
+        if self.belongs_to_this_process() {
+            let _ = rustix::fs::flock(&self.file, rustix::fs::FlockOperation::Unlock);
+        }
     }
 }
 
@@ -32,7 +80,7 @@ pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<DirLock>> {
     use rustix::fs::{FlockOperation, flock};
     let file = open_lock(dir)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(Some(DirLock(file))),
+        Ok(()) => Ok(Some(DirLock::new(file))),
         Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
         Err(error) => Err(error.into()),
     }
@@ -58,23 +106,11 @@ fn open_lock(dir: &Path) -> io::Result<File> {
 #[cfg(unix)]
 pub(crate) fn is_locked_by(dir: &Path, lock: &DirLock) -> bool {
     use std::os::unix::fs::MetadataExt;
-    let Ok(held) = lock.0.metadata() else { return false };
     let is_held = |path: &Path| {
-        std::fs::metadata(path)
-            .is_ok_and(|on_disk| (on_disk.dev(), on_disk.ino()) == (held.dev(), held.ino()))
+        std::fs::metadata(path).is_ok_and(|file| Some((file.dev(), file.ino())) == lock.identity())
     };
     is_held(&dir.join(LOCK_FILE)) || is_held(dir)
 }
-
-/// Releases a lock. This is necessary even if the lock file seems to be gone: the file system may merely have
-/// renumbered its inodes, and the old lock would then block a new lock on the same file.
-#[cfg(unix)]
-pub(crate) fn unlock(lock: &DirLock) {
-    let _ = rustix::fs::flock(&lock.0, rustix::fs::FlockOperation::Unlock);
-}
-
-#[cfg(not(unix))]
-pub(crate) fn unlock(_: &DirLock) {}
 
 /// Always true: on Windows, the open lock file cannot be removed.
 #[cfg(not(unix))]
@@ -90,7 +126,7 @@ pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<DirLock>> {
     const SHARING_VIOLATION: i32 = 32;
     let opened = private_file().create(true).truncate(false).share_mode(0).open(dir.join(LOCK_FILE));
     match opened {
-        Ok(file) => Ok(Some(DirLock(file))),
+        Ok(file) => Ok(Some(DirLock::new(file))),
         Err(error) if error.raw_os_error() == Some(SHARING_VIOLATION) => Ok(None),
         Err(error) => Err(error),
     }
@@ -179,20 +215,30 @@ mod tests {
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).expect("changed");
 
         let lock = try_lock(dir.path()).expect("opened").expect("free");
-        let mode = lock.0.metadata().expect("readable").permissions().mode();
+        let mode = lock.file.metadata().expect("readable").permissions().mode();
         assert_eq!(mode & 0o777, PRIVATE_MODE);
         assert!(try_lock(dir.path()).expect("opened").is_none(), "the lock is held");
-        assert!(is_locked_by(dir.path(), &lock));
+        assert!(is_locked_by(dir.path(), &lock) && lock.is_visible_in(dir.path()));
 
-        unlock(&lock);
-        assert!(try_lock(dir.path()).expect("opened").is_some(), "unlocked while the file is open");
+        std::fs::remove_file(&path).expect("removed");
+        std::fs::write(&path, b"").expect("written");
+        assert!(!is_locked_by(dir.path(), &lock) && !lock.is_visible_in(dir.path()));
+    }
+
+    #[test]
+    fn forked_child_does_not_release_the_lock_of_its_parent() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let lock = try_lock(dir.path()).expect("opened").expect("free");
+
+        drop(DirLock { file: lock.file.try_clone().expect("duplicated"), process: lock.process + 1 });
+        assert!(try_lock(dir.path()).expect("opened").is_none());
     }
 
     #[test]
     fn a_dropped_lock_is_released_even_if_its_descriptor_was_inherited() {
         let dir = tempfile::tempdir().expect("a directory");
         let lock = try_lock(dir.path()).expect("opened").expect("free");
-        let _inherited = lock.0.try_clone().expect("duplicated");
+        let _inherited = lock.file.try_clone().expect("duplicated");
 
         drop(lock);
         assert!(try_lock(dir.path()).expect("opened").is_some());

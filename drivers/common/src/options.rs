@@ -30,7 +30,7 @@ pub const TEXT_VARIABLE: &str = "BRUIT_KEYRING_TEXT";
 pub const DEV_NAME: &str = "dev";
 
 /// The variables that a library member honours.
-pub const MEMBER_VARIABLES: [&str; 23] = [
+pub const MEMBER_VARIABLES: [&str; 25] = [
     "BRUIT_CLUSTER",
     "BRUIT_PRESET",
     "BRUIT_DEV",
@@ -44,7 +44,9 @@ pub const MEMBER_VARIABLES: [&str; 23] = [
     "BRUIT_INTERFACE",
     "BRUIT_ELECT",
     "BRUIT_VOTERS",
+    "BRUIT_PERSISTENT_VOTERS",
     "BRUIT_CONFIRM_ROSTER",
+    "BRUIT_LEASE_TERM",
     "BRUIT_PRIORITY",
     "BRUIT_ZONE",
     "BRUIT_META",
@@ -86,6 +88,15 @@ pub fn preset(name: &str, cluster: &str) -> Result<Config, String> {
         "memberlist-lan" => Ok(Config::memberlist_lan(cluster)),
         "memberlist-wan" => Ok(Config::memberlist_wan(cluster)),
         _ => Err("must be one of lan, wan, local, memberlist-lan, memberlist-wan".to_owned()),
+    }
+}
+
+/// Parses the term of lease renewals: a duration, or `off` for a whole lease.
+pub fn lease_term(text: &str) -> Result<Option<std::time::Duration>, String> {
+    if text.trim().eq_ignore_ascii_case("off") {
+        Ok(None)
+    } else {
+        crate::text::duration(text.trim()).map(Some)
     }
 }
 

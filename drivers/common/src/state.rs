@@ -12,15 +12,17 @@
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
 use bruit_core::state_file::{self, Damage};
 use bruit_core::{NodeId, Slot};
 use crc::{CRC_32_ISCSI, Crc};
 
-use crate::lock::{DirLock, create_private_dir, try_lock};
+use crate::lock::{create_private_dir, try_lock};
 use crate::path::anchored;
 use file_system::{FileSystem, Os};
+use locks::HeldLocks;
 use register_repair::Repair;
 
 mod archive_names;
@@ -28,7 +30,9 @@ mod aside;
 mod damaged;
 mod file;
 mod file_system;
+mod locks;
 mod owner;
+mod predecessor;
 mod register_files;
 mod register_repair;
 mod register_writer;
@@ -39,6 +43,7 @@ pub(crate) use archive_names::REGISTER_SLOTS;
 pub use aside::Aside;
 pub(crate) use file::{SpaceBudget, check_space};
 pub(crate) use owner::Restored;
+pub(crate) use predecessor::Predecessor;
 pub(crate) use register_writer::RegisterWriter;
 pub(crate) use rewrite::WrittenFiles;
 
@@ -203,7 +208,9 @@ pub struct StateDir {
     ignored: Vec<Slot>,
     register_repair: Repair,
     fs: Arc<dyn FileSystem>,
-    lock: Mutex<DirLock>,
+    locks: Mutex<HeldLocks>,
+    /// The current boot number of the node, for the note in the lock file.
+    boot: AtomicU64,
 }
 
 impl StateDir {
@@ -233,7 +240,8 @@ impl StateDir {
             ignored: Vec::new(),
             register_repair: Repair::default(),
             fs,
-            lock: Mutex::new(lock),
+            locks: Mutex::new(HeldLocks::new(lock)),
+            boot: AtomicU64::new(0),
         })
     }
 

@@ -219,6 +219,8 @@ pub(crate) struct Store {
     queues: Arc<Queues>,
     threads: Vec<(Lane, ThreadId)>,
     pub(crate) unwritten: Unwritten,
+    /// Keeps the directory locked while the node runs, even if the threads have panicked.
+    pub(crate) dir: Option<Arc<StateDir>>,
 }
 
 impl Store {
@@ -244,6 +246,7 @@ impl Store {
             ),
         ];
         let dir = Arc::new(dir);
+        store.dir = Some(Arc::clone(&dir));
         let on_result: Arc<Mutex<OnResult>> = Arc::new(Mutex::new(on_result));
 
         for (lane, name, written, registers) in lanes {

@@ -235,7 +235,7 @@ impl Builder {
     async fn open(self, target: BindTarget) -> Result<(Opened, Receivers), StartError> {
         let Self { setup, keys, voters, new_cluster, gso, runtime, socket, executor: _ } = self;
         let prepare = move |opened: Opened| -> Result<Opened, StartError> {
-            Ok(opened.with_keys(keys)?.with_new_cluster(new_cluster)?.with_voters(voters))
+            opened.with_keys(keys)?.with_new_cluster(new_cluster)?.try_with_voters(voters)
         };
 
         if let Some(socket) = socket {

@@ -126,7 +126,7 @@ impl Builder {
             None => self.setup.open(&addr.to_string())?,
         };
         let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
-        run(opened.with_voters(self.voters).with_gso(self.gso), self.socket)
+        run(opened.try_with_voters(self.voters)?.with_gso(self.gso), self.socket)
     }
 
     /// Binds a free port on all interfaces, unless there is a [custom socket](Self::socket), and spawns the
@@ -153,7 +153,7 @@ impl Builder {
         }
         let opened = self.setup.open_on_port(port)?;
         let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
-        run(opened.with_voters(self.voters).with_gso(self.gso), None)
+        run(opened.try_with_voters(self.voters)?.with_gso(self.gso), None)
     }
 }
 

@@ -236,6 +236,8 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         Notice::Register { id, result } => (detail >= Detail::Notices)
             .then(|| format!("completes register request {}: {}", id.0, describe_register_result(result))),
         Notice::RequestWaiting { .. } => None,
+        Notice::StartupWait(wait) => (detail >= Detail::Notices)
+            .then(|| format!("waits for {:.1?}: {:?}", wait.remaining, wait.reason)),
         Notice::RequestTaken(request) => {
             (detail >= Detail::Notices).then(|| format!("takes request {}", request.id))
         }

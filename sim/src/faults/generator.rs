@@ -4,6 +4,7 @@ use core::fmt;
 use core::str::FromStr;
 
 use super::basic::Size;
+use super::mixed::Focus;
 use super::{Plan, Plans, mixed};
 
 /// Generates the fault plan of a seed.
@@ -19,6 +20,8 @@ pub enum Generator {
     /// [`Mixed`](Self::Mixed) plans with three to five initial members and a lighter load. They have the same
     /// faults, and take less CPU time.
     Small,
+    /// Small plans with locks, in which voters trust their disks, and stop and start in quick succession.
+    Restarts,
 }
 
 impl Generator {
@@ -26,8 +29,9 @@ impl Generator {
     #[must_use]
     pub fn plan(self, seed: u64) -> Plan {
         match self {
-            Self::Mixed => mixed::plan(seed, Size::Any),
-            Self::Small => mixed::plan(seed, Size::Small),
+            Self::Mixed => mixed::plan(seed, Size::Any, Focus::Nothing),
+            Self::Small => mixed::plan(seed, Size::Small, Focus::Nothing),
+            Self::Restarts => mixed::plan(seed, Size::Small, Focus::Restarts),
             Self::Only(plans) => plans.draw(seed),
         }
     }
@@ -46,10 +50,11 @@ impl FromStr for Generator {
         match text {
             "mixed" => Ok(Self::Mixed),
             "small" => Ok(Self::Small),
+            "restarts" => Ok(Self::Restarts),
             _ => text.parse().map(Self::Only).map_err(|_| {
                 format!(
-                    "unknown plans `{text}`; use mixed, small, basic, wide, elections, generations, topology, \
-                     store or locks"
+                    "unknown plans `{text}`; use mixed, small, restarts, basic, wide, elections, generations, \
+                     topology, store or locks"
                 )
             }),
         }
@@ -61,6 +66,7 @@ impl fmt::Display for Generator {
         match self {
             Self::Mixed => f.write_str("mixed"),
             Self::Small => f.write_str("small"),
+            Self::Restarts => f.write_str("restarts"),
             Self::Only(plans) => plans.fmt(f),
         }
     }

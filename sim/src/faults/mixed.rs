@@ -9,6 +9,7 @@ mod failovers;
 mod lasting;
 mod outdated_roster;
 mod overload;
+mod persistence;
 mod registers;
 mod requests;
 mod restarts;
@@ -45,12 +46,21 @@ const SMALL_DATA_PERIOD: Duration = Duration::from_millis(1_500);
 const FIRST_LOAD_KEY: u32 = 20;
 const FIRST_OVER_QUOTA_KEY: u32 = 40;
 
-pub(super) fn plan(seed: u64, size: Size) -> Plan {
+/// What all plans of a generator have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Focus {
+    Nothing,
+    /// Locks, voters that trust their disks, and many restarts. The plans have no load besides that of locks.
+    Restarts,
+}
+
+pub(super) fn plan(seed: u64, size: Size, focus: Focus) -> Plan {
+    let is_focused = focus == Focus::Restarts;
     let mut random = Random::of(seed, Purpose::Mixed, 0);
-    let sequence = directed_sequence(seed);
-    let has_faults = random.chance(800_000) && sequence.is_none();
+    let sequence = directed_sequence(seed).filter(|_| !is_focused);
+    let has_faults = random.chance(if is_focused { 200_000 } else { 800_000 }) && sequence.is_none();
     let mut always = if has_faults { wide::optional_kinds(seed, &mut random) } else { Vec::new() };
-    match random.below(10) {
+    match if is_focused { 0 } else { random.below(10) } {
         0..6 => always.extend([Kind::Elections, Kind::Locks]),
         6 => always.push(Kind::Elections),
         _ => {}
@@ -71,13 +81,17 @@ pub(super) fn plan(seed: u64, size: Size) -> Plan {
     if let Some(sequence) = sequence.filter(|_| builder.has_leases()) {
         sequence(&mut builder);
     }
-    builder.add_stress(has_faults);
-    builder.name_voters();
-    if has_faults {
-        builder.overload();
+    if is_focused {
+        builder.add_restarts();
+    } else {
+        builder.add_stress(has_faults);
+        builder.name_voters(500_000);
+        if has_faults {
+            builder.overload();
+        }
+        builder.registers();
+        builder.requests();
     }
-    builder.registers();
-    builder.requests();
 
     builder.plan.acts.sort_by_key(|act| act.at);
     builder.plan
@@ -138,6 +152,26 @@ struct Builder {
 }
 
 impl Builder {
+    fn add_restarts(&mut self) {
+        if self.random.chance(300_000) {
+            self.shards(true);
+        }
+        if self.random.chance(300_000) {
+            self.lease_terms();
+        }
+        if self.random.chance(500_000) {
+            self.confirm_rosters();
+        }
+        if self.random.chance(150_000) {
+            self.act(Duration::ZERO, Op::Downgrades);
+        }
+
+        self.await_leaders();
+        self.name_voters(850_000);
+        self.persistent_voters(Focus::Restarts);
+        self.lock_load(self.plan.safety + self.lease() * 13);
+    }
+
     fn add_stress(&mut self, has_faults: bool) {
         if self.random.chance(400_000) {
             let (setting, act) = full_cache(self.node(), "", WARM_UP, Duration::from_millis(150));
@@ -171,6 +205,9 @@ impl Builder {
             self.await_leaders();
             self.final_phases();
         }
+        if has_faults && self.has_leases() {
+            self.persistent_voters(Focus::Nothing);
+        }
         self.last_phases(has_faults);
 
         // The load must outlast two waits: four lease durations until a new leader grants locks, and eight
@@ -197,10 +234,10 @@ impl Builder {
         }
     }
 
-    /// In half of the plans with leases, names the voters at startup. They then create the first roster
-    /// without an operator.
-    fn name_voters(&mut self) {
-        if !self.has_leases() || !self.random.chance(500_000) {
+    /// With probability `ppm`, names the voters of a plan with leases at startup. They then create the first
+    /// roster without an operator.
+    fn name_voters(&mut self, ppm: u32) {
+        if !self.has_leases() || !self.random.chance(ppm) {
             return;
         }
         for act in self.plan.acts.iter_mut().filter(|act| act.at.is_zero()) {

@@ -34,6 +34,7 @@ impl<P: Process> Sim<P> {
             | Op::NameVoters { .. }
             | Op::Command { .. }
             | Op::NewCluster
+            | Op::Reboots
             | Op::OpenShards { .. }
             | Op::ShardWeight { .. } => self.apply_basic(op),
             Op::Heal { cut } => self.heal(cut),
@@ -196,6 +197,10 @@ impl<P: Process> Sim<P> {
                 (0..self.cluster.len()).try_for_each(|index| self.name_voters(Index::new(index)))
             }
             Op::Command { node, command } => self.command(node, command),
+            Op::Reboots => {
+                self.reboots_hosts = true;
+                Ok(())
+            }
             Op::NewCluster => {
                 self.is_new_cluster = true;
                 Ok(())

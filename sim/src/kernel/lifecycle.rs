@@ -62,6 +62,7 @@ impl<P: Process> Sim<P> {
             boots: 0,
             started: self.cluster.now,
             shutdown: None,
+            predecessor: None,
             id,
             name: spawn.name.unwrap_or_else(|| id.to_string()),
             zone: spawn.zone,
@@ -222,6 +223,7 @@ impl<P: Process> Sim<P> {
         }
 
         let process = process.take();
+        host.predecessor = process.as_ref().and_then(P::node).map(|node| (node.boot(), self.cluster.now));
         if let Some(crashed) = &mut self.crashed {
             crashed.extend(process);
         }
@@ -299,7 +301,19 @@ impl<P: Process> Sim<P> {
         self.hash_operation(2, index);
         self.start(index, restored, memory)?;
         self.observe(&Happening::Restarted { node: index, memory })?;
+        if memory == Memory::Disk && !self.reboots_hosts {
+            self.declare_predecessor_ended(index)?;
+        }
         self.join_after_start(index)
+    }
+
+    /// Tells a node what a driver learns from the lock file of its state directory (rule E28).
+    fn declare_predecessor_ended(&mut self, index: Index) -> Result<(), Violation> {
+        let has_roster = self.cluster.node(index).is_some_and(|node| node.quorum().roster().is_some());
+        let predecessor = self.cluster.entries[index.get()].host.predecessor.filter(|_| has_roster);
+        let Some((boot, ended_at)) = predecessor else { return Ok(()) };
+
+        self.command(index, Command::PredecessorEnded { boot, stopped_for: self.cluster.now.since(ended_at) })
     }
 
     /// Pauses a process. It handles no input, while its clock keeps running and its inbox fills.

@@ -694,6 +694,9 @@ pub enum Op {
         #[serde(with = "crate::base::span")]
         within: Duration,
     },
+    /// Makes every restart a reboot of its host. A process then cannot tell from its state directory that its
+    /// predecessor has exited, or how long ago.
+    Reboots,
 }
 
 const fn first_network() -> u8 {

@@ -56,6 +56,8 @@ pub struct Sim<P> {
     /// Whether the processes that start at time zero receive `Command::NewCluster`. If the run names its
     /// voters, only the voters receive it.
     pub(crate) is_new_cluster: bool,
+    /// Whether a restarted process lacks the proof that its predecessor has exited.
+    pub(super) reboots_hosts: bool,
     /// The shard sets that each process opens when it starts.
     pub(super) shard_sets: Vec<bruit_core::shards::ShardSet>,
     pub(super) applied: Applied,
@@ -109,6 +111,7 @@ impl<P: Process + Clone> Clone for Sim<P> {
             voters: self.voters,
             shard_sets: self.shard_sets.clone(),
             is_new_cluster: self.is_new_cluster,
+            reboots_hosts: self.reboots_hosts,
             applied: self.applied.clone(),
             serial: self.serial,
             keys: self.keys.clone(),
@@ -148,6 +151,7 @@ impl<P: Process> Sim<P> {
             voters: 0,
             shard_sets: Vec::new(),
             is_new_cluster: false,
+            reboots_hosts: false,
             upgraded_factory: None,
             applied: Applied::default(),
             serial: 0,

@@ -75,6 +75,8 @@ pub(crate) struct Host {
     /// The simulator time of the latest start.
     pub(crate) started: Time,
     pub(crate) shutdown: Option<Shutdown>,
+    /// The boot number of the previous node, and the simulator time at which its process ended.
+    pub(crate) predecessor: Option<(u64, Time)>,
     pub(crate) id: NodeId,
     pub(crate) name: String,
     pub(crate) zone: String,

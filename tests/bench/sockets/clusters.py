@@ -1,4 +1,4 @@
-"""Clusters of three bruit agents or three etcd members on loopback, with default settings and disks."""
+"""Clusters of three bruit agents or three etcd members on loopback, with state directories."""
 
 import base64
 import http.client
@@ -52,7 +52,7 @@ class Cluster(ABC):
     def member_command(self, member: Member) -> list[str]: ...
 
     @abstractmethod
-    def lock_command(self, member: Member, name: str) -> list[str]: ...
+    def lock_command(self, member: Member, name: str, ttl: int = TTL) -> list[str]: ...
 
     @abstractmethod
     def take_free_lock(self, member: Member) -> bool: ...
@@ -78,6 +78,15 @@ class Cluster(ABC):
         self.members[member].kill()
         self.members[member].wait()
 
+    def await_service(self) -> None:
+        until("a free lock", lambda: self.take_free_lock(0))
+
+    def stop_all(self) -> None:
+        for member in MEMBERS:
+            self.members[member].terminate()
+        for member in MEMBERS:
+            self.members[member].wait()
+
     def close(self) -> None:
         for process in self.processes:
             process.kill()
@@ -86,12 +95,12 @@ class Cluster(ABC):
 
 class Bruit(Cluster):
     def __init__(
-        self, directory: str, attempt: float, term: str | None = None, binary: str = "bruit"
+        self, directory: str, attempt: float, is_persistent: bool = True, binary: str = "bruit"
     ) -> None:
         super().__init__(directory, attempt)
         self.binary = binary
         self.addrs = free_addrs(3)
-        Path(directory, "bruit.toml").write_text(f'[election]\nlease_term = "{term}"\n' if term else "")
+        self.options = "--persistent-voters" if is_persistent else ""
 
     def command(self, arguments: str) -> list[str]:
         return [self.binary, *arguments.split()]
@@ -102,15 +111,29 @@ class Bruit(Cluster):
         return self.command(
             f"agent --cluster c --name {member} --bind {self.addrs[member]} "
             f"--join {','.join(self.addrs)} "
-            f"--voters 0,1,2 --config bruit.toml --state {member} --control {member}.sock"
+            f"--voters 0,1,2 {self.options} --state {member} --control {member}.sock"
         )
 
-    def lock_command(self, member: Member, name: str) -> list[str]:
-        return self.command(f"lock {name} --ttl {TTL}s --control {member}.sock")
+    def lock_command(self, member: Member, name: str, ttl: int = TTL) -> list[str]:
+        return self.command(f"lock {name} --ttl {ttl}s --control {member}.sock")
 
     def take_free_lock(self, member: Member) -> bool:
         words = f"lock {next(NAMES)} --wait {round(self.attempt * 1000)}ms --control {member}.sock -- true"
         return self.spawn(self.command(words)).wait() == 0
+
+    def counters(self) -> list[float]:
+        """Returns the CPU time in milliseconds, and the datagrams and bytes sent, of all three members."""
+        totals = [0.0, 0.0, 0.0]
+        for member in MEMBERS:
+            threads = Path(f"/proc/{self.members[member].pid}/task").iterdir()
+            totals[0] += sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e6
+
+            command = self.command(f"stats --control {member}.sock")
+            lines = self.spawn(command, subprocess.PIPE).communicate()[0].decode().splitlines()
+            metrics = {words[0]: words[1] for words in map(str.split, lines) if len(words) > 1}
+            totals[1] += float(metrics["datagrams_sent"])
+            totals[2] += float(metrics["bytes_sent"])
+        return totals
 
     def leads(self, member: Member) -> bool:
         output = self.spawn(self.command(f"leader --control {member}.sock"), subprocess.PIPE).communicate()[0]
@@ -133,8 +156,8 @@ class Etcd(Cluster):
             f"--data-dir {member}-{now() if member == 'alone' else 'data'}"
         ).split()
 
-    def lock_command(self, member: Member, name: str) -> list[str]:
-        return f"etcdctl --endpoints {self.clients[member]} lock --ttl {TTL} {name}".split()
+    def lock_command(self, member: Member, name: str, ttl: int = TTL) -> list[str]:
+        return f"etcdctl --endpoints {self.clients[member]} lock --ttl {ttl} {name}".split()
 
     def call(self, member: Member, path: str, request: dict[str, object]) -> Any:
         connection = http.client.HTTPConnection(self.clients[member], timeout=self.attempt)
@@ -161,3 +184,32 @@ class Etcd(Cluster):
 
 def leader(cluster: Cluster) -> int:
     return until("a leader", lambda: [member for member in MEMBERS if cluster.leads(member)])[0]
+
+
+class Service(Bruit):
+    """Three members of the README's service."""
+
+    def __init__(self, directory: str, attempt: float, is_persistent: bool, binary: str) -> None:
+        super().__init__(directory, attempt, is_persistent, binary)
+        self.log = Path(directory, "orders.log")
+
+    def start(self, member: Member) -> None:
+        assert member != "alone"
+        variables = {
+            "BRUIT_CLUSTER": "c",
+            "BRUIT_NAME": str(member),
+            "BRUIT_BIND": self.addrs[member],
+            "BRUIT_JOIN": ",".join(self.addrs),
+            "BRUIT_VOTERS": "0,1,2",
+            "BRUIT_STATE": str(member),
+            "BRUIT_PERSISTENT_VOTERS": str(bool(self.options)),
+        }
+        with self.log.open("a") as log:
+            process = subprocess.Popen([self.binary], cwd=self.directory, env=ENV | variables, stdout=log)
+        self.members[member] = process
+        self.processes.append(process)
+
+    def await_service(self) -> None:
+        """Waits until each of the four queues has sent another order."""
+        start = len(self.log.read_text())
+        until("orders", lambda: all(f"queue {it}: order" in self.log.read_text()[start:] for it in range(4)))

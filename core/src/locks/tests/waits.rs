@@ -26,7 +26,7 @@ const RESERVATION_MS: u64 = 20_000;
 impl Lan {
     /// Runs until a member holds a lock, and returns the milliseconds that this took.
     #[track_caller]
-    fn millis_until_held(&mut self, id: u64, name: &str) -> u64 {
+    pub(super) fn millis_until_held(&mut self, id: u64, name: &str) -> u64 {
         let mut times = (0..60_000).step_by(50);
         let is_held = |_: &u64| {
             let is_held = self.holder(name).is_some_and(|(holder, _)| holder == id);
@@ -37,7 +37,7 @@ impl Lan {
     }
 
     #[track_caller]
-    fn millis_to_lock(&mut self, id: u64, name: &str) -> u64 {
+    pub(super) fn millis_to_lock(&mut self, id: u64, name: &str) -> u64 {
         self.command(id, Command::Lock(name.into()));
         self.millis_until_held(id, name)
     }

@@ -23,7 +23,8 @@ use crate::membership::rules::{self, Claim, Visibility};
 use crate::membership::table::Update;
 use crate::membership::{Members, Membership, Reply, Source};
 use crate::wire::{
-    Accused, Candidacy, Capabilities, Capability, Founders, KeyIds, Record, RecordBuffer, RecordFields, Trust,
+    Accused, Candidacy, Capabilities, Capability, Founders, KeyIds, Record, RecordBuffer, RecordFields,
+    Trust, append_ended_boot,
 };
 
 /// The contents of the local record, and the identity of this process.
@@ -54,6 +55,8 @@ pub(in crate::membership) struct LocalMember {
     /// Whether this node gives up its vote.
     pub(in crate::membership) gives_up_vote: bool,
     pub(in crate::membership) founders: Founders,
+    /// An earlier process of this member that is known to have exited (rule E28).
+    pub(in crate::membership) ended_boot: Option<u64>,
     /// The capabilities that this node advertises.
     pub(in crate::membership) capabilities: Capabilities,
     /// Whether the cluster has had registers. It is advertised only with a roster of its origin.
@@ -88,6 +91,7 @@ impl LocalMember {
             candidacy: config.election.candidacy(),
             gives_up_vote: false,
             founders: Founders::default(),
+            ended_boot: None,
             capabilities: Capabilities::INITIAL
                 .with(Capability::GrantsLeases, config.election.mode == ElectionMode::Lease),
             register_use: UseOfOrigin::default(),
@@ -137,12 +141,16 @@ impl LocalMember {
         let capabilities = self
             .capabilities
             .with(Capability::RegistersPossiblyUsed, register_use == RegisterUse::Possible)
-            .with(Capability::RegistersUsed, register_use == RegisterUse::Certain);
+            .with(Capability::RegistersUsed, register_use == RegisterUse::Certain)
+            .with(Capability::HasFoundedCluster, self.founders.have_no_past);
 
         let mut record = fields.encode_with(capabilities);
         self.roster_ref.append_to(&mut record);
         self.key_ids.append_to(&mut record);
         self.founders.append_to(&mut record);
+        if let Some(boot) = self.ended_boot {
+            append_ended_boot(boot, &mut record);
+        }
         record
     }
 }

@@ -143,6 +143,11 @@ impl<'a> Entry<'a> {
         self.profile().is_some_and(|profile| profile.lists_founder(boot))
     }
 
+    /// An earlier process of the member that has exited (rule E28).
+    pub(in crate::membership) fn ended_boot(self) -> Option<u64> {
+        self.profile()?.ended_boot()
+    }
+
     /// The roster that the member advertises.
     pub(in crate::membership) fn roster_ref(self) -> Option<RosterRef> {
         self.profile().map(RosterRef::of)

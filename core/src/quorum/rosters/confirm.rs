@@ -19,7 +19,7 @@ use crate::config::ElectionMode;
 use crate::context::{Ctx, Signal};
 use crate::error::Rejected;
 use crate::membership::Peers;
-use crate::wire::Founders;
+use crate::wire::{Capability, Founders};
 
 /// How often the interval between the pings doubles.
 const PING_DOUBLINGS_MAX: u32 = 3;
@@ -102,6 +102,25 @@ impl Rosters {
         self.founders = Founders::of(running.filter_map(|(id, _)| peers.boot_of(id)));
     }
 
+    /// Lists the voters' processes as the founders of a cluster, whose first roster this node has just created.
+    pub(in crate::quorum) fn declare_founded(&mut self, peers: Peers<'_>) {
+        self.confirm_founders(peers);
+        self.founders.have_no_past = true;
+    }
+
+    /// Whether this process has run since before its cluster's first roster, which is still current (rule E25).
+    pub(crate) fn is_founder(&self, peers: Peers<'_>) -> bool {
+        let ours = self.local.roster_ref;
+        let lists_this_process = |(id, theirs): (NodeId, RosterRef)| {
+            let has_same_roster = theirs.version == ours.version && ours.is_same_generation(theirs);
+            has_same_roster && peers.supports(id, Capability::HasFoundedCluster) && peers.is_founder_for(id)
+        };
+
+        !self.is_restored
+            && ours.verified_version().number() == 1
+            && (self.founders.have_no_past || peers.live_roster_refs().any(lists_this_process))
+    }
+
     /// Confirms the roster if there is enough evidence, and otherwise asks for more.
     pub(super) fn try_confirm(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.local.is_confirmed || !peers.is_running() {
@@ -151,12 +170,6 @@ impl Rosters {
         let wait = cx.config.membership.probe_interval * (1 << self.confirmation.attempts);
         self.confirmation.attempts = PING_DOUBLINGS_MAX.min(self.confirmation.attempts + 1);
         self.deadlines.arm(Timer::Confirmation, cx.now + wait, cx.now);
-    }
-
-    /// Handles the ack for one of this node's pings.
-    pub(in crate::quorum) fn on_ping_answered(&mut self, id: NodeId) {
-        self.on_present(id);
-        self.on_probe_answered(id);
     }
 
     /// Handles an ack for this process, which another member may have relayed.

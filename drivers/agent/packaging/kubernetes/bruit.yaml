@@ -74,9 +74,9 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
-            # A voter that has lost its volume cannot cause a second leader. If two lose theirs, you must force
-            # the roster: see "Wiped voters" in docs/leader-and-locks.md.
-            - { name: BRUIT_CONFIRM_ROSTER, value: "true" }
+            # The voters keep their volumes, so starts and failovers take seconds. See "Persistent voters" in
+            # docs/leader-and-locks.md before you delete or restore one.
+            - { name: BRUIT_PERSISTENT_VOTERS, value: "true" }
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
             # Serves /metrics, and also the member list, without authentication. On IPv6, write "[::]:7980".
@@ -168,9 +168,9 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
-            - { name: BRUIT_CONFIRM_ROSTER, value: "true" }
-            # Turns off the image's state directory, which is read-only without a volume.
-            - { name: BRUIT_STATE, value: "" }
+            - { name: BRUIT_PERSISTENT_VOTERS, value: "true" }
+            # With this directory, a restarted container frees the locks of its predecessor within seconds.
+            - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
             # The fsGroup, to which all containers of the pod belong.
             - { name: BRUIT_CONTROL_GROUP, value: "7946" }
@@ -207,6 +207,7 @@ spec:
             capabilities: { drop: ["ALL"] }
           volumeMounts:
             - { name: run, mountPath: /run/bruit }
+            - { name: state, mountPath: /var/lib/bruit }
             - { name: keyring, mountPath: /etc/bruit, readOnly: true }
       containers:
         # Replace the image and the command with yours. The application may run as any user, and needs only the volume
@@ -241,3 +242,5 @@ spec:
           secret: { secretName: bruit-keyring, defaultMode: 0440 }
         - name: run
           emptyDir: { medium: Memory }
+        - name: state
+          emptyDir: {}

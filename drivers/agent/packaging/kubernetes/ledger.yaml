@@ -30,7 +30,9 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
-            - { name: BRUIT_CONFIRM_ROSTER, value: "true" }
+            - { name: BRUIT_PERSISTENT_VOTERS, value: "true" }
+            # With this directory, a restarted container frees the shards of its predecessor within seconds.
+            - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - name: BRUIT_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: BRUIT_ZONE
@@ -53,7 +55,10 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: ["ALL"] }
           volumeMounts:
+            - { name: state, mountPath: /var/lib/bruit }
             - { name: keyring, mountPath: /etc/bruit, readOnly: true }
       volumes:
+        - name: state
+          emptyDir: {}
         - name: keyring
           secret: { secretName: bruit-keyring, defaultMode: 0440 }

@@ -11,6 +11,14 @@ use crate::cli::values::Kinds;
 use super::HookArgs;
 use super::values::{addr, id, kinds, priority, tag, trimmed, unicast_addr};
 
+/// The value of `--lease-term`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LeaseTerm(pub(crate) Option<std::time::Duration>);
+
+fn lease_term(text: &str) -> Result<LeaseTerm, String> {
+    bruit_driver::options::lease_term(text).map(LeaseTerm)
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct AgentArgs {
     #[command(flatten)]
@@ -67,6 +75,20 @@ pub(crate) struct AgentArgs {
     /// takes precedence over this option.
     #[arg(long, value_name = "NAMES")]
     pub(crate) voters: Vec<String>,
+    /// Declare that the voters keep their state directories, as those of etcd do. Pass it to all agents.
+    ///
+    /// Locks are then granted within seconds of the first start, of a graceful stop of all voters, and of a
+    /// leader's crash. A lock can have two holders if a majority of the voters loses its directories while other
+    /// members run, or if a voter is restored from a backup with its locks.slot. This option turns on
+    /// --confirm-roster, --lease-term and `election.trust_disk`, unless you set them yourself.
+    #[arg(long)]
+    pub(crate) persistent_voters: bool,
+    /// The duration of the leader's renewals, such as 1s, or `off` for a whole lease. A failover takes about this
+    /// long.
+    ///
+    /// A leader that pauses for longer loses its role. This option sets `election.lease_term`.
+    #[arg(long, value_name = "DURATION", value_parser = lease_term)]
+    pub(crate) lease_term: Option<LeaseTerm>,
     /// Keep a voter that has lost its disk from causing a second leader. Pass it to all agents.
     ///
     /// Such a voter abstains until a majority of the voters confirms its roster. If half or more of the

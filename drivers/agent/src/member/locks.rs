@@ -46,8 +46,6 @@ pub(crate) struct Locks {
     bruit: Bruit,
     /// The member names that were passed to `--voters`.
     voters: Vec<String>,
-    /// When the agent started.
-    started: Instant,
     /// The longest grace period for stopping a job: a third of the maximum TTL.
     grace_period_max: Duration,
     logger: Logger,
@@ -84,7 +82,6 @@ impl Locks {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let clients_max = reserve_descriptors();
         let locks = Self {
-            started: Instant::now(),
             grace_period_max: stop_grace(bruit.read(|node| node.config().election.lock_ttl())),
             bruit,
             voters,

@@ -51,9 +51,7 @@ impl StartupPlan {
             config.election.mode = ElectionMode::Lease;
         }
         apply_election_options(args, &mut config);
-        if options.is_set("confirm-roster") {
-            extended.election.confirm_roster = args.confirm_roster;
-        }
+        apply_voter_options(args, options, &config, &mut extended)?;
 
         let multicast = multicast(args, &mut config)?;
         if args.dev && multicast.is_some() {
@@ -67,6 +65,11 @@ impl StartupPlan {
         let preset = preset.map_or_else(String::new, |value| value.get_name().to_owned());
 
         let voters = if args.dev { vec![identity.name.clone()] } else { voters(args, &mut config)? };
+        if args.persistent_voters && !args.dev && args.state.is_none() && voters.contains(&identity.name) {
+            let text =
+                "--persistent-voters: this member is a voter, but has no state directory; pass --state DIR";
+            return Err(Failure::Usage(text.to_owned()));
+        }
         if args.priority.is_some() && config.election.mode == ElectionMode::Off {
             return Err(Failure::Usage("--priority needs --elect or --voters".to_owned()));
         }
@@ -90,6 +93,35 @@ fn apply_election_options(args: &AgentArgs, config: &mut Config) {
     }
     config.election.priority = args.priority.unwrap_or(config.election.priority);
     bruit_driver::Settings::apply_state_dir(config, args.state.as_deref());
+}
+
+/// Applies `--persistent-voters` to the settings that the file omits, and then the options for single settings.
+fn apply_voter_options(
+    args: &AgentArgs,
+    options: &ResolvedOptions,
+    config: &Config,
+    extended: &mut ExtendedConfig,
+) -> Result<(), Failure> {
+    if args.persistent_voters && !args.dev {
+        let switched = extended.clone().with_persistent_voters(config).election;
+        let is_open = |setting| !options.file.as_ref().is_some_and(|file| file.contains(setting));
+        let election = &mut extended.election;
+
+        election.confirm_roster |= switched.confirm_roster && is_open("election.confirm_roster");
+        election.trust_disk |= switched.trust_disk && is_open("election.trust_disk");
+        if is_open("election.lease_term") {
+            election.lease_term = switched.lease_term;
+        }
+    }
+
+    if options.is_set("confirm-roster") {
+        extended.election.confirm_roster = args.confirm_roster;
+    }
+    if let Some(term) = args.lease_term {
+        extended.election.lease_term = term.0;
+        extended.validate(config).map_err(|error| Failure::Usage(format!("--lease-term: {error}")))?;
+    }
+    Ok(())
 }
 
 /// Validates the voter names, and enables lease elections if there are any.

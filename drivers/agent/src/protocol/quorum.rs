@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bruit_driver::health::describe_wait;
 use bruit_udp::core::quorum::{NodeStatus, QuorumState};
 use bruit_udp::core::{Node, Time};
 use serde::{Deserialize, Serialize};
@@ -31,9 +32,18 @@ pub(crate) struct StatusView {
     /// A hint about voters that have left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     advice: Option<String>,
+    /// The wait for earlier leases or locks to expire, if this member knows of one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    wait: Option<WaitView>,
     /// The active health warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     concerns: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct WaitView {
+    left_ms: u64,
+    text: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -78,6 +88,9 @@ impl StatusView {
             nodes,
             on_probation: probation::notes(node, now),
             advice: departed_voters_hint(node),
+            wait: node
+                .startup_wait(now)
+                .map(|wait| WaitView { left_ms: millis(wait.remaining), text: describe_wait(wait) }),
             concerns: Vec::new(),
         }
     }
@@ -125,7 +138,8 @@ impl StatusView {
             );
         }
 
-        for note in self.on_probation.iter().chain(&self.advice).chain(&self.concerns) {
+        let wait = self.wait.as_ref().map(|wait| &wait.text);
+        for note in self.on_probation.iter().chain(wait).chain(&self.advice).chain(&self.concerns) {
             text += &format!("{note}\n");
         }
         text

@@ -117,6 +117,7 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::LeaveEndsQuorum { .. } => ("quorum-ends", Quorum, WARN),
         Notice::Leadership(Leadership::NoQuorum) => ("leader", Election, WARN),
         Notice::Leadership(_) => ("leader", Election, INFO),
+        Notice::StartupWait(_) => ("waiting", Election, INFO),
         Notice::Lock { state: LockState::Lost { .. }, .. } => ("lock", Election, WARN),
         Notice::Lock { .. } => ("lock", Election, INFO),
         Notice::LockList { .. } => ("locks", Election, DEBUG),

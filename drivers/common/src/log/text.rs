@@ -108,6 +108,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
     match notice {
         Notice::Member { member, .. } => format!("{} at {}", label(member.id), member.addr),
         Notice::Joined { via } => format!("through {}", label(*via)),
+        Notice::StartupWait(wait) => crate::health::describe_wait(*wait),
         Notice::SeedSilent { addr, tries } => {
             format!(
                 "no response from seed {addr} ({tries} attempts); check that a member runs there and that \

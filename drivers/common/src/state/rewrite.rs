@@ -7,13 +7,10 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Seek};
-use std::sync::PoisonError;
 
 use bruit_core::Slot;
 
-use super::archive_names::read_generations;
 use super::{StateDir, StateError, io_error};
-use crate::lock::{create_private_dir, is_locked_by, try_lock, unlock};
 
 /// Open handles to the most recently written files of a state directory.
 #[derive(Debug, Default)]
@@ -47,31 +44,6 @@ impl WrittenFiles {
 }
 
 impl StateDir {
-    /// Recreates and relocks the directory if it was removed or replaced.
-    ///
-    /// # Errors
-    /// Another process has taken over the directory, or I/O fails.
-    pub(crate) fn ensure_locked(&self) -> Result<(), StateError> {
-        let mut lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
-        if is_locked_by(&self.path, &lock) {
-            return Ok(());
-        }
-
-        unlock(&lock);
-        create_private_dir(&self.path)
-            .map_err(|source| io_error("create the state directory", &self.path, source))?;
-        let locked = try_lock(&self.path)
-            .map_err(|source| io_error("lock the state directory", &self.path, source))?;
-
-        // Check the owner again, because another member may have used the directory while it was unlocked.
-        let owner = read_generations(&*self.fs, &self.file(Slot::Life))?.map(|(owner, _)| owner);
-        if owner.is_some_and(|owner| owner != self.owner) {
-            return Err(StateError::Locked(self.path.clone()));
-        }
-        *lock = locked.ok_or_else(|| StateError::Locked(self.path.clone()))?;
-        Ok(())
-    }
-
     /// Rewrites the files that were deleted. Returns [`StateError::Removed`] if there were any, or the error
     /// of a failed write.
     pub(crate) fn rewrite_missing(&self, files: &mut WrittenFiles) -> Result<(), StateError> {

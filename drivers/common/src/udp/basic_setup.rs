@@ -32,6 +32,7 @@ impl From<Setup> for NodeSetup {
             settings,
             extended: ExtendedConfig::default(),
             durable_tokens: None,
+            has_persistent_voters: false,
             advertise,
             peers_file,
             multicast,

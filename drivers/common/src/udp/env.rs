@@ -115,7 +115,10 @@ impl EnvSetup {
         let mut setup = identity(&variables, config(&variables)?, is_dev)?;
         read_network(&variables, &mut setup)?;
         setup.settings.journal = variables.text("BRUIT_JOURNAL")?.map(JournalSettings::new);
-        setup.env.confirm_roster = variables.switch("BRUIT_CONFIRM_ROSTER")?;
+        setup.env.confirm_roster = variables.parse("BRUIT_CONFIRM_ROSTER", options::switch)?;
+        setup.env.lease_term =
+            variables.parse("BRUIT_LEASE_TERM", options::lease_term)?.map(Option::unwrap_or_default);
+        setup.has_persistent_voters = variables.switch("BRUIT_PERSISTENT_VOTERS")?;
         setup.env.spelling = spelling;
 
         let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());
@@ -152,10 +155,30 @@ impl NodeSetup {
             .map_err(StartError::Variable)
     }
 
+    /// Combines the settings of the election. A value of the program wins over a variable, and both win over the
+    /// switch for persistent voters. A program cannot turn a safety option of the environment off by omitting it.
+    fn choose_election_settings(&mut self) {
+        // A member for development is its own voter, and has no disk.
+        self.has_persistent_voters &= self.env.dev_cluster.is_none();
+
+        let given = self.extended.election.clone();
+        if self.has_persistent_voters {
+            self.extended = self.extended.clone().with_persistent_voters(&self.settings.config);
+        }
+
+        let election = &mut self.extended.election;
+        if let Some(confirms) = self.env.confirm_roster {
+            election.confirm_roster = given.confirm_roster || confirms;
+        }
+        if let Some(term) = self.env.lease_term {
+            election.lease_term = given.lease_term.or_else(|| Some(term).filter(|term| !term.is_zero()));
+        }
+    }
+
     /// Applies the environment's choices to the final settings.
     pub(super) fn apply_env_choices(&mut self) -> Result<(), StartError> {
+        self.choose_election_settings();
         let settings = &mut self.settings;
-        self.extended.election.confirm_roster |= self.env.confirm_roster;
 
         // Only the random name makes it safe to skip the start-up waits.
         if self.env.dev_cluster.as_ref().is_some_and(|cluster| *cluster != settings.config.cluster) {
@@ -370,6 +393,7 @@ macro_rules! env_methods {
         /// | `BRUIT_NAME` | The unique name of this member | the host name and the port |
         /// | `BRUIT_BIND` | The address to bind | port 7946 on all interfaces |
         /// | `BRUIT_STATE` | The [state directory](Self::state_dir), which voters need | none |
+        /// | `BRUIT_PERSISTENT_VOTERS=1` | [The voters keep their state directories](Self::persistent_voters) | off |
         /// | `BRUIT_KEYRING` | The [key file](Self::keyring) | no encryption |
         /// | `BRUIT_DEV=1` | Runs a temporary cluster of one member, on loopback | off |
         ///
@@ -511,6 +535,32 @@ mod tests {
         let mut dev = read(&[("BRUIT_DEV", "1")], &[]).expect("valid").setup;
         dev.settings.config.cluster = "shop".to_owned();
         assert!(dev.apply_env_choices().is_err());
+    }
+
+    #[test]
+    fn explicit_values_win_over_the_switch_for_persistent_voters() {
+        let settings = |variables: &[(&str, &str)], change: fn(&mut bruit_core::ExtendedConfig)| {
+            let defaults = [CLUSTER, &[("BRUIT_PERSISTENT_VOTERS", "1")]].concat();
+            let mut setup = read(variables, &defaults).expect("valid").setup;
+            change(&mut setup.extended);
+            setup.apply_env_choices().expect("no conflict");
+
+            let election = setup.extended.election;
+            (election.confirm_roster, election.trust_disk, election.lease_term.map(|term| term.as_millis()))
+        };
+
+        assert_eq!(settings(&[], |_| {}), (true, true, Some(1_000)));
+        assert_eq!(settings(&[("BRUIT_PRESET", "wan")], |_| {}), (true, true, Some(3_000)));
+        assert_eq!(
+            settings(&[("BRUIT_CONFIRM_ROSTER", "0"), ("BRUIT_LEASE_TERM", "off")], |_| {}),
+            (false, true, None)
+        );
+        assert_eq!(settings(&[("BRUIT_LEASE_TERM", "2s")], |_| {}), (true, true, Some(2_000)));
+        assert_eq!(
+            settings(&[], |extended| extended.registers.trust_disk = false),
+            (true, false, Some(1_000))
+        );
+        assert_eq!(settings(&[("BRUIT_DEV", "1")], |_| {}), (false, false, None));
     }
 
     #[test]

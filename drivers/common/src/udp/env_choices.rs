@@ -1,5 +1,7 @@
 //! The part of the environment that is applied only when a member starts.
 
+use std::time::Duration;
+
 use crate::options::Spelling;
 
 /// What the environment has chosen, but the builder's setters could otherwise undo or invalidate.
@@ -9,6 +11,8 @@ pub(super) struct EnvChoices {
     pub(super) derives_name: bool,
     /// The random name of the cluster, if `BRUIT_DEV` is set.
     pub(super) dev_cluster: Option<String>,
-    pub(super) confirm_roster: bool,
+    pub(super) confirm_roster: Option<bool>,
+    /// The term of lease renewals. Zero stands for a whole lease.
+    pub(super) lease_term: Option<Duration>,
     pub(super) spelling: Spelling,
 }

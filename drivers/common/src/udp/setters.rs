@@ -22,6 +22,23 @@ macro_rules! voters_method {
             self
         }
 
+        /// Declares that the voters keep their [state directories](Self::state_dir), as those of etcd do. The cluster
+        /// then grants locks and shards within seconds of its first start, of a graceful stop of all voters, and of
+        /// a leader's crash. Set it on all members.
+        ///
+        /// It applies [`ExtendedConfig::with_persistent_voters`](crate::ExtendedConfig::with_persistent_voters). To
+        /// turn one of those settings off, pass `false` here, and the others to
+        /// [`extended_config`](Self::extended_config).
+        ///
+        /// **A lock can have two holders if a majority of the voters loses its directories while other members run, or
+        /// if a voter is restored from a backup with its `locks.slot`.** A member that is among its own
+        /// [`voters`](Self::voters) fails to start without a state directory.
+        #[doc(alias = "trust_disk", alias = "failover")]
+        pub const fn persistent_voters(mut self, enabled: bool) -> Self {
+            self.setup.has_persistent_voters = enabled;
+            self
+        }
+
         /// Declares that no process of this cluster has run before, which skips the start-up waits. **Use it
         /// only in tests.**
         ///

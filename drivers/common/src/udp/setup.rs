@@ -5,7 +5,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use bruit_core::{Command, Event, ExtendedConfig, Keyring, Outbox, broadcast::FirstPhase};
+use bruit_core::{Command, Event, ExtendedConfig, Keyring, NodeId, Outbox, broadcast::FirstPhase};
 
 use crate::driver::{Settings, Started};
 use crate::error::StartError;
@@ -31,6 +31,8 @@ pub struct NodeSetup {
     pub extended: ExtendedConfig,
     /// Overrides `election.durable`, which a state directory otherwise enables.
     pub durable_tokens: Option<bool>,
+    /// Whether the settings for voters that keep their state directories apply.
+    pub has_persistent_voters: bool,
     /// The advertised address, if it differs from the bound address.
     pub advertise: Option<SocketAddr>,
     /// A file with one `host:port` per line, reloaded when it changes.
@@ -124,6 +126,7 @@ impl NodeSetup {
         }
 
         self.settings.addr = socket.sender(addr);
+        let may_vote = !self.has_persistent_voters || self.settings.state_dir.is_some();
         let started = if let Some(durable) = self.durable_tokens {
             self.settings.config.election.durable = durable;
             self.settings.start_verbatim(self.extended, runtime)?
@@ -137,6 +140,7 @@ impl NodeSetup {
             peers_file: self.peers_file,
             keys: None,
             spelling: self.env.spelling,
+            may_vote,
         })
     }
 
@@ -163,6 +167,8 @@ pub struct Opened {
     /// The keys, and the file that they came from.
     keys: Option<(Option<KeyFile>, Keyring)>,
     spelling: Spelling,
+    /// False if the voters are declared persistent, but this member has no state directory.
+    may_vote: bool,
 }
 
 impl Opened {
@@ -189,6 +195,18 @@ impl Opened {
             None => {}
         }
         self
+    }
+
+    /// Works like [`with_voters`](Self::with_voters), but first checks this member's disk.
+    ///
+    /// # Errors
+    /// The voters are declared persistent, and include this member, which has no state directory.
+    pub fn try_with_voters(self, names: Option<Vec<String>>) -> Result<Self, StartError> {
+        let me = self.started.driver.node().id();
+        if !self.may_vote && names.iter().flatten().any(|name| NodeId::from_name(name) == me) {
+            return Err(StartError::DisklessVoter);
+        }
+        Ok(self.with_voters(names))
     }
 
     /// Declares a [new cluster](Command::NewCluster) if `is_new` is `Some(true)`.

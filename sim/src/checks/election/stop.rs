@@ -1,5 +1,6 @@
 //! CE7: a lock is not granted before its former holder has released it, or has had a third of its TTL to stop
 //! its work (rule E19). This also applies if the holder's process has crashed, because its work may not have.
+//! That time begins at the latest when the next process has proved the crash (rule E28).
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -101,6 +102,11 @@ impl Check<CheckContext<'_>> for TimeToStop {
             Happening::Crashed { node } => {
                 for (_, holder) in self.held_by(node) {
                     holder.has_crashed = true;
+                }
+            }
+            Happening::Command { node, command: Command::PredecessorEnded { .. } } => {
+                for holder in self.holders.values_mut().filter(|holder| holder.node == node && holder.has_crashed) {
+                    holder.stops_by = holder.stops_by.min(stops_by(Duration::ZERO, holder.ttl, cx));
                 }
             }
             Happening::Handled { node } => {

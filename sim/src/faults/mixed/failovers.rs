@@ -89,7 +89,7 @@ impl Builder {
 
     /// Opens a shard set on all members, and changes some members' weights. Without faults, the changes are
     /// far enough apart to verify that each moves no more shards than necessary (check CH5).
-    fn shards(&mut self, has_faults: bool) {
+    pub(super) fn shards(&mut self, has_faults: bool) {
         let count = 1 << self.number(1, 6);
         let ttl = self.ttl();
         let count = count - u16::from(self.random.chance(500_000));

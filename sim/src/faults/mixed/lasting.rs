@@ -44,7 +44,7 @@ impl Builder {
     }
 
     /// Turns on `election.confirm_roster`. A first roster then needs running voters, so it is repeated.
-    fn confirm_rosters(&mut self) {
+    pub(super) fn confirm_rosters(&mut self) {
         self.set("election.confirm_roster", json!(true));
         let first = self.plan.acts.iter().find(|act| act.at.is_zero() && matches!(act.op, Op::Roster { .. }));
         if let Some(op) = first.map(|act| act.op.clone()) {
@@ -53,7 +53,7 @@ impl Builder {
     }
 
     /// Returns whether healing may restart this member. It must not revive one that a fault has retired.
-    fn may_crash(&self, node: Index) -> bool {
+    pub(super) fn may_crash(&self, node: Index) -> bool {
         self.plan.processes() == self.plan.nodes
             && !self.plan.stay_down.contains(&node)
             && !self.plan.kinds.contains(&Kind::Removals)

@@ -95,6 +95,7 @@ impl Op {
             | Self::Set { .. }
             | Self::TinyLimits
             | Self::NewCluster
+            | Self::Reboots
             | Self::HandOver { .. }
             | Self::Heal { .. }
             | Self::CrashLoop { node: None, .. }

@@ -80,6 +80,7 @@ names! {
     TinyLimits => "tiny-limits",
     NameVoters => "name-voters",
     NewCluster => "new-cluster",
+    Reboots => "reboots",
     HandOver => "hand-over",
     Downgrades => "downgrades",
     OpenShards => "open-shards",

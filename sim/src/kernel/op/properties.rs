@@ -27,6 +27,7 @@ impl Op {
                 | Self::Downgrades
                 | Self::HealQuorumFirst
                 | Self::NewCluster
+                | Self::Reboots
         )
     }
 

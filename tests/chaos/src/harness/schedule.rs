@@ -203,7 +203,9 @@ impl Schedule {
                 | Fault::FullDisks(_)
                 | Fault::RosterChange
         );
-        let longest = if is_long { lease * 8 } else { lease * 3 };
+        // A quick restart meets the leases, locks and votes of the previous process while they are valid.
+        let quick_or_slow = if self.random.one_in(2) { lease / 2 } else { lease * 3 };
+        let longest = if is_long { lease * 8 } else { quick_or_slow };
 
         Step {
             fault,

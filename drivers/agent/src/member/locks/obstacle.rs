@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use bruit_udp::core::election::WaitReason;
 use bruit_udp::core::quorum::Reason;
 use bruit_udp::core::{MemberState, Node, NodeId, Rejected, Time};
 use bruit_udp::{Leadership, LockState};
 
 use crate::base::duration::{format_ms, millis};
 use crate::base::label::node_label;
-use crate::base::voters::is_voter;
 use crate::member::errors;
 use crate::protocol::warnings;
 
@@ -60,7 +60,7 @@ impl Obstacle {
 
     /// Determines why this member's lock request is not granted. `state` is `None` if the request is queued
     /// behind another client of this agent.
-    pub(super) fn of(node: &Node, name: &str, state: Option<LockState>, now: Time, uptime: Duration) -> Self {
+    pub(super) fn of(node: &Node, name: &str, state: Option<LockState>, now: Time) -> Self {
         let locks = node.locks();
         let member_state = locks.state(name);
         // Another client of this agent is ahead in the queue. It counts as the holder even if the node no
@@ -72,7 +72,7 @@ impl Obstacle {
         let leader = match node.election().leadership() {
             Leadership::Leading { .. } => node_label(node, node.id()),
             Leadership::Following { leader, .. } => node_label(node, leader),
-            Leadership::Vacant => return Self::no_leader(node, now, uptime),
+            Leadership::Vacant => return Self::no_leader(node, now),
             other @ (Leadership::NoQuorum | _) => return Self::new(Kind::Unknown, other.to_string()),
         };
 
@@ -110,15 +110,16 @@ impl Obstacle {
             .with_time(", for at most", remaining)
     }
 
-    fn no_leader(node: &Node, now: Time, uptime: Duration) -> Self {
+    fn no_leader(node: &Node, now: Time) -> Self {
         let lease = node.config().election.lease;
         if let Some(warning) = warnings::unconfirmed_warning(node, now) {
             Self::new(Kind::Unknown, format!("no leader; {warning}"))
         } else if !node.election().has_candidate() {
             Self::new(Kind::Unknown, "no leader, and no running voter stands for election")
-        } else if uptime < lease && is_voter(node, node.id()) {
+        } else if let Some(wait) = node.startup_wait(now).filter(|wait| wait.reason == WaitReason::Abstention)
+        {
             Self::new(Kind::Unknown, "no leader yet: voters abstain after their start")
-                .with_time(", this one for another", lease - uptime)
+                .with_time(", this one for another", wait.remaining)
         } else {
             Self::new(Kind::Unknown, "no leader yet: the voters are electing one")
                 .with_time(", which normally takes at most", lease * 3 / 2)

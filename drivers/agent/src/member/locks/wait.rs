@@ -116,7 +116,7 @@ impl<'a> Task<'a> {
         let now = self.locks.bruit.clock().now();
         self.locks.bruit.read(|node| match unavailability_reason(node, &self.locks.voters) {
             Some(reason) => Obstacle::new(Kind::Rejected, reason),
-            None => Obstacle::of(node, lock.name(), state, now, self.locks.started.elapsed()),
+            None => Obstacle::of(node, lock.name(), state, now),
         })
     }
 

@@ -1,0 +1,26 @@
+//! Exhaustive checks of the rules that shorten the waits after a start (rules E25 and E28).
+//!
+//! The models are abstract, because the rules concern disks, files and kernels. Each must be safe as specified,
+//! and unsafe with any one of its flaws.
+
+mod successor;
+mod uptime;
+mod voters;
+
+use core::fmt::Debug;
+use core::hash::Hash;
+
+use stateright::{Checker, HasDiscoveries, Model};
+
+/// Returns whether all properties of a model hold in every state.
+fn is_safe<M>(model: M) -> bool
+where
+    M: Model + Debug + Send + Sync + 'static,
+    M::State: Clone + Debug + Hash + PartialEq + Send + Sync,
+    M::Action: Clone + Debug + PartialEq,
+{
+    let name = std::format!("{model:?}");
+    let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+    std::eprintln!("{name}: {} states", checker.unique_state_count());
+    checker.discoveries().is_empty()
+}

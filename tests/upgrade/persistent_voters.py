@@ -1,0 +1,90 @@
+#!/usr/bin/env python3
+"""Upgrades and downgrades under lock jobs. Usage: persistent_voters.py OLD_BINARY NEW_BINARY."""
+
+import os
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+from agents import ENV, Agent, cluster, until
+
+# A job takes a kernel lock without waiting, so that an overlap shows, and appends its token.
+JOB = 'flock -n job.lock sh -c "echo $BRUIT_TOKEN >> tokens; sleep 0.05" || echo overlap >> tokens'
+
+
+def run_jobs(agent: Agent, has_ended: threading.Event) -> None:
+    while not has_ended.is_set():
+        try:
+            agent.run("lock", "job", "--wait", "1s", "--", "sh", "-c", f"trap '' TERM; {JOB}")
+        except subprocess.TimeoutExpired:
+            continue
+        time.sleep(0.05)
+
+
+def read_tokens(agent: Agent) -> list[int]:
+    path = agent.directory / "tokens"
+    lines = path.read_text().split() if path.exists() else []
+    assert "overlap" not in lines, "two jobs have overlapped"
+
+    tokens = [int(line) for line in lines]
+    assert tokens == sorted(set(tokens)), "a token has not increased"
+    return tokens
+
+
+def await_jobs(step: str, agents: list[Agent]) -> None:
+    started = time.monotonic()
+    before = len(read_tokens(agents[0]))
+    until(step, lambda: len(read_tokens(agents[0])) > before)
+    print(f"{step}: the next job ran after {time.monotonic() - started:.1f} s")
+
+    for agent in agents:
+        agent.wait_until_healthy()
+    until(step, lambda: len(read_tokens(agents[0])) > before + 20)
+
+
+def start(agent: Agent, binary: Path, new: Path) -> None:
+    """Starts an agent, with the switch if its release has it."""
+    if binary == new:
+        ENV["BRUIT_PERSISTENT_VOTERS"] = "true"
+    agent.start(binary)
+    ENV.pop("BRUIT_PERSISTENT_VOTERS", None)
+
+
+def stop_and_start_all(agents: list[Agent], new: Path) -> None:
+    for agent in agents:
+        agent.process.terminate()
+    for agent in agents:
+        agent.stop()
+    for agent in agents:
+        start(agent, agent.binary, new)
+
+
+def main() -> None:
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    old, new = (Path(os.path.abspath(argument)) for argument in sys.argv[1:])
+
+    has_ended = threading.Event()
+    with cluster(old) as agents:
+        for agent in agents:
+            threading.Thread(target=run_jobs, args=(agent, has_ended), daemon=True).start()
+        await_jobs("all start", agents)
+
+        for binary in [new, old]:
+            for agent in agents:
+                agent.stop()
+                start(agent, binary, new)
+                await_jobs(f"{agent.name} restarts", agents)
+
+                stop_and_start_all(agents, new)
+                count = sum(agent.binary == new for agent in agents)
+                await_jobs(f"all stop and start, {count} of them new", agents)
+
+        has_ended.set()
+        print(f"{len(read_tokens(agents[0]))} jobs ran, without an overlap")
+
+
+if __name__ == "__main__":
+    main()
