@@ -373,6 +373,13 @@ impl Path {
         self.clear_in_flight(now);
     }
 
+    /// Forgets the losses so far, because later data takes another route. A broken link would otherwise be
+    /// taken for a policer.
+    pub(crate) fn on_detour(&mut self) {
+        self.limit = RateLimit::default();
+        self.limit.restart(self.sent.bytes);
+    }
+
     fn clear_in_flight(&mut self, now: Time) {
         self.passed = self.sent;
         self.recovery = self.sent;
@@ -486,6 +493,16 @@ impl Path {
 
         if self.has_passed(transmission) && transmission > self.recovery.transmissions {
             self.reduce(self.sent, self.window / 2, self.loss_tolerant_window());
+        }
+    }
+
+    /// Keeps the window close to the bytes that the other side sends in a round trip. Its queue delays the
+    /// echoes, so the direction with the smaller window would otherwise back off until it starves. The share is
+    /// below one, so that the two directions cannot hold each other up.
+    pub(crate) fn match_reverse_traffic(&mut self, bytes: u64, paths: usize) {
+        // A longer queue starves the other protocols, so both directions must drain it as fast as they can.
+        if paths <= FEW_PATHS && self.delay.queueing() <= DELAY_MAX * 2 {
+            self.window = self.window.max(bytes - bytes / 8).min(WINDOW_MAX);
         }
     }
 

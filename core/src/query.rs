@@ -40,7 +40,7 @@ use crate::base::rng::{Rng, Stream};
 use crate::base::tags::{self, TagError, Tags};
 use crate::base::time::Time;
 use crate::context::Ctx;
-use crate::error::{Field, Rejected};
+use crate::error::{Field, Rejected, at_most};
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Peer;
 use crate::wire::{self, QueryPayload, Response, ResponseBody};
@@ -424,8 +424,4 @@ fn response_body(reply: &Reply) -> ResponseBody<'_> {
         Reply::Nothing => ResponseBody::Nothing,
         Reply::Failed(reason) => ResponseBody::Failed(reason),
     }
-}
-
-const fn at_most(what: Field, len: usize, max: usize) -> Result<(), Rejected> {
-    if len > max { Err(Rejected::Oversized { what, len, max }) } else { Ok(()) }
 }

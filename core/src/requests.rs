@@ -39,7 +39,7 @@ use crate::api::command::Answer;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
-use crate::error::{Field, Rejected};
+use crate::error::{Field, Rejected, at_most};
 use crate::membership::Peers;
 use crate::wire::ChannelFrame;
 use channel::Process;
@@ -205,8 +205,4 @@ impl Requests {
             protocol.check();
         }
     }
-}
-
-const fn at_most(what: Field, len: usize, max: usize) -> Result<(), Rejected> {
-    if len > max { Err(Rejected::Oversized { what, len, max }) } else { Ok(()) }
 }

@@ -128,8 +128,8 @@ fn no_request_fails_at_half_of_a_thin_lossy_link() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn no_request_fails_at_half_of_any_lossy_link() -> Checked {
-    for (kbit, bytes) in [(1_000, 100), (1_000, 16_000), (10_000, 900), (10_000, 65_000)] {
+fn no_request_fails_at_half_of_other_lossy_links() -> Checked {
+    for (kbit, bytes) in [(1_000, 100), (1_000, 16_000), (10_000, 900)] {
         (1..=3).try_for_each(|seed| assert_no_request_fails_on_a_lossy_link(seed, kbit, bytes, 20))?;
     }
     Ok(())

@@ -9,7 +9,7 @@ use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{REPORTS_MAX, TOPIC_BYTES_MAX};
 use crate::config::{Config, FirstPhase};
 use crate::context::Ctx;
-use crate::error::{Field, Rejected};
+use crate::error::{Field, Rejected, at_most};
 use crate::membership::Peers;
 use crate::wire::{ForwardTask, Payload, encode_broadcast_item};
 use alloc::vec::Vec;
@@ -160,8 +160,4 @@ fn backlog_max(handle: Handle, bcx: &BroadcastCtx<'_, '_>) -> usize {
 
     let len = bcx.log.cache.get(handle).map_or(0, Cached::len) + ENTRY_BYTES;
     median + (bcx.settings().pending_bytes_max as usize / 8 / len).max(2)
-}
-
-const fn at_most(what: Field, len: usize, max: usize) -> Result<(), Rejected> {
-    if len > max { Err(Rejected::Oversized { what, len, max }) } else { Ok(()) }
 }

@@ -37,6 +37,8 @@ pub(super) use inbound::Delivery;
 const DUPLICATE_DELAY_MAX: Duration = Duration::from_secs(120);
 /// How long a channel sleeps while its process is not a live member.
 const GONE_PAUSE: Duration = Duration::from_millis(100);
+/// The refusals that may wait on each channel while responses fill the budget.
+const REFUSALS_BEYOND_BUDGET: usize = 64;
 
 /// One run of a member, from a start or reseed to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -128,6 +130,11 @@ impl Channels {
         self.get(to).is_some_and(|connection| connection.is_silent(now))
     }
 
+    /// Returns whether a message is still waiting for its turn.
+    pub(super) fn is_queued(&self, to: Process, key: MessageKey) -> bool {
+        self.get(to).is_some_and(|connection| connection.backlog.is_queued(key))
+    }
+
     /// Returns whether the receiver cannot have a message yet.
     pub(super) fn is_unsent(&self, to: Process, key: MessageKey) -> bool {
         self.get(to).is_some_and(|connection| connection.backlog.is_unsent(key))
@@ -135,8 +142,9 @@ impl Channels {
 
     /// Returns whether another result would find room, and would probably not wait longer than `delay_max`.
     pub(super) fn can_take_result(&self, to: Process, delay_max: Duration, cx: &Ctx<'_>) -> bool {
+        let free = budget::free(self.result_bytes, cx.config);
         self.get(to).is_none_or(|Connection { backlog, .. }| {
-            budget::has_room(backlog.result_bytes, 0, budget::free(self.result_bytes, cx.config))
+            budget::has_room(backlog.result_bytes, budget::cost(0), free)
                 && backlog.result_delay(cx.now) <= delay_max
         })
     }
@@ -190,10 +198,20 @@ impl Channels {
         self.push(to, bytes, Class::Request, deadline, cx.now)
     }
 
-    /// Queues a result or a cancellation. Returns false if the budget has no room for it.
-    pub(super) fn send_result(&mut self, to: Process, bytes: Vec<u8>, deadline: Time, cx: &Ctx<'_>) -> bool {
-        budget::cost(bytes.len()) <= budget::free(self.result_bytes, cx.config)
-            && self.push(to, bytes, Class::Result, deadline, cx.now).is_some()
+    /// Queues the reply of a task, even beyond the budget. The work is done, and no further request is taken
+    /// until there is room again (rule J6).
+    pub(super) fn send_reply(&mut self, to: Process, bytes: Vec<u8>, deadline: Time, cx: &Ctx<'_>) {
+        self.push(to, bytes, Class::Result, deadline, cx.now);
+    }
+
+    /// Queues a refusal or a cancellation, unless the budget is used up and many are waiting already.
+    pub(super) fn send_refusal(&mut self, to: Process, bytes: Vec<u8>, deadline: Time, cx: &Ctx<'_>) {
+        let has_few = |connection: &Connection| connection.backlog.short_results() < REFUSALS_BEYOND_BUDGET;
+        if budget::cost(bytes.len()) <= budget::free(self.result_bytes, cx.config)
+            || self.get(to).is_some_and(has_few)
+        {
+            self.push(to, bytes, Class::Result, deadline, cx.now);
+        }
     }
 
     /// Queues a message. On an idle channel it is sent in this event. Otherwise it waits for the next tick,

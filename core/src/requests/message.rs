@@ -47,7 +47,7 @@ impl<'a> Body<'a> {
     }
 }
 
-/// How one transmission of a request has ended at its receiver. Only the first three follow a take.
+/// How one transmission of a request has ended at its receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Outcome {
     Response(Vec<u8>),
@@ -64,6 +64,10 @@ impl Outcome {
     pub(super) fn failed(mut reason: String) -> Self {
         truncate(&mut reason, QUERY_BYTES_MAX);
         Self::Failed(reason)
+    }
+
+    pub(super) const fn follows_take(&self) -> bool {
+        matches!(self, Self::Response(_) | Self::Failed(_) | Self::Dropped)
     }
 
     /// Replaces a response that exceeds `max` with a failure that says so.

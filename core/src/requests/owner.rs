@@ -87,6 +87,7 @@ struct Queue {
     by_position: BTreeMap<u64, RequestId>,
     /// The time from a take to its reply.
     work: RoundTrip,
+    last_work: Option<Duration>,
     /// Since when the application has had something to take, without asking for it.
     unserved_since: Option<Time>,
 }
@@ -217,7 +218,10 @@ impl Owner {
             return;
         };
         if let Some(queue) = self.queues.get_mut(destination) {
-            queue.work.measure(now.since(*at));
+            // One slow request says nothing about those behind it, so a longer time counts only if it repeats.
+            let work = now.since(*at);
+            let previous = queue.last_work.replace(work);
+            queue.work.measure(previous.map_or(work, |previous| previous.min(work)));
         }
         self.finish(id, outcome);
     }

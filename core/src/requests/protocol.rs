@@ -90,7 +90,7 @@ impl Protocol {
     ) -> Option<TakenRequest> {
         // Refuse before the work is done if the response would queue for long (rule J6).
         let can_reply = |arrival: &Arrival| match arrival.source {
-            Source::Channel(sender) => self.channels.can_take_result(sender, arrival.timeout / 20, cx),
+            Source::Channel(sender) => self.channels.can_take_result(sender, arrival.timeout / 10, cx),
             Source::Local | Source::Query(_) => true,
         };
         self.owner.take(destination, token, routes, can_reply, cx.now)
@@ -166,7 +166,7 @@ impl Protocol {
     }
 
     /// Starts afresh if this node has taken a new boot number. A copy of the process may have sent or taken any
-    /// of the open requests (rule J4), and the other members number their pieces anew.
+    /// of the open requests (rule J4), and the other members number their pieces again.
     fn follow_boot(&mut self, services: &Services<'_>, cx: &mut Ctx<'_>) {
         let boot = services.peers.boot();
         if core::mem::replace(&mut self.boot, boot) != boot {
@@ -208,9 +208,12 @@ impl Protocol {
                     sender.on_outcome(id.sender, id.number, outcome, &mut via, cx);
                 }
                 Source::Channel(to) => {
-                    let encode = |outcome| Message::Result(outcome).encode(id.number);
-                    if !self.channels.send_result(to, encode(outcome), deadline, cx) {
-                        self.channels.send_result(to, encode(Outcome::Dropped), deadline, cx);
+                    let is_reply = outcome.follows_take();
+                    let bytes = Message::Result(outcome).encode(id.number);
+                    if is_reply {
+                        self.channels.send_reply(to, bytes, deadline, cx);
+                    } else {
+                        self.channels.send_refusal(to, bytes, deadline, cx);
                     }
                 }
                 Source::Query(query) => {

@@ -297,7 +297,7 @@ impl Sender {
         if let Stage::Channel { owner, .. } = request.stage
             && !request.is_unsent(via)
         {
-            via.channels.send_result(owner, Message::Cancel.encode(id.number), request.deadline, cx);
+            via.channels.send_refusal(owner, Message::Cancel.encode(id.number), request.deadline, cx);
         }
 
         request.withdraw(via, cx.now);
@@ -419,8 +419,11 @@ fn overdue_failure(request: &Outgoing, via: &Transports<'_>, now: Time) -> Optio
     match request.stage {
         Stage::Refused => Some(RequestFailure::Overloaded),
         _ if now >= request.gives_up_at() => Some(RequestFailure::Unavailable),
-        // The owner responds, so the path is too slow for the load.
-        Stage::Channel { owner, .. } if !via.channels.is_silent(owner, now) => {
+        // The owner responds, so the path is too slow for the load. A partly sent request continues, because
+        // under overload every request is this old when its turn comes.
+        Stage::Channel { owner, key }
+            if via.channels.is_queued(owner, key) && !via.channels.is_silent(owner, now) =>
+        {
             Some(RequestFailure::Overloaded)
         }
         Stage::Waiting { .. } | Stage::Local | Stage::Channel { .. } | Stage::Query { .. } => None,

@@ -299,8 +299,6 @@ fn requests_pass_a_broken_link_in_either_direction() {
         let mut cluster = Cluster::new();
         cluster.lan.broken = broken.to_vec();
 
-        { let mut c = Cluster::new(); c.lan.broken = broken.to_vec(); let id = c.send(STANDBY, pattern(20_000));
-          for t in 0..60 { c.run(25); std::eprint!("{t}:{}/{} ", c.frames(), c.lan.kinds.get(&Kind::Forward).unwrap_or(&0)); if c.results.contains_key(&id) { break; } } std::eprintln!(); } //DBG
         let id = cluster.send_within(STANDBY, pattern(20_000), Duration::from_secs(1));
         assert_eq!(cluster.result(id).map(|response| response == pattern(20_000)), Ok(true), "{broken:?}");
     }

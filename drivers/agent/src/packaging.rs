@@ -112,11 +112,12 @@ fn kubernetes_voters_start_together_and_stop_only_within_their_budget() {
 }
 
 #[test]
-fn kubernetes_worker_has_a_sidecar_that_starts_without_a_disk_or_a_quorum() {
+fn kubernetes_worker_has_a_sidecar_that_keeps_its_state_and_starts_without_a_quorum() {
     let (_, all) = object(MANIFEST, "Deployment").split_once(" initContainers:").expect("a sidecar");
     let (sidecar, application) = all.split_once(" containers:").expect("an application");
     assert_eq!(field(sidecar, "restartPolicy: "), "Always");
-    assert_eq!(field(sidecar, "- { name: BRUIT_STATE, value: "), "\"\" }");
+    assert_eq!(field(sidecar, "- { name: BRUIT_STATE, value: "), "/var/lib/bruit/state }");
+    assert_eq!(field(sidecar, "- { name: state, "), "mountPath: /var/lib/bruit }");
 
     let (_, probe) = sidecar.split_once("startupProbe:").expect("a startup probe");
     assert_eq!(field(probe, "exec: "), r#"{ command: ["bruit", "info"] }"#);

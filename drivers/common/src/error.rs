@@ -96,7 +96,7 @@ pub enum RequestError {
     /// **The request may have been handled, or may still be.** The owner has failed, was too slow, or dropped the
     /// request, or this member has left.
     Unknown,
-    /// The request or the response is not valid JSON for its type.
+    /// The request or the response is not valid JSON for its type. In the second case, the request was handled.
     Json(String),
 }
 
@@ -104,7 +104,7 @@ impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unavailable => {
-                f.write_str("request not handled: no owner took it in time; see the state of the shard set")
+                f.write_str("request not handled: its shard has no owner, or its task did not take it in time")
             }
             Self::Overloaded => {
                 f.write_str("request not handled: the queue of its shard or the path to its owner is full; retry later")

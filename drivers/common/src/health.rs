@@ -231,8 +231,7 @@ fn diskless_voter(node: &Node) -> Option<HealthWarning> {
 /// Describes how long a wait lasts, why, and what avoids it.
 #[must_use]
 pub fn describe_wait(wait: StartupWait) -> String {
-    const REMEDY: &str =
-        "voters with BRUIT_PERSISTENT_VOTERS skip this wait in a new cluster and after a graceful stop";
+    const REMEDY: &str = "BRUIT_PERSISTENT_VOTERS avoids this wait in a new cluster and after a graceful stop, but not after a crash";
 
     let time = span(wait.remaining);
     match wait.reason {
@@ -267,12 +266,15 @@ pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
     let readiness = node.readiness(now);
     let is_blocked =
         readiness == Readiness::Unconfirmed || holders < live && readiness != Readiness::Abstaining;
-    is_blocked.then(|| {
-        format!(
-            "roster unconfirmed: members that started without it do not vote yet. If this persists, \
-             {UNCONFIRMED_REMEDY}"
-        )
-    })
+
+    // Every new cluster passes through this state, and its operator must not be told to force anything.
+    let remedy = if now.since(Time::ZERO) < node.config().election.lease * 2 {
+        "That is normal just after a start".to_owned()
+    } else {
+        format!("If this persists, {UNCONFIRMED_REMEDY}")
+    };
+    is_blocked
+        .then(|| format!("roster unconfirmed: members that started without it do not vote yet. {remedy}"))
 }
 
 /// Returns a warning if there is no leader because all candidates have resigned.

@@ -16,7 +16,7 @@ use super::voters::{VOTERS, Voters};
 const STEPS_MAX: usize = 24;
 /// The number of byte values that select a command. Raising it changes the meaning of the stored fuzz inputs
 /// that have a higher byte in such a position.
-const COMMAND_CODE_COUNT: u8 = 48;
+const COMMAND_CODE_COUNT: u8 = 49;
 
 /// Runs the fuzz target `commands`. In a cluster with a leader, KV keys and held locks, the members receive
 /// commands of every kind, with empty, ordinary, maximal and oversized arguments.
@@ -110,6 +110,9 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         47 => {
             let id = request_id(node, arguments.number(u64::MAX));
             Command::AnswerRequest { id, reply: RequestReply::Failed(arguments.text()) }
+        }
+        48 => {
+            Command::PredecessorEnded { boot: arguments.number(u64::MAX), stopped_for: arguments.duration() }
         }
         _ => return None,
     })

@@ -3,7 +3,7 @@
 use core::cell::Cell;
 use core::time::Duration;
 
-use bruit_core::{Config, Hearsay, Member, MemberChange, Node, Notice, Time};
+use bruit_core::{Config, Hearsay, Member, MemberChange, Node, NodeId, Notice, Time};
 
 use super::audit::Audit;
 use super::bounds::Bounds;
@@ -153,5 +153,61 @@ pub(super) fn change<'a>(event: &Happening<'a>) -> Option<(Index, MemberChange, 
             Some((node, *change, member))
         }
         _ => None,
+    }
+}
+
+/// Exemptions.
+impl CheckContext<'_> {
+    /// Returns whether there is an exemption for a violation, and counts the violation as suppressed if so.
+    pub(super) fn is_excused(&self, exemption: Option<Exemption>) -> bool {
+        if let Some(exemption) = exemption.filter(|_| self.is_counted) {
+            self.audit.count_suppressed(self.check, exemption);
+        }
+        exemption.is_some()
+    }
+
+    /// Returns whether a case must be reported. An exempt case does not count as an evaluation.
+    pub(super) fn finds(&self, is_violation: bool, exemption: Option<Exemption>) -> bool {
+        if exemption.is_none() {
+            self.count_evaluation();
+        }
+        is_violation && !self.is_excused(exemption)
+    }
+
+    /// Runs a part of a check. Under an exemption, the part counts nothing, and its violation is suppressed.
+    pub(super) fn unless(
+        &self,
+        exemption: Option<Exemption>,
+        part: impl FnOnce(&Self) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        let result = part(&Self { is_counted: self.is_counted && exemption.is_none(), ..*self });
+        result.or_else(|violation| if self.is_excused(exemption) { Ok(()) } else { Err(violation) })
+    }
+
+    pub(super) fn snapshot(&self, node: Index) -> Option<Exemption> {
+        Exemption::ResumedSnapshot.when(self.world.has_resumed_snapshot(self.world.id(node)))
+    }
+
+    pub(super) fn duplicate(&self, id: NodeId) -> Option<Exemption> {
+        Exemption::DuplicateId.when(self.world.has_duplicate(id))
+    }
+
+    pub(super) fn duplicate_voter(&self) -> Option<Exemption> {
+        Exemption::DuplicateVoter.when(self.world.has_duplicate_voter())
+    }
+
+    pub(super) fn veto(&self, observer: Index, id: NodeId) -> Option<Exemption> {
+        Exemption::Veto.when(self.world.has_hidden(observer, id))
+    }
+
+    pub(super) fn tiny_limits(&self, node: Index) -> Option<Exemption> {
+        Exemption::TinyLimits.when(self.node(node).is_some_and(|node| node.locks().has_tiny_limits()))
+    }
+
+    /// Returns the exemption for a verdict about a record that no longer describes `subject`.
+    pub(super) fn outdated_record(&self, subject: Index, record: &Member<'_>) -> Option<Exemption> {
+        let node = self.node(subject)?;
+        let former_process = Exemption::FormerProcess.when(record.boot != 0 && node.boot() != record.boot);
+        former_process.or(Exemption::FormerAddress.when(node.addr() != record.addr))
     }
 }

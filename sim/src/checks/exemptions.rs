@@ -4,12 +4,6 @@
 //! what each exemption has suppressed. The bounds and the shared preconditions, such as a steady cluster, are
 //! part of the properties.
 
-use bruit_core::{Member, NodeId};
-
-use super::context::CheckContext;
-use crate::base::Index;
-use crate::kernel::Violation;
-
 macro_rules! exemptions {
     (
         safety { $($(#[$safety_doc:meta])* $safety:ident: $sentence:literal,)* }
@@ -168,60 +162,5 @@ exemptions! {
 impl Exemption {
     pub(super) const fn when(self, applies: bool) -> Option<Self> {
         if applies { Some(self) } else { None }
-    }
-}
-
-impl CheckContext<'_> {
-    /// Returns whether there is an exemption for a violation, and counts the violation as suppressed if so.
-    pub(super) fn is_excused(&self, exemption: Option<Exemption>) -> bool {
-        if let Some(exemption) = exemption.filter(|_| self.is_counted) {
-            self.audit.count_suppressed(self.check, exemption);
-        }
-        exemption.is_some()
-    }
-
-    /// Returns whether a case must be reported. An exempt case does not count as an evaluation.
-    pub(super) fn finds(&self, is_violation: bool, exemption: Option<Exemption>) -> bool {
-        if exemption.is_none() {
-            self.count_evaluation();
-        }
-        is_violation && !self.is_excused(exemption)
-    }
-
-    /// Runs a part of a check. Under an exemption, the part counts nothing, and its violation is suppressed.
-    pub(super) fn unless(
-        &self,
-        exemption: Option<Exemption>,
-        part: impl FnOnce(&Self) -> Result<(), Violation>,
-    ) -> Result<(), Violation> {
-        let result = part(&Self { is_counted: self.is_counted && exemption.is_none(), ..*self });
-        result.or_else(|violation| if self.is_excused(exemption) { Ok(()) } else { Err(violation) })
-    }
-
-    pub(super) fn snapshot(&self, node: Index) -> Option<Exemption> {
-        Exemption::ResumedSnapshot.when(self.world.has_resumed_snapshot(self.world.id(node)))
-    }
-
-    pub(super) fn duplicate(&self, id: NodeId) -> Option<Exemption> {
-        Exemption::DuplicateId.when(self.world.has_duplicate(id))
-    }
-
-    pub(super) fn duplicate_voter(&self) -> Option<Exemption> {
-        Exemption::DuplicateVoter.when(self.world.has_duplicate_voter())
-    }
-
-    pub(super) fn veto(&self, observer: Index, id: NodeId) -> Option<Exemption> {
-        Exemption::Veto.when(self.world.has_hidden(observer, id))
-    }
-
-    pub(super) fn tiny_limits(&self, node: Index) -> Option<Exemption> {
-        Exemption::TinyLimits.when(self.node(node).is_some_and(|node| node.locks().has_tiny_limits()))
-    }
-
-    /// Returns the exemption for a verdict about a record that no longer describes `subject`.
-    pub(super) fn outdated_record(&self, subject: Index, record: &Member<'_>) -> Option<Exemption> {
-        let node = self.node(subject)?;
-        let former_process = Exemption::FormerProcess.when(record.boot != 0 && node.boot() != record.boot);
-        former_process.or(Exemption::FormerAddress.when(node.addr() != record.addr))
     }
 }

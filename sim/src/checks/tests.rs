@@ -10,10 +10,10 @@ use super::{EXEMPTIONS, REPLACED, TABLE};
 use crate::faults::trial::Verdict;
 use crate::scenario::{self, Scenario};
 
-/// Returns the path and text of the source files under `sim/src/checks` and `sim/src/kernel`.
+/// Returns the path and text of the source files of the checks, the kernel and the oracle.
 fn sources() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut directories = vec![root.join("checks"), root.join("kernel")];
+    let mut directories = vec![root.join("checks"), root.join("kernel"), root.join("faults/oracle")];
     let mut found = Vec::new();
 
     while let Some(directory) = directories.pop() {
@@ -21,7 +21,9 @@ fn sources() -> Vec<(PathBuf, String)> {
             let path = entry.expect("the directory entry can be read").path();
             if path.is_dir() {
                 directories.push(path);
-            } else if path.file_name().is_some_and(|name| name != "tests.rs" || directory.ends_with("kernel"))
+            } else if path
+                .file_name()
+                .is_some_and(|name| name != "tests.rs" || directory != root.join("checks"))
             {
                 found.push((path.clone(), fs::read_to_string(&path).expect("a source file is UTF-8")));
             }

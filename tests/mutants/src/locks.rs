@@ -9,7 +9,8 @@ const COUNTERS: &str = "core/src/locks/counters.rs";
 const SUMMARY: &str = "core/src/election/summary.rs";
 const PROPOSER: &str = "core/src/election/proposer.rs";
 
-const EXPIRED_LEASE: &str = "if self.table.lease != 0 && Some(self.table.lease) != lease {";
+const EXPIRED_LEASE: &str =
+    "if self.table.lease != 0 && Some(self.table.lease) != lease && !self.finishes_unlocks(cx.now) {";
 
 /// The exhaustive searches.
 const MODEL: By = By::Model("locks::model::lock_never_has_two_holders");

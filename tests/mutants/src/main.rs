@@ -9,6 +9,7 @@ mod locks;
 mod paths;
 mod quorum;
 mod registers;
+mod restarts;
 mod seal;
 mod shards;
 mod store;
@@ -51,6 +52,8 @@ enum By {
     MixedSweep,
     /// The same with small mixed plans.
     SmallSweep,
+    /// The same with plans of quick restarts.
+    RestartsSweep,
     /// A plan in `tests/it/plans` under the grades, with its own seed or one of a few others.
     Plan(&'static str),
     /// A test of `tests/it`.
@@ -273,6 +276,7 @@ fn main() -> ExitCode {
         paths::MUTANTS,
         quorum::MUTANTS,
         registers::MUTANTS,
+        restarts::MUTANTS,
         seal::MUTANTS,
         shards::MUTANTS,
         store::MUTANTS,

@@ -64,7 +64,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-shard-that-must-move-takes-requests",
         checks: &["CH7"],
-        patches: &[("core/src/requests/routes.rs", "?.token(destination.shard, now)", "?.final_token(destination.shard, now)")],
+        patches: &[(
+            "core/src/requests/routes.rs",
+            "?.token(destination.shard, now)",
+            "?.final_token(destination.shard, now)",
+        )],
         by: By::MixedSweep,
     },
     Mutant {

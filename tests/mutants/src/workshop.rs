@@ -114,6 +114,7 @@ impl Workshop {
             By::LocksSweep => self.sweep_in_slices("locks", mutant),
             By::MixedSweep => self.sweep_in_slices("mixed", mutant),
             By::SmallSweep => self.sweep_in_slices("small", mutant),
+            By::RestartsSweep => self.sweep_in_slices("restarts", mutant),
             By::Plan(name) => {
                 self.build_simulator()?;
                 self.catch_with_plan(&regression_plan(&self.source, name), mutant)

@@ -7,14 +7,15 @@ use std::vec::Vec;
 use super::lease_config;
 use crate::api::action::Notice;
 use crate::api::boot::Boot;
+use crate::api::boot::Phase;
 use crate::api::command::Command;
 use crate::base::id::{NodeId, Slot};
 use crate::config::Config;
 use crate::election::WaitReason;
 use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
-use crate::api::boot::Phase;
 use crate::quorum::{RosterChange, Voters};
+use crate::wire::Kind;
 
 const VOTERS: [u64; 3] = [1, 2, 3];
 const WORKER: u64 = 4;
@@ -54,8 +55,12 @@ impl Lan {
     }
 
     fn start_voting(&mut self, boot: Boot, first: Option<Command>) {
+        self.start_voting_with(config(), boot, first);
+    }
+
+    fn start_voting_with(&mut self, config: Config, boot: Boot, first: Option<Command>) {
         let id = boot.id.0;
-        let node = Node::new_extended(boot, config(), self.extended.clone(), self.now);
+        let node = Node::new_extended(boot, config, self.extended.clone(), self.now);
         self.nodes.insert(id, node.expect("a valid configuration"));
 
         let join = Command::Join { seeds: VOTERS.map(addr).into() };
@@ -141,6 +146,56 @@ fn wiped_voter_is_no_founder() {
     lan.start_voting(boot(2, lan.now.as_nanos()), None);
     lan.run(2_000);
     assert_eq!(lan.nodes[&2].startup_wait(lan.now).map(|wait| wait.reason), Some(WaitReason::Abstention));
+}
+
+// Rule E25.
+#[test]
+fn voter_with_a_ballot_is_no_founder() {
+    let mut lan = Lan::trusting_disks();
+    for id in VOTERS {
+        let mut boot = boot(id, 1);
+        boot.restore(|slot| (slot == Slot::Ballot && id == 2).then(|| 7_u64.to_le_bytes().into()));
+        lan.start_voting(boot, None);
+    }
+
+    lan.run(2_000);
+    assert_eq!(lan.reported_waits(), [WaitReason::Abstention]);
+}
+
+// Rule E25.
+#[test]
+fn author_without_acks_founds_no_cluster() {
+    let mut lan = Lan::trusting_disks();
+    lan.dropped_kinds = vec![Kind::Ack, Kind::RelayedAck];
+    for id in VOTERS {
+        lan.start_voting(boot(id, 1), None);
+    }
+
+    lan.run(4_500);
+    assert_eq!(lan.nodes[&1].startup_wait(lan.now).map(|wait| wait.reason), Some(WaitReason::Abstention));
+}
+
+// Rule E25.
+#[test]
+fn diskless_voters_found_no_cluster() {
+    let mut lan = Lan::trusting_disks();
+    for id in VOTERS {
+        lan.start_voting_with(lease_config(), boot(id, 1), None);
+    }
+
+    lan.run(4_500);
+    assert_eq!(lan.reported_waits(), [WaitReason::Abstention; 3]);
+}
+
+// Rule E25.
+#[test]
+fn abstaining_voter_saves_no_votes() {
+    let mut lan = Lan::founded();
+    lan.restart_from_disk(&[1]);
+    lan.run(1_500);
+
+    lan.stop_gracefully(&[1]);
+    assert!(lan.stored.iter().all(|(_, slot, ..)| *slot != Slot::Locks));
 }
 
 // Rule E25.

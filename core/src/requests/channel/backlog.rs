@@ -12,7 +12,7 @@ use crate::requests::{budget, message};
 use crate::wire::{ChannelFrame, PIECE_WINDOW, Piece};
 
 /// The lanes take turns, so that short messages overtake long ones, and results never wait behind requests.
-/// The first two lanes hold results.
+/// The first lane holds short results, and the second long ones.
 const LANES: usize = 4;
 
 /// Identifies a message within its channel. Keys rise in the order of submission.
@@ -146,6 +146,11 @@ impl Backlog {
         results.map(|message| now.since(message.queued_at)).max().unwrap_or_default()
     }
 
+    /// Returns the number of results of one piece that are waiting for their turn.
+    pub(super) fn short_results(&self) -> usize {
+        self.lanes[0].len()
+    }
+
     pub(super) fn push(&mut self, bytes: Vec<u8>, class: Class, deadline: Time, now: Time) -> MessageKey {
         if class == Class::Result {
             self.result_bytes += budget::cost(bytes.len());
@@ -161,6 +166,11 @@ impl Backlog {
     /// Returns whether the receiver cannot have the message yet, because one of its pieces was never sent.
     pub(super) fn is_unsent(&self, key: MessageKey) -> bool {
         self.messages.get(&key).is_some_and(|message| message.sent < message.count())
+    }
+
+    /// Returns whether no piece of the message has been sent.
+    pub(super) fn is_queued(&self, key: MessageKey) -> bool {
+        self.messages.get(&key).is_some_and(|message| message.sent == 0)
     }
 
     /// Stops sending a message.

@@ -54,6 +54,31 @@ pub(super) struct Connection {
     pub(super) paused_until: Time,
     unbatched_until: Time,
     detour_until: Time,
+    reverse: ReverseTraffic,
+}
+
+/// Measures the bytes that the other process sends in one round trip.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+struct ReverseTraffic {
+    /// The marker with which the current round trip began, and the bytes since then.
+    marker: Option<u32>,
+    bytes: u64,
+    last_round_trip: u64,
+}
+
+impl ReverseTraffic {
+    const fn on_marker(&mut self, marker: u32) {
+        if self.marker.is_none() {
+            self.marker = Some(marker);
+            self.bytes = 0;
+        }
+    }
+
+    fn on_echo(&mut self, echo: u32) {
+        if self.marker.take_if(|marker| echo.wrapping_sub(*marker) < u32::MAX / 2).is_some() {
+            self.last_round_trip = self.bytes;
+        }
+    }
 }
 
 impl Connection {
@@ -110,6 +135,10 @@ impl Connection {
         free: usize,
         now: Time,
     ) -> Vec<Delivery<'a>> {
+        if !frame.pieces.is_empty() {
+            self.reverse.bytes += datagram_bytes(frame.pieces) as u64;
+        }
+
         self.backlog.on_acknowledgements(frame);
         if !frame.echoes.is_empty() {
             self.on_echoes(frame.echoes, paths, now);
@@ -124,8 +153,9 @@ impl Connection {
         }
 
         let has_forwarded_poll = self.timeouts > 1;
-        for echo in echoes {
-            if self.path.on_marker_echo(u32::from_le_bytes(*echo), paths, now).is_some() {
+        for echo in echoes.iter().copied().map(u32::from_le_bytes) {
+            if self.path.on_marker_echo(echo, paths, now).is_some() {
+                self.reverse.on_echo(echo);
                 self.first_timeout = None;
                 self.timeouts = 0;
             }
@@ -135,11 +165,13 @@ impl Connection {
             self.path.on_lost(loss.transmission);
             if has_forwarded_poll {
                 self.detour_until = now + DETOUR_TIME;
+                self.path.on_detour();
             }
             if loss.is_repeated {
                 self.unbatched_until = now + BATCHING_PAUSE;
             }
         }
+        self.path.match_reverse_traffic(self.reverse.last_round_trip, paths);
     }
 
     /// Builds the next frame of at most `frame_bytes`, if one is due. Its pieces replace those in `pieces`.
@@ -194,7 +226,7 @@ impl Connection {
             return;
         }
 
-        self.path.on_sent(ENVELOPE_BYTES_MAX + CHANNEL_FRAME_BYTES + packet.bytes.len(), packet.now);
+        self.path.on_sent(datagram_bytes(packet.bytes), packet.now);
         self.path.on_transmitted();
         self.sent_at = packet.now;
 
@@ -213,6 +245,7 @@ impl Connection {
                 draft.attempt = Attempt::Retry;
             }
             self.timeouts = self.timeouts.saturating_add(1);
+            self.reverse = ReverseTraffic::default();
             self.backlog.expire_results(packet.now);
             self.backlog.pack_oldest(packet);
         }
@@ -226,6 +259,7 @@ impl Connection {
         self.last_marker = self.last_marker.checked_add(1).unwrap_or(1);
         draft.marker = self.last_marker;
         self.path.on_marker(draft.marker, packet.now);
+        self.reverse.on_marker(draft.marker);
         self.path.on_datagram(packet.bytes.len(), packet.now);
     }
 
@@ -234,4 +268,9 @@ impl Connection {
         self.backlog.check();
         self.path.check();
     }
+}
+
+/// Returns the approximate length of a datagram with these pieces.
+const fn datagram_bytes(pieces: &[u8]) -> usize {
+    ENVELOPE_BYTES_MAX + CHANNEL_FRAME_BYTES + pieces.len()
 }

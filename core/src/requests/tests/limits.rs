@@ -1,6 +1,7 @@
 //! Requests under overload, and at their limits.
 
 use core::time::Duration;
+use std::vec;
 use std::vec::Vec;
 
 use super::{Cluster, OWNER, SENDER, SET, STANDBY, pattern};
@@ -96,7 +97,7 @@ fn owner_refuses_requests_whose_responses_could_not_be_sent() {
     cluster.lan.inbound_blocked.push(OWNER);
     cluster.take(OWNER);
     cluster.reply(OWNER, ids[0], RequestReply::Response(pattern(60_000)));
-    cluster.run(600);
+    cluster.run(1_100);
     assert_eq!(cluster.take(OWNER), None);
 
     cluster.lan.inbound_blocked.clear();
@@ -115,4 +116,53 @@ fn request_needs_an_open_set_and_some_time() {
         [hasty, patient].map(|id| cluster.result(id)),
         [Err(RequestFailure::Unavailable), Ok(Vec::new())]
     );
+}
+
+#[test]
+fn request_above_its_limit_is_rejected() {
+    let mut cluster = Cluster::new();
+    let request = |bytes| Command::Request(ShardRequest::new(SET, "", pattern(bytes)));
+
+    let too_large =
+        Rejected::Oversized { what: Field::Payload, len: REQUEST_BYTES_MAX + 1, max: REQUEST_BYTES_MAX };
+    assert_eq!(cluster.lan.refused(SENDER, request(REQUEST_BYTES_MAX + 1)), too_large);
+}
+
+// Rule J6.
+#[test]
+fn burst_of_responses_beyond_the_budget_arrives_and_other_requests_are_refused() {
+    let mut cluster = Cluster { echoes: false, ..Cluster::new() };
+    let count = REQUEST_BUDGET_BYTES / REQUEST_BYTES_MAX + 4;
+    let ids: Vec<_> = (0..count).map(|_| cluster.send(SENDER, "order")).collect();
+    cluster.run(50);
+    let late = cluster.send(STANDBY, "order");
+    cluster.run(5);
+
+    for _ in &ids {
+        cluster.take(OWNER);
+    }
+    cluster.lan.inbound_blocked.push(OWNER);
+    for id in &ids {
+        cluster.reply(OWNER, *id, RequestReply::Response(vec![7; REQUEST_BYTES_MAX]));
+    }
+    assert_eq!(cluster.take(OWNER), None);
+
+    cluster.lan.inbound_blocked.clear();
+    assert_eq!(cluster.result(late), Err(RequestFailure::Overloaded));
+    assert!(ids.into_iter().all(|id| cluster.result(id).is_ok()));
+}
+
+// Rule J5.
+#[test]
+fn requests_behind_one_slow_request_are_taken() {
+    let mut cluster = Cluster { echoes: false, ..Cluster::new() };
+    let ids = [(); 3].map(|()| cluster.send(SENDER, "order"));
+    cluster.run(5);
+
+    for (id, millis) in ids.into_iter().zip([1, 8_000, 1]) {
+        assert!(cluster.take(OWNER).is_some());
+        cluster.run(millis);
+        cluster.reply(OWNER, id, RequestReply::Response(Vec::new()));
+    }
+    assert!(ids.into_iter().all(|id| cluster.result(id).is_ok()));
 }

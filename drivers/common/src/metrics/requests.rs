@@ -13,7 +13,11 @@ pub(super) fn counters(node: &Node) -> impl Iterator<Item = Metric> {
         ("failed", stats.failed, "the task has failed"),
         ("unavailable", stats.unavailable, "no owner took in time"),
         ("overloaded", stats.overloaded, "found a queue or a path full"),
-        ("rejected", stats.rejected, "met a closed set, a stop or an old owner's limit"),
+        (
+            "rejected",
+            stats.rejected,
+            "were waiting when their set closed or this member stopped, or exceeded an old owner's limit",
+        ),
         ("unknown", stats.unknown, "have an unknown outcome"),
         ("cancelled", stats.cancelled, "the caller has given up"),
     ];

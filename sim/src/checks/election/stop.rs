@@ -105,7 +105,9 @@ impl Check<CheckContext<'_>> for TimeToStop {
                 }
             }
             Happening::Command { node, command: Command::PredecessorEnded { .. } } => {
-                for holder in self.holders.values_mut().filter(|holder| holder.node == node && holder.has_crashed) {
+                for holder in
+                    self.holders.values_mut().filter(|holder| holder.node == node && holder.has_crashed)
+                {
                     holder.stops_by = holder.stops_by.min(stops_by(Duration::ZERO, holder.ttl, cx));
                 }
             }

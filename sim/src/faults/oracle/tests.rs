@@ -64,6 +64,23 @@ fn quorum_that_commits_nothing_is_detected() -> Result<(), Violation> {
 }
 
 #[test]
+fn owned_shard_that_does_not_answer_is_detected() -> Result<(), Violation> {
+    let (oracle, mut sim, mut plan) = after_faults(&[])?;
+    let acts = json!([
+        { "at": "0s", "op": "open-shards", "name": "set", "count": 2 },
+        { "at": "0s", "op": "shard-request", "node": "n1", "bytes": 8, "within": "1s" },
+    ]);
+    plan.acts = serde_json::from_value(acts).expect("the acts are valid");
+    plan.acts.iter().try_for_each(|act| sim.apply(act.op.clone()))?;
+    sim.run_for(Duration::from_secs(20))?;
+    sim.set_filter(Some(Filter::without(&[Kind::ChannelFrame, Kind::Forward])));
+
+    let violation = oracle.await_answers(&mut sim, &plan).expect_err("no request arrives");
+    assert_eq!(violation.check, "CH9", "{violation}");
+    Ok(())
+}
+
+#[test]
 fn agreement_is_awaited_and_then_counted_once() -> Result<(), Violation> {
     let (oracle, mut sim, _) = after_faults(&[Op::Crash { node: Index(0) }])?;
     oracle.await_agreement(&mut sim)?;

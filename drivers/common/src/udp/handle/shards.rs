@@ -123,10 +123,10 @@ macro_rules! shard_methods {
         pub $($async)? fn request_json<T: $crate::DeserializeOwned>(
             &self,
             key: impl AsRef<[u8]>,
-            payload: &impl $crate::Serialize,
+            payload: &(impl $crate::Serialize + ?Sized),
         ) -> Result<T, $crate::RequestError> {
             let invalid = |error: $crate::ValueError| $crate::RequestError::Json(error.to_string());
-            let payload = $crate::to_json(payload).map_err(invalid)?;
+            let payload = $crate::to_json(&payload).map_err(invalid)?;
             $crate::from_json(&self.request(key, payload)$(.$await)??).map_err(invalid)
         }
     };

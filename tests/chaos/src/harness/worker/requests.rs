@@ -1,12 +1,12 @@
 //! Sends requests to the shards, and witnesses their fate in the file system.
 //!
 //! The task that takes a request creates a file with the request's name, and so does a sender that is told that
-//! the request was not handled. Whoever finds that file already there has found a violation.
+//! the request was not handled. A worker that finds that file already there reports a violation.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{process, thread};
 
@@ -18,6 +18,9 @@ use crate::harness::context::monotonic;
 const DIRECTORY: &str = "requests";
 const INTERVAL: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Counts the requests of all threads of this process.
+static SERIAL: AtomicU64 = AtomicU64::new(0);
 
 /// The files of all workers.
 #[derive(Debug)]
@@ -48,7 +51,9 @@ impl Witness {
     /// Sends one request after another until `stop` is set. Every fiftieth has many fragments.
     pub(super) fn send(&self, shards: &Shards, stop: &AtomicBool) -> io::Result<()> {
         for number in (0_u32..).take_while(|_| !stop.load(Ordering::Relaxed)) {
-            let name = format!("{}-{}", process::id(), monotonic().as_micros());
+            // Process ids are reused, and two threads can read the same time.
+            let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
+            let name = format!("{}-{}-{serial}", process::id(), monotonic().as_micros());
             let payload = name.repeat(if number % 50 == 0 { 1_000 } else { 4 });
 
             match shards.request_within(&name, &payload, TIMEOUT) {
