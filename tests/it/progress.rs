@@ -181,3 +181,27 @@ fn an_injected_crash_loop_keeps_its_target_after_a_failover() {
         Verdict::Passed
     );
 }
+
+// Rule E35. With some seeds, the holder learns of the resignation before its last claim is confirmed.
+#[test]
+#[ignore = "long"]
+fn unlock_that_crosses_a_resignation_frees_the_lock() {
+    let steps = r#"
+        { at = "0s", op = "set", setting = "election.mode", value = "lease" },
+        { at = "1s", op = "roster", node = "n1", voters = 3 },
+        { at = "10s", op = "toggle-lock", node = "n4", name = "job" },
+        { at = "35s", op = "expect", that = { holds = { node = "n4", name = "job" } } },
+        { at = "36s", op = "toggle-lock", node = "n5", name = "job" },
+        { at = "40s", op = "expect", that = { leads = "n3" } },
+        { at = "40.99s", op = "toggle-lock", node = "n4", name = "job" },
+        { at = "41s", op = "command", node = "n3", command = "Resign" },
+        { at = "41s", op = "expect", within = "5s", that = { holds = { node = "n5", name = "job" } } },
+    "#;
+    let text = format!("name = 'x'\nabout = 'y'\nnodes = 5\nfor = '47s'\nstep = [{steps}]");
+    let scenario = Scenario::parse(&text).unwrap_or_else(|error| panic!("{error}"));
+
+    for seed in 0..20 {
+        let verdict = scenario::run(&scenario, seed, Vec::new()).verdict;
+        assert!(matches!(verdict, Verdict::Passed), "seed {seed}: {verdict:?}");
+    }
+}
