@@ -254,7 +254,10 @@ impl Messages {
                 self.pending_broadcast.insert(node, (broadcast.clone(), None));
             }
             Happening::Answered { node, answer: Ok(Answer::Sent(id)) } => self.accept(at, node, *id, nodes),
-            Happening::Answered { answer: Ok(Answer::Kv { .. }), .. } => self.last_activity = Some(at),
+            // A roster change is a write too: it spreads through the store.
+            Happening::Answered { answer: Ok(Answer::Kv { .. } | Answer::Roster(_)), .. } => {
+                self.last_activity = Some(at);
+            }
             Happening::Answered { node, answer: Ok(Answer::Querying(id)) } if !id.is_direct() => {
                 self.last_activity = Some(at);
                 self.queries.insert(*id, self.receivers[node.get()].boot);

@@ -39,6 +39,8 @@ use groups::Groups;
 const CLIENTS_MAX: u64 = 4_096;
 /// The file descriptors that are kept for other commands, hooks, HTTP and files.
 const SPARE_DESCRIPTORS: u64 = (CALLERS_MAX + SUBSCRIPTIONS_MAX) as u64 + 192;
+/// How long a stopping agent waits until its waiting clients have been sent the reason.
+const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The locks of the agent's clients.
 #[derive(Debug)]
@@ -60,9 +62,17 @@ pub(crate) struct Locks {
     is_leaving: AtomicBool,
     /// Why the node has stopped, if it did not leave on request.
     failure: OnceLock<String>,
-    /// The number of granted locks under which a client's command may still be running.
-    grants: Mutex<usize>,
-    grant_ended: Condvar,
+    unfinished: Mutex<Unfinished>,
+    finished: Condvar,
+}
+
+/// What the agent must wait for before it exits.
+#[derive(Debug, Default)]
+struct Unfinished {
+    /// The granted locks under which a client's command may still be running.
+    grants: usize,
+    /// The requests that have not had their last response, which explains why the agent stops.
+    requests: usize,
 }
 
 /// One request for a lock, from its arrival to its last response.
@@ -94,8 +104,8 @@ impl Locks {
             min_holds: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             failure: OnceLock::new(),
-            grants: Mutex::new(0),
-            grant_ended: Condvar::new(),
+            unfinished: Mutex::default(),
+            finished: Condvar::new(),
         };
 
         let run = move || runtime.block_on(future::pending::<()>());
@@ -106,12 +116,15 @@ impl Locks {
     /// Serves a lock request. If the client then sends another request, `resume` gets the connection back.
     pub(crate) fn serve(self: &Arc<Self>, request: LockRequest, connection: Connection, resume: Resume) {
         let locks = Arc::clone(self);
+        lock_mutex(&self.unfinished).requests += 1;
         self.runtime.spawn(async move {
             let name = request.name.clone();
             let changes = lock_mutex(&locks.wakers).entry(name.clone()).or_default().subscribe();
             if let Ok(client) = Client::new(connection, changes, resume) {
                 Task { locks: &locks, request, client }.run().await;
             }
+            lock_mutex(&locks.unfinished).requests -= 1;
+            locks.finished.notify_all();
 
             let mut wakers = lock_mutex(&locks.wakers);
             if wakers.get(&name).is_some_and(watch::Sender::is_closed) {
@@ -149,13 +162,16 @@ impl Locks {
         self.is_leaving.store(true, Ordering::SeqCst);
         self.wake_all();
 
-        let has_jobs = *lock_mutex(&self.grants) > 0;
+        let has_jobs = lock_mutex(&self.unfinished).grants > 0;
         if has_jobs {
             service::delay_stop(self.grace_period_max);
         }
 
-        let grants = lock_mutex(&self.grants);
-        drop(self.grant_ended.wait_while(grants, |grants| *grants > 0));
+        let unfinished = self.finished.wait_while(lock_mutex(&self.unfinished), |left| left.grants > 0);
+        let unfinished = unfinished.unwrap_or_else(PoisonError::into_inner);
+
+        // The wait is bounded, because a suspended client can keep its request open.
+        drop(self.finished.wait_timeout_while(unfinished, LAST_RESPONSES_TIMEOUT, |left| left.requests > 0));
     }
 
     /// Stops all jobs because the node has stopped, for example after `force-leave`. Waiters get this reason.
@@ -181,12 +197,12 @@ impl Locks {
     /// Counts a granted lock as in use until the returned guard is dropped. Returns `None` if the agent is
     /// leaving.
     fn count_grant(&self) -> Option<CountedGrant<'_>> {
-        let mut grants = lock_mutex(&self.grants);
+        let mut unfinished = lock_mutex(&self.unfinished);
         if self.is_leaving() {
             return None;
         }
 
-        *grants += 1;
+        unfinished.grants += 1;
         Some(CountedGrant(self))
     }
 }
@@ -195,8 +211,8 @@ struct CountedGrant<'a>(&'a Locks);
 
 impl Drop for CountedGrant<'_> {
     fn drop(&mut self) {
-        *lock_mutex(&self.0.grants) -= 1;
-        self.0.grant_ended.notify_all();
+        lock_mutex(&self.0.unfinished).grants -= 1;
+        self.0.finished.notify_all();
     }
 }
 
