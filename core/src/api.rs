@@ -1,6 +1,7 @@
 //! The inputs and outputs of a node, as plain data that several subsystems share.
 
 pub(crate) mod action;
+pub(crate) mod admin;
 pub(crate) mod boot;
 pub(crate) mod command;
 pub(crate) mod discovery;

@@ -1,5 +1,6 @@
 //! Readiness: whether a rolling restart may proceed to the next member (rule D15).
 
+use core::fmt;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,40 @@ impl Readiness {
     #[must_use]
     pub const fn is_ready(self) -> bool {
         matches!(self, Self::Ready)
+    }
+}
+
+impl fmt::Display for Readiness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ready => f.write_str("ready"),
+            Self::NotStarted => f.write_str("not joined yet: the log lists the seeds being contacted"),
+            Self::NotUp(reason) => write!(f, "{reason}"),
+            Self::Isolated { .. } => f.write_str(
+                "isolated: nothing received from any other member; check for crashed members or a network partition",
+            ),
+            Self::Unanswered => f.write_str(
+                "this member receives traffic, but few members respond to it: its outgoing datagrams may be lost",
+            ),
+            Self::MetNobody => f.write_str(
+                "none of the expected members or named voters has been reached: check the seeds and the voters' \
+                 names, and see the log",
+            ),
+            Self::LacksKeys => f.write_str("initial KV sync in progress"),
+            Self::Unstored(slot) => {
+                write!(f, "{} cannot be written to the state directory: see the log", slot.file_name())
+            }
+            Self::Abstaining => f.write_str("this voter abstains for one lease period after its start"),
+            Self::NotAdmitted => f.write_str(
+                "this voter's copy of the registers is not admitted: it does not count towards their majority yet, \
+                 or has not caught up. Do not stop another voter, and see `bruit register status`",
+            ),
+            Self::Unconfirmed => f.write_str(
+                "roster unconfirmed: this voter started without a roster, and abstains until a majority of the \
+                 voters confirms it. If this persists, start all voters; if half or more of them have lost their \
+                 disks, run `bruit roster set FILE --force` on one member",
+            ),
+        }
     }
 }
 

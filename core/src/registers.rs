@@ -46,6 +46,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::Answer;
 use crate::api::life::Life;
@@ -70,10 +71,10 @@ use protocol::Protocol;
 use replica::Replica;
 
 pub use crate::api::register::{
-    Fence, Recovery, Register, RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RegisterState,
-    RequestId,
+    Fence, History, Recovery, Register, RegisterError, RegisterOp, RegisterRequest, RegisterResponse,
+    RegisterState, ReplicaStatus, RequestId,
 };
-pub use read::{History, ReplicaStatus, View};
+pub use read::View;
 pub use salvage::{LogLoss, Salvage};
 pub(crate) use services::Services;
 
@@ -98,6 +99,14 @@ enum LeaveStage {
     RefusingUntil(Time),
 }
 
+/// A recovery that an administrative request has started. Its result goes to that request instead of the
+/// application.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum AdminRecovery {
+    Running(RequestId),
+    Ended(Result<RegisterResponse, RegisterError>),
+}
+
 /// The state of a member that has used the registers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct ActiveState {
@@ -109,6 +118,7 @@ struct ActiveState {
     leave: Option<LeaveStage>,
     /// The parts of transfers that this event has produced, for the send queues.
     transfers: VecDeque<(NodeId, TransferBatch)>,
+    admin_recovery: Option<AdminRecovery>,
 }
 
 impl ActiveState {
@@ -120,6 +130,7 @@ impl ActiveState {
             next_wake: None,
             leave: None,
             transfers: VecDeque::new(),
+            admin_recovery: None,
         }
     }
 }
@@ -348,6 +359,30 @@ impl Registers {
         Ok(Answer::Requested(RequestId(seq)))
     }
 
+    /// Starts a recovery whose result [`Self::take_admin_result`] returns.
+    pub(crate) fn recover_for_admin(
+        &mut self,
+        source: Recovery,
+        services: Services<'_>,
+        cx: &Ctx<'_>,
+    ) -> Result<(), Rejected> {
+        if self.active.as_ref().is_some_and(|active| active.admin_recovery.is_some()) {
+            return Err(Rejected::RecoveryNotNeeded);
+        }
+
+        if let Answer::Requested(id) = self.recover(source, services, cx)? {
+            self.activate().admin_recovery = Some(AdminRecovery::Running(id));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn take_admin_result(&mut self) -> Option<Result<RegisterResponse, RegisterError>> {
+        let recovery = &mut self.active.as_mut()?.admin_recovery;
+        let Some(AdminRecovery::Ended(result)) = recovery.clone() else { return None };
+        *recovery = None;
+        Some(result)
+    }
+
     fn protocol_for_command(&mut self) -> Result<&mut Protocol, Rejected> {
         if !self.is_supported {
             return Err(Rejected::NoLeases);
@@ -444,7 +479,8 @@ impl Registers {
         let had_table = self.has_table();
         let is_in_use = self.is_in_use(services);
         let mut prior_use = core::mem::take(&mut self.prior_use);
-        let ActiveState { protocol, rng, inputs, next_wake, leave, transfers } = self.activate();
+        let ActiveState { protocol, rng, inputs, next_wake, leave, transfers, admin_recovery } =
+            self.activate();
         let peers = services.peers;
 
         let generation = services.generation();
@@ -489,7 +525,8 @@ impl Registers {
         protocol.step(&mut env, input);
         continue_leave(leave, protocol, &mut env);
 
-        let out = env.out;
+        let mut out = env.out;
+        divert_admin_result(admin_recovery, &mut out.notices);
         *inputs = Some(Inputs::new(services, cx));
         *next_wake = out.next_wake;
         services.perform(out, transfers, rng, cx);
@@ -523,5 +560,16 @@ fn continue_leave(leave: &mut Option<LeaveStage>, protocol: &mut Protocol, env: 
 
     if let Some(LeaveStage::RefusingUntil(until)) = *leave {
         env.wake_at(until);
+    }
+}
+
+/// Takes the result of an administrative recovery out of the application's notices.
+fn divert_admin_result(recovery: &mut Option<AdminRecovery>, notices: &mut Vec<Notice<'static>>) {
+    let Some(AdminRecovery::Running(awaited)) = *recovery else { return };
+    let index =
+        notices.iter().position(|notice| matches!(notice, Notice::Register { id, .. } if *id == awaited));
+
+    if let Some(Notice::Register { result, .. }) = index.map(|index| notices.remove(index)) {
+        *recovery = Some(AdminRecovery::Ended(result));
     }
 }

@@ -14,6 +14,7 @@
 //! A request waits only for an owner, for the network, or in its own shard's queue. Every other limit refuses
 //! it. A slow shard therefore delays no other, and requests without a cycle cannot deadlock (rules J1 to J7).
 
+mod admin_message;
 mod budget;
 mod channel;
 mod legacy;
@@ -31,10 +32,12 @@ mod tests;
 
 use alloc::boxed::Box;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::api::action::Notice;
+use crate::api::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 use crate::api::command::Answer;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -45,6 +48,7 @@ use crate::wire::ChannelFrame;
 use channel::Process;
 use message::{Body, Outcome};
 use protocol::Protocol;
+use routes::{ADMIN_SET, ADMIN_TOKEN};
 
 pub use crate::api::request::{RequestFailure, RequestId, RequestReply, ShardRequest, TakenRequest};
 pub(crate) use protocol::Services;
@@ -80,7 +84,6 @@ impl Requests {
     pub(crate) fn submit(
         &mut self,
         request: &ShardRequest,
-        me: NodeId,
         services: &Services<'_>,
         cx: &Ctx<'_>,
     ) -> Result<Answer, Rejected> {
@@ -89,14 +92,24 @@ impl Requests {
         at_most(Field::Key, body.key.len(), u16::MAX.into())?;
 
         services.peers.may_write()?;
-        let destination = services.routes.destination(body.set, body.key).ok_or(Rejected::ShardsClosed)?;
+        let destination = services.routes.shard(body.set, body.key).ok_or(Rejected::ShardsClosed)?;
+        self.start(destination, (body, request.within), services, cx)
+    }
+
+    fn start(
+        &mut self,
+        destination: Destination,
+        content: (Body<'_>, Duration),
+        services: &Services<'_>,
+        cx: &Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
         let protocol = self.activate(services.peers);
         if protocol.is_leaving {
             return Err(Rejected::Leaving);
         }
 
-        let me = Process { id: me, boot: services.peers.boot() };
-        Ok(Answer::RequestStarted(protocol.sender.submit(me, destination, (body, request.within), cx)))
+        let me = Process { id: services.routes.me, boot: services.peers.boot() };
+        Ok(Answer::RequestStarted(protocol.sender.submit(me, destination, content, cx)))
     }
 
     pub(crate) fn cancel(&mut self, id: RequestId, services: &Services<'_>, cx: &Ctx<'_>) -> Answer {
@@ -203,6 +216,80 @@ impl Requests {
     pub(crate) fn check(&self) {
         if let Some(protocol) = &self.0 {
             protocol.check();
+        }
+    }
+}
+
+/// Administrative requests, which the node takes and answers itself (rule J8).
+impl Requests {
+    pub(crate) fn submit_admin(
+        &mut self,
+        request: &AdminRequest,
+        destination: Destination,
+        services: &Services<'_>,
+        cx: &Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        let payload = admin_message::encode_op(&request.op)?;
+        let key = destination.admin_key();
+        if destination != Destination::Member(services.routes.me) {
+            at_most(Field::Roster, key.len() + payload.len(), budget::request_bytes_max(cx.config))?;
+        }
+
+        self.start(
+            destination,
+            (Body { set: ADMIN_SET, key: &key, payload: &payload }, request.within),
+            services,
+            cx,
+        )
+    }
+
+    /// Returns whether an administrative request waits to be taken here, or one of this node needs the leader.
+    pub(crate) fn has_admin_work(&self) -> bool {
+        self.has_waiting_admin_request()
+            || self.0.as_ref().is_some_and(|protocol| protocol.sender.needs_leader())
+    }
+
+    pub(crate) fn has_waiting_admin_request(&self) -> bool {
+        self.0.as_ref().is_some_and(|protocol| protocol.owner.unserved_admin_queue().is_some())
+    }
+
+    /// Takes the oldest administrative request of a queue. One that cannot be decoded is refused.
+    pub(crate) fn take_admin(
+        &mut self,
+        routes: Routes<'_>,
+        cx: &Ctx<'_>,
+    ) -> Option<(RequestId, AdminOp, Destination)> {
+        let protocol = self.0.as_mut()?;
+        let destination = protocol.owner.unserved_admin_queue()?.clone();
+        let request = protocol.take(&destination, ADMIN_TOKEN, routes, cx)?;
+
+        let Ok(op) = admin_message::decode_op(&request.payload) else {
+            let message =
+                "unknown command: the member that should run it has an older release; upgrade it".into();
+            self.answer_admin(request.id, Err(AdminError::Refused { reason: None, message }), cx.now);
+            return None;
+        };
+        Some((request.id, op, destination))
+    }
+
+    /// Returns the time by which a taken request must be answered, or `None` if its sender no longer waits.
+    pub(crate) fn expires_at(&self, id: RequestId) -> Option<Time> {
+        self.0.as_ref()?.owner.expires_at(id)
+    }
+
+    pub(crate) fn answer_admin(
+        &mut self,
+        id: RequestId,
+        result: Result<AdminResponse, AdminError>,
+        now: Time,
+    ) {
+        self.answer(id, RequestReply::Response(admin_message::encode_result(result)), now);
+    }
+
+    /// Returns a taken request to its sender, which may send it again. It must have had no effect.
+    pub(crate) fn hand_back(&mut self, id: RequestId, now: Time) {
+        if let Some(protocol) = &mut self.0 {
+            protocol.owner.answer(id, Outcome::Moved, now);
         }
     }
 }

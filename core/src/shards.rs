@@ -170,6 +170,14 @@ impl Shards {
         Answer::Done
     }
 
+    pub(crate) fn abandon(&mut self, name: &str, shard: u16, token: u64, cx: &mut Ctx<'_>) -> Answer {
+        if let Some(set) = self.sets.get_mut(name) {
+            set.abandon(shard, token, cx);
+            self.version += 1;
+        }
+        Answer::Done
+    }
+
     /// Rejects an application's lock command if the name belongs to a shard of an open set.
     pub(crate) fn reject_reserved_lock(&self, lock: &str) -> Result<(), Rejected> {
         self.reject_if_open(record::parse_set_name_from_lock(lock), lock)

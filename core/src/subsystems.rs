@@ -5,6 +5,8 @@
 //! subsystem owns its state, deadlines and random number generator. The upper layers see the cluster through
 //! [`Peers`](crate::membership::Peers) and never hold a reference to each other.
 
+mod admin;
+mod explain;
 mod leave;
 mod roster;
 mod sealed;
@@ -31,10 +33,12 @@ use crate::quorum::Evidence;
 use crate::reconcile::{MEMBERS, TABLES};
 use crate::requests::Destination;
 use crate::shards::{Services, Shards};
-use crate::wire::{Capability, Datagram, Kind, KvEntries, Message, Trust};
+use crate::wire::{Capability, Datagram, Kind, KvEntries, LockTerms, Message, Trust};
+use crate::{election, quorum, registers};
 use unconfirmed::UnconfirmedWrites;
 use upper::CachedUpperLayers;
 
+pub(crate) use explain::Explainer;
 pub(crate) use upper::UpperLayers;
 
 /// All subsystems, and their shares of the space in a datagram.
@@ -86,6 +90,23 @@ impl Subsystems {
     pub(crate) fn roots(&self) -> [u64; TABLES] {
         let [_, map_versions, marks] = self.upper.roots();
         [self.membership.members.root(), map_versions, marks]
+    }
+
+    pub(crate) const fn quorum_view(&self) -> quorum::View<'_> {
+        self.upper.get().quorum.view(&self.membership)
+    }
+
+    pub(crate) fn election_view<'a>(&'a self, config: &'a Config, now: Time) -> election::View<'a> {
+        let election = &self.upper.get().election;
+        let quorum_state = self.quorum_view().quorum_state();
+        election::View { election, membership: &self.membership, config, quorum_state, now }
+    }
+
+    pub(crate) const fn register_view(&self) -> registers::View<'_> {
+        let upper = self.upper.get();
+        let services =
+            registers::Services::new(self.membership.peers(), &upper.quorum, &upper.election, upper.locks());
+        registers::View { registers: &upper.registers, services }
     }
 
     /// Returns the earliest deadline of any subsystem.
@@ -292,7 +313,9 @@ impl Subsystems {
         self.apply_roster(cx);
 
         let Self { membership, upper, .. } = self;
-        if matches!(command, Command::Lock(_) | Command::LockFor { .. } | Command::ListLocks { .. }) {
+        let is_lock_request =
+            matches!(command, Command::Lock(_) | Command::LockFor { .. } | Command::LockAsStandby(_));
+        if is_lock_request || matches!(command, Command::ListLocks { .. }) {
             upper.get_mut().follow_leader(true, membership.peers(), cx);
         }
 
@@ -312,9 +335,7 @@ impl Subsystems {
                 membership.defer_join(&seeds)
             }
             Command::Join { .. } | Command::OpenShards(_) if leave.is_some() => Err(Rejected::Leaving),
-            Command::Lock(_) | Command::LockFor { .. }
-                if leave.is_some_and(leave::Leave::is_releasing_locks) =>
-            {
+            _ if is_lock_request && leave.is_some_and(leave::Leave::is_releasing_locks) => {
                 Err(Rejected::Leaving)
             }
             Command::Join { seeds } => {
@@ -386,8 +407,21 @@ impl Subsystems {
             }
             Command::CancelQuery(query) => Ok(queries.cancel(query, cx)),
             Command::Respond { query, response } => queries.respond(query, response, membership.peers(), cx),
-            Command::Lock(name) => upper.lock(&name, cx.config.election.lock_ttl(), membership.peers(), cx),
-            Command::LockFor { name, ttl } => upper.lock(&name, ttl, membership.peers(), cx),
+            Command::Lock(name) => {
+                upper.lock(&name, LockTerms::ordinary(cx.config.election.lock_ttl()), membership.peers(), cx)
+            }
+            Command::LockFor { name, ttl } => {
+                upper.lock(&name, LockTerms::ordinary(ttl), membership.peers(), cx)
+            }
+            Command::LockAsStandby(name) => {
+                let terms = LockTerms { ttl: cx.config.election.lock_ttl(), is_standby: true };
+                upper.lock(&name, terms, membership.peers(), cx)
+            }
+            Command::Administer(request) => self.submit_admin_request(&request, cx),
+            Command::AbandonShard { set, shard, token } => {
+                upper.locks_mut(cx);
+                Ok(upper.shards.abandon(&set, shard, token, cx))
+            }
             Command::PredecessorEnded { boot, stopped_for } => {
                 // Without a roster, the process had neither a lease nor a lock.
                 if quorum.rosters.is_restored {
@@ -416,7 +450,7 @@ impl Subsystems {
             }
             Command::Request(request) => {
                 let (requests, services) = upper.request_services(membership.peers());
-                requests.submit(&request, membership.members.id(), &services, cx)
+                requests.submit(&request, &services, cx)
             }
             Command::CancelRequest(id) => {
                 let (requests, services) = upper.request_services(membership.peers());
@@ -424,7 +458,7 @@ impl Subsystems {
             }
             Command::TakeRequest { set, shard, token } => {
                 let (requests, services) = upper.request_services(membership.peers());
-                Ok(requests.take(&Destination { set, shard }, token, services.routes, cx))
+                Ok(requests.take(&Destination::Shard { set, shard }, token, services.routes, cx))
             }
             Command::AnswerRequest { id, reply } => Ok(upper.requests.answer(id, reply, cx.now)),
             Command::Register(request) => {
@@ -488,6 +522,10 @@ impl Subsystems {
 
         if !self.upper.is_idle() {
             self.update_upper_layers(cx);
+            while self.follow_admin(cx) {
+                self.drain_signals(cx);
+                self.update_upper_layers(cx);
+            }
         }
 
         let has_queued = !self.upper.is_idle() && self.upper.get().broadcast.has_queued();

@@ -38,8 +38,8 @@ use verdicts::Views;
 const LINES_MAX: usize = 60;
 /// The number of lines that a shortened explanation keeps before and after each fault or lock change.
 const CONTEXT_LINES: usize = 4;
-/// The maximum number of faults and lock changes that a shortened explanation keeps.
-const KEY_EVENTS_MAX: usize = 6;
+/// The maximum number of faults, and of lock changes, around which a shortened explanation keeps lines.
+const KEY_EVENTS_MAX: usize = 3;
 
 /// Individual datagram losses are listed only if there are at most this many.
 const LOSSES_MAX: usize = 12;
@@ -310,25 +310,27 @@ fn concerned(violation: &Violation) -> BTreeSet<Index> {
     named.map(Index).chain(violation.node).collect()
 }
 
-/// Shortens a long explanation. Keeps the start, the end, and the lines around the latest faults and lock
-/// changes, because those events can cause a much later failure.
+/// Shortens a long explanation. Keeps every fault, the end, and the lines around the latest faults and lock
+/// changes, because those events can cause a much later failure. The start-up is dropped first.
 fn shorten(lines: Vec<Line>) -> Vec<Line> {
     if lines.len() <= LINES_MAX {
         return lines;
     }
 
-    let is_key_event = |line: &Line| {
-        matches!(line.kind, "crash" | "restart" | "pause" | "resume" | "cut" | "heal" | "signal")
-            || ["holds the lock", "has lost the lock"].iter().any(|words| line.text.starts_with(words))
+    let latest = |is_wanted: fn(&Line) -> bool| {
+        (0..lines.len()).rev().filter(|at| is_wanted(&lines[*at])).take(KEY_EVENTS_MAX).collect::<Vec<_>>()
     };
-    let key_events = (0..lines.len()).rev().filter(|at| is_key_event(&lines[*at]));
-    let key_events: Vec<usize> = key_events.take(KEY_EVENTS_MAX).collect();
+    let is_lock_change = |line: &Line| {
+        ["holds the lock", "has lost the lock"].iter().any(|words| line.text.starts_with(words))
+    };
+    let key_events = [latest(Line::is_fault), latest(is_lock_change)].concat();
 
-    let edge_lines =
-        LINES_MAX.saturating_sub(key_events.len() * CONTEXT_LINES * 2).max(4 * CONTEXT_LINES) / 2;
+    let last_lines = LINES_MAX.saturating_sub(key_events.len() * CONTEXT_LINES * 2).max(4 * CONTEXT_LINES);
     let is_kept = |at: usize| {
-        at < edge_lines
-            || at + edge_lines >= lines.len()
+        at == 0
+            || at + last_lines >= lines.len()
+            || lines[at].is_fault()
+            || matches!(lines[at].kind, "restart" | "resume" | "heal")
             || key_events.iter().any(|key_event| key_event.abs_diff(at) <= CONTEXT_LINES)
     };
 
@@ -357,7 +359,20 @@ mod tests {
         };
         let kept: Vec<String> =
             shorten((0..200).map(line).collect()).into_iter().map(|line| line.text).collect();
-        assert!(kept.join(" ").contains("25 (70 lines omitted) 96 97 98 99 100 101"), "{kept:?}");
+        assert!(kept.join(" ").contains("0 (95 lines omitted) 96 97 98 99 100 101"), "{kept:?}");
         assert_eq!(kept.last().map(String::as_str), Some("199"));
+    }
+
+    #[test]
+    fn later_events_never_displace_a_fault() {
+        let line = |at: u64| {
+            let (kind, text) =
+                if at % 20 == 10 { ("crash", "crashes") } else { ("notice", "holds the lock") };
+            Line { at: Time::from_secs(at), node: None, kind, text: text.to_owned() }
+        };
+        let kept = shorten((0..400).map(line).collect());
+
+        assert_eq!(kept.iter().filter(|line| line.is_fault()).count(), 20);
+        assert!(kept.len() < 100, "{kept:?}");
     }
 }

@@ -37,7 +37,7 @@ mod hints;
 mod hosted;
 pub(crate) mod options;
 mod progress;
-mod properties;
+pub(crate) mod properties;
 pub(crate) mod run;
 mod target;
 
@@ -56,6 +56,7 @@ pub use failure::Failure;
 pub use hosted::Hosted;
 use hosted::Workload;
 use options::{Options, intern};
+use properties::without_message;
 use run::Runner;
 
 /// The default kinds of fault, which every distributed application encounters.
@@ -286,9 +287,18 @@ impl<A: App> Test<A> {
 
     /// Adds a safety property, which must be true after every trace event.
     pub fn always(
-        mut self,
+        self,
         name: impl AsRef<str>,
         holds: impl Fn(&Cluster<Hosted<A>>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.always_ok(name, move |cluster| without_message(holds(cluster)))
+    }
+
+    /// Like [`always`](Self::always), with a condition that says what is wrong. The failure shows its message.
+    pub fn always_ok(
+        mut self,
+        name: impl AsRef<str>,
+        holds: impl Fn(&Cluster<Hosted<A>>) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
         self.options.add_always(intern(name.as_ref()), Arc::new(holds));
         self
@@ -321,9 +331,18 @@ impl<A: App> Test<A> {
     /// Adds a liveness property, which must become true and stay true after all faults have healed.
     /// [`within`](Self::within) sets the time limit.
     pub fn finally(
-        mut self,
+        self,
         name: impl AsRef<str>,
         holds: impl Fn(&Cluster<Hosted<A>>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.finally_ok(name, move |cluster| without_message(holds(cluster)))
+    }
+
+    /// Like [`finally`](Self::finally), with a condition that says what is wrong. The failure shows its message.
+    pub fn finally_ok(
+        mut self,
+        name: impl AsRef<str>,
+        holds: impl Fn(&Cluster<Hosted<A>>) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
         self.options.add_finally(intern(name.as_ref()), Arc::new(holds));
         self

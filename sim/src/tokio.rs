@@ -55,6 +55,7 @@ use crate::faults::Kind;
 use crate::kernel::{Check, Cluster, Happening, SharedState};
 use crate::testing::Failure;
 use crate::testing::options::intern;
+use crate::testing::properties::without_message;
 
 pub use host::Host;
 pub use process::Service;
@@ -201,9 +202,18 @@ impl<S: 'static> Test<S> {
 
     /// Adds a safety property, which must be true whenever the tasks of a process have become idle.
     pub fn always(
-        mut self,
+        self,
         name: impl AsRef<str>,
         holds: impl Fn(&Run<'_, S>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.always_ok(name, move |run| without_message(holds(run)))
+    }
+
+    /// Like [`always`](Self::always), with a condition that says what is wrong. The failure shows its message.
+    pub fn always_ok(
+        mut self,
+        name: impl AsRef<str>,
+        holds: impl Fn(&Run<'_, S>) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
         self.inner
             .options
@@ -213,9 +223,18 @@ impl<S: 'static> Test<S> {
 
     /// Adds a liveness property, which must become true and stay true after all faults have healed.
     pub fn finally(
-        mut self,
+        self,
         name: impl AsRef<str>,
         holds: impl Fn(&Run<'_, S>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.finally_ok(name, move |run| without_message(holds(run)))
+    }
+
+    /// Like [`finally`](Self::finally), with a condition that says what is wrong. The failure shows its message.
+    pub fn finally_ok(
+        mut self,
+        name: impl AsRef<str>,
+        holds: impl Fn(&Run<'_, S>) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
         self.inner
             .options

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The modules of `core/src`, the lowest first.
-const CORE_LAYERS: [&str; 23] = [
+const CORE_LAYERS: [&str; 24] = [
     "base",
     "status",
     "wire",
@@ -32,6 +32,7 @@ const CORE_LAYERS: [&str; 23] = [
     "shards",
     "requests",
     "registers",
+    "admin",
 ];
 /// The modules that combine the subsystems. They are above all modules in [`CORE_LAYERS`].
 const TOP_MODULES: [&str; 4] = ["subsystems", "node", "explain", "readiness"];

@@ -285,8 +285,7 @@ impl RegisterState {
                 alloc::format!("waiting for {}; check the process, its network and its disk", names(ids))
             }
             Self::NeedsRecovery(ids) => alloc::format!(
-                "recovery needed: the data is missing on {}, so writes may be lost; recover the registers on the \
-                 leader",
+                "recovery needed: the data is missing on {}, so writes may be lost; recover the registers",
                 names(ids)
             ),
             Self::TooManyVoters => alloc::format!("too many voters; reduce them to {REPLICAS_MAX} or fewer"),
@@ -311,4 +310,37 @@ pub enum Recovery {
     From(NodeId),
     /// No data.
     Empty,
+}
+
+/// A member's copy of the registers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReplicaStatus {
+    /// The member.
+    pub id: NodeId,
+    /// The version of the latest change in the copy, or `None` if the member has no copy.
+    pub version: Option<Version>,
+    /// Whether the member counts towards a majority.
+    pub is_admitted: bool,
+    /// Whether the member stores its copy. Otherwise it loses the copy at each restart.
+    pub has_disk: bool,
+    /// Whether the copy belongs to another [generation](crate::Life).
+    pub is_foreign: bool,
+    /// The id of the copy's [`History`], or `None` if the member has no copy or runs 0.1.3.
+    pub history: Option<u32>,
+}
+
+/// The writes since one creation or recovery of the registers.
+///
+/// Members that do not know of each other can start two histories. bruit never merges them, and keeps both
+/// until an operator chooses one with [`Recovery::From`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct History {
+    /// A random number, or 0 if the history comes from 0.1.3.
+    pub id: u32,
+    /// The version of the latest known change.
+    pub version: Version,
+    /// The members that have a copy. The first one has the latest copy.
+    pub holders: Vec<NodeId>,
 }

@@ -17,6 +17,7 @@ pub(super) struct LockRequest {
     pub(super) ttl: Duration,
     /// Whether a shard set has made the request. The application is then not notified of it.
     pub(super) is_internal: bool,
+    pub(super) is_standby: bool,
     /// Whether the request is queued in the pacer.
     pub(super) is_queued: bool,
     /// `None` after an unlock, until the leader has confirmed the unlock.
@@ -78,6 +79,7 @@ impl LockRequest {
             requested_at: *last,
             ttl,
             is_internal: false,
+            is_standby: false,
             is_queued: false,
             state,
             until: Time::MAX,

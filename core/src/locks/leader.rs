@@ -14,7 +14,7 @@ use crate::context::{Ctx, Signal};
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Peer;
 use crate::status::StartupWait;
-use crate::wire::{Lock, LockEntries, LockEntry, LockOp, LockSummary};
+use crate::wire::{Lock, LockEntries, LockEntry, LockOp, LockSummary, LockTerms};
 
 /// The delay before the lock table is scanned for locks that have become grantable. After a failover many
 /// holders report their locks, and all reports within this delay share one scan.
@@ -82,8 +82,9 @@ impl Locks {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        let ttl = if self.supports_ttls { entries.ttl().unwrap_or(Duration::MAX) } else { Duration::MAX };
-        let reservation = Reservation::for_ttl(ttl, &cx.config.election);
+        let terms =
+            entries.terms().filter(|_| self.supports_ttls).unwrap_or(LockTerms::ordinary(Duration::MAX));
+        let reservation = Reservation::for_ttl(terms.ttl, &cx.config.election);
         let mut responses = Responses::new();
 
         for entry in entries.iter() {
@@ -106,6 +107,9 @@ impl Locks {
                 cx.stats.locks_refused += u64::from(self.table.is_full());
                 continue;
             };
+            if terms.is_standby {
+                self.table.mark_standby(entry.name, requester);
+            }
             if cx.forwarded.is_some() {
                 self.table.protect_from_leave(entry.name, requester);
             }

@@ -46,6 +46,7 @@ pub(super) struct QueueEntry {
     missed_grants: u8,
     /// The process gets no further grant before this time.
     skipped_until: Time,
+    is_standby: bool,
 }
 
 /// Capacity limits for locks. Simulations and the model checker use smaller values.
@@ -88,6 +89,9 @@ impl Default for Limits {
 /// reservation, and for twice as long after each further miss.
 const SKIP_DOUBLINGS_MAX: u8 = 4;
 
+/// The most grants in a row that may pass over the longest waiter (rule E36).
+const OVERTAKES_MAX: u8 = 3;
+
 /// The holder and the waiters of one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct LockQueue {
@@ -97,6 +101,8 @@ struct LockQueue {
     counter: u16,
     /// The lock's reservation in the lock summary, in lease durations, or 0 if the summary omits the lock.
     leases: u8,
+    /// The number of consecutive grants that have passed over the longest waiter.
+    overtakes: u8,
     entries: Vec<QueueEntry>,
 }
 
@@ -131,6 +137,24 @@ impl LockQueue {
     fn is_steady(&self, now: Time) -> bool {
         let is_current = |entry: &QueueEntry| now < entry.until && entry.reservation.leases <= self.leases;
         self.entries.iter().any(|entry| entry.token != 0) && self.entries.iter().all(is_current)
+    }
+
+    /// Returns the index of the waiter that is next, and whether it overtakes the longest waiter.
+    ///
+    /// A lock that goes to the oldest standby moves again at each step of a rolling update, so the newest one is
+    /// preferred. Ordinary requests keep their order (rule E36).
+    fn next_waiter(&self, may_win: impl Fn(&QueueEntry) -> bool) -> Option<(usize, bool)> {
+        let waiters = || self.entries.iter().enumerate().filter(|(_, queued)| may_win(queued));
+        let (longest, first) = waiters().min_by_key(|(_, queued)| queued.since)?;
+        if !first.is_standby || self.overtakes >= OVERTAKES_MAX {
+            return Some((longest, false));
+        }
+
+        let ordinary =
+            waiters().filter(|(_, queued)| !queued.is_standby).map(|(_, queued)| queued.since).min();
+        let standbys = waiters().filter(|(_, queued)| queued.since < ordinary.unwrap_or(Time::MAX));
+        let newest = standbys.max_by_key(|(_, queued)| queued.since).map_or(longest, |(index, _)| index);
+        Some((newest, newest != longest))
     }
 
     /// Adds the lock to the summary of held locks if `is_used`, and removes it otherwise.
@@ -280,6 +304,7 @@ impl LockTable {
                     unacknowledged: 0,
                     missed_grants: 0,
                     skipped_until: Time::ZERO,
+                    is_standby: false,
                 });
                 if token != 0 && !core::mem::replace(&mut queue.is_claimed, true) {
                     self.needs_sweep |= self.counters.on_first_claim(queue.counter);
@@ -324,8 +349,7 @@ impl LockTable {
         LockEntry { says: op, number, ..entry }
     }
 
-    /// Grants a free lock to the running process that has waited longest, after removing expired queue
-    /// entries.
+    /// Grants a free lock to the next running process, after removing expired queue entries.
     ///
     /// A lock that is held or grantable is first added to the summary of held locks. The grant waits until
     /// the voters have that summary (rules E19 and E24).
@@ -345,11 +369,8 @@ impl LockTable {
 
         let is_held = queue.entries.iter().any(|queued| queued.token != 0);
         let is_free = (has_no_inherited || queue.is_claimed) && !is_held && !is_out_of_tokens;
-        let may_win = |(_, queued): &(usize, &QueueEntry)| {
-            is_free && queued.skipped_until <= now && is_running(queued.requester)
-        };
-        let next = queue.entries.iter().enumerate().filter(may_win).min_by_key(|(_, queued)| queued.since);
-        let next = next.map(|(index, _)| index);
+        let next = queue
+            .next_waiter(|queued| is_free && queued.skipped_until <= now && is_running(queued.requester));
         queue.count(name, is_held || next.is_some(), &mut self.counters);
 
         // Keep an empty queue if its `is_claimed` flag is still needed. Without the flag, this leader would
@@ -358,11 +379,12 @@ impl LockTable {
             self.queues.remove(name);
             return None;
         }
-        let index = next?;
+        let (index, overtakes) = next?;
         if self.counters.is_pending(name) {
             return None;
         }
 
+        queue.overtakes = if overtakes { queue.overtakes + 1 } else { 0 };
         let next = &mut queue.entries[index];
         self.token += 1;
         next.token = self.token;
@@ -446,10 +468,19 @@ impl LockTable {
     /// forwarded request, which carries no incarnation: the holder may have rejoined before it sent the
     /// request (rule E28).
     pub(super) fn protect_from_leave(&mut self, name: &str, requester: Requester) {
-        let Some(queue) = self.queues.get_mut(name) else { return };
-        if let Some(entry) = queue.entries.iter_mut().find(|entry| entry.belongs_to(requester)) {
+        if let Some(entry) = self.entry_mut(name, requester) {
             entry.protected_until = entry.until;
         }
+    }
+
+    pub(super) fn mark_standby(&mut self, name: &str, requester: Requester) {
+        if let Some(entry) = self.entry_mut(name, requester) {
+            entry.is_standby = true;
+        }
+    }
+
+    fn entry_mut(&mut self, name: &str, requester: Requester) -> Option<&mut QueueEntry> {
+        self.queues.get_mut(name)?.entries.iter_mut().find(|entry| entry.belongs_to(requester))
     }
 
     /// Ends the entries of a process that has left, but not those of the member's next process. A lock that

@@ -8,6 +8,7 @@ use std::{format, vec};
 use serde::Deserialize;
 use serde::de::value::{Error, StrDeserializer};
 
+use crate::admin::{AdminOp, AdminRequest};
 use crate::lan::{Lan, addr};
 use crate::limits::{
     KEY_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, QUERY_BYTES_MAX, QUERY_TIME_MAX, SEEDS_MAX, TAG_BYTES_MAX,
@@ -81,6 +82,7 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
     let addrs = || ids().map(|id| addr(id.0)).collect();
     let writes = || vec![Write::put(name(), payload()).ttl(time); sizes.items];
     let query = || Query::new(name(), payload()).within(time);
+    let add = || RosterChange::Add { id, seat: Seat::new(name()).domain(name()) };
     let shards = ShardSet::new(name(), 4).weight(short).min_members(int).moves_max(int);
 
     vec![
@@ -95,7 +97,7 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::RemovePeer(id),
         Command::Broadcast(Broadcast::new(name(), payload()).report(time)),
         Command::Write(writes()),
-        Command::ChangeRoster(RosterChange::Add { id, seat: Seat::new(name()).domain(name()) }),
+        Command::ChangeRoster(add()),
         Command::GiveUpVote,
         Command::SetStatus { id, status: NodeStatus::Down },
         Command::SetPriority(int),
@@ -126,13 +128,16 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::Register(RegisterRequest::put(name(), vec![0; sizes.payload]).fenced(Fence::leader(number))),
         Command::RecoverRegisters(Recovery::From(id)),
         Command::PersistBeforeStop,
-        Command::ChangeRosterChecked(RosterChange::Add { id, seat: Seat::new(name()).domain(name()) }),
+        Command::ChangeRosterChecked(add()),
         Command::KeepVote,
         Command::Request(ShardRequest::new(name(), name(), payload()).within(time)),
         Command::CancelRequest(request_id),
         Command::TakeRequest { set: name(), shard: short, token: number },
         Command::AnswerRequest { id: request_id, reply: RequestReply::Response(payload()) },
         Command::PredecessorEnded { boot: number, stopped_for: time },
+        Command::Administer(AdminRequest::new(AdminOp::ChangeRoster(add())).within(time)),
+        Command::AbandonShard { set: name(), shard: short, token: number },
+        Command::LockAsStandby(name()),
     ]
 }
 
@@ -159,6 +164,8 @@ const fn has_limits(command: &Command) -> bool {
         | Command::QueryTo { .. }
         | Command::Register(_)
         | Command::Request(_)
+        | Command::Administer(_)
+        | Command::LockAsStandby(_)
         | Command::OpenShards(_) => true,
         Command::Leave { .. }
         | Command::LeavePermanently { .. }
@@ -187,6 +194,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::PersistBeforeStop
         | Command::SetWallClock { .. }
         | Command::ReleaseShard { .. }
+        | Command::AbandonShard { .. }
         | Command::CloseShards(_) => false,
     }
 }

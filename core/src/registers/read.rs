@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use super::lineage::Lineage;
 use super::{Registers, Services};
-use crate::api::register::RegisterState;
-use crate::base::id::{NodeId, Version};
+use crate::api::register::{History, RegisterState, ReplicaStatus};
+use crate::base::id::NodeId;
 
 /// The state of the registers on one node, returned by [`Node::registers`](crate::Node::registers).
 ///
@@ -15,39 +15,6 @@ use crate::base::id::{NodeId, Version};
 pub struct View<'a> {
     pub(crate) registers: &'a Registers,
     pub(crate) services: Services<'a>,
-}
-
-/// A member's copy of the registers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ReplicaStatus {
-    /// The member.
-    pub id: NodeId,
-    /// The version of the latest change in the copy, or `None` if the member has no copy.
-    pub version: Option<Version>,
-    /// Whether the member counts towards a majority.
-    pub is_admitted: bool,
-    /// Whether the member stores its copy. Otherwise it loses the copy at each restart.
-    pub has_disk: bool,
-    /// Whether the copy belongs to another [generation](crate::Life).
-    pub is_foreign: bool,
-    /// The id of the copy's [`History`], or `None` if the member has no copy or runs 0.1.3.
-    pub history: Option<u32>,
-}
-
-/// The writes since one creation or recovery of the registers.
-///
-/// Members that do not know of each other can start two histories. bruit never merges them, and keeps both
-/// until an operator chooses one with [`Recovery::From`](super::Recovery::From).
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct History {
-    /// A random number, or 0 if the history comes from 0.1.3.
-    pub id: u32,
-    /// The version of the latest known change.
-    pub version: Version,
-    /// The members that have a copy. The first one has the latest copy.
-    pub holders: Vec<NodeId>,
 }
 
 impl View<'_> {

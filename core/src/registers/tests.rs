@@ -1,5 +1,6 @@
 //! Tests of the registers. This file has the shared set-up for tests with whole nodes.
 
+mod admin;
 mod availability;
 mod creation_model;
 mod failures;

@@ -54,6 +54,10 @@ impl Budget {
         self.used
     }
 
+    pub(super) fn is_charged(&self, account: &Destination) -> bool {
+        self.accounts.contains_key(account)
+    }
+
     /// Charges an account if it has room, and returns whether it had.
     pub(super) fn try_charge(&mut self, account: &Destination, cost: usize, config: &Config) -> bool {
         let held = self.accounts.get_mut(account);
@@ -87,7 +91,7 @@ mod tests {
     #[test]
     fn stuck_shards_leave_room_for_another_one() {
         let config = Config::lan("test");
-        let shard = |shard| Destination { set: "s".into(), shard };
+        let shard = |shard| Destination::Shard { set: "s".into(), shard };
         let mut budget = Budget::default();
 
         while budget.try_charge(&shard(0), 1_024, &config) {}

@@ -128,6 +128,16 @@ impl Owner {
         self.queues.iter().filter_map(|(destination, queue)| Some((destination, queue.unserved_since?)))
     }
 
+    /// Returns an administrative queue in which a request waits. These queues sort after those of the shards.
+    pub(super) fn unserved_admin_queue(&self) -> Option<&Destination> {
+        let mut queues = self.queues.iter().rev().take_while(|(destination, _)| !destination.is_shard());
+        queues.find(|(_, queue)| !queue.by_position.is_empty()).map(|(destination, _)| destination)
+    }
+
+    pub(super) fn expires_at(&self, id: RequestId) -> Option<Time> {
+        self.requests.get(&id).map(|incoming| incoming.arrival.expires_at())
+    }
+
     /// Queues a request, or refuses it.
     pub(super) fn accept(&mut self, arrival: Arrival, body: Body<'_>, routes: Routes<'_>, cx: &mut Ctx<'_>) {
         // Only a faulty sender, or a copy of its process, uses an id twice.
@@ -153,12 +163,11 @@ impl Owner {
         self.last_position += 1;
         let queue = self.queues.get_mut(&destination).expect("the queue was just created");
         queue.by_position.insert(self.last_position, arrival.id);
-        if queue.unserved_since.is_none() {
+        if queue.unserved_since.is_none()
+            && let Destination::Shard { set, shard } = &destination
+        {
             queue.unserved_since = Some(cx.now);
-            cx.out.notify(Notice::RequestWaiting {
-                set: destination.set.clone().into(),
-                shard: destination.shard,
-            });
+            cx.out.notify(Notice::RequestWaiting { set: set.clone().into(), shard: *shard });
         }
 
         let stage = Stage::Waiting {
@@ -217,7 +226,8 @@ impl Owner {
         let Some(Incoming { stage: Stage::Taken { at }, destination, .. }) = self.requests.get(&id) else {
             return;
         };
-        if let Some(queue) = self.queues.get_mut(destination) {
+        // Administrative operations differ too much for one to predict the next.
+        if let Some(queue) = self.queues.get_mut(destination).filter(|_| destination.is_shard()) {
             // One slow request says nothing about those behind it, so a longer time counts only if it repeats.
             let work = now.since(*at);
             let previous = queue.last_work.replace(work);

@@ -45,7 +45,7 @@ impl<'a> View<'a> {
     /// shard. That command finds nothing if the requests have expired since.
     #[must_use]
     pub fn has_request(self, set: &str, shard: u16) -> bool {
-        let destination = Destination { set: set.into(), shard };
+        let destination = Destination::Shard { set: set.into(), shard };
         self.protocol.is_some_and(|protocol| protocol.owner.unserved_since(&destination).is_some())
     }
 
@@ -53,7 +53,9 @@ impl<'a> View<'a> {
     /// the time for which the application has not taken anything.
     pub fn unserved(self, now: Time) -> impl Iterator<Item = (&'a str, u16, Duration)> {
         let queues = self.protocol.into_iter().flat_map(|protocol| protocol.owner.unserved());
-        queues
-            .map(move |(destination, since)| (destination.set.as_str(), destination.shard, now.since(since)))
+        queues.filter_map(move |(destination, since)| match destination {
+            Destination::Shard { set, shard } => Some((set.as_str(), *shard, now.since(since))),
+            Destination::Leader | Destination::Member(_) => None,
+        })
     }
 }

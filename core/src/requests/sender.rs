@@ -9,6 +9,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::admin_message;
 use super::budget::{self, Budget};
 use super::channel::{Channels, MessageKey, Process};
 use super::legacy::{self, QuerySlots};
@@ -129,6 +130,10 @@ impl Sender {
 
     pub(super) const fn bytes(&self) -> usize {
         self.budget.used()
+    }
+
+    pub(super) fn needs_leader(&self) -> bool {
+        self.budget.is_charged(&Destination::Leader)
     }
 
     /// Accepts a request of the process `me`. It is routed at the end of the event.
@@ -324,6 +329,12 @@ impl Sender {
 
     fn end(&mut self, number: u64, result: Result<Vec<u8>, RequestFailure>, cx: &mut Ctx<'_>) {
         let Some(request) = self.remove(number) else { return };
+        if !request.destination.is_shard() {
+            return cx
+                .out
+                .notify(Notice::Administered { id: request.id, result: admin_message::result_of(result) });
+        }
+
         self.stats.count(&result, cx.now.since(request.started_at));
         cx.out.notify(Notice::RequestEnded { id: request.id, result });
     }
@@ -360,8 +371,7 @@ fn start(
         return Err(RequestFailure::Rejected(Rejected::ShardsClosed));
     }
 
-    // This node knows its own token before the routes show it.
-    let is_local = via.routes.token(destination, cx.now).is_some();
+    let is_local = via.routes.is_local(destination, cx.now);
     let owner = if is_local { Some(id.sender) } else { via.routes.owner(destination) };
     let Some(owner) = owner.filter(|owner| request.stage != Stage::Waiting { refused_by: Some(*owner) })
     else {
@@ -390,7 +400,7 @@ fn start(
     if legacy::is_needed(owner, len, via.peers) {
         if len > legacy::BYTES_MAX {
             return Err(RequestFailure::Rejected(Rejected::Oversized {
-                what: Field::Query,
+                what: Field::Payload,
                 len,
                 max: legacy::BYTES_MAX,
             }));

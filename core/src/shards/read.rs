@@ -113,6 +113,14 @@ impl<'a> View<'a> {
         self.final_token(shard, now).and_then(|_| self.locks.left(&self.lock(shard), now))
     }
 
+    /// Returns whether this member holds the shard's lock, which it keeps for a while after it has given the
+    /// shard up.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn holds_lock(self, shard: u16, now: Time) -> bool {
+        self.locks.token(&self.lock(shard), now).is_some()
+    }
+
     fn lock(self, shard: u16) -> alloc::string::String {
         record::lock(&self.set.options.name, shard)
     }

@@ -170,6 +170,18 @@ impl OpenSet {
         self.schedule_review(cx);
     }
 
+    /// Ends an ownership whose work may still be running. The lock is kept for the time to stop (rule H2).
+    pub(super) fn abandon(&mut self, number: u16, abandoned: u64, cx: &mut Ctx<'_>) {
+        if let Some(&(Shard::Owned { token } | Shard::Releasing { token, .. })) = self.shards.get(&number)
+            && token == abandoned
+        {
+            self.notify(number, ShardChange::Lost { token }, cx);
+            self.shards
+                .insert(number, Shard::Stopping { token, until: cx.now + self.stop_grace(), is_held: true });
+            self.schedule_review(cx);
+        }
+    }
+
     fn after_drop(&mut self, number: u16, cx: &Ctx<'_>) -> DropAction {
         let lease = cx.config.election.lease;
         match self.rules {

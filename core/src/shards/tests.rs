@@ -169,6 +169,25 @@ fn shard_that_is_not_released_in_time_stays_locked_for_the_grace_period() {
     assert_eq!((lan.owners().len(), lan.state(4)), (12, Some(ShardsState::Drained)));
 }
 
+// Rule H2.
+#[test]
+fn abandoned_shard_loses_its_token_at_once_and_moves_after_the_time_to_stop() {
+    let mut lan = cluster(&set());
+    let view = lan.nodes[&4].shards(SET).expect("the set is open");
+    let (shard, token) = view.owned().next().expect("the member has shards");
+    let abandon = |token| Command::AbandonShard { set: SET.into(), shard, token };
+
+    lan.command(4, abandon(token - 1));
+    assert_eq!(lan.owners().get(&shard), Some(&4), "another token has no effect");
+
+    lan.command(4, abandon(token));
+    lan.command(4, Command::OpenShards(set().weight(0)));
+    lan.run_workers(4_900);
+    assert_eq!((lan.owners().len(), lan.owners().get(&shard)), (11, None));
+    lan.run_workers(2_000);
+    assert_eq!(lan.owners().len(), 12);
+}
+
 // Rules H3 and H4.
 #[test]
 fn shards_move_away_from_member_that_cannot_reach_leader() {

@@ -4,11 +4,10 @@
 //! take a dozen reads from the other subsystems, each a possible cache miss. The results are therefore stored
 //! together, and stay valid until one of these subsystems is modified.
 
-use core::time::Duration;
-
 use serde::{Deserialize, Serialize};
 
 use super::leave::Leave;
+use crate::admin::Admin;
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::Answer;
 use crate::base::deadlines::soonest;
@@ -29,7 +28,7 @@ use crate::registers::{self, Registers};
 use crate::requests::{self, Requests, Routes};
 use crate::shards::{Services, Shards};
 use crate::store::Store;
-use crate::wire::{self, KvSummary, LeaseTrailer, Message, Scuttle};
+use crate::wire::{self, KvSummary, LeaseTrailer, LockTerms, Message, Scuttle};
 
 /// The subsystems above membership.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -43,6 +42,7 @@ pub(crate) struct UpperLayers {
     pub(crate) shards: Shards,
     pub(crate) requests: Requests,
     pub(crate) registers: Registers,
+    pub(super) admin: Admin,
     pub(super) leave: Option<Leave>,
     /// Private, so that every change passes through [`UpperLayers::locks_mut`].
     locks: Locks,
@@ -85,6 +85,7 @@ impl CachedUpperLayers {
             shards: Shards::default(),
             requests: Requests::default(),
             registers: Registers::new(boot, generation)?,
+            admin: Admin::default(),
             leave: None,
             locks: Locks::new(boot),
             supports_lock_summaries: true,
@@ -122,6 +123,7 @@ impl CachedUpperLayers {
         self.layers.shards.check();
         self.layers.requests.check();
         self.layers.registers.check();
+        self.layers.admin.check();
 
         assert!(
             self.idle.is_none() || self.idle == self.layers.idle_summary(config),
@@ -165,6 +167,7 @@ impl UpperLayers {
             && self.shards.is_idle()
             && !self.registers.is_active()
             && self.leave.is_none()
+            && self.admin.jobs.is_empty()
             && config.election.mode == ElectionMode::Off
             && broadcast.is_idle()
             && store.is_idle()
@@ -177,6 +180,7 @@ impl UpperLayers {
         let messages = soonest(self.broadcast.next_wake(), self.queries.next_wake());
         let work = soonest(self.shards.next_wake(), self.leave.and_then(Leave::next_wake));
         let work = soonest(work, soonest(self.requests.next_wake(), self.registers.next_wake()));
+        let work = soonest(work, self.admin.next_wake());
         soonest(soonest(messages, tables), soonest(work, self.next_coordination_wake()))
     }
 
@@ -307,8 +311,9 @@ impl UpperLayers {
         &'a mut self,
         peers: Peers<'a>,
     ) -> (&'a mut Requests, requests::Services<'a>) {
-        let Self { requests, shards, locks, queries, .. } = self;
-        let routes = Routes { shards, locks: locks::View { locks } };
+        let Self { requests, shards, locks, queries, quorum, admin, .. } = self;
+        let me = quorum.rosters.local.me;
+        let routes = Routes { me, leader: admin.leader, shards, locks: locks::View { locks } };
         (requests, requests::Services { peers, routes, queries })
     }
 
@@ -357,13 +362,13 @@ impl UpperLayers {
     pub(super) fn lock(
         &mut self,
         name: &str,
-        ttl: Duration,
+        terms: LockTerms,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
         self.shards.reject_reserved_lock(name)?;
         self.quorum.require_lock_support(peers, cx)?;
-        self.locks_mut(cx).lock(name, ttl, peers, cx)
+        self.locks_mut(cx).lock(name, terms, peers, cx)
     }
 
     /// Passes the current leader to the lock subsystem, if needed. On the leader, also passes the summary of

@@ -1,5 +1,6 @@
 //! The running agent and its request handlers.
 
+mod admin;
 pub(crate) mod agent;
 pub(crate) mod backlog;
 pub(crate) mod control;

@@ -282,6 +282,15 @@ pub(crate) enum Request {
     SetRoster {
         roster: RosterFile,
         force: bool,
+        /// The member that must run the change.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        member: Option<String>,
+    },
+    AddVoter {
+        member: String,
+    },
+    RemoveVoter {
+        member: String,
     },
     SetDomain {
         domain: String,

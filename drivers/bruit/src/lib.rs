@@ -24,6 +24,8 @@
 //! | Keep state across restarts | [`Builder::state_dir`] |
 //! | Use another transport, or test without a network | [`Builder::socket`], [`MemoryNetwork`] |
 //! | Serve a readiness probe or metrics | [`Bruit::readiness`], [`Bruit::metrics`] |
+//! | Change the voters or recover the registers, from any member | [`Bruit::admin`] |
+//! | Exit when the member has stopped | [`Bruit::stopped`] |
 //! | Shut down gracefully | [`Bruit::leave`], [`Bruit::leave_permanently`] |
 //!
 //! **`bruit.put` and `bruit.kv().put` write to different stores.** `bruit.put` writes to this member's map,
@@ -44,10 +46,10 @@ pub use bruit_udp::*;
 #[cfg(feature = "udp")]
 #[doc(inline)]
 pub use bruit_udp::{
-    Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member, Message,
-    Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses, Shard,
-    ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult, Views, coordination, core, data,
-    diagnostics, errors, membership, messaging, settings, transport,
+    Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member,
+    Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses,
+    Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult, Views, coordination, core,
+    data, diagnostics, errors, membership, messaging, settings, transport,
 };
 
 /// The Tokio driver. Its API mirrors the blocking driver at the crate root.
@@ -61,11 +63,11 @@ pub mod tokio {
     pub use bruit_tokio::*;
     #[doc(inline)]
     pub use bruit_tokio::{
-        Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member, Message,
-        Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses, Runtime,
-        RuntimeGuard, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult, Views,
-        Watch, coordination, core, data, diagnostics, errors, membership, messaging, settings, transport,
-        use_runtime,
+        Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member,
+        Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses,
+        Runtime, RuntimeGuard, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult,
+        Views, Watch, coordination, core, data, diagnostics, errors, membership, messaging, settings,
+        transport, use_runtime,
     };
 }
 

@@ -15,17 +15,19 @@ use bruit_core::shards::ShardsState;
 use bruit_core::{Action, Answer, Command, Event, Node, Notice, Outbox, Phase, PingId, Rejected, Slot, Time};
 
 use crate::clock::Clock;
-use crate::log::{LogEvents, LogQueue};
+use crate::log::{Circumstances, LogEvents, LogQueue};
 use crate::messages::Messages;
 use crate::notices::{DriverNotice, Notices};
 use crate::readers::Readers;
 use crate::runtime::{Environment, Runtime};
 use crate::state::{Predecessor, StateDir, StateError};
+use crate::stop::StopReason;
 use crate::store::{STALL_MAX, Store, Unwritten};
 use crate::trouble::Trouble;
 use crate::view::View;
 use crate::waiters::{Topic, Waiters};
 
+mod admin;
 mod locks;
 mod monitoring;
 mod node_cell;
@@ -36,8 +38,10 @@ mod requests;
 mod settings;
 mod setup;
 mod shards;
+mod supervision;
 mod wall_clock;
 
+use admin::AdminCallers;
 use locks::LockUsers;
 #[cfg(feature = "udp")]
 pub(crate) use locks::finish_time;
@@ -50,6 +54,11 @@ use requests::{RequestCallers, is_request_command};
 pub use settings::{Settings, Started};
 use setup::Lookup;
 use shards::ShardUsers;
+#[cfg(feature = "udp")]
+pub(crate) use supervision::Supervised;
+use supervision::Supervisors;
+#[cfg(feature = "udp")]
+pub use supervision::{Heartbeat, IfBlocked};
 use wall_clock::WallClockWatch;
 
 /// The maximum number of queued datagrams that must be sent from a fresh port. See
@@ -99,6 +108,7 @@ pub struct Driver {
     query_readers: QueryReaders,
     register_callers: RegisterCallers,
     request_callers: RequestCallers,
+    admin_callers: AdminCallers,
     pub(crate) monitoring: Monitoring,
     pub(crate) waiters: Waiters,
     /// Set whenever the member's status changes. The owner of this driver clears it.
@@ -127,6 +137,7 @@ pub struct Driver {
     asleep_until: Time,
     lock_users: LockUsers,
     shard_users: ShardUsers,
+    supervisors: Supervisors,
     /// Whether a panic has interrupted the handling of an event, which may leave the node inconsistent.
     has_panicked: bool,
     /// Selects the events at which a test injects a panic.
@@ -153,6 +164,7 @@ impl Driver {
             query_readers: QueryReaders::default(),
             register_callers: RegisterCallers::default(),
             request_callers: RequestCallers::default(),
+            admin_callers: AdminCallers::default(),
             monitoring: Monitoring::default(),
             waiters: Waiters::default(),
             has_changed: false,
@@ -173,6 +185,7 @@ impl Driver {
             asleep_until: Time::MAX,
             lock_users: LockUsers::default(),
             shard_users: ShardUsers::default(),
+            supervisors: Supervisors::default(),
             has_panicked: false,
             panics_at: None,
         }
@@ -255,8 +268,10 @@ impl Driver {
     fn step_running(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
         self.report_lookup(out);
         self.follow_wall_clock(&event, out);
-        if matches!(event, Event::Tick) {
+        let is_tick = matches!(event, Event::Tick);
+        if is_tick {
             self.end_stopped_locks(out);
+            self.check_heartbeats(out);
         }
 
         let now = self.clock.now();
@@ -301,6 +316,9 @@ impl Driver {
             self.on_status_change();
         }
         self.halt_if_finished();
+        if is_tick && !self.is_stopped() {
+            self.report_warning_changes();
+        }
         answer
     }
 
@@ -320,10 +338,12 @@ impl Driver {
                         self.register_callers.on_accepted(id);
                     } else if let Ok(Answer::RequestStarted(id)) = answer {
                         self.request_callers.on_accepted(id);
+                        self.admin_callers.on_accepted(id);
                     }
                     result = Some(answer);
                 }
                 Action::Notify(Notice::Register { id, result }) => self.on_register_result(id, result),
+                Action::Notify(Notice::Administered { id, result }) => self.on_admin_result(id, result),
                 Action::Notify(notice) => self.notify(notice.into_owned()),
                 Action::Store { slot, serial, bytes } => {
                     if let Some(store) = &self.store {
@@ -350,7 +370,12 @@ impl Driver {
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other notice concerns the driver")]
     fn notify(&mut self, notice: Notice<'static>) {
         let Some(notice) = self.consume_request_notice(notice) else { return };
-        self.monitoring.counters.count(&notice);
+        // A leave ends the locks as planned, which must raise no alert.
+        let is_planned =
+            self.is_leaving() && matches!(notice, Notice::Lock { state: LockState::Lost { .. }, .. });
+        if !is_planned {
+            self.monitoring.counters.count(&notice);
+        }
         self.waiters.on_notice(&notice);
         self.query_readers.on_notice(&notice);
 
@@ -411,11 +436,17 @@ impl Driver {
     fn push(&mut self, notice: DriverNotice) {
         self.notices_sent += 1;
         self.monitoring.warnings.record(&notice, || self.clock.now());
-        if self.is_leaving() || self.lock_users.is_starting_leave {
-            self.log.push_while_leaving(&notice, &self.node, &self.monitoring.name);
-        } else {
-            self.log.push(&notice, &self.node, &self.monitoring.name);
+        if let Some(reason) = StopReason::of(&notice) {
+            self.monitoring.stop_reason = Some(reason);
         }
+
+        let circumstances = Circumstances {
+            name: &self.monitoring.name,
+            has_named_voters: !self.monitoring.voters.is_empty(),
+            is_leaving: self.is_leaving(),
+            abandon_reason: self.shard_users.abandon_reason,
+        };
+        self.log.push(&notice, &self.node, circumstances);
         self.notices_missed += self.readers.push(notice);
         self.on_status_change();
     }
@@ -489,10 +520,8 @@ impl Driver {
     /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
-        let wake = [self.node.next_wake(), self.locks_due(), self.register_callers.next_deadline()]
-            .into_iter()
-            .flatten()
-            .min();
+        let own = [self.locks_due(), self.register_callers.next_deadline(), self.supervisors.next_check];
+        let wake = own.into_iter().chain([self.node.next_wake()]).flatten().min();
         if self.is_stopped() { None } else { wake }
     }
 
@@ -616,6 +645,7 @@ impl Driver {
         self.state = RunState::Stopped;
         self.register_callers.on_stopped();
         self.request_callers.on_stopped();
+        self.admin_callers.on_stopped();
         self.has_changed = true;
         self.waiters.wake_all();
         if !self.defers_end {

@@ -52,7 +52,10 @@ pub enum ValueError {
 impl fmt::Display for ValueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Json(error) => write!(f, "cannot convert the value to or from JSON: {error}"),
+            // The error quotes the value, which can come from another member.
+            Self::Json(error) => {
+                write!(f, "cannot convert the value to or from JSON: {}", harmless(&error.to_string()))
+            }
             Self::Register(error) => write!(f, "{error}"),
             Self::Rejected(rejected) => write!(f, "{rejected}"),
         }

@@ -1,5 +1,6 @@
 //! Health warnings: conditions that need an operator's attention although the member is healthy.
 
+mod changes;
 mod recent;
 pub mod registers;
 
@@ -9,12 +10,13 @@ use std::time::Duration;
 
 use bruit_core::election::Leadership;
 use bruit_core::election::{StartupWait, WaitReason};
-use bruit_core::quorum::FirstRoster;
+use bruit_core::quorum::{FirstRoster, NodeStatus};
 use bruit_core::requests::ShardRequest;
 use bruit_core::text::quoted;
 use bruit_core::{ElectionMode, Member, Node, NodeId, Phase, Readiness, Time};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use changes::WarningChanges;
 pub(crate) use recent::RecentWarnings;
 pub use recent::warning_kind;
 
@@ -73,6 +75,7 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         lag(node, now),
         small_mtu(node),
         voters(node, voter_names),
+        unseen_voters(node),
         roster_without_leases(node),
         diskless_voter(node),
         stuck_shards(node, now),
@@ -148,6 +151,46 @@ fn stuck_shards(node: &Node, now: Time) -> Option<HealthWarning> {
     Some(HealthWarning::new("requests", text))
 }
 
+/// The warning that the runtime of the shards' and singletons' tasks has not run them for this long.
+pub(crate) fn blocked_runtime(time: Duration) -> HealthWarning {
+    let text = format!(
+        "runtime blocked: the tasks of this member's shards or singletons have not run for {}; move blocking work \
+         to `spawn_blocking`, and see `Builder::give_up_if_blocked`",
+        span(time)
+    );
+    HealthWarning::new("runtime", text)
+}
+
+/// Returns the reason why a member is not ready, as a warning for the log. Other events already log the quorum,
+/// the disk and the waits of a normal start.
+pub(crate) fn lasting_unreadiness(readiness: Readiness) -> Option<HealthWarning> {
+    let needs_attention = matches!(
+        readiness,
+        Readiness::Isolated { .. } | Readiness::Unanswered | Readiness::NotAdmitted | Readiness::Unconfirmed
+    );
+    needs_attention.then(|| HealthWarning::new("readiness", readiness.to_string()))
+}
+
+/// Returns a warning if the roster names voters that this member has never seen.
+fn unseen_voters(node: &Node) -> Option<HealthWarning> {
+    let quorum = node.quorum();
+    let roster = quorum.roster().filter(|_| node.is_joined() && !quorum.sleeps())?;
+    let unseen = quorum.nodes().filter(|listed| {
+        listed.seat.voter && listed.status == NodeStatus::NeverSeen && roster.is_active(&listed.seat.domain)
+    });
+    let mut names: Vec<_> = unseen.map(|listed| harmless(&listed.seat.name)).collect();
+    names.sort();
+
+    (!names.is_empty()).then(|| {
+        let text = format!(
+            "voter never seen: {} counts as down, and the first use of the registers needs all voters; start it, \
+             or check its name, or run `bruit roster remove`",
+            list_peers(&names)
+        );
+        HealthWarning::new("voters", text)
+    })
+}
+
 /// Names the first peers, and counts the others.
 fn list_peers(peers: &[String]) -> String {
     let (named, others) = peers.split_at(peers.len().min(NAMED_PEERS_MAX));
@@ -212,7 +255,7 @@ fn roster_without_leases(node: &Node) -> Option<HealthWarning> {
 
     (is_unleased && grants_leases).then(|| {
         let text = "roster without leases: locks, shards and registers are disabled, although this voter grants \
-                    leases; run `bruit roster set` on the leader";
+                    leases; run `bruit roster set` again";
         HealthWarning::new("leader", text.to_owned())
     })
 }
@@ -257,7 +300,9 @@ pub fn blocked_election(node: &Node, now: Time) -> Option<String> {
 
 /// Returns a warning if there is no leader while members wait for the confirmation of their rosters.
 pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
-    if !node.extended_config().election.confirm_roster || node.election().leadership() != Leadership::Vacant {
+    let has_confirmation =
+        node.extended_config().election.confirm_roster || node.quorum().has_confirming_voter();
+    if !has_confirmation || node.election().leadership() != Leadership::Vacant {
         return None;
     }
 

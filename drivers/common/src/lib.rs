@@ -61,6 +61,7 @@ mod runtime;
 pub mod simulator;
 mod sources;
 pub mod state;
+mod stop;
 mod store;
 #[doc(hidden)]
 pub mod text;
@@ -98,6 +99,7 @@ pub use responses::{QueryEnd, Response, Responses};
 pub use runtime::{Runtime, Socket, Waiting};
 pub use sources::{Feed, Source, Sources};
 pub use state::{StateDir, StateError};
+pub use stop::StopReason;
 pub use trouble::{BadLine, Trouble};
 pub use view::View;
 

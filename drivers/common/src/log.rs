@@ -8,7 +8,7 @@
 //! | `bruit::quorum` | the quorum state and the roster |
 //! | `bruit::election` | leader changes |
 //! | `bruit::encryption` | members and unknown senders with different keys |
-//! | `bruit::driver` | node start and stop; disk, DNS and file errors |
+//! | `bruit::driver` | node start and stop; health warnings; disk, DNS and file errors |
 //! | `bruit::tasks` | tasks of shards and singletons that fail or are cancelled |
 //! | `bruit::network` | datagrams that could not be sent |
 //!
@@ -24,7 +24,7 @@
 use std::net::SocketAddr;
 
 use bruit_core::locks::LockState;
-use bruit_core::shards::ShardsState;
+use bruit_core::shards::{ShardChange, ShardsState};
 use bruit_core::{Node, NodeId, Notice};
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
@@ -63,32 +63,64 @@ struct LogEvent {
 #[derive(Debug, Default)]
 pub(crate) struct LogQueue(Vec<LogEvent>);
 
+/// What the driver knows about a notice, besides the node's state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Circumstances<'a> {
+    /// This member's name.
+    pub(crate) name: &'a str,
+    pub(crate) has_named_voters: bool,
+    pub(crate) is_leaving: bool,
+    /// Why the driver is giving up a shard, if it is.
+    pub(crate) abandon_reason: Option<&'static str>,
+}
+
 impl LogQueue {
     /// Queues the event for a notice, unless its level is disabled.
-    pub(crate) fn push(&mut self, notice: &DriverNotice, node: &Node, name: &str) {
-        let kind = Kind::of(notice);
-        if is_enabled(kind.level) && self.0.len() < QUEUE_MAX {
-            self.0.push(LogEvent::of(notice, kind, node, name));
+    pub(crate) fn push(&mut self, notice: &DriverNotice, node: &Node, circumstances: Circumstances<'_>) {
+        let mut kind = Kind::of(notice);
+
+        // A leave ends the locks as planned, which needs no warning.
+        if circumstances.is_leaving
+            && matches!(notice.node(), Some(Notice::Lock { state: LockState::Lost { .. }, .. }))
+        {
+            kind.level = Level::INFO;
         }
-    }
 
-    /// Like [`push`](Self::push), for a node that is leaving. Its locks then end as planned, which needs no
-    /// warning.
-    pub(crate) fn push_while_leaving(&mut self, notice: &DriverNotice, node: &Node, name: &str) {
-        let Some(Notice::Lock { name: lock, state: LockState::Lost { .. } }) = notice.node() else {
-            return self.push(notice, node, name);
-        };
-
-        let kind = Kind { level: Level::INFO, ..Kind::of(notice) };
         if is_enabled(kind.level) && self.0.len() < QUEUE_MAX {
-            let text = format!("the lock {} ends, because this member is leaving", harmless(lock));
-            self.0.push(LogEvent { text, ..LogEvent::of(notice, kind, node, name) });
+            let event = LogEvent::of(notice, kind, node, circumstances.name);
+            self.0.push(LogEvent { text: with_cause(event.text, notice, node, circumstances), ..event });
         }
     }
 
     /// Takes all events.
     pub(crate) fn take(&mut self) -> LogEvents {
         LogEvents(std::mem::take(&mut self.0))
+    }
+}
+
+/// Adds the cause or the remedy that a notice alone does not show.
+fn with_cause(text: String, notice: &DriverNotice, node: &Node, circumstances: Circumstances<'_>) -> String {
+    match notice.node() {
+        Some(Notice::Lock { name, state: LockState::Lost { .. } }) if circumstances.is_leaving => {
+            format!("the lock {} ends, because this member is leaving", harmless(name))
+        }
+        Some(Notice::Shard { set, shard, change: ShardChange::Lost { .. } }) => {
+            let holds_lock = node.shards(set).is_some_and(|set| set.holds_lock(*shard, node.now()));
+            let cause =
+                circumstances.abandon_reason.unwrap_or(match (holds_lock, circumstances.is_leaving) {
+                    (true, _) => "it was not released in time",
+                    (false, true) => "this member is leaving, and it has not moved in time",
+                    (false, false) => "no leader has confirmed it in time",
+                });
+            format!("{text}: {cause}")
+        }
+        // Nothing else tells an application that it has forgotten to name the voters.
+        Some(Notice::Shards { state: ShardsState::NoLeader, .. })
+            if node.quorum().roster().is_none() && !circumstances.has_named_voters =>
+        {
+            format!("{text}. {NO_VOTERS_HINT}")
+        }
+        Some(_) | None => text,
     }
 }
 
@@ -117,13 +149,7 @@ impl LogEvent {
             name_of(id).or_else(|| roster_name(id)).map_or_else(|| format!("{id}"), |name| harmless(&name))
         };
         let local_name = if name.is_empty() { node.id().to_string() } else { name.to_owned() };
-        let Words { mut text, id, addr } = Words::of(notice, &Known::from_node(node, &local_name, label));
-
-        // Nothing else tells an application that it has forgotten to name the voters.
-        let lacks_leader = matches!(notice.node(), Some(Notice::Shards { state: ShardsState::NoLeader, .. }));
-        if lacks_leader && node.quorum().roster().is_none() {
-            text = format!("{text}. {NO_VOTERS_HINT}");
-        }
+        let Words { text, id, addr } = Words::of(notice, &Known::from_node(node, &local_name, label));
 
         // The node no longer knows a forgotten member, so take the name from the notice.
         let member = match notice.node() {

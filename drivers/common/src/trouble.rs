@@ -157,6 +157,20 @@ pub enum Trouble {
         /// A description of the fault.
         reason: &'static str,
     },
+    /// A [health warning](crate::HealthWarning) has started, and has lasted for two seconds.
+    Warning {
+        /// The category of the warning, or `readiness` for a lasting reason why the member is not ready.
+        kind: String,
+        /// The description and the remedy.
+        text: String,
+    },
+    /// A health warning has ended.
+    WarningEnded {
+        /// The category of the warning.
+        kind: String,
+        /// The first words of its description.
+        condition: String,
+    },
 }
 
 /// The end of the message for a failed write.
@@ -211,6 +225,8 @@ impl fmt::Display for Trouble {
                     crate::text::span(*by)
                 )
             }
+            Self::Warning { text, .. } => f.write_str(text),
+            Self::WarningEnded { condition, .. } => write!(f, "resolved: {condition}"),
             Self::PeersLine(line) => write!(f, "{line}"),
             Self::PeersFile { path, error } => write!(f, "the peers file {}: {error}", path.display()),
             Self::PeersLeftOut { found, kept } => {

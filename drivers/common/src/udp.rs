@@ -18,6 +18,7 @@
 //! An implementation adds a `WakeUp`, an event loop and the handle's waiting methods. The loop sleeps until a
 //! datagram arrives, `Turn::sleep` elapses or `WakeUp::wake_loop` is called.
 
+mod admin;
 mod basic_setup;
 mod custom;
 mod env;
@@ -41,6 +42,8 @@ mod trace;
 mod turn;
 mod voters;
 
+#[doc(hidden)]
+pub use admin::{AdminCall, AdminClient};
 #[doc(hidden)]
 pub use basic_setup::Setup;
 #[doc(hidden)]
@@ -74,8 +77,10 @@ pub use trace::{Direction, Traced};
 #[doc(hidden)]
 pub use turn::{Sockets, Turn};
 #[doc(hidden)]
-pub use voters::{VoteRemoval, roster_retry_delays};
+pub use voters::VoteRemoval;
 
+#[doc(hidden)]
+pub use crate::driver::{Heartbeat, IfBlocked};
 #[doc(hidden)]
 pub use crate::oneshot::Call;
 #[doc(hidden)]
@@ -88,6 +93,7 @@ pub mod exports {
     #[doc(hidden)]
     pub use bruit_core;
     pub use bruit_core as core;
+    pub use bruit_core::admin::{AdminError, RegisterReport};
     pub use bruit_core::broadcast::{FirstPhase, History, Order, Pending, PersistSeen, Reached, Repair};
     pub use bruit_core::election::Leadership;
     pub use bruit_core::kv::{Change as KvChange, Entry as KvEntry};
@@ -127,6 +133,7 @@ pub mod exports {
     pub use crate::responses::{QueryEnd, Response};
     pub use crate::runtime::{Socket, Waiting};
     pub use crate::sources::Source;
+    pub use crate::stop::StopReason;
     pub use crate::trouble::Trouble;
     pub use crate::udp::{
         Direction, DriverStats, Interface, LeftForGood, Request, Status, TaskResult, Traced,
@@ -189,8 +196,8 @@ macro_rules! public_names {
             #[doc(inline)]
             pub use $crate::udp::exports::{
                 Change, Fence, Holding, KvChange, KvEntry, KvUpdate, MemberMap, Recovery, Register,
-                RegisterRequest, RegisterResponse, RegisterState, Snapshot, StoreUpdate, Value, Version,
-                Write,
+                RegisterReport, RegisterRequest, RegisterResponse, RegisterState, Snapshot, StoreUpdate,
+                Value, Version, Write,
             };
         }
 
@@ -207,8 +214,9 @@ macro_rules! public_names {
         pub mod errors {
             #[doc(inline)]
             pub use $crate::udp::exports::{
-                AcquireError, ConfigError, JoinError, RecvError, RegisterError, RegisterErrorKind, Rejected,
-                RequestError, RotateError, StartError, Trouble, ValueError,
+                AcquireError, AdminError, ConfigError, JoinError, RecvError, RegisterError,
+                RegisterErrorKind, Rejected, RequestError, RotateError, StartError, StopReason, Trouble,
+                ValueError,
             };
         }
 

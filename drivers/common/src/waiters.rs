@@ -32,6 +32,8 @@ pub enum Topic {
     Shard(String, u16),
     /// One shard of a set, or its requests.
     Requests(String, u16),
+    /// Only the stop.
+    End,
 }
 
 /// The waiters of one node. They have their own mutex, so a [`Waiter`] can be dropped while the driver is

@@ -6,7 +6,9 @@ use std::{io, thread};
 
 use bruit_core::Config;
 use bruit_driver::options::DEFAULT_PORT;
-use bruit_driver::udp::{JOIN_WAIT, NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result};
+use bruit_driver::udp::{
+    IfBlocked, JOIN_WAIT, NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result,
+};
 use bruit_driver::{Keys, Runtime, Socket, StartError};
 use tokio::net::UdpSocket;
 use tokio::sync::oneshot;
@@ -34,6 +36,7 @@ pub struct Builder {
     runtime: Option<Arc<dyn Runtime>>,
     socket: Option<Arc<dyn Socket>>,
     executor: Option<Executor>,
+    if_blocked: Option<IfBlocked>,
 }
 
 /// # Creating a node
@@ -75,7 +78,7 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, runtime, socket, executor);
+    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, runtime, socket, executor, if_blocked);
     bruit_driver::env_methods!(runtime::thread_runtime(), Self::dedicated_thread);
     bruit_driver::voters_method!();
     bruit_driver::extended_config_method!();
@@ -91,6 +94,18 @@ impl Builder {
     /// still stalls when that runtime is blocked, so give its tasks a runtime of their own.
     pub const fn dedicated_thread(mut self) -> Self {
         self.executor = Some(Executor::Dedicated);
+        self
+    }
+
+    /// Sets whether this member gives up the work of [`spawn_shards`](Bruit::spawn_shards) and
+    /// [`spawn_singleton`](Bruit::spawn_singleton) if their runtime has run no task for one lock TTL (15 s in `lan`).
+    /// The default is `false`.
+    ///
+    /// A node on a [dedicated thread](Self::dedicated_thread) otherwise keeps that work for as long as the runtime is
+    /// blocked, and only warns. With this setting the tokens end, and other members take over after the time to stop.
+    /// This member takes its share again once the runtime runs.
+    pub const fn give_up_if_blocked(mut self, enabled: bool) -> Self {
+        self.if_blocked = Some(if enabled { IfBlocked::GiveUp } else { IfBlocked::Warn });
         self
     }
 
@@ -121,6 +136,7 @@ impl Builder {
         let seeds = self.setup.contacts();
         let (bruit, _) = match self.setup.bind_address() {
             Some(addr) => self.start(addr).await?,
+            None if self.socket.is_some() => self.start_anywhere().await?,
             None => self.start_on_port(DEFAULT_PORT).await?,
         };
 
@@ -225,15 +241,17 @@ impl Builder {
         target: BindTarget,
         executor: Executor,
     ) -> Result<((Bruit, Notices), EventLoop), StartError> {
+        let if_blocked = self.if_blocked.unwrap_or(IfBlocked::Warn);
         let (opened, sockets) = self.open(target).await?;
-        let wake_up = TaskWakeUp::new(executor, opened.status());
+        let wake_up = TaskWakeUp::new(executor, if_blocked, opened.status());
         let (shared, notices) = opened.run(wake_up)?;
         let event_loop = EventLoop::new(Turn::new(Arc::clone(&shared)), sockets);
         Ok(((Bruit::new(shared), notices.into()), event_loop))
     }
 
     async fn open(self, target: BindTarget) -> Result<(Opened, Receivers), StartError> {
-        let Self { setup, keys, voters, new_cluster, gso, runtime, socket, executor: _ } = self;
+        let Self { setup, keys, voters, new_cluster, gso, runtime, socket, executor: _, if_blocked: _ } =
+            self;
         let prepare = move |opened: Opened| -> Result<Opened, StartError> {
             opened.with_keys(keys)?.with_new_cluster(new_cluster)?.try_with_voters(voters)
         };

@@ -11,7 +11,7 @@ use bruit_driver::udp::{
     GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, RegisterClient, Shared, Topic, VoteRemoval,
     has_given_up_vote,
 };
-use bruit_driver::{AcquireError, Driver};
+use bruit_driver::{AcquireError, Driver, StopReason};
 use tokio::task::coop::consume_budget;
 
 use crate::follow::Follow;
@@ -35,14 +35,14 @@ use crate::watch::Watch;
 /// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
 /// [`acquire`](Self::acquire), [`acquire_for`](Self::acquire_for),
 /// [`give_up_vote`](Self::give_up_vote), [`change_roster_checked`](Self::change_roster_checked),
-/// [`stop`](Self::stop) and [`ping`](Self::ping) are async. All other methods can be called from any thread
+/// [`stop`](Self::stop), [`stopped`](Self::stopped) and [`ping`](Self::ping) are async. All other methods can be called from any thread
 /// or task. Except for [`change_roster`](Self::change_roster), they only lock the node briefly.
 ///
 /// The methods are grouped by topic: [creating a node](#creating-a-node), [joining and
 /// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
 /// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
 /// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards), [registers](#registers),
-/// [encryption](#encryption), and [monitoring](#monitoring).
+/// [administration](#administration), [encryption](#encryption), and [monitoring](#monitoring).
 #[derive(Clone)]
 pub struct Bruit {
     pub(crate) shared: Arc<Shared<TaskWakeUp>>,
@@ -190,6 +190,16 @@ impl Bruit {
     pub async fn stop(&self) {
         self.shared.ask_to_stop();
         until(&self.shared, Topic::Status, Driver::has_ended).await;
+    }
+
+    /// Waits until the member has stopped, and returns why.
+    ///
+    /// A member stops by itself if an operator removes it, if another process takes its name, or if it fails. **A
+    /// service should exit then**, so that its supervisor starts it again. Otherwise it keeps running without work.
+    /// This method is cancel safe.
+    pub async fn stopped(&self) -> StopReason {
+        until(&self.shared, Topic::End, Driver::has_ended).await;
+        self.shared.lock().stop_reason().unwrap_or(StopReason::Requested)
     }
 }
 

@@ -76,6 +76,7 @@
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 
+mod admin;
 mod builder;
 mod event_loop;
 mod follow;
@@ -95,6 +96,7 @@ mod views;
 mod wake;
 mod watch;
 
+pub use admin::Admin;
 pub use bruit_driver::Runtime;
 pub use builder::Builder;
 pub use follow::{Follow, KvWatch};

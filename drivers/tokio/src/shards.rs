@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bruit_core::Rejected;
 use bruit_core::shards::ShardsState;
-use bruit_driver::udp::{Request, RequestCall, ShardUse, ShardsUse, Waiter};
+use bruit_driver::udp::{Request, RequestCall, ShardUse, ShardsUse, Topic, Waiter};
 use bruit_driver::{Driver, RequestError};
 use futures_core::Stream;
 use tokio::task::coop::{consume_budget, cooperative};
@@ -114,4 +114,8 @@ impl Shard {
 
 pub(crate) async fn response(call: RequestCall) -> Result<Vec<u8>, RequestError> {
     cooperative(call).await
+}
+
+pub(crate) async fn serving(set: &ShardsUse<TaskWakeUp>, within: Duration) -> bool {
+    wait(set.shared(), Topic::Maps, within, |driver| set.is_serving(driver)).await
 }

@@ -5,7 +5,7 @@ use std::task::Poll;
 
 use bruit_core::Rejected;
 use bruit_driver::Driver;
-use bruit_driver::udp::{SingletonTurn, SingletonUse, TaskResult};
+use bruit_driver::udp::{Heartbeat, SingletonTurn, SingletonUse, TaskEnd, TaskResult};
 use tokio::runtime::Handle;
 
 use crate::handle::Bruit;
@@ -63,8 +63,9 @@ impl Bruit {
     /// This member requests it again after a delay that doubles.
     ///
     /// The task is **cancelled** at its next `await` if the lock is lost before a leave, or if the task has not
-    /// finished in time. A task that blocks cannot be cancelled. It has no token, and the lock is released one
-    /// lease after it was told to finish.
+    /// finished in time. The lock is then released one lease after the task was told to finish. **A cancellation
+    /// stops neither a task that blocks, nor its `spawn_blocking` calls, spawned tasks or child processes.** They must
+    /// end within that time.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -83,7 +84,8 @@ impl Bruit {
     ///
     /// # Errors
     ///
-    /// Fails if the name is empty or too long, or if the node is leaving or has stopped.
+    /// Fails if the name is empty, too long or that of a shard, if this member has 1,024 singletons already, or if
+    /// the node is leaving or has stopped.
     ///
     /// # Panics
     ///
@@ -98,27 +100,36 @@ impl Bruit {
         F: Future<Output = TaskResult> + Send + 'static,
     {
         let inner = SingletonUse::new(&self.shared, name.into())?;
+        let heartbeat = inner.supervise(self.shared.wake_up().if_blocked)?;
         let work = Arc::new(work);
         let new_work = move |singleton| -> Work {
             let work = Arc::clone(&work);
             Box::pin(async move { work(singleton).await })
         };
 
-        Handle::current().spawn(run(Arc::clone(&inner), Box::new(new_work)));
+        Handle::current().spawn(run(Arc::clone(&inner), heartbeat, Box::new(new_work)));
         Ok(SingletonTask { inner })
     }
 }
 
-async fn run(singleton: Arc<SingletonUse<TaskWakeUp>>, new_work: Box<dyn Fn(Singleton) -> Work + Send>) {
+async fn run(
+    singleton: Arc<SingletonUse<TaskWakeUp>>,
+    heartbeat: Heartbeat,
+    new_work: Box<dyn Fn(Singleton) -> Work + Send>,
+) {
     let mut lock = None;
     loop {
+        heartbeat.beat();
         match singleton.poll(&mut lock) {
             Poll::Pending => _ = wait_once(&singleton, |driver| singleton.is_ready(driver)).await,
             Poll::Ready(None) => return,
             Poll::Ready(Some(turn)) => {
-                let held = Arc::new(lock.take());
+                let held = Arc::new(lock.take().expect("a turn needs the lock"));
+                held.set_has_task(true);
+
                 let work = new_work(Singleton { inner: turn.clone() });
-                let end = supervise(work, Arc::clone(&held), overdue(&turn)).await;
+                let end = supervise(work, Arc::clone(&held), overdue(&turn, &heartbeat)).await;
+                held.set_has_task(matches!(end, TaskEnd::Cancelled));
                 singleton.end_turn(&turn, end);
             }
         }
@@ -126,9 +137,10 @@ async fn run(singleton: Arc<SingletonUse<TaskWakeUp>>, new_work: Box<dyn Fn(Sing
 }
 
 /// Waits until the task of this turn must be cancelled.
-async fn overdue(turn: &SingletonTurn<TaskWakeUp>) {
+async fn overdue(turn: &SingletonTurn<TaskWakeUp>, heartbeat: &Heartbeat) {
     let singleton = turn.singleton();
     loop {
+        heartbeat.beat();
         let deadline = turn.deadline(&singleton.shared().lock());
         let remaining = deadline.since(singleton.shared().clock().now());
         if remaining.is_zero() {

@@ -8,11 +8,11 @@ use std::task::Poll;
 use bruit_core::Rejected;
 use bruit_core::shards::ShardSet;
 use bruit_driver::Driver;
-use bruit_driver::udp::{ShardUse, ShardsUse, TaskEnd, TaskResult};
+use bruit_driver::udp::{Heartbeat, IfBlocked, ShardUse, ShardsUse, TaskEnd, TaskResult};
 use tokio::runtime::Handle;
 
 use crate::handle::Bruit;
-use crate::shards::{Shard, response};
+use crate::shards::{Shard, Shards, response, serving};
 use crate::wake::{TaskWakeUp, until, wait};
 
 /// The tasks of a shard set, returned by [`Bruit::spawn_shards`]. It routes requests to the owners.
@@ -48,8 +48,9 @@ impl Bruit {
     /// delay that doubles. After three failures in a row, the shard moves to another member.
     ///
     /// The task is **cancelled** at its next `await` if the shard is lost, or if the task has not finished
-    /// after [`release_within`](ShardSet::release_within()) or three quarters of the leave's time. A task that
-    /// blocks cannot be cancelled. It loses its token then, and the shard moves a third of its TTL later.
+    /// after [`release_within`](ShardSet::release_within()) or three quarters of the leave's time. It loses its
+    /// token then, and the shard moves a third of its TTL later. **A cancellation stops neither a task that blocks, nor
+    /// its `spawn_blocking` calls, spawned tasks or child processes.** They must end within that time.
     ///
     /// ```no_run
     /// # use bruit_tokio::{Bruit, ShardSet};
@@ -89,16 +90,35 @@ impl Bruit {
         let tasks = ShardTasks { inner: Arc::clone(&shards.inner) };
 
         let work = Arc::new(work);
+        let heartbeat = shards.inner.supervise(self.shared.wake_up().if_blocked)?;
         let closer = CloseOnDrop(Arc::clone(&shards.inner));
         runtime.spawn(async move {
             let _closer = closer;
-            while let Some(Shard { inner }) = shards.next().await {
+            while let Some(Shard { inner }) = next_shard(&mut shards, &heartbeat).await {
+                if !inner.begin_task() {
+                    continue;
+                }
+
                 let work = Arc::clone(&work);
                 let shard = Shard { inner: inner.lend() };
                 tokio::spawn(run_shard(Arc::new(inner), Box::pin(async move { work(shard).await })));
             }
         });
         Ok(tasks)
+    }
+}
+
+/// Waits for the next shard, and meanwhile shows that this runtime is not blocked.
+async fn next_shard(shards: &mut Shards, heartbeat: &Heartbeat) -> Option<Shard> {
+    if shards.inner.shared().wake_up().if_blocked == IfBlocked::Ignore {
+        return shards.next().await;
+    }
+
+    loop {
+        heartbeat.beat();
+        if let Ok(shard) = tokio::time::timeout(heartbeat.interval(), shards.next()).await {
+            return shard;
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bruit_driver::Driver;
-use bruit_driver::udp::{Shared, Status, Topic, Waiter, WakeUp};
+use bruit_driver::udp::{IfBlocked, Shared, Status, Topic, Waiter, WakeUp};
 use tokio::sync::Notify;
 use tokio::task::coop::poll_proceed;
 
@@ -22,13 +22,17 @@ pub(crate) enum Executor {
 pub(crate) struct TaskWakeUp {
     woken: Notify,
     executor: Executor,
+    /// What happens if the application's runtime stops running the tasks of shards and singletons.
+    pub(crate) if_blocked: IfBlocked,
     /// A copy of the status, so that a watch can be read while the driver is locked.
     status: Mutex<Status>,
 }
 
 impl TaskWakeUp {
-    pub(crate) fn new(executor: Executor, status: Status) -> Self {
-        Self { woken: Notify::new(), executor, status: Mutex::new(status) }
+    pub(crate) fn new(executor: Executor, if_blocked: IfBlocked, status: Status) -> Self {
+        // A node on the application's runtime is blocked with it, so its locks expire anyway.
+        let if_blocked = if executor == Executor::Dedicated { if_blocked } else { IfBlocked::Ignore };
+        Self { woken: Notify::new(), executor, if_blocked, status: Mutex::new(status) }
     }
 
     pub(crate) fn status(&self) -> Status {

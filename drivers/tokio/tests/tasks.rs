@@ -223,3 +223,61 @@ async fn connect_fails_if_another_process_has_the_name() {
     let second = builder.seeds([first.local_addr()]).connect().await;
     assert!(matches!(second, Err(bruit_tokio::StartError::Stopped { .. })), "{second:?}");
 }
+
+/// Starts a sole voter with a lease of 600 ms on its own thread. Its locks have a TTL of 1.8 s.
+async fn sole_voter(gives_up_if_blocked: bool) -> Bruit {
+    let mut config = Config::local("supervision");
+    config.election.lease = Duration::from_millis(600);
+    config.election.patience = Duration::from_millis(75);
+
+    let builder = Bruit::builder("a", config).voters(["a"]).new_cluster().dedicated_thread();
+    builder
+        .give_up_if_blocked(gives_up_if_blocked)
+        .bind("127.0.0.1:0")
+        .connect()
+        .await
+        .expect("the node starts")
+}
+
+/// Blocks the calling thread, and with it a single-threaded runtime, until the condition holds.
+#[track_caller]
+fn block_until(holds: impl Fn() -> bool) {
+    let started = std::time::Instant::now();
+    while !holds() {
+        assert!(started.elapsed() < TIMEOUT, "the condition never holds");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[tokio::test]
+async fn a_blocked_runtime_gives_up_its_shards_only_on_request() {
+    for gives_up in [false, true] {
+        let bruit = sole_voter(gives_up).await;
+        let tasks = bruit.spawn_shards(bruit_tokio::ShardSet::new("work", 1), |_| std::future::pending());
+        let tasks = tasks.expect("the set opens");
+        assert!(tasks.serving(TIMEOUT).await);
+
+        block_until(|| bruit.metrics().get("runtime_blocked_seconds") >= Some(2));
+        let owned = bruit.read(|node| node.shards("work").map(|set| set.owned().count()));
+        assert_eq!(owned, Some(usize::from(!gives_up)));
+
+        assert!(tasks.serving(TIMEOUT).await, "the set serves again once the runtime runs");
+    }
+}
+
+#[tokio::test]
+async fn a_failing_task_raises_a_warning() {
+    let bruit = sole_voter(false).await;
+    let mut notices = bruit.notices();
+    bruit.spawn_singleton("job", |_| async { Err("a planned failure".into()) }).expect("the name is valid");
+
+    loop {
+        let notice = timeout(TIMEOUT, notices.recv()).await.expect("in time").expect("the node is running");
+        if let DriverNotice::Trouble(bruit_tokio::Trouble::Warning { kind, text }) = notice
+            && kind == "tasks"
+        {
+            assert!(text.contains("a planned failure"), "{text}");
+            return;
+        }
+    }
+}

@@ -96,6 +96,7 @@ impl Builder {
         let seeds = self.setup.contacts();
         let (bruit, _) = match self.setup.bind_address() {
             Some(addr) => self.start(addr)?,
+            None if self.socket.is_some() => self.start_anywhere()?,
             None => self.start_on_port(DEFAULT_PORT)?,
         };
 

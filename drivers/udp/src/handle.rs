@@ -11,7 +11,7 @@ use bruit_driver::udp::{
     GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, RegisterClient, Shared, Topic, VoteRemoval,
     has_given_up_vote,
 };
-use bruit_driver::{AcquireError, Driver, Messages, Notices, Responses};
+use bruit_driver::{AcquireError, Driver, Messages, Notices, Responses, StopReason};
 
 use crate::follow::Follow;
 use crate::kv::Kv;
@@ -29,14 +29,14 @@ use crate::wake::{ThreadWakeUp, wait};
 /// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
 /// [`acquire`](Self::acquire), [`acquire_for`](Self::acquire_for),
 /// [`give_up_vote`](Self::give_up_vote), [`change_roster`](Self::change_roster),
-/// [`stop`](Self::stop) and [`ping`](Self::ping) wait for the network or the disk. All other methods only
+/// [`stop`](Self::stop), [`stopped`](Self::stopped) and [`ping`](Self::ping) wait for the network or the disk. All other methods only
 /// lock the node briefly.
 ///
 /// The methods are grouped by topic: [creating a node](#creating-a-node), [joining and
 /// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
 /// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
 /// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards), [registers](#registers),
-/// [encryption](#encryption), and [monitoring](#monitoring).
+/// [administration](#administration), [encryption](#encryption), and [monitoring](#monitoring).
 #[derive(Clone)]
 pub struct Bruit {
     pub(crate) shared: Arc<Shared<ThreadWakeUp>>,
@@ -176,6 +176,21 @@ impl Bruit {
     /// with [`Trouble::DiskHung`](crate::Trouble::DiskHung).
     pub fn stop(&self) {
         self.thread.stop();
+    }
+
+    /// Waits until the member has stopped, and returns why.
+    ///
+    /// A member stops by itself if an operator removes it, if another process takes its name, or if it fails. **A
+    /// service should exit then**, so that its supervisor starts it again. Otherwise it keeps running without work.
+    pub fn stopped(&self) -> StopReason {
+        self.stopped_within(Duration::MAX).unwrap_or(StopReason::Requested)
+    }
+
+    /// Waits up to `within` like [`stopped`](Self::stopped). Returns `None` on timeout.
+    #[must_use]
+    pub fn stopped_within(&self, within: Duration) -> Option<StopReason> {
+        let driver = wait(&self.shared, Topic::End, within, Driver::has_ended);
+        driver.stop_reason().filter(|_| driver.has_ended())
     }
 }
 

@@ -51,6 +51,7 @@
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 
+mod admin;
 mod builder;
 mod event_loop;
 mod follow;
@@ -64,6 +65,7 @@ mod tasks;
 mod views;
 mod wake;
 
+pub use admin::Admin;
 pub use bruit_driver::{Messages, Notices, Responses};
 pub use builder::Builder;
 pub use follow::{Follow, KvWatch};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bruit_core::Rejected;
 use bruit_core::shards::ShardsState;
-use bruit_driver::udp::{Request, RequestCall, ShardUse, ShardsUse};
+use bruit_driver::udp::{Request, RequestCall, ShardUse, ShardsUse, Topic};
 use bruit_driver::{Driver, RequestError};
 
 use crate::registers::Registers;
@@ -125,4 +125,8 @@ impl Shard {
 
 pub(crate) fn response(call: RequestCall) -> Result<Vec<u8>, RequestError> {
     call.wait()
+}
+
+pub(crate) fn serving(set: &ShardsUse<ThreadWakeUp>, within: Duration) -> bool {
+    set.is_serving(&wait(set.shared(), Topic::Maps, within, |driver| set.is_serving(driver)))
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bruit_core::Rejected;
 use bruit_driver::Driver;
-use bruit_driver::udp::{SingletonTurn, SingletonUse, TaskResult};
+use bruit_driver::udp::{IfBlocked, SingletonTurn, SingletonUse, TaskResult};
 
 use crate::handle::Bruit;
 use crate::registers::Registers;
@@ -95,7 +95,8 @@ impl Bruit {
     ///
     /// # Errors
     ///
-    /// Fails if the name is empty or too long, or if the node is leaving or has stopped.
+    /// Fails if the name is empty, too long or that of a shard, if this member has 1,024 singletons already, or if
+    /// the node is leaving or has stopped.
     ///
     /// # Panics
     ///
@@ -108,8 +109,13 @@ impl Bruit {
     ) -> Result<SingletonTask, Rejected> {
         let inner = SingletonUse::new(&self.shared, name.into())?;
         let singleton = Arc::clone(&inner);
-        spawn("bruit-singleton".to_owned(), move || run(&singleton, &work))
-            .expect("the singleton needs a thread");
+        let registration = inner.supervise(IfBlocked::Ignore)?;
+        let supervisor = move || {
+            let _registration = registration;
+            run(&singleton, &work);
+        };
+
+        spawn("bruit-singleton".to_owned(), supervisor).expect("the singleton needs a thread");
         Ok(SingletonTask { inner })
     }
 }

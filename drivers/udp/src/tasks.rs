@@ -10,7 +10,7 @@ use bruit_core::shards::ShardSet;
 use bruit_driver::udp::{ShardsUse, TaskEnd, TaskResult};
 
 use crate::handle::Bruit;
-use crate::shards::{Shard, response};
+use crate::shards::{Shard, response, serving};
 use crate::wake::{ThreadWakeUp, wait};
 
 /// The tasks of a shard set, returned by [`Bruit::spawn_shards`]. It routes requests to the owners.
@@ -50,6 +50,7 @@ impl Bruit {
     ///
     /// A task that has not finished after [`release_within`](ShardSet::release_within()) or three quarters of
     /// the leave's time loses its token. The shard moves a third of its TTL later, even if the task still runs.
+    /// This member starts no second thread for a shard while the first one runs.
     ///
     /// ```no_run
     /// # use bruit_udp::{Bruit, ShardSet};
@@ -98,7 +99,9 @@ impl Bruit {
 fn start_task(Shard { inner }: Shard, work: Arc<dyn Fn(Shard) -> TaskResult + Send + Sync>) {
     let lent = inner.lend();
     let started = spawn(format!("shard-{}", inner.number()), move || {
-        inner.end_task(run_task(|| work(Shard { inner: inner.lend() })));
+        if inner.begin_task() {
+            inner.end_task(run_task(|| work(Shard { inner: inner.lend() })));
+        }
     });
 
     // The failed start has released the shard, so the set backs off as it does after any other failure.

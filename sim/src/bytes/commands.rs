@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::quorum::{self, NodeStatus};
 use bruit_core::registers::{Fence, Recovery, RegisterRequest};
 use bruit_core::requests::{RequestReply, ShardRequest};
@@ -16,7 +17,7 @@ use super::voters::{VOTERS, Voters};
 const STEPS_MAX: usize = 24;
 /// The number of byte values that select a command. Raising it changes the meaning of the stored fuzz inputs
 /// that have a higher byte in such a position.
-const COMMAND_CODE_COUNT: u8 = 49;
+const COMMAND_CODE_COUNT: u8 = 52;
 
 /// Runs the fuzz target `commands`. In a cluster with a leader, KV keys and held locks, the members receive
 /// commands of every kind, with empty, ordinary, maximal and oversized arguments.
@@ -90,10 +91,7 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         37 => Command::LeavePermanently { within: arguments.duration() },
         38 => Command::CancelQuery(query_id(arguments, node)),
         39 => Command::Register(register_request(arguments)),
-        40 => {
-            let member = Recovery::From(arguments.id());
-            Command::RecoverRegisters(arguments.one_of(&[Recovery::Latest, member, Recovery::Empty]))
-        }
+        40 => Command::RecoverRegisters(recovery(arguments)),
         41 => Command::PersistBeforeStop,
         42 => Command::ChangeRosterChecked(arguments.roster_change()),
         43 => Command::KeepVote,
@@ -114,8 +112,34 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         48 => {
             Command::PredecessorEnded { boot: arguments.number(u64::MAX), stopped_for: arguments.duration() }
         }
+        49 => Command::Administer(admin_request(arguments)),
+        50 => {
+            let Command::ReleaseShard { set, shard, token } = release_shard(arguments, node) else {
+                return None;
+            };
+            Command::AbandonShard { set, shard, token }
+        }
+        51 => Command::LockAsStandby(arguments.text()),
         _ => return None,
     })
+}
+
+fn admin_request(arguments: &mut Arguments<'_>) -> AdminRequest {
+    let op = match arguments.0.byte() % 5 {
+        0 => AdminOp::RegisterStatus,
+        1 => AdminOp::AddVoter(arguments.id()),
+        2 => AdminOp::RemoveVoter(arguments.id()),
+        3 => AdminOp::ChangeRoster(arguments.roster_change()),
+        _ => AdminOp::RecoverRegisters(recovery(arguments)),
+    };
+
+    let request = AdminRequest::new(op).within(arguments.duration());
+    if arguments.flag() { request.on(arguments.id()) } else { request }
+}
+
+fn recovery(arguments: &mut Arguments<'_>) -> Recovery {
+    let member = Recovery::From(arguments.id());
+    arguments.one_of(&[Recovery::Latest, member, Recovery::Empty])
 }
 
 /// Chooses a query id that can match a real query of any voter. It uses this node's epoch, because all voters

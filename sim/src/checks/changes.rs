@@ -67,7 +67,8 @@ impl Changes {
                     | Command::GiveUpVote
                     | Command::LeavePermanently { .. }
                     | Command::ChangeRoster(_)
-                    | Command::ChangeRosterChecked(_),
+                    | Command::ChangeRosterChecked(_)
+                    | Command::Administer(_),
                 ..
             }
             | Happening::Notice {

@@ -31,6 +31,16 @@ fn nanos<S: serde::Serializer>(at: &Time, serializer: S) -> Result<S::Ok, S::Err
     serializer.serialize_u64(at.as_nanos())
 }
 
+impl Line {
+    /// Returns whether the line describes the start of an injected fault.
+    pub(crate) fn is_fault(&self) -> bool {
+        let is_repair =
+            ["has a working disk", "runs at full speed"].iter().any(|text| self.text.starts_with(text));
+        let kinds = ["crash", "signal", "pause", "move", "clone", "cut", "disk", "limit", "clock", "network"];
+        kinds.contains(&self.kind) && !is_repair
+    }
+}
+
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = self.at.to_string();
@@ -182,6 +192,9 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         } if detail < Detail::Notices => None,
         Notice::Member { change, member } => Some(describe_change(*change, member)),
         Notice::Joined { via } => (detail >= Detail::Notices).then(|| format!("has joined through {via}")),
+        Notice::SeedSilent { addr, tries } => {
+            Some(format!("has no response from seed {addr} after {tries} tries"))
+        }
         Notice::Reincarnated { incarnation } => {
             (detail >= Detail::Notices).then(|| format!("moves to incarnation {incarnation}"))
         }
@@ -243,6 +256,10 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         }
         Notice::RequestEnded { id, result } => (detail >= Detail::Notices)
             .then(|| format!("completes request {id}: {:?}", result.as_ref().map(Vec::len))),
+        Notice::Administered { id, result } => (detail >= Detail::Notices).then(|| match result {
+            Ok(_) => format!("completes administrative request {id}"),
+            Err(error) => format!("fails administrative request {id}: {error}"),
+        }),
         Notice::RegisterState(state) => Some(format!("registers: {state}")),
         Notice::RegistersReplaced { keys } => Some(format!("replaces its copy of {keys} registers")),
         other => Some(format!("reports {other:?}")),
@@ -332,6 +349,9 @@ fn describe_command(command: &Command) -> String {
 
     if let Command::LockFor { name, ttl } = command {
         return format!("lock {name:?} with a TTL of {ttl:?}");
+    }
+    if let Command::LockAsStandby(name) = command {
+        return format!("lock {name:?} as a standby");
     }
     if let Command::OpenShards(set) = command {
         return format!("open {} shards of {:?}, with weight {}", set.count, set.name, set.weight);

@@ -26,7 +26,9 @@ pub(super) fn generate(seed: u64, nodes: u32, fault_period: Duration) -> Vec<Act
             acts.push(Act { at: Duration::from_millis(at), op: Op::Command { node, command } });
         };
 
-        act(at, Command::Lock(name.clone()));
+        // Standbys and ordinary requests share the queues.
+        let request = if node.0 % 3 == 0 { Command::Lock } else { Command::LockAsStandby };
+        act(at, request(name.clone()));
 
         // Some requests are repeated, and some locks are never released.
         if random.chance(200_000) {

@@ -135,9 +135,13 @@ impl<P: Process> Sim<P> {
             Command::GiveUpVote if node.quorum().votes(node.id()) => {
                 Some(|applied| &mut applied.votes_given_up)
             }
-            Command::Lock(_) | Command::LockFor { .. } => Some(|applied| &mut applied.locks),
+            Command::Lock(_) | Command::LockAsStandby(_) | Command::LockFor { .. } => {
+                Some(|applied| &mut applied.locks)
+            }
             Command::KeepVote if node.quorum().gives_up_vote() => Some(|applied| &mut applied.votes_kept),
-            Command::ChangeRosterChecked(_) => Some(|applied| &mut applied.checked_roster_changes),
+            Command::ChangeRosterChecked(_) | Command::Administer(_) => {
+                Some(|applied| &mut applied.checked_roster_changes)
+            }
             Command::SetMeta(_) => Some(|applied| &mut applied.meta_changes),
             Command::AddPeer(_) | Command::Discovery(bruit_core::Discovery::Found(_)) => {
                 Some(|applied| &mut applied.peers_added)

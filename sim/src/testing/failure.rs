@@ -22,7 +22,7 @@ use crate::shrink::{Deadline, FailedRun, Search, Shrunk};
 const DETERMINISM_CHECK: &str = "the same again";
 /// How often a failing run is repeated to verify that it is deterministic.
 const REPETITIONS: u32 = 4;
-/// The shared state is truncated to this many characters.
+/// The shared state is truncated to this many characters, unless one seed was requested.
 const STATE_CHARS_MAX: usize = 1_000;
 
 /// The failure of a test.
@@ -193,8 +193,10 @@ fn with_names<P: Process>(text: String, cluster: &Cluster<P>) -> String {
 
 fn shared_state<P>(cluster: &Cluster<P>) -> Option<String> {
     let mut text = format!("{:?}", cluster.state.as_ref()?);
-    if let Some((end, _)) = text.char_indices().nth(STATE_CHARS_MAX) {
-        text.replace_range(end.., " ..");
+    if let Some((end, _)) = text.char_indices().nth(STATE_CHARS_MAX)
+        && std::env::var_os("BRUIT_SEED").is_none()
+    {
+        text.replace_range(end.., " .. (run this seed again for the rest)");
     }
     (text != "()").then_some(text)
 }
@@ -253,7 +255,13 @@ impl fmt::Display for Failure {
         }
 
         write_sizes(f, shrunk)?;
-        f.write_str(&explain::print(story))?;
+        let faults: Vec<Line> = story.iter().filter(|line| line.is_fault()).cloned().collect();
+        if faults.is_empty() {
+            writeln!(f, "Faults: none\n")?;
+        } else {
+            writeln!(f, "Faults:\n{}", explain::print(&faults))?;
+        }
+        write!(f, "Timeline:\n{}", explain::print(story))?;
 
         if !apps.is_empty() {
             writeln!(f, "\nApplication state at the failure:")?;

@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::properties::{Always, Condition, Healing, Whenever};
+use super::properties::{Always, Condition, Healing, Whenever, without_message};
 use crate::faults::Kind;
 use crate::kernel::{Check, Cluster, Happening};
 use crate::process::Process;
@@ -130,7 +130,7 @@ impl<P: Process + 'static> Options<P> {
         let new = move |healed: &Cluster<P>| -> Condition<P> {
             let before = count(healed);
             let count = Arc::clone(&count);
-            Arc::new(move |cluster| count(cluster) > before)
+            Arc::new(move |cluster| without_message(count(cluster) > before))
         };
         self.finally.push((name, Arc::new(new)));
     }

@@ -10,7 +10,13 @@ use bruit_core::Time;
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::process::Process;
 
-pub(super) type Condition<P> = Arc<dyn Fn(&Cluster<P>) -> bool + Send + Sync>;
+/// A condition, which fails with a message. The message is empty if the user has given none.
+pub(crate) type Condition<P> = Arc<dyn Fn(&Cluster<P>) -> Result<(), String> + Send + Sync>;
+
+/// Converts the result of a condition that has no message.
+pub(crate) const fn without_message(holds: bool) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(String::new()) }
+}
 
 /// The state that the test runner shares with the `Whenever` checks.
 #[derive(Clone, Debug, Default)]
@@ -31,10 +37,10 @@ pub(super) struct Always<P> {
 impl<P: Process> Check<Cluster<P>> for Always<P> {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
         let Happening::Handled { node } = happening else { return Ok(()) };
-        if (self.holds)(cluster) {
-            return Ok(());
-        }
-        Err(Violation::new(self.name, cluster.now(), "the condition is false").at_node(*node))
+        (self.holds)(cluster).map_err(|message| {
+            let text = if message.is_empty() { "the condition is false".to_owned() } else { message };
+            Violation::new(self.name, cluster.now(), text).at_node(*node)
+        })
     }
 }
 

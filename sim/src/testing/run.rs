@@ -218,7 +218,7 @@ impl<P: Process + 'static> Runner<'_, P> {
         let properties: Vec<_> =
             self.options.finally.iter().map(|(name, new)| (*name, new(sim.cluster()))).collect();
         let first_false = |cluster: &Cluster<P>| {
-            properties.iter().find(|(_, holds)| !holds(cluster)).map(|(name, _)| *name)
+            properties.iter().find_map(|(name, holds)| Some((*name, holds(cluster).err()?)))
         };
 
         let end = sim.now() + self.options.within;
@@ -229,10 +229,15 @@ impl<P: Process + 'static> Runner<'_, P> {
             }
         }
 
-        let name = first_false(sim.cluster()).unwrap_or("finally");
+        let (name, message) = first_false(sim.cluster()).unwrap_or(("finally", String::new()));
+        let message = if message.is_empty() { message } else { format!(": {message}") };
         let within = crate::span::print(self.options.within);
         let hint = hints::missing_voters(sim.cluster()).map_or_else(String::new, |hint| format!("; {hint}"));
-        Err(Violation::new(name, sim.now(), format!("still false {within} after all faults healed{hint}")))
+        Err(Violation::new(
+            name,
+            sim.now(),
+            format!("still false {within} after all faults healed{message}{hint}"),
+        ))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Validates and applies roster changes.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -81,6 +82,37 @@ impl Rosters {
             cx.signals.push(Signal::SoleVoterForced);
         }
         Ok(Answer::Roster(self.local.roster_ref.version))
+    }
+
+    /// Returns the change that gives a vote to a member. `name` is `None` unless the member is running, because a
+    /// voter that is not would only use up the cluster's tolerance of a failure.
+    pub(crate) fn adding_voter(&self, id: NodeId, name: Option<String>) -> Result<RosterChange, Rejected> {
+        let mut roster = self.latest_roster()?.clone();
+        let name = name.ok_or(Rejected::UnknownMember(id))?;
+
+        let seat = roster.nodes.entry(id).or_insert_with(|| Seat::new(name));
+        seat.voter = true;
+        seat.removed = false;
+        Ok(RosterChange::Replace(roster))
+    }
+
+    /// Returns the change that takes the vote from a node.
+    pub(crate) fn removing_voter(&self, id: NodeId) -> Result<RosterChange, Rejected> {
+        let roster = self.latest_roster()?;
+        if !roster.is_voter(id) {
+            return Err(Rejected::UnknownMember(id));
+        }
+        if roster.voters().count() == 1 {
+            return Err(Rejected::LastVoter);
+        }
+        Ok(RosterChange::Replace(roster.without_vote(id)))
+    }
+
+    fn latest_roster(&self) -> Result<&Roster, Rejected> {
+        if self.fetch.is_some() {
+            return Err(Rejected::RosterOutdated);
+        }
+        self.local.roster.as_ref().ok_or(Rejected::NoRoster)
     }
 
     fn has_leases(&self) -> bool {

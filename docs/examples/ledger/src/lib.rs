@@ -33,7 +33,8 @@ pub trait World: Clone + Send + Sync + 'static {
 
 /// Joins the cluster, and starts the work. A request to the returned set yields a partition's checkpoint.
 pub async fn start(world: impl World) -> Result<(Bruit, ShardTasks), Box<dyn Error>> {
-    let bruit = Builder::from_env_or([("BRUIT_CLUSTER", "ledger")])?.connect().await?;
+    let bruit =
+        Builder::from_env_or([("BRUIT_CLUSTER", "ledger")])?.give_up_if_blocked(true).connect().await?;
 
     let reports = world.clone();
     bruit.spawn_singleton("report", move |lock| report(lock, reports.clone()))?;

@@ -41,21 +41,27 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let routes = probes(bruit.clone()).route("/accounts/{key}", get(move |key| lookup(partitions, key)));
     tokio::spawn(axum::serve(listener, routes).into_future());
 
-    sigterm.recv().await;
+    tokio::select! { biased;
+        reason = bruit.stopped() => return Err(reason.into()),
+        _ = sigterm.recv() => {}
+    }
     bruit.leave(ledger::LEAVE_WITHIN).await?;
     Ok(())
 }
 
-/// Returns the routes for a readiness probe and for Prometheus.
+/// Returns the routes for the readiness and liveness probes, and for Prometheus.
 fn probes(bruit: Bruit) -> Router {
     let member = bruit.clone();
     let health = async move || match member.readiness() {
         readiness if readiness.is_ready() => (StatusCode::OK, "ready\n".to_owned()),
-        readiness => (StatusCode::SERVICE_UNAVAILABLE, format!("{readiness:?}\n")),
+        readiness => (StatusCode::SERVICE_UNAVAILABLE, format!("{readiness}\n")),
     };
     let metrics =
         async move || ([(header::CONTENT_TYPE, Metrics::CONTENT_TYPE)], bruit.metrics().to_prometheus());
-    Router::new().route("/health", get(health)).route("/metrics", get(metrics))
+
+    // A response shows that the runtime is not blocked. A stopped member ends the process by itself.
+    let live = async || "alive\n";
+    Router::new().route("/health", get(health)).route("/live", get(live)).route("/metrics", get(metrics))
 }
 
 /// Asks the owner of an account's partition for its checkpoint.

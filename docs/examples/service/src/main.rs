@@ -19,7 +19,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 async fn run(warehouse: Warehouse, shutdown: impl Future) -> Result<(), Box<dyn Error>> {
     let bruit = Builder::from_env()?.connect().await?;
     bruit.spawn_shards(ShardSet::new("queues", 4), move |shard| work(shard, warehouse.clone()))?;
-    shutdown.await;
+    tokio::select! { biased;
+        reason = bruit.stopped() => return Err(reason.into()), // the supervisor restarts the process
+        _ = shutdown => {}
+    }
     bruit.leave(Duration::from_secs(5)).await?; // hands the shards over
     Ok(())
 }

@@ -50,6 +50,12 @@ spec:
             httpGet: { path: /health, port: http }
             periodSeconds: 5
             timeoutSeconds: 5
+          # Restarts a process whose runtime is blocked. The delay covers the join, which precedes the HTTP server.
+          livenessProbe:
+            httpGet: { path: /live, port: http }
+            initialDelaySeconds: 60
+            periodSeconds: 10
+            timeoutSeconds: 5
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -425,10 +425,20 @@ pub(crate) enum Keys {
 pub(crate) enum RosterCommand {
     /// Print the roster in the TOML format that `set` accepts.
     Show,
+    /// Give a vote to a running member.
+    Add {
+        /// The member's name.
+        member: String,
+    },
+    /// Take the vote from a voter, whether or not it runs. The quorum shrinks accordingly.
+    Remove {
+        /// The voter's name.
+        member: String,
+    },
     /// Replace the roster.
     ///
-    /// With --elect lease, the command first waits until the previous change of voters is committed. This
-    /// takes a few seconds.
+    /// With --elect lease, the leader runs the command. It first waits until the previous change of voters is
+    /// committed, which takes a few seconds. The exit code is 5 if the outcome is unknown.
     ///
     /// The file is either a list of voter names, one per line, or TOML with one line per node: `nodes."db-1"
     /// = { voter = true }`. A node may also have a `domain` and an `addr`.
@@ -444,6 +454,10 @@ pub(crate) enum RosterCommand {
         /// brain).
         #[arg(long)]
         force: bool,
+        /// Force the roster on this member, such as a service without a control socket. By default, the
+        /// agent that gets the command forces it.
+        #[arg(long, value_name = "MEMBER", requires = "force")]
+        on: Option<String>,
     },
 }
 

@@ -75,7 +75,7 @@ pub(crate) enum RegisterCommand {
     },
     /// Show whether the registers serve requests, and if not, why.
     ///
-    /// On the leader, the command also lists each voter's copy. It never creates the registers.
+    /// The command also lists each voter's copy. It never creates the registers.
     Status,
     /// Print an atomic backup of the registers as JSON lines.
     Export {
@@ -97,8 +97,8 @@ pub(crate) enum RegisterCommand {
     /// Resume after a majority of the copies is permanently lost, or choose between two histories.
     ///
     /// Acknowledged writes may be lost. Make sure that the lost voters never run with their old disks again,
-    /// start all current voters, and run this command on the leader. By default, it continues from the latest
-    /// copy. Without --yes, it only prints each voter's copy.
+    /// and start all current voters. By default, the recovery continues from the latest copy. Without
+    /// --yes, it only prints each voter's copy.
     Recover {
         /// Continue from this member's copy, even if it belongs to another history or generation.
         #[arg(long, value_name = "MEMBER", conflicts_with = "empty")]

@@ -23,6 +23,7 @@ use crate::client::writes::{expected_version, payload};
 use crate::protocol::maps::WriteView;
 use crate::protocol::registers::{FenceView, RecoverySource, RegisterView};
 use crate::protocol::{Reply, Request};
+pub(crate) use session::EXIT_OUTCOME_UNKNOWN;
 use session::Session;
 
 /// Sends a register request to the agent.
@@ -80,7 +81,7 @@ fn print_reply(command: &RegisterCommand, reply: &Reply, json: bool) -> Result<(
 
     if let RegisterCommand::Recover { yes: false, .. } = command {
         warn(
-            "nothing was changed; if the registers cannot serve, repeat this on the leader with --yes; a recovery \
+            "nothing was changed; if the registers cannot serve, repeat this with --yes; a recovery \
              can lose acknowledged writes; `bruit archived --state DIR` lists damaged and replaced copies, which \
              may have more",
         );

@@ -73,7 +73,7 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
         return follow::report(&mut agent, *within, json);
     }
 
-    let mut reply = agent.reply(Some(processing_time + RESPONSE_TIMEOUT))?;
+    let mut reply = agent.reply(Some(processing_time + RESPONSE_TIMEOUT)).map_err(with_outcome_code)?;
     if let (Reply::Keyring(keys), ClientCommand::Keyring { subcommand: None }) = (&reply, command) {
         return keyring(keys, &stream, json);
     }
@@ -122,6 +122,17 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
         return Err(Failure::AlreadyReported);
     }
     incomplete.map_or(Ok(()), |incomplete| Err(Failure::Refused(incomplete.to_owned())))
+}
+
+/// Gives an unknown outcome its own exit code. The message shows it, because an agent of an earlier release sends
+/// no error codes.
+fn with_outcome_code(failure: Failure) -> Failure {
+    if let Failure::Refused(text) = &failure
+        && text.starts_with("outcome unknown")
+    {
+        return Failure::Exit(registers::EXIT_OUTCOME_UNKNOWN, text.clone());
+    }
+    failure
 }
 
 /// Prints the encryption keys, and the senders that use unknown keys.
@@ -197,8 +208,15 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
         ClientCommand::Reload => Request::Reload {},
         ClientCommand::Domains { subcommand: None } => Request::Domains {},
         ClientCommand::Roster { subcommand: RosterCommand::Show } => Request::Roster {},
-        ClientCommand::Roster { subcommand: RosterCommand::Set { file, force } } => {
-            return Ok((Request::SetRoster { roster: roster(file)?, force: *force }, ROSTER_COMMIT_TIMEOUT));
+        ClientCommand::Roster { subcommand: RosterCommand::Set { file, force, on } } => {
+            let request = Request::SetRoster { roster: roster(file)?, force: *force, member: on.clone() };
+            return Ok((request, ROSTER_COMMIT_TIMEOUT));
+        }
+        ClientCommand::Roster { subcommand: RosterCommand::Add { member } } => {
+            return Ok((Request::AddVoter { member: member.clone() }, ROSTER_COMMIT_TIMEOUT));
+        }
+        ClientCommand::Roster { subcommand: RosterCommand::Remove { member } } => {
+            return Ok((Request::RemoveVoter { member: member.clone() }, ROSTER_COMMIT_TIMEOUT));
         }
         ClientCommand::Leader { token: false } => Request::Leader {},
         ClientCommand::Leader { token: true } => Request::Token {},

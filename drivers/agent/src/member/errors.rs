@@ -11,6 +11,9 @@ use crate::base::voters::{has_left, is_live, roster_node_label};
 use crate::protocol::probation::PROBATION;
 use crate::protocol::warnings::unconfirmed_warning;
 
+pub(crate) const NO_REGISTER_VOTERS: &str =
+    "registers need voters: start the agents with --voters, or try --dev";
+
 /// Explains why a command was rejected.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other rejections name no member")]
 pub(crate) fn explain_rejection(node: &Node, rejected: &Rejected) -> String {
@@ -42,23 +45,24 @@ pub(crate) fn explain_rejection(node: &Node, rejected: &Rejected) -> String {
     }
 }
 
-/// Explains why a roster change was rejected.
+/// Explains why a roster change was rejected, if the agent can say more than the node that has rejected it.
 pub(crate) fn explain_roster_rejection(
     node: &Node,
-    change: &RosterChange,
+    change: Option<&RosterChange>,
     rejected: &Rejected,
     now: Time,
-) -> String {
-    let new = if let RosterChange::Replace(roster) | RosterChange::Force(roster) = change {
+) -> Option<String> {
+    let new = if let Some(RosterChange::Replace(roster) | RosterChange::Force(roster)) = change {
         Some(roster)
     } else {
         None
     };
-    match (rejected, new) {
+    Some(match (rejected, new) {
         (Rejected::NotLeader, _) => not_leader(node, now),
         (Rejected::TooFewVoters, Some(roster)) => {
             let absent = voters(roster).filter(|(id, _)| !is_live(node, **id));
             let mut absent: Vec<_> = absent.map(|(_, seat)| harmless(&seat.name)).collect();
+            absent.first()?;
             absent.sort();
             format!(
                 "no majority of the new voters is running, so no leader could be elected; start {} first",
@@ -79,8 +83,11 @@ pub(crate) fn explain_roster_rejection(
                 changed.join(", ")
             )
         }
-        (rejected, _) => explain_rejection(node, rejected),
-    }
+        (Rejected::RosterSleeps(_) | Rejected::OtherRoster(_) | Rejected::ChangesQuorum(_), _) => {
+            explain_rejection(node, rejected)
+        }
+        _ => return None,
+    })
 }
 
 fn voters(roster: &Roster) -> impl Iterator<Item = (&NodeId, &Seat)> {

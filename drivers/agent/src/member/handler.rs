@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use bruit_driver::clock::calendar_nanos;
 use bruit_driver::metrics::gauges::queue_usage;
-use bruit_driver::udp::roster_retry_delays;
 use bruit_udp::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
-use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, Seat};
-use bruit_udp::core::{Answer, Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
+use bruit_udp::core::quorum::RosterChange;
+use bruit_udp::core::{Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
 use bruit_udp::{Bruit, ElectionMode, Leadership, RegisterRequest, Retire};
 
 use crate::base::failure::error_chain;
@@ -41,14 +39,8 @@ use crate::protocol::shards;
 use crate::protocol::top::TopView;
 use crate::protocol::warnings::HealthWarning;
 use crate::protocol::{
-    DownReasonView, Metrics, PeerView, REVISION, ROSTER_COMMIT_TIMEOUT, Reply, Request, Response, probation,
-    warnings,
+    DownReasonView, Metrics, PeerView, REVISION, Reply, Request, Response, probation, warnings,
 };
-
-/// How long the agent waits for a roster change to reach all members before it responds to the client.
-const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The interval for polling the replication of a roster change.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What a permanent leave does if the vote is not removed in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,12 +164,12 @@ impl RequestHandler {
                 let roster = bruit.read(|node| node.quorum().roster().map(RosterFile::of));
                 roster.map(Reply::Roster).ok_or_else(|| "there is no roster".into())
             }
-            Request::SetRoster { roster, force: false } => {
-                self.change_roster(RosterChange::Replace(roster.roster()))
+            Request::SetRoster { roster, force, member } => {
+                let change = if force { RosterChange::Force } else { RosterChange::Replace };
+                self.change_roster(&change(roster.roster()), member.as_deref())
             }
-            Request::SetRoster { roster, force: true } => {
-                self.change_roster(RosterChange::Force(roster.roster()))
-            }
+            Request::AddVoter { member } => self.add_voter(&member),
+            Request::RemoveVoter { member } => self.remove_voter(&member),
             Request::Leader {} => Ok(Reply::Leader(self.leader())),
             Request::Token {} => {
                 let not_leader = || format!("this member is not the leader; {}", bruit.read(errors::leader));
@@ -195,7 +187,7 @@ impl RequestHandler {
             }
             Request::Resign {} => self.command(Command::Resign),
             Request::SetDomain { domain, active } => {
-                self.change_roster(RosterChange::SetActive { domain, active })
+                self.change_roster(&RosterChange::SetActive { domain, active }, None)
             }
             Request::Write(write) => self.write(write),
             Request::Get { key, owner } => self.get(&key, owner.as_deref()),
@@ -288,55 +280,6 @@ impl RequestHandler {
 
     fn is_election_disabled(&self) -> bool {
         self.bruit.read(|node| node.config().election.mode == ElectionMode::Off)
-    }
-
-    /// Repeats a roster change until the current roster is committed and the next voters have responded. A
-    /// new leader starts to commit the current roster only when it is first asked for a change.
-    fn retry_roster_change(&self, change: &RosterChange) -> Result<Answer, Rejected> {
-        let attempt = || self.bruit.command(Command::ChangeRosterChecked(change.clone()));
-        let lease = self.bruit.read(|node| node.config().election.lease);
-
-        // On a starved host the delays take longer, and the change must not outlive the client's timeout.
-        let deadline = Instant::now() + ROSTER_COMMIT_TIMEOUT;
-        for delay in roster_retry_delays(lease, ROSTER_COMMIT_TIMEOUT) {
-            match attempt() {
-                Err(Rejected::RosterUnsettled | Rejected::AwaitingVoters) if Instant::now() < deadline => {
-                    thread::sleep(delay);
-                }
-                result => return result,
-            }
-        }
-        attempt()
-    }
-
-    fn change_roster(&self, change: RosterChange) -> Result<Reply, Refusal> {
-        let answer = self.retry_roster_change(&change).map_err(|rejected| {
-            let now = self.bruit.clock().now();
-            self.bruit.read(|node| errors::explain_roster_rejection(node, &change, &rejected, now))
-        })?;
-        let Answer::Roster(version) = answer else {
-            unreachable!("a change of the roster is answered with a version, not with {answer:?}")
-        };
-
-        let is_absent = |listed: &Listed<&Seat>| listed.status == NodeStatus::NeverSeen;
-        let absent = self.bruit.read(|node| {
-            node.quorum().nodes().filter(is_absent).map(|listed| listed.seat.name.clone()).collect()
-        });
-        Ok(Reply::Adopted { roster: version.to_string(), absent, held_by: self.await_roster_replication() })
-    }
-
-    /// Waits until all members have the roster, because an unreplicated change is lost if this member stops.
-    /// If the roster has not reached a majority in time, returns how many members have it and how many
-    /// members there are.
-    fn await_roster_replication(&self) -> Option<(usize, usize)> {
-        let deadline = Instant::now() + REPLICATION_TIMEOUT;
-        loop {
-            let (held, members) = self.bruit.read(|node| node.quorum().holders());
-            if held >= members || Instant::now() >= deadline {
-                return (held <= members / 2).then_some((held, members));
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
     }
 
     /// Remembers seeds for `peers list`.

@@ -92,7 +92,12 @@ pub(crate) fn line(notice: &DriverNotice, context: &LogContext<impl Fn(NodeId) -
             } else {
                 redact_keys(&trouble.to_string())
             };
-            (text.clone(), json!({ "text": text }))
+            let fields = match trouble {
+                Trouble::Warning { kind, .. } => json!({ "text": text, "kind": kind, "active": true }),
+                Trouble::WarningEnded { kind, .. } => json!({ "text": text, "kind": kind, "active": false }),
+                _ => json!({ "text": text }),
+            };
+            (text, fields)
         }
         DriverNotice::Lagged { missed } => (context.driver_message(notice), json!({ "missed": missed })),
     };

@@ -5,19 +5,17 @@ use std::time::Duration;
 use bruit_udp::core::limits::QUERY_TIME_MAX;
 use bruit_udp::core::{self, Query};
 use bruit_udp::{
-    Expect, Recovery, RegisterError, RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterState,
-    Registers, Rejected,
+    Expect, RegisterError, RegisterErrorKind, RegisterRequest, RegisterResponse, Registers, Rejected,
 };
 
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::label::quoted;
+use crate::member::errors::NO_REGISTER_VOTERS;
 use crate::member::handler::RequestHandler;
 use crate::protocol::maps::parse_expect;
 use crate::protocol::refusal::{Code, Refusal};
-use crate::protocol::registers::{
-    FenceView, RecoverySource, RegisterStatusView, RegisterView, leader, put_request, remedy,
-};
+use crate::protocol::registers::{FenceView, RegisterView, leader, put_request, remedy};
 use crate::protocol::{Reply, warnings};
 
 impl RequestHandler {
@@ -74,11 +72,6 @@ impl RequestHandler {
         }
     }
 
-    pub(super) fn register_status(&self) -> Reply {
-        let state = self.bruit.registers().state();
-        Reply::RegisterStatus(self.bruit.read(|node| RegisterStatusView::new(node, &state)))
-    }
-
     pub(super) fn register_timeout(&self) -> Reply {
         Reply::RegisterTimeout { timeout_ms: millis(self.request_timeout()) }
     }
@@ -101,24 +94,6 @@ impl RequestHandler {
         self.bruit.read(|node| node.extended_config().registers.effective_timeout(node.config()))
     }
 
-    pub(super) fn register_recover(&self, source: RecoverySource) -> Result<Reply, Refusal> {
-        let source = match source {
-            RecoverySource::Latest => Recovery::Latest,
-            RecoverySource::Member(member) => Recovery::From(self.find(&member)?),
-            RecoverySource::Empty => Recovery::Empty,
-        };
-
-        self.bruit.registers().recover(source).map_err(|error| {
-            if let RegisterErrorKind::Unavailable(RegisterState::WaitingFor(_)) = error.kind() {
-                let remedy =
-                    "a recovery needs every voter: replace a lost one, or remove it with `bruit roster set`";
-                return Refusal::new(Code::Unavailable, format!("{error}; {remedy}"));
-            }
-            self.register_refusal(&error)
-        })?;
-        Ok(Reply::RegistersRecovered { keys: self.bruit.read(|node| node.registers().keys()) })
-    }
-
     fn registers(&self, fence: Option<FenceView>) -> Result<Registers, Refusal> {
         let registers = self.bruit.registers();
         Ok(if let Some(fence) = fence { registers.fenced(fence.parse()?) } else { registers })
@@ -128,14 +103,8 @@ impl RequestHandler {
         match error.kind() {
             RegisterErrorKind::Conflict { .. } => Refusal::new(Code::Conflict, error.to_string()),
             RegisterErrorKind::Fenced { .. } => Refusal::new(Code::Fenced, error.to_string()),
-            RegisterErrorKind::Rejected(Rejected::NothingToRecover | Rejected::RecoveryAmbiguous) => {
-                format!("{error} (--from MEMBER, or --empty); `bruit archived` exports damaged copies").into()
-            }
             RegisterErrorKind::Rejected(Rejected::NoRoster | Rejected::NoLeases | Rejected::NoElection) => {
-                Refusal::new(
-                    Code::NoVoters,
-                    "registers need voters: start the agents with --voters, or try --dev",
-                )
+                Refusal::new(Code::NoVoters, NO_REGISTER_VOTERS)
             }
             RegisterErrorKind::Rejected(rejected) => self.refusal_for(rejected),
             RegisterErrorKind::Unavailable(state) => {

@@ -9,7 +9,7 @@
 //! - Its roster is confirmed, if it is a voter.
 //! - It counts towards the majority of the registers, if they are in use and it is a voter.
 //!
-//! [`Node::readiness`] makes the decision. This module only provides the messages.
+//! [`Node::readiness`] makes the decision. This module adds the details of the agent to its messages.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};
 use crate::protocol::probation;
-use crate::protocol::warnings::{HealthWarning, UNCONFIRMED_REMEDY};
+use crate::protocol::warnings::HealthWarning;
 
 /// Whether a member is healthy, and why. Any health warnings are appended to the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,45 +30,24 @@ pub(crate) struct HealthView {
 
 impl HealthView {
     /// Evaluates the local member's health. `now` is the time on the node's clock.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only some reasons need advice for the agent")]
     pub(crate) fn of(node: &Node, now: Time) -> Self {
         let on_probation: String =
             probation::notes(node, now).iter().map(|note| format!("; {note}")).collect();
 
         let reason = match node.readiness(now) {
             Readiness::Ready => return Self { healthy: true, reason: healthy_reason(node) + &on_probation },
-            Readiness::NotStarted => {
-                "not joined yet: the agent's log lists the seeds being contacted".to_owned()
-            }
             Readiness::NotUp(reason @ Reason::NotJoined) if is_sole_voter(node) => format!(
                 "{reason}; if all other members are permanently lost, run `bruit roster set FILE --force` after \
                  each start"
             ),
             Readiness::NotUp(reason) => format!("{reason}{on_probation}"),
             Readiness::Isolated { silence } => isolated_reason(node, silence),
-            Readiness::Unanswered => {
-                "this member receives traffic, but few members respond to it: its outgoing datagrams may \
-                 be lost"
-                    .to_owned()
-            }
             Readiness::MetNobody => {
                 "none of the expected members or named voters has been reached: check --join and --voters, and \
                  see the agent's log".to_owned()
             }
-            Readiness::LacksKeys => "initial KV sync in progress".to_owned(),
-            Readiness::Abstaining => "this voter abstains for one lease period after its start".to_owned(),
-            Readiness::NotAdmitted => {
-                "this voter's copy of the registers is not admitted: it does not count towards their majority \
-                 yet, or has not caught up. Do not stop another voter, and see `bruit register status`"
-                    .to_owned()
-            }
-            Readiness::Unconfirmed => format!(
-                "roster unconfirmed: this voter started without a roster, and abstains until a majority of the \
-                 voters confirms it. If this persists, {UNCONFIRMED_REMEDY}"
-            ),
-            Readiness::Unstored(slot) => {
-                format!("{} cannot be written to the state directory: see the agent's log", slot.file_name())
-            }
-            other => format!("{other:?}"),
+            other => other.to_string(),
         };
         Self { healthy: false, reason }
     }

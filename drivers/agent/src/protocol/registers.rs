@@ -1,9 +1,11 @@
 //! Registers, fences and the state of the replicas, for display and for the control socket.
 
+use std::collections::BTreeMap;
+
 use bruit_driver::health::registers::{describe, diskless_warning};
 pub(crate) use bruit_driver::health::registers::{leader, remedy};
 use bruit_udp::core::registers::ReplicaStatus;
-use bruit_udp::{Fence, Node, NodeId, RegisterRequest, RegisterState};
+use bruit_udp::{Fence, Node, NodeId, RegisterReport, RegisterRequest, RegisterState};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
@@ -64,7 +66,9 @@ pub(crate) struct RegisterStatusView {
     keys: usize,
     bytes: usize,
     pub(crate) quota_bytes: u32,
-    /// The copies that this member knows. Only the leader knows those of other members.
+    /// Whether the leader has reported the copies. Otherwise only this member's own is known.
+    #[serde(default)]
+    has_all_copies: bool,
     replicas: Vec<ReplicaView>,
     warning: Option<String>,
     /// The description of the conflicting histories, if there are several.
@@ -82,10 +86,13 @@ struct ReplicaView {
     has_disk: Option<bool>,
     /// The id of the copy's history, if the member has reported one.
     history: Option<String>,
+    /// The number of registers in the copy, if the member has reported it.
+    #[serde(default)]
+    keys: Option<usize>,
 }
 
 impl ReplicaView {
-    fn new(node: &Node, id: NodeId, status: Option<&ReplicaStatus>) -> Self {
+    fn new(node: &Node, id: NodeId, status: Option<&ReplicaStatus>, keys: Option<usize>) -> Self {
         let state = match status {
             None => "no response",
             // Flap damping shows a member as Down, but its copy still takes part (rule B14).
@@ -105,18 +112,25 @@ impl ReplicaView {
             state: state.to_owned(),
             has_disk: status.map(|status| status.has_disk),
             history: status.and_then(|status| status.history).map(|id| format!("{id:07x}")),
+            keys,
         }
     }
 
-    fn all(node: &Node) -> Vec<Self> {
-        let reports = node.registers().replicas();
-        let mut replicas: Vec<_> =
-            reports.iter().map(|status| Self::new(node, status.id, Some(status))).collect();
+    /// Lists the reported copies. If the report is complete, also lists the voters that it omits.
+    fn all(
+        node: &Node,
+        reports: &[ReplicaStatus],
+        is_complete: bool,
+        keys: &BTreeMap<NodeId, usize>,
+    ) -> Vec<Self> {
+        let view =
+            |status: &ReplicaStatus| Self::new(node, status.id, Some(status), keys.get(&status.id).copied());
+        let mut replicas: Vec<_> = reports.iter().map(view).collect();
 
-        if leader(node) == Some(node.id()) && !reports.is_empty() {
+        if is_complete && !reports.is_empty() {
             let voters = node.quorum().nodes().filter(|listed| listed.seat.voter);
             let silent = voters.filter(|voter| reports.iter().all(|status| status.id != voter.id));
-            replicas.extend(silent.map(|voter| Self::new(node, voter.id, None)));
+            replicas.extend(silent.map(|voter| Self::new(node, voter.id, None, None)));
         }
 
         replicas.sort_by(|a, b| a.member.cmp(&b.member));
@@ -125,7 +139,18 @@ impl ReplicaView {
 }
 
 impl RegisterStatusView {
-    pub(crate) fn new(node: &Node, state: &RegisterState) -> Self {
+    /// `report` comes from the leader if it has responded, and `keys` has the size of each copy.
+    pub(crate) fn new(
+        node: &Node,
+        state: &RegisterState,
+        report: Option<&RegisterReport>,
+        keys: &BTreeMap<NodeId, usize>,
+    ) -> Self {
+        let has_all_copies = report.is_some_and(|report| leader(node) == Some(report.member));
+        let replicas = report.map_or_else(|| node.registers().replicas(), |report| report.replicas.clone());
+        let reported_conflict =
+            report.filter(|report| !report.histories.is_empty()).and_then(|report| report.problem.clone());
+
         Self {
             state: state_name(state).to_owned(),
             text: describe(node, state),
@@ -134,8 +159,9 @@ impl RegisterStatusView {
             keys: node.registers().keys(),
             bytes: node.registers().bytes(),
             quota_bytes: node.extended_config().registers.quota_bytes,
-            replicas: ReplicaView::all(node),
-            conflict: node.explain_register_histories().map(|text| harmless(&text)),
+            has_all_copies,
+            replicas: ReplicaView::all(node, &replicas, has_all_copies, keys),
+            conflict: node.explain_register_histories().or(reported_conflict).map(|text| harmless(&text)),
             warning: diskless_warning(node),
         }
     }
@@ -144,7 +170,11 @@ impl RegisterStatusView {
         let Self { keys, bytes, quota_bytes, .. } = self;
         let mut text = format!("state      {}\n", self.text);
         if let Some(leader) = &self.leader {
-            let hint = if self.is_leader { "" } else { "; run this command there to see each voter's copy" };
+            let hint = if self.is_leader || self.has_all_copies {
+                ""
+            } else {
+                "; run this command there to see each voter's copy"
+            };
             text += &format!("leader     {leader}{hint}\n");
         }
         if let Some(warning) = &self.warning {
@@ -166,11 +196,12 @@ impl RegisterStatusView {
                 storage.to_owned(),
                 version,
                 replica.history.clone().unwrap_or_default(),
+                replica.keys.map(|keys| keys.to_string()).unwrap_or_default(),
             ]
         };
         text += &format!("local copy {}, {bytes} of {quota_bytes} bytes\n\n", key_count(*keys));
         text + &table(
-            ["MEMBER", "STATE", "STORAGE", "VERSION", "HISTORY"],
+            ["MEMBER", "STATE", "STORAGE", "VERSION", "HISTORY", "KEYS"],
             &self.replicas.iter().map(row).collect::<Vec<_>>(),
         )
     }

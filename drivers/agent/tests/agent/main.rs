@@ -31,5 +31,6 @@ mod store;
 #[cfg(target_os = "linux")]
 mod supervisor;
 mod support;
+mod three_voters;
 mod top;
 mod upgrade;

@@ -24,7 +24,24 @@ pub(crate) fn finish_time(grace: Duration) -> Duration {
 #[derive(Clone, Copy, Debug)]
 struct User {
     number: u64,
-    ttl: Duration,
+    terms: Terms,
+    /// Whether the user has given up its token, and keeps the lock reserved only for its time to stop.
+    is_abandoned: bool,
+}
+
+impl User {
+    const fn new(number: u64, terms: Terms) -> Self {
+        Self { number, terms, is_abandoned: false }
+    }
+}
+
+/// How a user requests its lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Terms {
+    Ttl(Duration),
+    /// As a standby, with the default TTL.
+    #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers run singletons"))]
+    Singleton,
 }
 
 #[derive(Debug, Default)]
@@ -71,9 +88,18 @@ impl Driver {
             return Err(Rejected::LockTtl { ttl, min: min.min(max), max });
         }
 
+        self.add_user(name, Terms::Ttl(ttl), out)
+    }
+
+    #[cfg(feature = "udp")]
+    pub(crate) fn begin_singleton_lock(&mut self, name: &str, out: &mut Outbox) -> Result<u64, Rejected> {
+        self.add_user(name, Terms::Singleton, out)
+    }
+
+    fn add_user(&mut self, name: &str, terms: Terms, out: &mut Outbox) -> Result<u64, Rejected> {
         self.lock_users.last_user += 1;
         let number = self.lock_users.last_user;
-        self.enqueue(name, User { number, ttl }, out).map(|()| number)
+        self.enqueue(name, User::new(number, terms), out).map(|()| number)
     }
 
     fn enqueue(&mut self, name: &str, user: User, out: &mut Outbox) -> Result<(), Rejected> {
@@ -82,7 +108,7 @@ impl Driver {
         }
 
         if !self.lock_users.queues.contains_key(name) {
-            self.request_lock(name, user.ttl, out)?;
+            self.request_lock(name, user.terms, out)?;
         }
         self.lock_users.queues.entry(name.to_owned()).or_default().push_back(user);
         Ok(())
@@ -100,7 +126,7 @@ impl Driver {
         }
 
         // If the node rejects the next user's request, that user retries in `request_lock_again`.
-        if was_first && next.is_none_or(|next| self.request_lock(name, next.ttl, out).is_err()) {
+        if was_first && next.is_none_or(|next| self.request_lock(name, next.terms, out).is_err()) {
             self.unlock(name, out);
         }
         self.waiters.wake(&Topic::Lock(name.to_owned()));
@@ -143,13 +169,46 @@ impl Driver {
             return Ok(());
         }
         self.end_lock(name, user, out);
-        self.enqueue(name, User { number: user, ttl }, out)
+        self.enqueue(name, User::new(user, Terms::Ttl(ttl)), out)
     }
 
     /// Starts the grace period of a lost lock. The former holder has a third of the TTL to stop its work.
     pub(super) fn on_lock_lost(&mut self, name: &str) {
         if let Some(user) = self.first_user(name) {
-            self.lock_users.stopping.insert(name.to_owned(), self.clock.now() + stop_grace(user.ttl));
+            self.lock_users.stopping.insert(name.to_owned(), self.clock.now() + self.time_to_stop(user));
+        }
+    }
+
+    fn time_to_stop(&self, user: User) -> Duration {
+        stop_grace(match user.terms {
+            Terms::Ttl(ttl) => ttl,
+            Terms::Singleton => self.node.config().election.lock_ttl(),
+        })
+    }
+
+    /// Ends a user whose work may still be running. Its token ends now, and its lock after the time to stop.
+    pub(crate) fn abandon_lock(&mut self, name: &str, user: u64, out: &mut Outbox) {
+        let is_waiting = matches!(self.node.locks().state(name), Some(LockState::Waiting { .. }));
+        let Some(first) = self.first_user(name).filter(|first| first.number == user && !is_waiting) else {
+            return self.end_lock(name, user, out);
+        };
+
+        let deadline = self.clock.now() + self.time_to_stop(first);
+        self.lock_users.stopping.entry(name.to_owned()).or_insert(deadline);
+        if let Some(first) = self.lock_users.queues.get_mut(name).and_then(VecDeque::front_mut) {
+            first.is_abandoned = true;
+        }
+        self.waiters.wake(&Topic::Lock(name.to_owned()));
+    }
+
+    /// Abandons the lock of a singleton, and withdraws its requests.
+    pub(super) fn abandon_singleton(&mut self, name: &str, out: &mut Outbox) {
+        let users = self.lock_users.queues.get(name).into_iter().flatten();
+        let singletons = users.filter(|user| user.terms == Terms::Singleton);
+
+        // The last user goes first, so that none is promoted to a request on the way.
+        for user in singletons.map(|user| user.number).rev().collect::<Vec<_>>() {
+            self.abandon_lock(name, user, out);
         }
     }
 
@@ -203,7 +262,7 @@ impl Driver {
 
     /// Returns whether the application has started a leave.
     pub(crate) const fn is_leaving(&self) -> bool {
-        self.lock_users.leave.is_some()
+        self.lock_users.leave.is_some() || self.lock_users.is_starting_leave
     }
 
     /// Returns the time by which the work under a lock must end, if the lock was held when a leave began.
@@ -220,8 +279,12 @@ impl Driver {
         }
     }
 
-    fn request_lock(&mut self, name: &str, ttl: Duration, out: &mut Outbox) -> Result<(), Rejected> {
-        self.run_lock_command(Command::LockFor { name: name.to_owned(), ttl }, name, out)
+    fn request_lock(&mut self, name: &str, terms: Terms, out: &mut Outbox) -> Result<(), Rejected> {
+        let command = match terms {
+            Terms::Ttl(ttl) => Command::LockFor { name: name.to_owned(), ttl },
+            Terms::Singleton => Command::LockAsStandby(name.to_owned()),
+        };
+        self.run_lock_command(command, name, out)
     }
 
     fn unlock(&mut self, name: &str, out: &mut Outbox) {
@@ -251,7 +314,8 @@ impl Driver {
     }
 
     fn owns_request(&self, name: &str, user: u64) -> bool {
-        !self.is_stopped() && self.is_first_user(name, user)
+        !self.is_stopped()
+            && self.first_user(name).is_some_and(|first| first.number == user && !first.is_abandoned)
     }
 
     fn is_first_user(&self, name: &str, user: u64) -> bool {

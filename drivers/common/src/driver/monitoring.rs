@@ -1,11 +1,27 @@
-//! The driver's part of readiness and metrics.
+//! The driver's part of readiness, health warnings and metrics.
 
 use bruit_core::Readiness;
 use bruit_core::quorum::Reason;
 
 use super::Driver;
-use crate::health::{self, RecentWarnings};
-use crate::metrics::{EventCounters, Metrics};
+use crate::health::{self, HealthWarning, RecentWarnings, WarningChanges};
+use crate::metrics::{EventCounters, Metric, Metrics};
+use crate::stop::StopReason;
+
+/// The gauges that are 0 on a stopped member. The node keeps its last state, and the alerts take the maximum over
+/// the cluster, so one stopped process would silence them.
+const RUNNING_GAUGES: [&str; 10] = [
+    "ready",
+    "has_quorum",
+    "has_leader",
+    "is_leader",
+    "lease_term_ms",
+    "locks_held",
+    "locks_waiting",
+    "shards_owned",
+    "shards_unowned",
+    "registers_unavailable",
+];
 
 /// What monitoring needs besides the node.
 #[derive(Debug, Default)]
@@ -13,9 +29,12 @@ pub(crate) struct Monitoring {
     /// The member's name. The node has no record of this member until it runs.
     pub(crate) name: String,
     /// The configured names of the first voters.
-    pub(super) voters: Vec<String>,
+    pub(crate) voters: Vec<String>,
     pub(crate) counters: EventCounters,
-    pub(super) warnings: RecentWarnings,
+    pub(crate) warnings: RecentWarnings,
+    changes: WarningChanges,
+    /// The cause of the stop, if a notice has announced one.
+    pub(super) stop_reason: Option<StopReason>,
 }
 
 impl Driver {
@@ -28,25 +47,71 @@ impl Driver {
         self.node.readiness(self.clock.now())
     }
 
+    /// Returns why the node has stopped, or `None` while it runs.
+    #[must_use]
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        if self.has_panicked {
+            return Some(StopReason::Panicked);
+        }
+        self.is_stopped().then(|| self.monitoring.stop_reason.clone().unwrap_or(StopReason::Requested))
+    }
+
     /// Returns the counters, the gauges and the health warnings. Takes time linear in the number of members.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
-        let Monitoring { name, voters, counters, warnings: recent } = &self.monitoring;
-        let now = self.clock.now();
+        let mut warnings = self.state_warnings();
+        warnings.extend(self.error_warnings());
 
-        let mut warnings = health::of(&self.node, now, self.environment.calendar_nanos(), voters);
-        warnings.extend(recent.active(now));
-        if !self.unwritten_slots().is_empty() {
-            warnings.extend(recent.write_failure());
-        }
+        let mut metrics = Metrics::of(&self.node, &self.monitoring.name, self.clock.now(), warnings);
+        metrics.counters.extend(self.monitoring.counters.values());
+        metrics.gauges.push(Metric::new(
+            "runtime_blocked_seconds",
+            self.runtime_blocked_for().map_or(0, |time| time.as_secs().max(1)),
+            "Time for which the runtime of this member's shards or singletons has run no task, from one lease on.",
+        ));
 
-        let mut metrics = Metrics::of(&self.node, name, now, warnings);
-        metrics.counters.extend(counters.values());
-
-        // A stopped node keeps its last state, in which it may have been ready.
-        for gauge in metrics.gauges.iter_mut().filter(|gauge| gauge.name == "ready") {
-            gauge.value = self.readiness().is_ready().into();
+        if self.is_stopped() {
+            for gauge in
+                metrics.gauges.iter_mut().filter(|gauge| RUNNING_GAUGES.contains(&gauge.name.as_str()))
+            {
+                gauge.value = 0;
+            }
         }
         metrics
+    }
+
+    /// Returns the warnings that follow from the current state.
+    fn state_warnings(&self) -> Vec<HealthWarning> {
+        if let Some(reason) = self.stop_reason() {
+            return vec![HealthWarning::new("stopped", reason.to_string())];
+        }
+
+        let wall_nanos = self.environment.calendar_nanos();
+        let mut warnings = health::of(&self.node, self.clock.now(), wall_nanos, &self.monitoring.voters);
+        warnings.extend(self.runtime_blocked_for().map(health::blocked_runtime));
+        warnings
+    }
+
+    /// Returns the warnings that recent errors have raised.
+    fn error_warnings(&self) -> Vec<HealthWarning> {
+        let recent = &self.monitoring.warnings;
+        let write_failure = recent.write_failure().filter(|_| !self.unwritten_slots().is_empty());
+        recent.active(self.clock.now()).chain(write_failure).collect()
+    }
+
+    /// Reports the health warnings that have started or ended since the last check.
+    pub(super) fn report_warning_changes(&mut self) {
+        let now = self.clock.now();
+        if !self.monitoring.changes.is_due(now) || self.is_leaving() {
+            return;
+        }
+
+        let mut warnings = self.state_warnings();
+        warnings.extend(health::lasting_unreadiness(self.readiness()));
+        let logged = self.error_warnings();
+
+        for change in self.monitoring.changes.update(&warnings, &logged, now) {
+            self.report_trouble(change);
+        }
     }
 }

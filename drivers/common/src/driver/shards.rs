@@ -5,7 +5,7 @@
 
 #![cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers have handles"))]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::shards::{self, ShardChange, ShardSet};
 use bruit_core::{Command, Event, Outbox, Phase, Rejected};
@@ -19,6 +19,8 @@ struct HandledSet {
     handle: Option<u64>,
     /// The fencing token of each shard that this member has gained but the application has not taken yet.
     gained: BTreeMap<u16, u64>,
+    /// The weight to restore, while the set has weight 0 because its runtime is blocked.
+    suspended_weight: Option<u16>,
 }
 
 #[derive(Debug, Default)]
@@ -27,6 +29,10 @@ pub(super) struct ShardUsers {
     /// The release commands to run after the current event.
     releases: Vec<Command>,
     last_handle: u64,
+    /// The shards that have a task. A task that cannot be cancelled can outlive its shard, and even its set.
+    tasks: BTreeSet<(String, u16)>,
+    /// Why the driver gives up a shard, while the node handles that command.
+    pub(super) abandon_reason: Option<&'static str>,
 }
 
 impl ShardUsers {
@@ -61,7 +67,9 @@ impl Driver {
 
         self.run_shard_command(Command::OpenShards(options), out)?;
         self.shard_users.last_handle += 1;
-        self.shard_users.sets.entry(name).or_default().handle = Some(self.shard_users.last_handle);
+        let set = self.shard_users.sets.entry(name).or_default();
+        set.handle = Some(self.shard_users.last_handle);
+        set.suspended_weight = None;
         Ok(self.shard_users.last_handle)
     }
 
@@ -96,6 +104,74 @@ impl Driver {
     /// Takes the number and the fencing token of a newly gained shard, for the application to work on.
     pub(crate) fn take_shard(&mut self, name: &str) -> Option<(u16, u64)> {
         self.shard_users.sets.get_mut(name)?.gained.pop_first()
+    }
+
+    /// Records that a shard has a task. Returns false if an earlier task of that shard still runs.
+    pub(crate) fn begin_shard_task(&mut self, set: &str, shard: u16) -> bool {
+        self.shard_users.tasks.insert((set.to_owned(), shard))
+    }
+
+    pub(crate) fn end_shard_task(&mut self, set: &str, shard: u16) {
+        self.shard_users.tasks.remove(&(set.to_owned(), shard));
+    }
+
+    /// Gives up a shard whose work may still be running. `reason` is for the log.
+    pub(crate) fn abandon_shard(
+        &mut self,
+        set: &str,
+        shard: u16,
+        token: u64,
+        reason: &'static str,
+        out: &mut Outbox,
+    ) {
+        self.shard_users.abandon_reason = Some(reason);
+        // The error can be ignored, because only a stopped node rejects the command.
+        let _ = self.run_shard_command(Command::AbandonShard { set: set.to_owned(), shard, token }, out);
+        self.shard_users.abandon_reason = None;
+    }
+
+    /// Changes the weight of an open set. While its runtime is blocked, the change only takes effect afterwards.
+    pub(crate) fn set_shard_weight(
+        &mut self,
+        name: &str,
+        weight: u16,
+        out: &mut Outbox,
+    ) -> Result<(), Rejected> {
+        if let Some(suspended) =
+            self.shard_users.sets.get_mut(name).and_then(|set| set.suspended_weight.as_mut())
+        {
+            *suspended = weight;
+            return Ok(());
+        }
+
+        let options = self.running_shards(name).ok_or(Rejected::Stopped)?.options().clone();
+        self.run_shard_command(Command::OpenShards(options.weight(weight)), out)
+    }
+
+    /// Gives up all shards of a set whose tasks cannot run, and takes no further ones.
+    pub(super) fn suspend_shards(&mut self, name: &str, out: &mut Outbox) {
+        let Some(open) = self.running_shards(name) else { return };
+        let weight = open.options().weight;
+        let owned: Vec<_> = open.owned().collect();
+
+        // A set that is closing or leaving has weight 0 already, and must not be opened again.
+        if !self.is_closing_shards(name)
+            && self.set_shard_weight(name, 0, out).is_ok()
+            && let Some(set) = self.shard_users.sets.get_mut(name)
+        {
+            set.suspended_weight = Some(weight);
+        }
+        for (shard, token) in owned {
+            self.abandon_shard(name, shard, token, "the runtime of its task is blocked", out);
+        }
+    }
+
+    pub(super) fn resume_shards(&mut self, name: &str, out: &mut Outbox) {
+        let set = self.shard_users.sets.get_mut(name).filter(|set| set.handle.is_some());
+        if let Some(weight) = set.and_then(|set| set.suspended_weight.take()) {
+            // An error means that the node is leaving or has stopped.
+            let _ = self.set_shard_weight(name, weight, out);
+        }
     }
 
     pub(super) fn release_untaken_shards(&mut self, out: &mut Outbox) {

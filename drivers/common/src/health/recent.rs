@@ -31,6 +31,7 @@ pub fn warning_kind(notice: &DriverNotice) -> Option<&'static str> {
             Trouble::WallClockStep { .. } => "clock-step",
             Trouble::Seed { .. } => "randomness",
             Trouble::VotersRefused(_) => "voters",
+            Trouble::Warning { .. } | Trouble::WarningEnded { .. } => return None,
             _ => "peers",
         },
     })
@@ -58,6 +59,11 @@ impl RecentWarnings {
             }
         };
         self.by_kind.insert(kind, (now(), text));
+    }
+
+    #[cfg(feature = "udp")]
+    pub(crate) fn record_task_failure(&mut self, failure: &str, now: Time) {
+        self.by_kind.insert("tasks", (now, format!("failing tasks: {failure}")));
     }
 
     pub(crate) fn active(&self, now: Time) -> impl Iterator<Item = HealthWarning> {

@@ -27,22 +27,17 @@ pub fn remedy(node: &Node, state: &RegisterState) -> String {
         (RegisterState::OldRelease(ids), Some(leader)) if ids.contains(&leader) => {
             format!(", or run `bruit resign` on {}", node_label(node, leader))
         }
-        (RegisterState::NeedsRecovery(_), Some(leader))
-            if !node.registers().has_copy() || !node.registers().histories().is_empty() =>
+        // Without a copy, or with several histories, the description names the commands itself.
+        (RegisterState::NeedsRecovery(_), Some(_))
+            if node.registers().has_copy() && node.registers().histories().is_empty() =>
         {
-            format!("; the leader is {}", node_label(node, leader))
-        }
-        (RegisterState::NeedsRecovery(_), Some(leader)) => {
-            format!(": run `bruit register recover` on {}", node_label(node, leader))
+            ": run `bruit register recover`".to_owned()
         }
         (RegisterState::WaitingFor(_), Some(_)) if !node.registers().is_in_use() => {
             "; until the first write has created the registers, each request needs all voters".to_owned()
         }
-        (RegisterState::WaitingFor(ids), Some(leader)) if ids.iter().any(|id| !is_voter(node, *id)) => {
-            format!(
-                "; if the former voters are permanently lost, run `bruit register recover` on {}",
-                node_label(node, leader)
-            )
+        (RegisterState::WaitingFor(ids), Some(_)) if ids.iter().any(|id| !is_voter(node, *id)) => {
+            "; if the former voters are permanently lost, run `bruit register recover`".to_owned()
         }
         _ => String::new(),
     }

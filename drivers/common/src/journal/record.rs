@@ -5,6 +5,7 @@ use core::hash::Hasher;
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
+use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::quorum::RosterChange;
 use bruit_core::{Action, Boot, Command, Config, Discovery, Event, Slot, Time};
 use serde::{Deserialize, Serialize};
@@ -147,7 +148,9 @@ fn addrs(command: &mut Command) -> Vec<&mut SocketAddr> {
             seeds.iter_mut().collect()
         }
         Command::SetAddr(addr) | Command::AddPeer(addr) | Command::Ping { addr, .. } => vec![addr],
-        Command::ChangeRoster(change) | Command::ChangeRosterChecked(change) => match change {
+        Command::ChangeRoster(change)
+        | Command::ChangeRosterChecked(change)
+        | Command::Administer(AdminRequest { op: AdminOp::ChangeRoster(change), .. }) => match change {
             RosterChange::Replace(roster) | RosterChange::Force(roster) => {
                 roster.nodes.values_mut().filter_map(|seat| seat.addr.as_mut()).collect()
             }

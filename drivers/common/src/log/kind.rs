@@ -11,6 +11,7 @@ use bruit_core::{MemberChange, Notice, broadcast::Reached};
 use tracing::Level;
 
 use crate::notices::DriverNotice;
+use crate::trouble::Trouble;
 
 /// The subsystem that a log event belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +49,8 @@ impl Kind {
     pub fn of(notice: &DriverNotice) -> Self {
         let (event, area, level) = match notice {
             DriverNotice::Node(notice) => classify(notice),
+            DriverNotice::Trouble(Trouble::Warning { .. }) => ("health", Area::Driver, Level::WARN),
+            DriverNotice::Trouble(Trouble::WarningEnded { .. }) => ("health", Area::Driver, Level::INFO),
             DriverNotice::Trouble(_) => ("trouble", Area::Driver, Level::WARN),
             DriverNotice::Lagged { .. } => ("lagged", Area::Driver, Level::WARN),
         };
@@ -102,6 +105,7 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::RequestWaiting { .. } | Notice::RequestTaken(_) | Notice::RequestEnded { .. } => {
             ("request", Store, DEBUG)
         }
+        Notice::Administered { .. } => ("request", Quorum, DEBUG),
         Notice::Register { .. } => ("register", Store, DEBUG),
         Notice::RegisterState(RegisterState::Serving) => ("registers", Store, INFO),
         Notice::RegisterState(_) => ("registers", Store, WARN),

@@ -287,6 +287,8 @@ fn register_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Optio
         Notice::RequestTaken(request) => format!("request {} taken", request.id),
         Notice::RequestEnded { id, result: Ok(_) } => format!("request {id} succeeded"),
         Notice::RequestEnded { id, result: Err(_) } => format!("request {id} has no response"),
+        Notice::Administered { id, result: Ok(_) } => format!("request {id} succeeded"),
+        Notice::Administered { id, result: Err(error) } => format!("request {id} failed: {error}"),
         Notice::Register { id, result: Ok(_) } => format!("request {} succeeded", id.0),
         Notice::Register { id, result: Err(error) } => format!("request {} failed: {error}", id.0),
         Notice::RegisterState(RegisterState::Serving) => "this member serves the registers".to_owned(),
@@ -320,10 +322,7 @@ fn shard_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<S
             match change {
                 ShardChange::Gained { token } => format!("gained {shard}, with token {token}"),
                 ShardChange::Release { .. } => format!("{shard} must move"),
-                _ => format!(
-                    "lost {shard}: no leader confirmed it in time, it was not released in time, or this \
-                     member is stopping"
-                ),
+                _ => format!("lost {shard}"),
             }
         }
         Notice::Shards { set, state: ShardsState::OtherCount { count, member } } => format!(

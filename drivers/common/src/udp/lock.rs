@@ -1,6 +1,7 @@
 //! The runtime-independent part of a lock handle.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bruit_core::Rejected;
@@ -23,6 +24,8 @@ pub struct LockUse<W: WakeUp> {
     name: String,
     user: u64,
     ttl: Duration,
+    /// Whether a task has begun under the lock, and has not been seen to end.
+    has_task: AtomicBool,
 }
 
 impl<W: WakeUp> LockUse<W> {
@@ -41,7 +44,22 @@ impl<W: WakeUp> LockUse<W> {
     /// The TTL is out of range, or the node rejects the request or has stopped.
     pub fn begin_for(shared: Arc<Shared<W>>, name: String, ttl: Duration) -> Result<Self, Rejected> {
         let user = shared.change(|driver, out| driver.begin_lock_for(&name, ttl, out))?;
-        Ok(Self { shared, name, user, ttl })
+        Ok(Self { shared, name, user, ttl, has_task: AtomicBool::new(false) })
+    }
+
+    pub(super) fn begin_singleton(
+        shared: Arc<Shared<W>>,
+        name: String,
+        ttl: Duration,
+    ) -> Result<Self, Rejected> {
+        let user = shared.change(|driver, out| driver.begin_singleton_lock(&name, out))?;
+        Ok(Self { shared, name, user, ttl, has_task: AtomicBool::new(false) })
+    }
+
+    /// Records whether a task runs under the lock. A drop during a task keeps the lock for the time to stop,
+    /// because a cancellation does not stop what the task has started on other threads.
+    pub fn set_has_task(&self, has_task: bool) {
+        self.has_task.store(has_task, Ordering::Relaxed);
     }
 
     pub(super) const fn user(&self) -> u64 {
@@ -130,6 +148,7 @@ impl<W: WakeUp> LockUse<W> {
 
 impl<W: WakeUp> Drop for LockUse<W> {
     fn drop(&mut self) {
-        self.shared.change(|driver, out| driver.end_lock(&self.name, self.user, out));
+        let end = if *self.has_task.get_mut() { Driver::abandon_lock } else { Driver::end_lock };
+        self.shared.change(|driver, out| end(driver, &self.name, self.user, out));
     }
 }

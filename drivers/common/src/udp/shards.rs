@@ -1,6 +1,7 @@
 //! The runtime-independent parts of the handles of shard sets and shards.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use bruit_core::shards::{ShardSet, ShardsState, View};
 use bruit_core::text::quoted;
 use bruit_core::{Command, Member, MemberState, Rejected};
 
-use crate::driver::Driver;
+use crate::driver::{Driver, Heartbeat, IfBlocked, Supervised};
+use crate::metrics::gauges::unowned;
 use crate::udp::registers::RegisterClient;
 use crate::udp::request::{CancelOnDrop, Request, RequestCall};
 use crate::udp::shared::{Shared, WakeUp};
@@ -90,9 +92,25 @@ impl<W: WakeUp> ShardsUse<W> {
     /// The set is closed, or the node is leaving or has stopped.
     pub fn set_weight(&self, weight: u16) -> Result<(), Rejected> {
         self.shared.change(|driver, out| {
-            let options = self.view(driver).ok_or(Rejected::Stopped)?.options().clone();
-            driver.run_shard_command(Command::OpenShards(options.weight(weight)), out)
+            self.view(driver).ok_or(Rejected::Stopped)?;
+            driver.set_shard_weight(&self.options.name, weight, out)
         })
+    }
+
+    /// Returns whether every shard of the set has a live owner.
+    #[must_use]
+    pub fn is_serving(&self, driver: &Driver) -> bool {
+        let ShardSet { name, count, .. } = &self.options;
+        self.view(driver).is_some() && unowned(&driver.node().shard_participants(name), *count).is_empty()
+    }
+
+    /// Registers the supervisor of this set's tasks.
+    ///
+    /// # Errors
+    /// Never fails for a shard set.
+    pub fn supervise(&self, if_blocked: IfBlocked) -> Result<Heartbeat, Rejected> {
+        self.shared
+            .change(|driver, _| driver.supervise(Supervised::Shards(self.options.name.clone()), if_blocked))
     }
 
     /// Returns whether a caller that waits for a shard can stop, because there is one or the set is closed.
@@ -120,6 +138,7 @@ impl<W: WakeUp> ShardsUse<W> {
             token,
             ttl,
             is_owner: true,
+            has_task: AtomicBool::new(false),
         })
     }
 
@@ -174,18 +193,39 @@ pub struct ShardUse<W: WakeUp> {
     ttl: Duration,
     /// Whether a drop releases the shard. It does not for the handle that a task gets.
     is_owner: bool,
+    /// Whether a task has begun, and has not been seen to end.
+    has_task: AtomicBool,
 }
 
 impl<W: WakeUp> ShardUse<W> {
     /// Returns a handle for a task. That handle can neither release the shard nor keep it.
     #[must_use]
     pub fn lend(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), set: self.set.clone(), is_owner: false, ..*self }
+        let shared = Arc::clone(&self.shared);
+        Self { shared, set: self.set.clone(), is_owner: false, has_task: AtomicBool::new(false), ..*self }
+    }
+
+    /// Records the start of this shard's task. If an earlier task of the shard still runs in this process, reports
+    /// a failure and returns false instead, so that the set backs off and another member gets the shard.
+    #[must_use]
+    pub fn begin_task(&self) -> bool {
+        let has_begun = self.shared.lock().begin_shard_task(&self.set, self.number);
+        self.has_task.store(has_begun, Ordering::Relaxed);
+        if !has_begun {
+            self.end_task(TaskEnd::Returned(Err("its previous task still runs in this process".into())));
+        }
+        has_begun
     }
 
     /// Reports the end of this shard's task, which must precede the release.
     pub fn end_task(&self, end: TaskEnd) {
-        let is_owned = self.token(&self.shared.lock()).is_some();
+        let mut driver = self.shared.lock();
+        let is_owned = self.token(&driver).is_some();
+        if !matches!(end, TaskEnd::Cancelled) && self.has_task.swap(false, Ordering::Relaxed) {
+            driver.end_shard_task(&self.set, self.number);
+        }
+        drop(driver);
+
         end.report(&self.shared, &format!("shard {} of {}", self.number, quoted(&self.set)), is_owned);
     }
 
@@ -269,12 +309,18 @@ impl<W: WakeUp> Drop for ShardUse<W> {
             return;
         }
 
-        let release = Command::ReleaseShard {
-            set: std::mem::take(&mut self.set),
-            shard: self.number,
-            token: self.token,
-        };
-        // The error can be ignored, because only a stopped node rejects a release.
-        let _ = self.shared.change(|driver, out| driver.run_shard_command(release, out));
+        let Self { shared, set, number: shard, token, has_task, .. } = self;
+        let was_cancelled = *has_task.get_mut();
+        shared.change(|driver, out| {
+            // A cancellation does not stop what the task has started on other threads, or in child processes.
+            if was_cancelled {
+                driver.end_shard_task(set, *shard);
+                return driver.abandon_shard(set, *shard, *token, "its task was cancelled", out);
+            }
+
+            // The error can be ignored, because only a stopped node rejects a release.
+            let release = Command::ReleaseShard { set: std::mem::take(set), shard: *shard, token: *token };
+            let _ = driver.run_shard_command(release, out);
+        });
     }
 }

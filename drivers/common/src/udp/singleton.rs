@@ -17,7 +17,7 @@ use super::lock::{LockUse, expiry_check_interval};
 use super::registers::RegisterClient;
 use super::shared::{Shared, WakeUp};
 use super::tasks::TaskEnd;
-use crate::driver::{Driver, finish_time};
+use crate::driver::{Driver, Heartbeat, IfBlocked, Supervised, finish_time};
 use crate::log::NO_VOTERS_HINT;
 use crate::waiters::Topic;
 
@@ -71,6 +71,14 @@ impl<W: WakeUp> SingletonUse<W> {
             ttl: election.lock_ttl(),
             state: Mutex::new(State { warn_at, ..State::default() }),
         }))
+    }
+
+    /// Registers the supervisor of this singleton's task.
+    ///
+    /// # Errors
+    /// The name belongs to a shard set, or this member has too many singletons.
+    pub fn supervise(&self, if_blocked: IfBlocked) -> Result<Heartbeat, Rejected> {
+        self.shared.change(|driver, _| driver.supervise(Supervised::Singleton(self.name.clone()), if_blocked))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -149,7 +157,7 @@ impl<W: WakeUp> SingletonUse<W> {
     }
 
     fn request(&self, now: Time) -> Option<LockUse<W>> {
-        let result = LockUse::begin(Arc::clone(&self.shared), self.name.clone());
+        let result = LockUse::begin_singleton(Arc::clone(&self.shared), self.name.clone(), self.ttl);
         let mut state = self.state();
         state.user = result.as_ref().ok().map(LockUse::user);
 
@@ -159,11 +167,9 @@ impl<W: WakeUp> SingletonUse<W> {
             state.warn_at = Time::MAX;
             drop(state);
             let name = quoted(&self.name);
-            let hint = if matches!(rejected, Rejected::NoRoster) {
-                format!(". {NO_VOTERS_HINT}")
-            } else {
-                String::new()
-            };
+            let lacks_voters =
+                matches!(rejected, Rejected::NoRoster) && self.shared.lock().monitoring.voters.is_empty();
+            let hint = if lacks_voters { format!(". {NO_VOTERS_HINT}") } else { String::new() };
             tracing::warn!(target: "bruit::tasks", "the singleton {name} cannot request its lock: {rejected}{hint}");
         }
         result.ok()

@@ -44,11 +44,16 @@ impl TaskEnd {
         if driver.is_stopped() && !matches!(self, Self::Panicked(_)) {
             return false;
         }
-        driver.monitoring.counters.task_failures += u64::from(has_failed);
+        let text = format!("the task of {subject} {}", harmless(&text));
+        if has_failed {
+            let now = driver.clock().now();
+            driver.monitoring.counters.task_failures += 1;
+            driver.monitoring.warnings.record_task_failure(&text, now);
+        }
         let node = driver.monitoring.name.clone();
         drop(driver);
 
-        tracing::warn!(target: "bruit::tasks", node, event, "{event}: the task of {subject} {}", harmless(&text));
+        tracing::warn!(target: "bruit::tasks", node, event, "{event}: {text}");
         has_failed
     }
 }

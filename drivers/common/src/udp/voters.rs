@@ -15,7 +15,7 @@ const RESPONSE_TIMEOUT_LEASES: u32 = 2;
 /// Returns the delays between the attempts of a roster change, which add up to `within`.
 ///
 /// The backoff stops far below half a lease, because the voters' responses expire after that time.
-pub fn roster_retry_delays(lease: Duration, within: Duration) -> impl Iterator<Item = Duration> {
+fn roster_retry_delays(lease: Duration, within: Duration) -> impl Iterator<Item = Duration> {
     let longest = FIRST_RETRY_DELAY.max(lease / 16);
     let mut next = FIRST_RETRY_DELAY;
     let mut remaining = within;

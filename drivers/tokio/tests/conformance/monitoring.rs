@@ -1,5 +1,7 @@
 //! Readiness and metrics.
 
+use bruit_tokio::{Command, StopReason};
+
 use crate::support::{DriverKind, Node, on_either, until};
 use crate::tasks::cluster;
 
@@ -19,4 +21,19 @@ pub(crate) fn readiness_and_metrics_follow_the_member(kinds: [DriverKind; 3]) {
 
     a.stop();
     assert_eq!((is_ready(), metrics().get("ready")), (false, Some(0)));
+}
+
+pub(crate) fn a_removed_member_reports_why_it_has_stopped(kinds: [DriverKind; 3]) {
+    let [a, _b, c] = cluster(kinds, &bruit_tokio::MemoryNetwork::new());
+    let gauges =
+        || ["has_quorum", "has_leader"].map(|name| on_either!(&a, bruit => bruit.metrics().get(name)));
+    until("the member has a leader", || gauges() == [Some(1); 2]);
+
+    c.command(Command::RemovePeer(a.id())).expect("the member is known");
+    until("the member stops", || a.is_stopped());
+    let reason = match &a {
+        Node::Udp { bruit, .. } => bruit.stopped(),
+        Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.stopped()),
+    };
+    assert_eq!((reason, gauges()), (StopReason::Removed, [Some(0); 2]));
 }

@@ -74,6 +74,18 @@ pub(crate) fn a_voter_change_needs_no_retry_for_the_responses(kinds: [DriverKind
     once_committed(|| change_checked(&a, voters(&["a", "b", "c"]))).expect("b and c respond");
 }
 
+pub(crate) fn a_follower_changes_the_voters_through_the_leader(kinds: [DriverKind; 3]) {
+    let [_a, b, c] = three_voters(kinds);
+    let remove = || match &b {
+        Node::Udp { bruit, .. } => bruit.admin().remove_voter(c.id()),
+        Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.admin().remove_voter(c.id())),
+    };
+
+    // The follower may not have heard of the leader yet.
+    until("the leader accepts", || remove().is_ok() || !is_voter(&c));
+    until("c has lost its vote", || !is_voter(&c));
+}
+
 pub(crate) fn a_voter_change_just_after_a_crash_is_refused(kinds: [DriverKind; 3]) {
     let [a, b, _c] = three_voters(kinds);
     // Commit the first roster, so that only the missing response can delay the change.

@@ -225,7 +225,7 @@ impl Check<CheckContext<'_>> for Availability {
         self.health.observe(event, cx);
 
         match *event {
-            Happening::Command { node, command: Command::Lock(name) } => {
+            Happening::Command { node, command: Command::Lock(name) | Command::LockAsStandby(name) } => {
                 _ = self.ttls.remove(&(node, name.clone()))
             }
             Happening::Command { node, command: Command::LockFor { name, ttl } } => {

@@ -83,7 +83,10 @@ impl Check<CheckContext<'_>> for Handover {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
             Happening::Command { node, command: Command::Resign } => self.on_resign(node, cx),
-            Happening::Command { node, command: Command::Lock(name) | Command::LockFor { name, .. } } => {
+            Happening::Command {
+                node,
+                command: Command::Lock(name) | Command::LockAsStandby(name) | Command::LockFor { name, .. },
+            } => {
                 self.on_request(node, name, cx);
             }
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {

@@ -169,7 +169,8 @@ impl Check<CheckContext<'_>> for Leaders {
                     | Command::Resign
                     | Command::Stand
                     | Command::ChangeRoster(_)
-                    | Command::ChangeRosterChecked(_),
+                    | Command::ChangeRosterChecked(_)
+                    | Command::Administer(_),
                 ..
             } => self.changed_at = cx.at,
             Happening::Notice { node, notice: Notice::Roster { .. } } if may_remove_votes(node, cx) => {

@@ -104,7 +104,10 @@ impl Check<CheckContext<'_>> for LockProgress {
         };
 
         match *event {
-            Happening::Command { node, command: Command::Lock(name) | Command::LockFor { name, .. } } => {
+            Happening::Command {
+                node,
+                command: Command::Lock(name) | Command::LockAsStandby(name) | Command::LockFor { name, .. },
+            } => {
                 self.requested.insert((name.clone(), node), cx.at);
             }
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {

@@ -89,7 +89,10 @@ impl Check<CheckContext<'_>> for TimeToStop {
             Happening::Command {
                 node,
                 command:
-                    command @ (Command::Unlock(name) | Command::Lock(name) | Command::LockFor { name, .. }),
+                    command @ (Command::Unlock(name)
+                    | Command::Lock(name)
+                    | Command::LockAsStandby(name)
+                    | Command::LockFor { name, .. }),
             } => {
                 if let Command::LockFor { ttl, .. } = command {
                     self.ttls.insert((node, name.clone()), *ttl);

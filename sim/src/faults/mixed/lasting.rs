@@ -3,6 +3,7 @@
 
 use core::time::Duration;
 
+use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::{Command, NodeId};
 use serde_json::json;
@@ -75,14 +76,19 @@ impl Builder {
             (id, Seat { voter: number <= voters, ..Seat::new(id.to_string()) })
         };
         let roster = Roster { nodes: (1..=self.plan.nodes).map(seat).collect(), ..Roster::default() };
-        let command = Command::ChangeRosterChecked(RosterChange::Replace(roster));
+        let change = RosterChange::Replace(roster);
 
-        // Only the leader accepts the command, and only when it is repeated within half a lease.
         let start = self.plan.safety;
         let until = start + self.lease() * 3;
-        let ops =
-            (0..first).map(|node| Op::Command { node: Index(node), command: command.clone() }).collect();
-        self.act(start, Op::Every { period: self.lease() / 4 / first, until, ops });
+        if self.plan.seed.is_multiple_of(2) {
+            self.administer(change, start);
+        } else {
+            // Only the leader accepts this command, and only when it is repeated within half a lease.
+            let command = Command::ChangeRosterChecked(change);
+            let ops =
+                (0..first).map(|node| Op::Command { node: Index(node), command: command.clone() }).collect();
+            self.act(start, Op::Every { period: self.lease() / 4 / first, until, ops });
+        }
 
         let node = self.node();
         if self.may_crash(node) && self.random.chance(600_000) {
@@ -91,6 +97,16 @@ impl Builder {
             self.act(until, Op::Restart { node, memory: Memory::Disk });
         }
         self.plan.safety = until;
+    }
+
+    /// Makes every member request the same roster change and a report, which the leader then runs (rule J8).
+    fn administer(&mut self, change: RosterChange, at: Duration) {
+        for node in (0..self.plan.nodes).map(Index) {
+            for op in [AdminOp::ChangeRoster(change.clone()), AdminOp::RegisterStatus] {
+                let command = Command::Administer(AdminRequest::new(op).within(self.lease() * 3));
+                self.act(at, Op::Command { node, command });
+            }
+        }
     }
 
     /// Makes a member give up its vote, and withdraw that before, during or after the removal.

@@ -13,7 +13,7 @@ use crate::protocol::{Reply, Request};
 /// The exit code of a request that has timed out, and never takes effect.
 const EXIT_UNAVAILABLE: u8 = 4;
 /// The exit code of a request that may have taken effect.
-const EXIT_OUTCOME_UNKNOWN: u8 = 5;
+pub(crate) const EXIT_OUTCOME_UNKNOWN: u8 = 5;
 
 /// The additional time for a request that transfers the whole table. 4 MiB take this long at 56 kbit/s.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);

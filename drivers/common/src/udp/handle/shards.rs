@@ -4,8 +4,8 @@
 ///
 /// - `@open`: the handle.
 /// - `@set`: `Shards`, whose field `inner` must hold a `ShardsUse`.
-/// - `@requests`: the same types as `@set`. The async driver also passes `async await`. The function
-///   `response`, which waits for a `RequestCall`, must be in scope.
+/// - `@requests`: the same types as `@set`. The async driver also passes `async await`. The functions
+///   `response`, which waits for a `RequestCall`, and `serving` must be in scope.
 /// - `@shard`: `Shard`, whose field `inner` must hold a `ShardUse`.
 #[doc(hidden)]
 #[macro_export]
@@ -66,6 +66,15 @@ macro_rules! shard_methods {
             self.inner.set_weight(weight)
         }
 
+        /// Returns whether every shard of the set has a live owner, as far as this member knows.
+        ///
+        /// A member is [ready](crate::Bruit::readiness) without that, because a rollout must be able to proceed
+        /// while shards move.
+        #[must_use]
+        pub fn is_serving(&self) -> bool {
+            self.inner.is_serving(&self.inner.shared().lock())
+        }
+
         /// Returns the state of the set on this member, which explains why it gains no shards.
         #[must_use]
         pub fn state(&self) -> $crate::core::shards::ShardsState {
@@ -73,6 +82,12 @@ macro_rules! shard_methods {
         }
     };
     (@requests $($async:tt $await:tt)?) => {
+        /// Waits up to `within` until the set [is serving](Self::is_serving). Returns `false` on timeout, or if the
+        /// node stops.
+        pub $($async)? fn serving(&self, within: std::time::Duration) -> bool {
+            serving(&self.inner, within)$(.$await)?
+        }
+
         /// Sends a request to the task that owns a key, and returns its response. The task receives it from
         /// [`Shard::next_request`](crate::Shard::next_request).
         ///

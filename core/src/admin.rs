@@ -1,0 +1,116 @@
+//! Administration from any member: roster changes, and the status and recovery of the registers.
+//!
+//! [`Command::Administer`](crate::Command::Administer) sends an operation to the member that can run it, as a
+//! [request](crate::requests). It therefore runs at most once (rule J8).
+//!
+//! ```text
+//! Command::Administer ─► request ─► leader, or a named member ─► job ─► roster or registers
+//! Notice::Administered ◄─ result ◄───────────────────────────────┘
+//! ```
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::request::RequestId;
+use crate::api::roster::RosterChange;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::config::Config;
+use crate::error::Rejected;
+use crate::requests::Destination;
+
+pub use crate::api::admin::{AdminError, AdminOp, AdminRequest, AdminResponse, RegisterReport};
+
+/// The maximum number of operations that run at a time. Further requests wait in their queue, which refuses
+/// them before their deadlines.
+const JOBS_MAX: usize = 8;
+
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(1);
+
+/// What the sender of a request knows about the cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Surroundings {
+    pub(crate) me: NodeId,
+    /// The leader, if there is one and its release accepts forwarded commands.
+    pub(crate) leader: Option<NodeId>,
+    /// Whether only the leader may change the roster.
+    pub(crate) has_leases: bool,
+}
+
+/// Returns where a request runs. Without a usable leader it runs locally, where the refusal explains what is
+/// missing.
+pub(crate) fn destination(request: &AdminRequest, surroundings: Surroundings) -> Destination {
+    let is_forced = matches!(request.op, AdminOp::ChangeRoster(RosterChange::Force(_)));
+    let needs_leader = surroundings.has_leases && !is_forced;
+
+    match (request.member, surroundings.leader) {
+        (Some(member), _) => Destination::Member(member),
+        (None, Some(_)) if needs_leader => Destination::Leader,
+        (None, _) => Destination::Member(surroundings.me),
+    }
+}
+
+/// An operation that this node has taken, and has not answered yet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Job {
+    pub(crate) id: RequestId,
+    pub(crate) op: AdminOp,
+    pub(crate) destination: Destination,
+    pub(crate) stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// The next attempt is due at this time, and follows the previous one by `delay`.
+    Attempt { at: Time, delay: Duration },
+    /// The registers have accepted the recovery.
+    Recovering,
+}
+
+impl Job {
+    pub(crate) const fn new(id: RequestId, op: AdminOp, destination: Destination, now: Time) -> Self {
+        Self { id, op, destination, stage: Stage::Attempt { at: now, delay: Duration::ZERO } }
+    }
+
+    /// Schedules another attempt if the rejection is temporary and there is time before `expires_at`. Returns
+    /// whether it has.
+    pub(crate) fn retry(
+        &mut self,
+        rejected: &Rejected,
+        expires_at: Time,
+        config: &Config,
+        now: Time,
+    ) -> bool {
+        let Stage::Attempt { delay, .. } = self.stage else { return false };
+
+        // The backoff stops far below half a lease, because the voters' responses expire after that time.
+        let delay = (delay * 2).min(config.election.lease / 16).max(FIRST_RETRY_DELAY);
+        self.stage = Stage::Attempt { at: now + delay, delay };
+        matches!(rejected, Rejected::RosterUnsettled | Rejected::AwaitingVoters) && now + delay < expires_at
+    }
+}
+
+/// The administrative work of one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Admin {
+    /// The member to which this node's open requests for the leader go.
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) jobs: Vec<Job>,
+}
+
+impl Admin {
+    pub(crate) const fn has_room(&self) -> bool {
+        self.jobs.len() < JOBS_MAX
+    }
+
+    pub(crate) fn next_wake(&self) -> Option<Time> {
+        let attempt = |job: &Job| if let Stage::Attempt { at, .. } = job.stage { Some(at) } else { None };
+        self.jobs.iter().filter_map(attempt).min()
+    }
+
+    pub(crate) fn check(&self) {
+        assert!(self.jobs.len() <= JOBS_MAX, "administrative jobs are bounded");
+    }
+}

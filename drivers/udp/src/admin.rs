@@ -1,0 +1,42 @@
+//! The blocking handle for administration.
+
+use bruit_core::admin::{AdminError, AdminResponse};
+use bruit_driver::udp::{AdminCall, AdminClient};
+
+use crate::handle::Bruit;
+use crate::wake::ThreadWakeUp;
+
+/// Administers the cluster from any member. It is returned by [`Bruit::admin`].
+///
+/// Each operation is forwarded to the leader, and runs at most once. After
+/// [`AdminError::Unknown`](crate::errors::AdminError::Unknown) it may have taken effect.
+///
+/// ```no_run
+/// # use bruit_udp::{Bruit, NodeId};
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// bruit.admin().add_voter(NodeId::from_name("db-4"))?;
+/// bruit.admin().remove_voter(NodeId::from_name("db-1"))?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Admin {
+    client: AdminClient<ThreadWakeUp>,
+}
+
+impl Admin {
+    bruit_driver::admin_methods!();
+}
+
+/// # Administration
+impl Bruit {
+    /// Returns a handle that changes the voters and recovers the registers, whichever member leads.
+    #[must_use]
+    pub fn admin(&self) -> Admin {
+        Admin { client: AdminClient::new(&self.shared) }
+    }
+}
+
+fn wait(call: AdminCall) -> Result<AdminResponse, AdminError> {
+    call.wait()
+}
