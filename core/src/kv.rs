@@ -57,9 +57,8 @@ use crate::base::limits::KV_RETURNS_TOLD_MAX;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::{Time, nanos};
 use crate::broadcast::{DeliveryProgress, RepairSource, StorePayload};
-use crate::config::Config;
 use crate::context::Ctx;
-use crate::error::{ConfigError, Misbehavior};
+use crate::error::Misbehavior;
 use crate::membership::Peers;
 use crate::reconcile::{Comparison, KV, Peer};
 use crate::wire::{KvEntries, KvPurpose, KvSummary, StoreWrite};
@@ -162,9 +161,9 @@ pub(crate) struct Kv {
 }
 
 impl Kv {
-    pub(crate) fn new(boot: &Boot, epoch: u64, config: &Config, now: Time) -> Result<Self, ConfigError> {
+    pub(crate) fn new(boot: &Boot, epoch: u64, now: Time) -> Self {
         let mut rng = Rng::new(boot.seed, Stream::Kv);
-        let mut kv = Self {
+        Self {
             me: boot.id,
             epoch,
             is_enabled: true,
@@ -199,13 +198,10 @@ impl Kv {
             outgoing: VecDeque::new(),
             deadlines: Deadlines::new(),
             rng,
-        };
-
-        kv.restore(boot, config, now)?;
-        Ok(kv)
+        }
     }
 
-    /// Emulates a release without a KV store.
+    /// Turns the store off, for a node without the data layer or to emulate an earlier release.
     pub(crate) const fn disable(&mut self) {
         self.is_enabled = false;
         self.supports_sync = false;
@@ -480,8 +476,35 @@ impl Kv {
             return cx.stats.count_misbehavior(Misbehavior::Stamp);
         }
 
+        let is_new = self.merge_all(entries, id.owner, peers, cx);
+        let is_sync_response = self.is_requesting_sync() && peers.compares_recent(from);
+        if is_sync_response && is_new && id.owner == from {
+            self.schedule_sync_request(from, entries.purpose, peers, cx);
+        }
+
+        let KvPurpose::Repair { has_more } = entries.purpose else { return };
+        if is_new {
+            self.reset_matched_ranges();
+            // Schedule another exchange, because other members may have missed the same entries.
+            self.comparison.sync.on_difference_found(cx);
+        }
+        if has_more {
+            self.response_ended_at = cx.now;
+        }
+        self.continue_repair(from, has_more && is_new && !is_sync_response, peers, cx);
+    }
+
+    /// Merges the entries that `sender` has sent, and returns whether any was new.
+    fn merge_all(
+        &mut self,
+        entries: KvEntries<'_>,
+        sender: NodeId,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> bool {
         let mut is_new = false;
         let mut stale_keys = Vec::new();
+
         for item in entries.iter() {
             self.timestamps.observe(item.stamp);
             let key = Key::from(item.key);
@@ -489,6 +512,7 @@ impl Kv {
                 entry::Entry { is_restored: entries.is_withheld, ..entry::Entry::read(&item, cx.now) };
             let is_old = self.is_past_tombstone_retention(entry.stamp, cx);
             let may_be_resurrected = is_old && entry.is_value() && self.table.get(item.key).is_none();
+
             if self.merge(&key, entry, entries.purpose, cx) {
                 is_new = true;
                 if may_be_resurrected && self.completeness.is_complete() {
@@ -500,32 +524,19 @@ impl Kv {
         }
 
         if !stale_keys.is_empty() {
-            self.send_excluded_tombstones(id.owner, stale_keys, peers, cx);
+            self.send_excluded_tombstones(sender, stale_keys, peers, cx);
         }
+        is_new
+    }
 
-        let is_sync_response = self.is_requesting_sync() && peers.compares_recent(from);
-        if is_sync_response && is_new && id.owner == from {
-            self.schedule_sync_request(from, entries.purpose, peers, cx);
+    /// Schedules the request for the rest of a truncated repair response, or postpones one that is scheduled.
+    fn continue_repair(&mut self, from: NodeId, wants_rest: bool, peers: Peers<'_>, cx: &Ctx<'_>) {
+        // A full table would reject the entries, and receive them again.
+        if wants_rest && cx.now >= self.table_full_until {
+            self.continuation = peers.receiver(from).map(|addr| Peer { id: from, addr });
         }
-
-        if let KvPurpose::Repair { has_more } = entries.purpose {
-            if has_more {
-                self.response_ended_at = cx.now;
-            }
-            if is_new {
-                self.reset_matched_ranges();
-                // Schedule another exchange, because other members may have missed the same entries.
-                self.comparison.sync.on_difference_found(cx);
-            }
-
-            // Request the rest of a truncated response, unless the table is full. A full table would reject
-            // the entries and receive them again.
-            if has_more && is_new && cx.now >= self.table_full_until && !is_sync_response {
-                self.continuation = peers.receiver(from).map(|addr| Peer { id: from, addr });
-            }
-            if self.continuation.is_some_and(|with| with.id == from) {
-                self.deadlines.arm(Timer::Continuation, cx.now + CONTINUATION_DELAY, cx.now);
-            }
+        if self.continuation.is_some_and(|with| with.id == from) {
+            self.deadlines.arm(Timer::Continuation, cx.now + CONTINUATION_DELAY, cx.now);
         }
     }
 

@@ -11,6 +11,7 @@ use crate::base::time::Time;
 use crate::config::Config;
 use crate::node::Node;
 use crate::status::{QuorumState, Reason};
+use crate::wire::Capability;
 
 /// The number of probe intervals without traffic that count as isolation if `isolation_periods` is 0.
 const DEFAULT_ISOLATION_PERIODS: u8 = 4;
@@ -144,6 +145,22 @@ impl Node {
         self.subsystems.upper.get().broadcast.small_mtu_peers()
     }
 
+    /// Returns the live members that have the data layer if this node lacks it, and the reverse.
+    ///
+    /// A member with [only membership](crate::Layers::MEMBERSHIP) delays the broadcasts and writes of the others, so
+    /// report a mixed cluster to an operator. It does not affect [`readiness`](Self::readiness).
+    pub fn mixed_layers(&self) -> impl Iterator<Item = NodeId> {
+        let peers = self.subsystems.membership.peers();
+        let has_data = self.layers().has_data();
+        peers.receivers().filter(move |id| peers.supports(*id, Capability::LacksData) == has_data)
+    }
+
+    /// Returns whether a member has the coordination layer, and can therefore vote.
+    #[must_use]
+    pub fn can_vote(&self, member: NodeId) -> bool {
+        self.subsystems.membership.peers().can_vote(member)
+    }
+
     /// Returns whether this member is ready at `now`. Use it to serve a readiness probe.
     ///
     /// ```
@@ -193,7 +210,7 @@ impl Node {
             return Readiness::MetNobody;
         }
         match self.kv() {
-            keys if keys.is_complete() => self.voter_readiness(now),
+            keys if keys.is_complete() || !self.layers().has_data() => self.voter_readiness(now),
             keys if keys.awaits_first_contact() => Readiness::MetNobody,
             _ => Readiness::LacksKeys,
         }

@@ -77,6 +77,8 @@ pub use crate::api::register::{
 pub use read::View;
 pub use salvage::{LogLoss, Salvage};
 pub(crate) use services::Services;
+#[doc(hidden)]
+pub use table::ROW_BYTES;
 
 /// The time that a response timeout allows for a disk flush, in addition to the round trip.
 const FLUSH_ALLOWANCE: Duration = Duration::from_millis(25);
@@ -136,7 +138,7 @@ impl ActiveState {
 }
 
 /// The register subsystem of one node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, Default)]
 pub(crate) struct Registers {
     /// `None` until the first use, so that unused registers take no memory (rule I11).
     active: Option<Box<ActiveState>>,

@@ -126,9 +126,9 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(boot: &Boot, epoch: u64, config: &Config) -> Result<Self, ConfigError> {
+    pub(crate) fn new(boot: &Boot, epoch: u64, config: &Config) -> Self {
         let mut rng = Rng::new(boot.seed, Stream::Store);
-        let mut store = Self {
+        Self {
             me: boot.id,
             maps: BTreeMap::new(),
             secret: rng.next_u64(),
@@ -143,15 +143,18 @@ impl Store {
             outgoing: VecDeque::new(),
             deadlines: Deadlines::new(),
             rng,
-        };
+        }
+    }
 
+    /// Restores the map that an earlier process has persisted.
+    pub(crate) fn restore_slots(&mut self, boot: &Boot) -> Result<(), ConfigError> {
         if let Some((slot, bytes)) = boot.restored.iter().find(|(slot, _)| *slot == Slot::Map) {
-            store.restore(bytes).ok_or(ConfigError::Restored { slot: *slot })?;
+            self.restore(bytes).ok_or(ConfigError::Restored { slot: *slot })?;
         }
         if boot.restored.iter().any(|(slot, _)| *slot == Slot::Roster) {
-            store.withhold();
+            self.withhold();
         }
-        Ok(store)
+        Ok(())
     }
 
     /// Reseeds the random number generator.

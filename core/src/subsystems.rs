@@ -4,9 +4,15 @@
 //! finally the free space in the outgoing datagrams is filled with queued updates and broadcasts. Each
 //! subsystem owns its state, deadlines and random number generator. The upper layers see the cluster through
 //! [`Peers`](crate::membership::Peers) and never hold a reference to each other.
+//!
+//! This file calls membership and the rosters itself. It reaches [`data`] and [`coordination`] only through the
+//! traits in [`layers`].
 
 mod admin;
+mod coordination;
+mod data;
 mod explain;
+mod layers;
 mod leave;
 mod roster;
 mod sealed;
@@ -19,26 +25,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
-use crate::api::command::{Answer, Command, Unchanged};
+use crate::api::command::{Answer, Command};
 use crate::base::deadlines::soonest;
 use crate::base::id::Slot;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
-use crate::config::{Config, ElectionMode, ExtendedConfig};
+use crate::config::{Config, ExtendedConfig};
 use crate::context::{Ctx, Signal};
 use crate::error::{ConfigError, Rejected};
 use crate::link::{Packed, Shares};
 use crate::membership::{IncomingDatagram, Membership};
-use crate::quorum::Evidence;
-use crate::reconcile::{MEMBERS, TABLES};
-use crate::requests::Destination;
-use crate::shards::{Services, Shards};
-use crate::wire::{Capability, Datagram, Kind, KvEntries, LockTerms, Message, Trust};
+use crate::reconcile::{MEMBERS, Peer, TABLES};
+use crate::wire::{Capability, Datagram, Kind, Message, Trust};
 use crate::{election, quorum, registers};
+use layers::LeaveStep;
 use unconfirmed::UnconfirmedWrites;
 use upper::CachedUpperLayers;
 
 pub(crate) use explain::Explainer;
+pub use layers::Layers;
 pub(crate) use upper::UpperLayers;
 
 /// All subsystems, and their shares of the space in a datagram.
@@ -48,6 +53,7 @@ pub(crate) struct Subsystems {
     pub(crate) membership: Membership,
     pub(crate) unconfirmed: UnconfirmedWrites,
     shares: Shares,
+    pub(crate) layers: Layers,
 }
 
 /// The subsystems that queue messages and compete for space in a datagram.
@@ -63,14 +69,23 @@ impl Class {
 
 impl Subsystems {
     pub(crate) fn new(
+        layers: Layers,
         boot: Boot,
         config: &Config,
         extended: &ExtendedConfig,
         now: Time,
     ) -> Result<Self, ConfigError> {
+        layers.validate(&boot, config)?;
         let epoch = boot.epoch(Rng::new(boot.seed, Stream::Epoch).next_u64())?;
-        let upper = CachedUpperLayers::new(&boot, epoch, config, now)?;
+        let upper = CachedUpperLayers::new(layers, &boot, epoch, config, now)?;
         let mut membership = Membership::new(boot, epoch, config, now);
+
+        if !layers.has_data() {
+            membership.members.drop_data_capabilities();
+        }
+        if !layers.has_coordination() {
+            membership.members.add_capability(Capability::LacksCoordination);
+        }
         if upper.get().registers.has_table() {
             membership.members.add_capability(Capability::RegisterTable);
         }
@@ -83,7 +98,7 @@ impl Subsystems {
         }
 
         let shares = Shares::new(Class::ALL.len());
-        Ok(Self { upper, membership, unconfirmed: UnconfirmedWrites::default(), shares })
+        Ok(Self { upper, membership, unconfirmed: UnconfirmedWrites::default(), shares, layers })
     }
 
     /// Returns the root hashes of all reconciled tables, by table number.
@@ -205,19 +220,18 @@ impl Subsystems {
             return;
         }
 
-        let Self { membership, upper, .. } = self;
         let from = arrival.peer();
         match message {
-            Message::Swim(message) => membership.on_message(arrival, message, cx),
+            Message::Swim(message) => self.membership.on_message(arrival, message, cx),
             Message::Reconcile(message) if message.table() == MEMBERS => {
-                membership.members.on_reconcile(arrival, message, cx)
+                self.membership.members.on_reconcile(arrival, message, cx)
             }
             Message::Forwarding(envelope) => {
-                let peers = membership.peers();
+                let peers = self.membership.peers();
                 if let Some((sender, message)) = peers.on_envelope((from, arrival.boot()), *envelope, cx) {
-                    upper.get_mut().on_message(sender, &message, peers, cx);
+                    self.on_upper_message(sender, &message, cx);
                     cx.forwarded = None;
-                    membership.forwarders.remember(sender.id, from.id);
+                    self.membership.forwarders.remember(sender.id, from.id);
                 }
             }
             Message::Unknown { .. } => cx.stats.ignored_unknown += 1,
@@ -230,14 +244,32 @@ impl Subsystems {
             | Message::Registers(_)
             | Message::Requests(_)
             | Message::WithSummary(..)
-            | Message::Election(_) => upper.get_mut().on_message(from, message, membership.peers(), cx),
+            | Message::Election(_) => self.on_upper_message(from, message, cx),
         }
 
         if trust == Trust::Validated
             && let Some(roots) = message.roots()
-            && !upper.stays_idle_after(roots, message.kv_root())
+            && !self.upper.stays_idle_after(roots, message.kv_root())
         {
-            upper.get_mut().on_roots(from, message, roots, membership.peers(), cx);
+            self.layers.data.on_roots(self, from, message, roots, cx);
+        }
+    }
+
+    /// Passes a message to the layer that handles its kind.
+    fn on_upper_message(&mut self, from: Peer, message: &Message<'_>, cx: &mut Ctx<'_>) {
+        let peers = self.membership.peers();
+        let upper = self.upper.get_mut();
+        match message {
+            Message::Quorum(message) => upper.quorum.on_message(from, message, peers, cx),
+            Message::Reconcile(_) | Message::Gossip(_) | Message::Queries(_) | Message::Scuttle(_) => {
+                self.layers.data.on_message(upper, from, message, peers, cx)
+            }
+            Message::Election(_)
+            | Message::WithSummary(..)
+            | Message::Locks(_)
+            | Message::Registers(_)
+            | Message::Requests(_) => self.layers.coordination.on_message(upper, from, message, peers, cx),
+            Message::Swim(_) | Message::Forwarding(_) | Message::Unknown { .. } => {}
         }
     }
 
@@ -263,8 +295,13 @@ impl Subsystems {
         self.drain_signals(cx);
 
         if self.upper.next_wake().is_some_and(|at| at <= cx.now) {
-            self.upper.get_mut().on_tick(self.membership.peers(), cx);
-            self.follow_shards(Shards::on_tick, cx);
+            let peers = self.membership.peers();
+            let upper = self.upper.get_mut();
+            self.layers.data.on_tick(upper, peers, cx);
+
+            let token = self.layers.coordination.prepare_roster_tick(upper, peers, cx);
+            upper.quorum.on_tick(token, peers, cx);
+            self.layers.coordination.on_tick(self, cx);
         }
         if self.upper.get().requests.is_active() {
             self.upper.get_mut().requests.on_tick();
@@ -312,36 +349,47 @@ impl Subsystems {
         // A roster from disk may require this node to be dormant.
         self.apply_roster(cx);
 
+        let adds_join_targets = matches!(
+            command,
+            Command::Join { .. } | Command::AddPeer(_) | Command::SetPeers(_) | Command::Discovery(_)
+        );
         let Self { membership, upper, .. } = self;
-        let is_lock_request =
-            matches!(command, Command::Lock(_) | Command::LockFor { .. } | Command::LockAsStandby(_));
-        if is_lock_request || matches!(command, Command::ListLocks { .. }) {
-            upper.get_mut().follow_leader(true, membership.peers(), cx);
-        }
-
         let upper = upper.get_mut();
-        if let Command::Write(writes) | Command::WriteIfChanged(writes) = &command {
-            upper.shards.reject_reserved_keys(writes)?;
-        }
 
-        let leave = upper.leave;
-        let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = upper;
         match command {
             // A node in an inactive domain defers the join. A running node still joins, because it notifies
             // the other members before it becomes dormant.
             Command::Join { seeds }
-                if quorum.rosters.local.is_inactive() && membership.peers().phase() != Phase::Running =>
+                if upper.quorum.rosters.local.is_inactive()
+                    && membership.peers().phase() != Phase::Running =>
             {
                 membership.defer_join(&seeds)
             }
-            Command::Join { .. } | Command::OpenShards(_) if leave.is_some() => Err(Rejected::Leaving),
-            _ if is_lock_request && leave.is_some_and(leave::Leave::is_releasing_locks) => {
-                Err(Rejected::Leaving)
-            }
-            Command::Join { seeds } => {
-                let answer = membership.join(&seeds, cx);
-                kv.on_join_targets_added(membership.peers());
+            Command::Join { .. } | Command::KeepVote if upper.leave.is_some() => Err(Rejected::Leaving),
+            command => {
+                let answer = self.run_command(command, cx);
+                if adds_join_targets {
+                    self.upper.get_mut().kv.on_join_targets_added(self.membership.peers());
+                }
                 answer
+            }
+        }
+    }
+
+    /// Runs a command that every node has, and passes any other on to the data layer.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other layers handle the remaining commands")]
+    fn run_command(&mut self, command: Command, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        let Self { membership, upper, .. } = self;
+        let upper = upper.get_mut();
+
+        match command {
+            Command::Join { seeds } => membership.join(&seeds, cx),
+            Command::AddPeer(addr) => membership.add_peer(addr, cx),
+            Command::SetPeers(peers) => membership.set_peers(&peers, cx),
+            Command::Discovery(report) => membership.on_discovery(report, cx),
+            Command::ExpectMembers { within } => {
+                membership.expect_members(within, cx);
+                Ok(Answer::Done)
             }
             Command::Leave { within } => self.leave(within, cx),
             Command::LeavePermanently { within } => self.leave_permanently(within, cx),
@@ -350,139 +398,28 @@ impl Subsystems {
             Command::SetTags(tags) => membership.members.set_tags(&tags, cx),
             Command::SetAddr(addr) => membership.members.set_addr(addr, cx),
             Command::Ping { id, addr } => membership.ping(id, addr, cx),
-            Command::AddPeer(addr) => {
-                let answer = membership.add_peer(addr, cx);
-                kv.on_join_targets_added(membership.peers());
-                answer
-            }
-            Command::SetPeers(peers) => {
-                let answer = membership.set_peers(&peers, cx);
-                kv.on_join_targets_added(membership.peers());
-                answer
-            }
             Command::RemovePeer(id) => membership.members.remove_peer(id, cx),
-            Command::Broadcast(message) => broadcast.submit(&message, membership.peers(), cx),
-            Command::Write(writes) => store.write(&writes, Unchanged::Write, membership.peers(), cx),
-            Command::WriteIfChanged(writes) => store.write(&writes, Unchanged::Skip, membership.peers(), cx),
-            Command::Kv(writes) => kv.write(&writes, Unchanged::Write, membership.peers(), cx),
-            Command::KvIfChanged(writes) => kv.write(&writes, Unchanged::Skip, membership.peers(), cx),
-            Command::SetWallClock { nanos } => Ok(kv.set_wall_clock(nanos, cx.now)),
-            Command::ChangeRoster(change) => {
-                upper.change_roster(change, Evidence::View, membership.peers(), cx)
-            }
-            Command::ChangeRosterChecked(change) => {
-                upper.change_roster(change, Evidence::RollCall, membership.peers(), cx)
-            }
-            Command::KeepVote if leave.is_some() => Err(Rejected::Leaving),
+            Command::Admit { id, admission } => membership.members.admit(id, admission, cx),
+            Command::SetKeyring(keyring) => self.set_keyring(keyring, cx),
+            Command::SetStatus { id, status } => upper.quorum.set_status(id, status, cx),
+            Command::GiveUpVote => upper.quorum.rosters.give_up_vote(membership.peers(), cx),
             Command::KeepVote => {
                 membership.members.set_gives_up_vote(false, cx);
                 Ok(Answer::Done)
             }
-            Command::GiveUpVote => quorum.rosters.give_up_vote(membership.peers(), cx),
-            Command::SetStatus { id, status } => quorum.set_status(id, status, cx),
-            Command::SetPriority(priority) => {
-                election.set_candidacy(|candidacy| candidacy.priority = priority, membership.peers(), cx)
-            }
-            Command::Resign => {
-                upper.prepare_handover(cx);
-                upper.election.set_candidacy(|candidacy| candidacy.stands = false, membership.peers(), cx)
-            }
-            Command::Stand => {
-                election.set_candidacy(|candidacy| candidacy.stands = true, membership.peers(), cx)
-            }
-            Command::Admit { id, admission } => membership.members.admit(id, admission, cx),
-            Command::SetKeyring(keyring) => self.set_keyring(keyring, cx),
-            Command::Query(query) => {
-                let payload = queries.encode(&query)?;
-                let id = broadcast.send_query(payload, membership.peers(), cx)?;
-                queries.on_sent(id, &query, membership.peers(), cx);
-                Ok(Answer::Querying(id))
-            }
-            Command::ExpectMembers { within } => {
-                membership.expect_members(within, cx);
-                Ok(Answer::Done)
-            }
-            Command::QueryTo { members, query } => {
-                queries.start_direct(&members, query, membership.peers(), cx)
-            }
-            Command::CancelQuery(query) => Ok(queries.cancel(query, cx)),
-            Command::Respond { query, response } => queries.respond(query, response, membership.peers(), cx),
-            Command::Lock(name) => {
-                upper.lock(&name, LockTerms::ordinary(cx.config.election.lock_ttl()), membership.peers(), cx)
-            }
-            Command::LockFor { name, ttl } => {
-                upper.lock(&name, LockTerms::ordinary(ttl), membership.peers(), cx)
-            }
-            Command::LockAsStandby(name) => {
-                let terms = LockTerms { ttl: cx.config.election.lock_ttl(), is_standby: true };
-                upper.lock(&name, terms, membership.peers(), cx)
-            }
-            Command::Administer(request) => self.submit_admin_request(&request, cx),
-            Command::AbandonShard { set, shard, token } => {
-                upper.locks_mut(cx);
-                Ok(upper.shards.abandon(&set, shard, token, cx))
-            }
+
+            // A driver reports these facts to every node, whichever layers it has.
+            Command::SetWallClock { nanos } => Ok(upper.kv.set_wall_clock(nanos, cx.now)),
+            Command::NewCluster => upper.declare_new_cluster(membership.peers(), cx),
             Command::PredecessorEnded { boot, stopped_for } => {
                 // Without a roster, the process had neither a lease nor a lock.
-                if quorum.rosters.is_restored {
+                if upper.quorum.rosters.is_restored {
                     membership.members.declare_ended(boot);
-                    election.on_predecessor_ended(boot, stopped_for, cx.now);
+                    upper.election.on_predecessor_ended(boot, stopped_for, cx.now);
                 }
                 Ok(Answer::Done)
             }
-            Command::NewCluster => upper.declare_new_cluster(membership.peers(), cx),
-            Command::ListLocks { from, skip } => {
-                quorum.rosters.require_leases()?;
-                upper.locks_mut(cx).list(from, skip, membership.peers(), cx)
-            }
-            Command::Unlock(name) => {
-                upper.shards.reject_reserved_lock(&name)?;
-                upper.locks_mut(cx).unlock_all(&[name], membership.peers(), cx);
-                Ok(Answer::Done)
-            }
-            Command::OpenShards(options) => {
-                let (shards, services) = upper.shard_services(membership, cx);
-                shards.open(options, &services, cx)
-            }
-            Command::ReleaseShard { set, shard, token } => {
-                let (shards, mut services) = upper.shard_services(membership, cx);
-                Ok(shards.release(&set, shard, token, &mut services, cx))
-            }
-            Command::Request(request) => {
-                let (requests, services) = upper.request_services(membership.peers());
-                requests.submit(&request, &services, cx)
-            }
-            Command::CancelRequest(id) => {
-                let (requests, services) = upper.request_services(membership.peers());
-                Ok(requests.cancel(id, &services, cx))
-            }
-            Command::TakeRequest { set, shard, token } => {
-                let (requests, services) = upper.request_services(membership.peers());
-                Ok(requests.take(&Destination::Shard { set, shard }, token, services.routes, cx))
-            }
-            Command::AnswerRequest { id, reply } => Ok(upper.requests.answer(id, reply, cx.now)),
-            Command::Register(request) => {
-                quorum.require_lock_support(membership.peers(), cx)?;
-                upper.registers.submit(request, cx)
-            }
-            Command::RecoverRegisters(source) => {
-                quorum.require_lock_support(membership.peers(), cx)?;
-                let (registers, services) = upper.register_services(membership.peers());
-                registers.recover(source, services, cx)
-            }
-            Command::CloseShards(set) => Ok(upper.shards.close(&set, cx)),
-            Command::NameVoters(voters) => {
-                let answer = quorum.name_voters(&voters)?;
-                if !quorum.has_roster() {
-                    membership.expect_voters(&voters.ids());
-                }
-                Ok(answer)
-            }
-            Command::Discovery(report) => {
-                let answer = membership.on_discovery(report, cx);
-                kv.on_join_targets_added(membership.peers());
-                answer
-            }
+            other => self.layers.data.on_command(self, other, cx),
         }
     }
 
@@ -494,20 +431,12 @@ impl Subsystems {
         self.unconfirmed.on_stored(slot, serial, cx.now);
         let upper = self.upper.get_mut();
         match slot {
-            Slot::SeenSet => upper.broadcast.on_stored(serial, self.membership.peers(), cx),
-            Slot::Ballot => upper.election.on_stored(serial, self.membership.peers(), cx),
             Slot::Map | Slot::Roster | Slot::Life => upper.quorum.rosters.on_stored(slot, serial, cx),
-            Slot::Kv | Slot::KvRecent | Slot::KvLatest => {
-                upper.kv.on_stored(slot, serial, cx);
-                upper.quorum.rosters.on_kv_stored(slot, serial);
-                // A node that has stopped starts no further write.
-                if !matches!(self.membership.peers().phase(), Phase::Left | Phase::Ended) {
-                    upper.kv.clear_outdated_slots(cx);
-                }
+            Slot::SeenSet | Slot::Kv | Slot::KvRecent | Slot::KvLatest => {
+                self.layers.data.on_stored(self, slot, serial, cx)
             }
-            Slot::Registers | Slot::RegistersLog | Slot::RegisterUse => {
-                let (registers, services) = upper.register_services(self.membership.peers());
-                registers.on_stored(slot, serial, services, cx)
+            Slot::Ballot | Slot::Registers | Slot::RegistersLog | Slot::RegisterUse => {
+                self.layers.coordination.on_stored(self, slot, serial, cx)
             }
             Slot::Epoch | Slot::Members | Slot::Locks => {}
         }
@@ -522,7 +451,7 @@ impl Subsystems {
 
         if !self.upper.is_idle() {
             self.update_upper_layers(cx);
-            while self.follow_admin(cx) {
+            while self.layers.coordination.follow_admin(self, cx) {
                 self.drain_signals(cx);
                 self.update_upper_layers(cx);
             }
@@ -537,152 +466,28 @@ impl Subsystems {
 
     /// Lets the upper layers react to the event, and flushes their messages and notices.
     fn update_upper_layers(&mut self, cx: &mut Ctx<'_>) {
+        let Layers { data, coordination, .. } = self.layers;
         if self.upper.get().quorum.is_bootstrapping() {
-            self.upper.get_mut().quorum.follow_named_voters(self.membership.peers(), cx);
+            coordination.follow_named_voters(self, cx);
             self.drain_signals(cx);
         }
         if self.upper.get().quorum.has_roster() {
             self.follow_quorum(cx);
-            let (registers, services) = self.upper.get_mut().register_services(self.membership.peers());
-            registers.follow_generation(services);
+            coordination.follow_generation(self);
         }
 
         if self.upper.get().kv.awaits_first_contact() {
-            self.upper.get_mut().kv.try_start_sync(self.membership.peers(), cx);
+            data.try_start_sync(self, cx);
         }
         if self.upper.get().leave.is_some() {
-            // A timer of the requests or the registers may complete the current stage of the leave.
-            self.follow_requests(cx);
-            self.follow_registers(cx);
+            coordination.leave(self, LeaveStep::Poll, cx);
             self.continue_leave(cx);
         }
 
-        if cx.config.election.mode != ElectionMode::Off {
-            // A leader that has no lock tokens left needs a new lease (rule E21).
-            if self.upper.get().locks().is_out_of_tokens() {
-                self.upper.get_mut().election.step_down(self.membership.peers(), cx);
-                self.drain_signals(cx);
-            }
-            self.follow_election(cx);
-        }
-        self.follow_registers(cx);
-        if self.upper.get().quorum.has_roster() {
-            self.publish_register_use(cx);
-            self.upper.get_mut().follow_leader(false, self.membership.peers(), cx);
-        }
-
-        let UpperLayers { broadcast, store, kv, .. } = self.upper.get();
-        if store.has_outgoing() || kv.has_outgoing() || broadcast.has_store_payloads() {
-            self.exchange_store_payloads(cx);
-        }
-        let UpperLayers { broadcast, queries, .. } = self.upper.get_mut();
-        while let Some((id, age, bytes)) = broadcast.pop_query() {
-            queries.on_broadcast(id, age, &bytes, self.membership.peers(), cx);
-        }
-
-        self.follow_shards(Shards::follow, cx);
-        self.follow_requests(cx);
-        let UpperLayers { broadcast, store, kv, requests, .. } = self.upper.get_mut();
-        requests.flush(self.membership.peers(), cx);
-        if store.has_changes() {
-            store.notify_changes(cx);
-        }
-        if kv.has_changes() {
-            kv.notify_changes(cx);
-        }
-        if broadcast.has_queued() {
-            broadcast.flush(self.membership.peers(), cx);
-        }
-    }
-
-    fn follow_shards(&mut self, call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>), cx: &mut Ctx<'_>) {
-        if !self.upper.get().shards.is_idle() {
-            let (shards, mut services) = self.upper.get_mut().shard_services(&self.membership, cx);
-            call(shards, &mut services, cx);
-        }
-    }
-
-    fn follow_requests(&mut self, cx: &mut Ctx<'_>) {
-        let UpperLayers { requests, queries, .. } = self.upper.get();
-        if requests.is_active() || queries.has_request_events() {
-            let (requests, mut services) = self.upper.get_mut().request_services(self.membership.peers());
-            requests.follow(&mut services, cx);
-        }
-    }
-
-    fn follow_registers(&mut self, cx: &mut Ctx<'_>) {
-        if cx.config.election.mode != ElectionMode::Lease && !self.upper.get().registers.is_active() {
-            return;
-        }
-
-        let (registers, services) = self.upper.get_mut().register_services(self.membership.peers());
-        registers.follow(services, cx);
-
-        let UpperLayers { registers, broadcast, .. } = self.upper.get_mut();
-        while let Some((to, batch)) = registers.pop_transfer() {
-            broadcast.send_transfer(to, batch, cx);
-        }
-
-        // The registers can make the leader step down, which the application must learn in the same event.
-        if !cx.signals.is_empty() && cx.config.election.mode == ElectionMode::Lease {
-            self.drain_signals(cx);
-            self.follow_election(cx);
-        }
-        self.drain_signals(cx);
-    }
-
-    /// Stores and advertises whether the cluster has had registers (rule I7).
-    fn publish_register_use(&mut self, cx: &mut Ctx<'_>) {
-        let registers = &mut self.upper.get_mut().registers;
-
-        // A driver may configure an idle node before its disk is ready.
-        if self.membership.members.phase() != Phase::Idle {
-            registers.store_use(cx);
-        }
-        if self.membership.members.set_register_use(registers.known_use()) {
-            self.membership.members.publish_change(cx);
-            self.drain_signals(cx);
-        }
-    }
-
-    fn follow_election(&mut self, cx: &mut Ctx<'_>) {
-        let upper = self.upper.get_mut();
-        if let Some(successor) = upper.election.successor_for_retirement(self.membership.peers(), cx) {
-            upper.hand_over(successor, self.membership.peers(), cx);
-        }
-
-        let UpperLayers { quorum, election, .. } = upper;
-        election.is_impaired = self.unconfirmed.has_stalled_registers(cx.config.election.lease, cx.now);
-        let quorum_state = quorum.view(&self.membership).quorum_state();
-        let peers = self.membership.peers();
-        election.follow(quorum_state, &quorum.rosters.local, peers, cx);
-        if election.may_be_founder(cx) && quorum.rosters.is_founder(peers) {
-            election.on_founded(cx.now);
-        }
-        election.report_abstention(peers, cx);
-        self.drain_signals(cx);
-    }
-
-    /// Passes received store payloads to the member maps and the KV store, and broadcasts their outgoing
-    /// payloads.
-    fn exchange_store_payloads(&mut self, cx: &mut Ctx<'_>) {
-        let Self { membership, upper, .. } = self;
-        let UpperLayers { broadcast, store, kv, .. } = upper.get_mut();
-        while let Some((from, id, bytes)) = broadcast.pop_store_payload() {
-            if KvEntries::are_in(bytes) {
-                kv.on_store_payload(from, id, bytes, membership.peers(), cx);
-            } else {
-                store.on_segment(from, id, bytes, membership.peers(), cx);
-            }
-        }
-
-        let flow = broadcast.flow(cx.now);
-        store.flush(flow, membership.peers(), cx);
-        kv.flush(flow, membership.peers(), cx);
-        while let Some(payload) = store.pop_outgoing().or_else(|| kv.pop_outgoing()) {
-            broadcast.send_store_payload(&payload, membership.peers(), cx);
-        }
-        broadcast.evict_store_payloads(cx);
+        coordination.follow_leadership(self, cx);
+        data.exchange_payloads(self, cx);
+        coordination.follow_work(self, cx);
+        data.flush(self, cx);
     }
 
     /// Delivers the pending signals to the subsystems.
@@ -697,119 +502,68 @@ impl Subsystems {
     /// comparison.
     #[inline(never)]
     fn route_signals(&mut self, cx: &mut Ctx<'_>) {
-        let Self { membership, upper, .. } = self;
-        let upper = upper.get_mut();
         while let Some(signal) = cx.signals.pop() {
-            if matches!(
-                signal,
-                Signal::MemberKnown(_) | Signal::MemberShown(_) | Signal::MemberGone(_) | Signal::MemberBack
-            ) {
-                upper.requests.on_member_changed();
-            }
+            self.layers.data.on_signal(self.upper.get_mut(), signal, self.membership.peers(), cx);
+            self.on_signal(signal, cx);
+            self.layers.coordination.on_signal(self.upper.get_mut(), signal, self.membership.peers(), cx);
+        }
+    }
 
-            let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = upper;
-            match signal {
-                Signal::Started => {
-                    broadcast.on_started(membership.peers(), cx);
-                    store.on_started(membership.peers(), cx);
-                    kv.on_started(membership.peers(), cx);
-                    quorum.rosters.on_started(membership.peers(), cx);
-                    election.on_started(membership.peers().epoch(), cx);
-                    membership.members.schedule_end_of_declaration(cx);
-                }
-                Signal::FirstContact => {
-                    broadcast.on_first_contact(membership.peers(), cx);
-                    kv.on_first_contact(cx);
-                }
-                Signal::MemberKnown(id) => {
-                    membership.store_hints_soon(cx);
-                    broadcast.on_member_known(id, membership.peers(), cx);
-                    store.on_member_epoch(id, membership.peers(), cx);
-                    // The member's map is now visible to readers, even if the member has failed.
-                    store.mark_all_changed(id);
-                    if let Some(boot) = membership.peers().ended_boot(id) {
-                        upper.locks_mut(cx).on_process_ended(id, boot, membership.peers(), cx);
-                    }
-                }
-                Signal::MemberEpoch(id) => store.on_member_epoch(id, membership.peers(), cx),
-                Signal::MemberShown(id) => store.mark_all_changed(id),
-                Signal::MemberLeft(id) => {
-                    store.on_member_left(id);
-                    election.on_member_left(id, membership.peers(), cx);
-                    upper.locks_mut(cx).on_member_left(id, membership.peers(), cx);
-                }
-                Signal::MemberGone(id) => {
-                    broadcast.on_member_gone(id, membership.peers(), cx);
-                    store.on_member_gone(id, membership.peers());
-                    kv.on_member_gone(id);
-                    queries.on_member_gone(id, cx);
-                }
-                Signal::MemberBack => {
-                    broadcast.on_member_returned(membership.peers(), cx);
-                    store.on_member_returned(cx);
-                    kv.on_member_returned(cx);
-                }
-                Signal::MemberExpired(id) => {
-                    broadcast.on_member_expired(id, membership.peers(), cx);
-                    store.on_member_expired(id);
-                    queries.on_member_expired(id);
-                }
-                Signal::MemberSilent(id) => membership.probe_soon(id),
-                Signal::Duplicate => broadcast.on_duplicate(),
-                Signal::EpochUsed(epoch) => membership.on_epoch_used(epoch, cx),
-                Signal::NewEpoch(epoch) => {
-                    broadcast.on_new_epoch(epoch, cx);
-                    store.on_new_epoch(epoch, membership.peers(), cx);
-                    kv.on_new_epoch(epoch);
-                }
-                Signal::RosterDiffers(id) => quorum.rosters.on_roster_seen(id, membership.peers(), cx),
-                Signal::GenerationReplaced => upper.on_generation_replaced(membership.peers(), cx),
-                Signal::Candidacy(candidacy) => membership.members.set_candidacy(candidacy, cx),
-                Signal::GivesUpVote(gives_up) => membership.members.set_gives_up_vote(gives_up, cx),
-                Signal::CheckLiveness { id, addr } => {
-                    membership.start_internal_ping(id, addr, cx.config.membership.probe_timeout, cx)
-                }
-                Signal::PingVoter { id, addr } => {
-                    membership.start_internal_ping(id, addr, cx.config.election.lease / 2, cx)
-                }
-                Signal::LivenessChecked { id, answered } => quorum.on_ping_result(id, answered, cx),
-                Signal::RegisterTableCreated => {
-                    membership.members.add_capability(Capability::RegisterTable);
-                    membership.members.publish_change(cx);
-                }
-                Signal::TokenUsed(token) => election.on_token_used(token, membership.peers(), cx),
-                Signal::Fenced(fence) => upper.locks_mut(cx).on_fenced(fence, cx),
-                Signal::HandOver(successor) => upper.hand_over(successor, membership.peers(), cx),
-                Signal::RegisterUse(fact) => {
-                    let generation = quorum.rosters.local.roster_ref.known_generation();
-                    upper.registers.on_use_reported(fact, generation);
-                }
-                Signal::RollCall => {
-                    election.call_roll(membership.peers(), cx);
-                    upper.registers.call_roll();
-                }
-                Signal::VoterPresent(id) => quorum.rosters.on_present(id),
-                Signal::AckRelayed(id) => quorum.on_ack(id),
-                Signal::SoleVoterForced => membership.stand_alone(),
-                Signal::Stopped => {
-                    broadcast.on_stopped(membership.peers(), cx);
-                    store.on_stopped(cx);
-                    kv.on_stopped(cx);
-                    queries.on_stopped(cx);
-                    quorum.rosters.on_stopped(cx);
-                    election.on_stopped(cx.now);
-                    upper.locks_mut(cx).on_stopped(membership.peers(), cx);
-                    let (requests, services) = upper.request_services(membership.peers());
-                    requests.on_stopped(&services, cx);
-                }
+    /// Delivers a signal to membership and the rosters.
+    fn on_signal(&mut self, signal: Signal, cx: &mut Ctx<'_>) {
+        let Self { membership, upper, .. } = self;
+        let quorum = &mut upper.get_mut().quorum;
+
+        match signal {
+            Signal::Started => {
+                quorum.rosters.on_started(membership.peers(), cx);
+                membership.members.schedule_end_of_declaration(cx);
             }
+            Signal::MemberKnown(_) => membership.store_hints_soon(cx),
+            Signal::MemberSilent(id) => membership.probe_soon(id),
+            Signal::EpochUsed(epoch) => membership.on_epoch_used(epoch, cx),
+            Signal::RosterDiffers(id) => quorum.rosters.on_roster_seen(id, membership.peers(), cx),
+            Signal::GenerationReplaced => self.on_generation_replaced(cx),
+            Signal::Candidacy(candidacy) => membership.members.set_candidacy(candidacy, cx),
+            Signal::GivesUpVote(gives_up) => membership.members.set_gives_up_vote(gives_up, cx),
+            Signal::CheckLiveness { id, addr } => {
+                membership.start_internal_ping(id, addr, cx.config.membership.probe_timeout, cx)
+            }
+            Signal::PingVoter { id, addr } => {
+                membership.start_internal_ping(id, addr, cx.config.election.lease / 2, cx)
+            }
+            Signal::LivenessChecked { id, answered } => quorum.on_ping_result(id, answered, cx),
+            Signal::RegisterTableCreated => {
+                membership.members.add_capability(Capability::RegisterTable);
+                membership.members.publish_change(cx);
+            }
+            Signal::VoterPresent(id) => quorum.rosters.on_present(id),
+            Signal::AckRelayed(id) => quorum.on_ack(id),
+            Signal::SoleVoterForced => membership.stand_alone(),
+            Signal::Stopped => quorum.rosters.on_stopped(cx),
+
+            // Only the optional layers need these.
+            Signal::FirstContact
+            | Signal::MemberEpoch(_)
+            | Signal::MemberShown(_)
+            | Signal::MemberLeft(_)
+            | Signal::MemberGone(_)
+            | Signal::MemberBack
+            | Signal::MemberExpired(_)
+            | Signal::Duplicate
+            | Signal::NewEpoch(_)
+            | Signal::TokenUsed(_)
+            | Signal::Fenced(_)
+            | Signal::HandOver(_)
+            | Signal::RegisterUse(_)
+            | Signal::RollCall => {}
         }
     }
 
     /// Fills the outgoing datagrams with queued updates and broadcasts, according to each class's share (rule
     /// G6).
     fn fill_datagrams(&mut self, cx: &mut Ctx<'_>) {
-        let Self { membership, upper, shares, .. } = self;
+        let Self { membership, upper, shares, layers, .. } = self;
         for index in 0..cx.out.unfinished() {
             let config = cx.config;
             let now = cx.now;
@@ -823,21 +577,13 @@ impl Subsystems {
             shares.fill(
                 datagram.room(),
                 |class| has_queued[class],
-                |class, allowance| {
-                    let mut remaining = allowance;
-                    let wants_more = match Class::ALL[class] {
-                        Class::Membership => {
-                            membership.members.pack(&mut datagram, &mut remaining, config, now);
-                            membership.members.has_updates()
-                        }
-                        Class::Broadcast => {
-                            let broadcast = &mut upper.get_mut().broadcast;
-                            broadcast.pack(receiver, now, |message| datagram.push(message, &mut remaining));
-                            broadcast.on_packed(receiver, allowance - remaining);
-                            broadcast.has_queued_for(receiver)
-                        }
-                    };
-                    Packed { bytes: allowance - remaining, wants_more }
+                |class, allowance| match Class::ALL[class] {
+                    Class::Membership => {
+                        let mut remaining = allowance;
+                        membership.members.pack(&mut datagram, &mut remaining, config, now);
+                        Packed { bytes: allowance - remaining, wants_more: membership.members.has_updates() }
+                    }
+                    Class::Broadcast => layers.data.pack(upper.get_mut(), &mut datagram, allowance, now),
                 },
             );
             datagram.close();

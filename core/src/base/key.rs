@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The fixed overhead in bytes that each entry or tombstone counts towards size limits, in addition to its
 /// key and value.
-pub(crate) const ENTRY_BYTES: usize = 32;
+pub const ENTRY_BYTES: usize = 32;
 /// The maximum length of an inline key. With this limit, a `Key` takes 24 bytes.
 const INLINE_BYTES_MAX: usize = 23;
 /// The number of bytes that UTF-8 validation checks at once. A shorter key is padded to this length for

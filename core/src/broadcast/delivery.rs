@@ -6,14 +6,14 @@ use super::log::cache::{Handle, NewMessage};
 use super::log::{Event, InsertResult};
 use super::{Broadcast, Received, Timer, relay, repair};
 use crate::api::action::Notice;
-use crate::base::id::{Incarnation, MemberState, NodeId, Slot};
+use crate::base::id::{Incarnation, MemberState, MessageId, NodeId, Slot};
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::config::{FirstPhase, PersistSeen};
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
 use crate::membership::Peers;
 use crate::reconcile::Peer;
-use crate::wire::{Accused, AckCount, Content, ForwardTask, Item, Payload, Progress, Publish, Run};
+use crate::wire::{Accused, AckCount, Content, ForwardTask, Fragment, Item, Payload, Progress, Publish, Run};
 
 /// The fan-out for forwarding a pushed message if this node is not configured for `FirstPhase::Push`.
 const PUSH_FAN_OUT: u8 = 3;
@@ -35,30 +35,14 @@ impl Broadcast {
         cx.stats.broadcasts_received += increment;
 
         let is_local = match id {
-            Payload::Broadcast(id) => self.log.is_local(id.origin, id.epoch),
+            Payload::Broadcast(id) => self.note_broadcast(id, from, publish, peers, cx),
             Payload::StoreWrite(id) => id.owner == self.log.me(),
         };
         if is_local {
-            if let Payload::Broadcast(id) = id {
-                self.log.learn(id, Duration::ZERO, cx);
-            }
             return self.on_local_message(from, id, task, peers, cx);
         }
-
-        // Postpone the next repair request even if this message is a duplicate. Otherwise this node would
-        // keep requesting messages that the relay is about to deliver.
-        if let Payload::Broadcast(id) = id
-            && content != Content::Offer
-        {
-            let (parts, bcx) = &mut self.parts(peers, cx);
-            parts.repair.postpone_request_if_in_flight(id, from.id, task, bcx);
-        }
-
         if self.log.has(id) {
             cx.stats.broadcasts_duplicate += increment;
-            if let Payload::Broadcast(id) = id {
-                self.log.on_duplicate(id);
-            }
             return self.run_forward_task(from, id, task, None, peers, cx);
         }
 
@@ -66,22 +50,8 @@ impl Broadcast {
             Content::Offer => self.on_offer(from, id, task, peers, cx),
             Content::Whole(item) => self.on_received(&Received { from, id, hops, task, item }, peers, cx),
             Content::Piece(fragment) => {
-                if fragment.bytes.len() == FRAGMENT_BYTES {
-                    self.repair.on_full_fragment(from.id, cx.now);
-                }
                 let whole = self.log.reassembly.add(id, &fragment, cx);
-
-                // A store payload that is addressed only to this node is a response to this node's request.
-                let has_selected_receivers =
-                    matches!(task, ForwardTask::Relay { arc, .. } if arc.first == arc.last);
-                if has_selected_receivers && !id.is_broadcast() {
-                    let round_trip = peers.unloaded_round_trip(from.id).unwrap_or_default();
-                    let timeout = (cx.config.broadcast.request_timeout * 2).max(round_trip * 3);
-                    match whole {
-                        Some(_) => self.incoming_repair.on_payload(from.id, fragment.count, cx.now),
-                        None => self.incoming_repair.on_fragment(from.id, timeout, cx.now),
-                    }
-                }
+                self.time_repair_fragment(from, publish, &fragment, whole.is_some(), peers, cx);
 
                 match whole.as_deref().map(Item::read_reassembled) {
                     Some(Ok(item)) => self.on_received(&Received { from, id, hops, task, item }, peers, cx),
@@ -89,6 +59,61 @@ impl Broadcast {
                     None => self.schedule_expiry(cx.now),
                 }
             }
+        }
+    }
+
+    /// Records what the arrival of a broadcast shows, even if it is a duplicate. Returns whether it is this node's.
+    fn note_broadcast(
+        &mut self,
+        id: MessageId,
+        from: Peer,
+        publish: &Publish<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> bool {
+        if self.log.is_local(id.origin, id.epoch) {
+            self.log.learn(id, Duration::ZERO, cx);
+            return true;
+        }
+
+        // Otherwise this node would keep requesting messages that the relay is about to deliver.
+        if publish.content != Content::Offer {
+            let (parts, bcx) = &mut self.parts(peers, cx);
+            parts.repair.postpone_request_if_in_flight(id, from.id, publish.errand, bcx);
+        }
+        if self.log.has(Payload::Broadcast(id)) {
+            self.log.on_duplicate(id);
+        }
+        false
+    }
+
+    /// Tells the repairs that a fragment has arrived, so that they do not request what is still on its way.
+    fn time_repair_fragment(
+        &mut self,
+        from: Peer,
+        publish: &Publish<'_>,
+        fragment: &Fragment<'_>,
+        is_last: bool,
+        peers: Peers<'_>,
+        cx: &Ctx<'_>,
+    ) {
+        if fragment.bytes.len() == FRAGMENT_BYTES {
+            self.repair.on_full_fragment(from.id, cx.now);
+        }
+
+        // A store payload that is addressed only to this node is a response to this node's request.
+        let is_for_this_node =
+            matches!(publish.errand, ForwardTask::Relay { arc, .. } if arc.first == arc.last);
+        if !is_for_this_node || Payload::from(publish.id).is_broadcast() {
+            return;
+        }
+
+        if is_last {
+            self.incoming_repair.on_payload(from.id, fragment.count, cx.now);
+        } else {
+            let round_trip = peers.unloaded_round_trip(from.id).unwrap_or_default();
+            let timeout = (cx.config.broadcast.request_timeout * 2).max(round_trip * 3);
+            self.incoming_repair.on_fragment(from.id, timeout, cx.now);
         }
     }
 

@@ -95,7 +95,7 @@ impl Kv {
     }
 
     /// Restores the table that an earlier process has persisted (rule D11).
-    pub(super) fn restore(&mut self, boot: &Boot, config: &Config, now: Time) -> Result<(), ConfigError> {
+    pub(crate) fn restore(&mut self, boot: &Boot, config: &Config, now: Time) -> Result<(), ConfigError> {
         let content =
             |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
         let small = [Slot::KvRecent, Slot::KvLatest].map(|slot| (slot, content(slot)));

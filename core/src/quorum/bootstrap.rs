@@ -182,7 +182,7 @@ impl Quorum {
 
     fn ping_named_voters(&self, bootstrap: &mut Bootstrap, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         for &id in bootstrap.ids.iter().filter(|id| **id != self.rosters.local.me) {
-            if let Some(addr) = peers.live_addr(id).filter(|_| !bootstrap.pinged.contains_key(&id)) {
+            if let Some(addr) = peers.voter_addr(id).filter(|_| !bootstrap.pinged.contains_key(&id)) {
                 bootstrap.pinged.insert(id, false);
                 cx.signals.push(Signal::PingVoter { id, addr });
             }
@@ -313,7 +313,7 @@ impl Quorum {
     }
 
     fn is_running(&self, id: NodeId, peers: Peers<'_>) -> bool {
-        (id == self.rosters.local.me && peers.may_publish().is_ok()) || peers.live_addr(id).is_some()
+        (id == self.rosters.local.me && peers.may_publish().is_ok()) || peers.voter_addr(id).is_some()
     }
 }
 

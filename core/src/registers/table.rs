@@ -16,7 +16,7 @@ use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS
 use crate::wire::Reader;
 
 /// The overhead in bytes that each register counts towards the quota.
-const ROW_BYTES: usize = 24;
+pub const ROW_BYTES: usize = 24;
 
 /// The highest fencing token of one lock.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -189,7 +189,9 @@ impl<'a> Explainer<'a> {
         };
 
         let is_live = |id: NodeId| {
-            self.subsystems.membership.members.member(id).is_some_and(|member| member.state.is_live())
+            let membership = &self.subsystems.membership;
+            membership.members.member(id).is_some_and(|member| member.state.is_live())
+                && membership.peers().can_vote(id)
         };
         let failed =
             replica_set.into_iter().filter(|id| is_live(*id) && working.iter().all(|(other, _)| other != id));

@@ -15,12 +15,12 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Subsystems;
+use super::layers::LeaveStep;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::Rejected;
-use crate::shards::Shards;
 
 /// The time limit of the ordinary leave that follows the vote removal in a permanent leave.
 const FINAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -92,7 +92,7 @@ impl Subsystems {
             return self.leave(FINAL_LEAVE_TIMEOUT, cx);
         }
 
-        self.follow_shards(Shards::drain, cx);
+        self.leave_step(LeaveStep::DrainShards, cx);
         self.enter(Stage::RemovingVote, within.saturating_add(FINAL_LEAVE_TIMEOUT), cx)
     }
 
@@ -111,8 +111,7 @@ impl Subsystems {
             return self.release_lease(within, cx);
         }
 
-        self.follow_shards(Shards::drain, cx);
-        if self.upper.get().shards.are_drained() {
+        if !self.leave_step(LeaveStep::DrainShards, cx) {
             return self.release_locks(within, cx);
         }
 
@@ -128,19 +127,19 @@ impl Subsystems {
             self.membership.store_hints(cx);
         }
 
-        let upper = self.upper.get_mut();
-        upper.broadcast.persist(self.membership.peers(), cx);
-        upper.store.persist(cx);
-        upper.kv.persist_on_stop(cx);
-        upper.quorum.rosters.on_stopped(cx);
-
-        let (requests, services) = upper.request_services(self.membership.peers());
-        requests.reject_unsent(&services, cx);
+        self.layers.data.persist(self, cx);
+        self.upper.get_mut().quorum.rosters.on_stopped(cx);
+        self.leave_step(LeaveStep::RejectUnsent, cx);
         Answer::Done
     }
 
+    /// Performs a step in the coordination layer. Returns whether the leave must wait for it.
+    fn leave_step(&mut self, step: LeaveStep, cx: &mut Ctx<'_>) -> bool {
+        self.layers.coordination.leave(self, step, cx)
+    }
+
     fn release_locks(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if self.upper.get_mut().locks_mut(cx).begin_leave(self.membership.peers(), cx) {
+        if self.leave_step(LeaveStep::ReleaseLocks, cx) {
             return self.enter(Stage::ReleasingLocks, within, cx);
         }
         self.hand_over_kv(within, cx)
@@ -148,7 +147,7 @@ impl Subsystems {
 
     /// Hands over the KV store, including the final writes made under shards and locks.
     fn hand_over_kv(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if !within.is_zero() && self.upper.get_mut().kv.hand_over(self.membership.peers(), cx) {
+        if !within.is_zero() && self.layers.data.begin_hand_over(self, cx) {
             return self.enter(Stage::HandingOverKv, within, cx);
         }
         self.await_unlocks(within, cx)
@@ -165,14 +164,7 @@ impl Subsystems {
 
     /// Lets the requests to shards and registers finish, so that none has an unknown outcome.
     fn finish_requests(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if within.is_zero() {
-            return self.release_lease(within, cx);
-        }
-
-        let upper = self.upper.get_mut();
-        let has_register_requests = upper.registers.begin_leave();
-        let (requests, services) = upper.request_services(self.membership.peers());
-        if requests.begin_leave(&services, cx) || has_register_requests {
+        if !within.is_zero() && self.leave_step(LeaveStep::FinishRequests, cx) {
             return self.enter(Stage::FinishingRequests, within, cx);
         }
         self.release_lease(within, cx)
@@ -180,34 +172,21 @@ impl Subsystems {
 
     fn release_lease(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         let may_wait = !within.is_zero() && self.is_running();
-        let upper = self.upper.get_mut();
-        let peers = self.membership.peers();
-        upper.locks_mut(cx).on_stopped(peers, cx);
-
-        upper.prepare_handover(cx);
-        upper.election.step_down(peers, cx);
-        if may_wait && upper.election.delays_release() {
-            upper.election.stop_standing();
+        if self.leave_step(LeaveStep::ReleaseLease, cx) && may_wait {
+            self.upper.get_mut().election.stop_standing();
             return self.enter(Stage::ReleasingLease, within, cx);
         }
         self.announce_leave(within, cx)
     }
 
     fn announce_leave(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        let upper = self.upper.get_mut();
-        let peers = self.membership.peers();
-        upper.leave = None;
-        upper.kv.close_hand_over(cx);
-
-        upper.election.send_delayed_release(peers, cx);
-        if peers.phase() == Phase::Running {
-            upper.election.save_state(peers, cx);
-        }
+        self.upper.get_mut().leave = None;
+        self.layers.data.close_hand_over(self.upper.get_mut(), cx);
+        self.leave_step(LeaveStep::Finish, cx);
         self.drain_signals(cx);
 
         // Queued writes and broadcasts must arrive before the announcement (rule D15).
-        self.exchange_store_payloads(cx);
-        self.upper.get_mut().broadcast.flush_all(self.membership.peers(), cx);
+        self.layers.data.flush_all(self, cx);
         self.membership.leave(within, cx)
     }
 

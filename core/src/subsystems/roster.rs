@@ -3,9 +3,8 @@
 
 use core::net::SocketAddr;
 
-use super::{Subsystems, UpperLayers};
+use super::Subsystems;
 use crate::context::Ctx;
-use crate::membership::Peers;
 use crate::wire::{Message, Swim};
 
 impl Subsystems {
@@ -27,9 +26,7 @@ impl Subsystems {
         self.apply_roster(cx);
         self.drain_signals(cx);
 
-        let UpperLayers { store, kv, quorum, .. } = self.upper.get_mut();
-        store.follow_roster(quorum.rosters.local.roster_ref, cx);
-        kv.follow_roster(quorum.rosters.local.roster_ref);
+        self.layers.data.follow_roster(self.upper.get_mut(), cx);
     }
 
     /// Applies a pending roster change to membership.
@@ -45,8 +42,7 @@ impl Subsystems {
 
         if is_dormant && !self.membership.members.is_dormant() {
             // Queued writes and broadcasts must be sent before the node becomes dormant.
-            self.exchange_store_payloads(cx);
-            self.upper.get_mut().broadcast.flush_all(self.membership.peers(), cx);
+            self.layers.data.flush_all(self, cx);
             self.membership.go_dormant(cx);
         } else if !is_dormant && self.membership.members.is_dormant() {
             self.membership.end_dormancy(cx);
@@ -71,27 +67,18 @@ impl Subsystems {
         }
         self.drain_signals(cx);
     }
-}
 
-impl UpperLayers {
-    /// Ends what belongs to the previous generation of the cluster.
-    pub(super) fn on_generation_replaced(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let Self { store, kv, quorum, election, .. } = self;
+    /// Ends the lease and discards the data of the previous generation of the cluster.
+    pub(super) fn on_generation_replaced(&mut self, cx: &mut Ctx<'_>) {
+        let upper = self.upper.get_mut();
 
-        // A lease of the previous generation must not overlap with the leases of the new
-        // generation.
-        election.step_down(peers, cx);
+        // A lease of the previous generation must not overlap with the leases of the new generation.
+        self.layers.coordination.step_down(upper, self.membership.peers(), cx);
 
         // A member whose previous roster was verified keeps its data.
-        if quorum.rosters.report_archived(store.withheld_count() + kv.withheld_count(), cx) {
-            let before = cx.out.len();
-            kv.discard_withheld(cx);
-            quorum.rosters.await_kv_writes(cx.out.writes(before));
-
-            if let Some(write) = store.discard_withheld(cx) {
-                quorum.rosters.disk.await_map(write);
-            }
+        if upper.quorum.rosters.report_archived(upper.store.withheld_count() + upper.kv.withheld_count(), cx)
+        {
+            self.layers.data.discard_withheld(upper, cx);
         }
-        self.locks_mut(cx).on_generation_replaced(cx);
     }
 }

@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::layers::Layers;
 use super::leave::Leave;
 use crate::admin::Admin;
 use crate::api::boot::{Boot, Phase};
@@ -22,13 +23,13 @@ use crate::kv::Kv;
 use crate::locks::{self, Locks};
 use crate::membership::{Membership, Peers};
 use crate::query::Queries;
-use crate::quorum::{Evidence, Quorum, RosterChange};
-use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Peer, TABLES};
+use crate::quorum::Quorum;
+use crate::reconcile::TABLES;
 use crate::registers::{self, Registers};
 use crate::requests::{self, Requests, Routes};
 use crate::shards::{Services, Shards};
 use crate::store::Store;
-use crate::wire::{self, KvSummary, LeaseTrailer, LockTerms, Message, Scuttle};
+use crate::wire::KvSummary;
 
 /// The subsystems above membership.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -72,24 +73,32 @@ struct IdleSummary {
 }
 
 impl CachedUpperLayers {
-    pub(super) fn new(boot: &Boot, epoch: u64, config: &Config, now: Time) -> Result<Self, ConfigError> {
+    pub(super) fn new(
+        choice: Layers,
+        boot: &Boot,
+        epoch: u64,
+        config: &Config,
+        now: Time,
+    ) -> Result<Self, ConfigError> {
         let quorum = Quorum::new(boot, &config.cluster)?;
-        let generation = quorum.rosters.local.roster_ref.known_generation();
-        let layers = UpperLayers {
+        let mut layers = UpperLayers {
             broadcast: Broadcast::new(boot, epoch, config)?,
-            store: Store::new(boot, epoch, config)?,
-            kv: Kv::new(boot, epoch, config, now)?,
+            store: Store::new(boot, epoch, config),
+            kv: Kv::new(boot, epoch, now),
             queries: Queries::new(boot),
             quorum,
             election: Election::new(boot, epoch, config, now)?,
             shards: Shards::default(),
             requests: Requests::default(),
-            registers: Registers::new(boot, generation)?,
+            registers: Registers::default(),
             admin: Admin::default(),
             leave: None,
             locks: Locks::new(boot),
             supports_lock_summaries: true,
         };
+
+        choice.data.restore(&mut layers, boot, config, now)?;
+        choice.coordination.restore(&mut layers, boot)?;
         Ok(Self { idle: None, layers })
     }
 
@@ -193,81 +202,6 @@ impl UpperLayers {
         [0, self.store.root(), self.broadcast.high_water_root_hash()]
     }
 
-    /// Passes a message to its subsystem.
-    pub(super) fn on_message(
-        &mut self,
-        from: Peer,
-        message: &Message<'_>,
-        peers: Peers<'_>,
-        cx: &mut Ctx<'_>,
-    ) {
-        match message {
-            Message::Reconcile(message) => match message.table() {
-                FRONTIERS => self.store.on_reconcile(from, message, cx),
-                MARKS => self.broadcast.on_reconcile(from, message, cx),
-                KV => {
-                    let is_busy = self.broadcast.is_repairing(from.id, cx.now)
-                        || self.kv_mut(cx.now).is_repaired_by_another(from.id, cx.now);
-                    if is_busy {
-                        cx.stats.requests_ignored += 1;
-                    } else {
-                        self.kv.on_reconcile(from, message, peers, cx);
-                    }
-                }
-                KV_RECENT => {
-                    let has_queued_response = self.broadcast.is_repairing(from.id, cx.now);
-                    self.kv.on_sync_message(from, message, has_queued_response, peers, cx)
-                }
-                _ => cx.stats.ignored_unknown += 1,
-            },
-            Message::Gossip(message) => self.broadcast.on_message(from, message, peers, cx),
-            Message::Queries(message) => self.queries.on_message(from, message, peers, cx),
-            Message::Scuttle(Scuttle::Pull(_)) if self.broadcast.is_repair_overdue(from.id, cx) => {
-                cx.stats.requests_ignored += 1;
-            }
-            Message::Scuttle(message) => self.store.on_message(from, message, peers, cx),
-            Message::Quorum(message) => self.quorum.on_message(from, message, peers, cx),
-            Message::Election(message) => {
-                self.election.on_message(from, message, LeaseTrailer::default(), peers, cx)
-            }
-            Message::WithSummary(message, trailer) => {
-                let trailer = if self.supports_lock_summaries { *trailer } else { LeaseTrailer::default() };
-                self.election.on_message(from, message, trailer, peers, cx)
-            }
-            Message::Locks(message) => self.locks_mut(cx).on_message(from, message, peers, cx),
-            Message::Registers(wire::Registers::RegisterBatch(batch)) => {
-                let (registers, services) = self.register_services(peers);
-                registers.on_batch(from.id, *batch, services, cx)
-            }
-            Message::Requests(wire::Requests::ChannelFrame(frame)) => {
-                let (requests, services) = self.request_services(peers);
-                requests.on_frame(from.id, frame, &services, cx)
-            }
-            Message::Swim(_) | Message::Forwarding(_) | Message::Unknown { .. } => {}
-        }
-    }
-
-    /// Compares the local root hashes with those in a ping or an ack.
-    pub(super) fn on_roots(
-        &mut self,
-        from: Peer,
-        message: &Message<'_>,
-        roots: [u64; TABLES],
-        peers: Peers<'_>,
-        cx: &mut Ctx<'_>,
-    ) {
-        self.broadcast.on_high_water_root_hash(from, roots[usize::from(MARKS)], peers, cx);
-        self.store.on_root_hash(from, roots[usize::from(FRONTIERS)], peers, cx);
-        self.kv_mut(cx.now).on_root_hash(from, message.kv_root(), peers, cx);
-    }
-
-    /// Returns the KV store for an event that can start a reconciliation. The store is first informed of
-    /// running transfers, which postpone reconciliation (rule C17).
-    fn kv_mut(&mut self, now: Time) -> &mut Kv {
-        self.kv.update_postponement(self.broadcast.repair_source(now), self.broadcast.flow(now), now);
-        &mut self.kv
-    }
-
     pub(crate) fn drop_summaries(&mut self) {
         self.supports_lock_summaries = false;
         self.election.forget_prior_state();
@@ -326,49 +260,13 @@ impl UpperLayers {
         (registers, registers::Services::new(peers, quorum, election, locks))
     }
 
-    pub(super) fn change_roster(
-        &mut self,
-        change: RosterChange,
-        evidence: Evidence,
-        peers: Peers<'_>,
-        cx: &mut Ctx<'_>,
-    ) -> Result<Answer, Rejected> {
-        self.pass_replicas_to_quorum(peers, cx);
-        self.quorum.rosters.change(change, evidence, self.election.leads(cx.config, cx.now), peers, cx)
-    }
-
-    /// Passes the replica set of the registers to the roster, which may be about to change.
-    fn pass_replicas_to_quorum(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
-        let me = self.quorum.rosters.local.me;
-        if peers.gives_up_vote(me) {
-            self.quorum.rosters.is_register_replica = self.registers.replica_set().contains(&me);
-        }
-
-        if self.lease(cx).is_some() {
-            let (registers, services) = self.register_services(peers);
-            self.quorum.rosters.register_replicas = registers.replicas(services, cx.config, cx.now);
-        }
-    }
-
     /// Returns the token of this node's lease if it is valid now. A bully leader has no lease.
-    fn lease(&self, cx: &Ctx<'_>) -> Option<u64> {
+    pub(super) fn lease(&self, cx: &Ctx<'_>) -> Option<u64> {
         if cx.config.election.mode == ElectionMode::Lease {
             self.election.leads(cx.config, cx.now)
         } else {
             None
         }
-    }
-
-    pub(super) fn lock(
-        &mut self,
-        name: &str,
-        terms: LockTerms,
-        peers: Peers<'_>,
-        cx: &mut Ctx<'_>,
-    ) -> Result<Answer, Rejected> {
-        self.shards.reject_reserved_lock(name)?;
-        self.quorum.require_lock_support(peers, cx)?;
-        self.locks_mut(cx).lock(name, terms, peers, cx)
     }
 
     /// Passes the current leader to the lock subsystem, if needed. On the leader, also passes the summary of
@@ -440,17 +338,6 @@ impl UpperLayers {
         self.quorum.is_new_cluster = true;
         self.kv.is_new_cluster = true;
         Ok(Answer::Done)
-    }
-
-    pub(super) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.broadcast.on_tick(peers, cx);
-        self.store.on_tick(self.broadcast.send_delay(cx.now), peers, cx);
-        self.kv_mut(cx.now).on_tick(peers, cx);
-        self.queries.on_tick(peers, cx);
-        self.pass_replicas_to_quorum(peers, cx);
-        self.quorum.on_tick(self.election.leads(cx.config, cx.now), peers, cx);
-        self.election.on_tick(peers, cx);
-        self.locks_mut(cx).on_tick(peers, cx);
     }
 
     pub(super) fn on_seed(&mut self, seed: [u8; 32]) {

@@ -39,8 +39,12 @@ pub(crate) enum Capability {
     ConfirmsRoster,
     /// The member sends, receives and forwards requests through channels (rule J1).
     Requests,
+    /// The member runs no broadcasts, queries, member maps or KV store (rule G9).
+    LacksData = 14,
+    /// The member runs no election, locks, shards, requests or registers (rule G9).
+    LacksCoordination,
     /// The founders that the member lists are older than every lease of their generation (rule E25).
-    HasFoundedCluster = 16,
+    HasFoundedCluster,
 }
 
 impl Capability {
@@ -90,6 +94,12 @@ impl Capabilities {
     /// Returns this set with the capability added if `is_present`.
     pub(crate) const fn with(self, capability: Capability, is_present: bool) -> Self {
         if is_present { Self(self.0 | capability.bit()) } else { self }
+    }
+
+    /// Returns the capabilities of a node without the data layer. Earlier releases see that it has no KV store.
+    pub(crate) const fn without_data(self) -> Self {
+        let data = Capability::Kv.bit() | Capability::RecentKvKeys.bit() | Capability::DirectQuery.bit();
+        Self(self.0 & !data).with(Capability::LacksData, true)
     }
 
     /// Removes the capability `first` and all newer capabilities, to emulate an older release.

@@ -9,8 +9,8 @@ use bruit_core::{ConfigError, KeyringError, Rejected};
 
 use crate::journal::JournalError;
 use crate::keyring::KeyFileError;
-use crate::names::BadSeed;
 use crate::register_call::RegisterError;
+use crate::seed::BadSeed;
 use crate::state::StateError;
 use crate::text::harmless;
 

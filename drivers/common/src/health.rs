@@ -74,6 +74,8 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         congestion(node, now),
         lag(node, now),
         small_mtu(node),
+        mixed_layers(node),
+        reduced_voters(node),
         voters(node, voter_names),
         unseen_voters(node),
         roster_without_leases(node),
@@ -134,6 +136,38 @@ fn small_mtu(node: &Node) -> Option<HealthWarning> {
         list_peers(&peers)
     );
     Some(HealthWarning { peers, ..HealthWarning::new("mtu", text) })
+}
+
+/// Returns a warning if only some members have the data layer.
+fn mixed_layers(node: &Node) -> Option<HealthWarning> {
+    let peers: Vec<String> = node.mixed_layers().map(|id| node_label(node, id)).collect();
+    if peers.is_empty() {
+        return None;
+    }
+
+    let layers = if node.layers().has_data() { "only membership" } else { "more than membership" };
+    let text = format!(
+        "mixed layers: {layers} runs on {}; a member with only membership delays the broadcasts and writes of the \
+         others, so give it Layers::DATA",
+        list_peers(&peers)
+    );
+    Some(HealthWarning { peers, ..HealthWarning::new("layers", text) })
+}
+
+/// Returns a warning if the roster gives votes to members that cannot vote.
+fn reduced_voters(node: &Node) -> Option<HealthWarning> {
+    let voters = node.quorum().roster()?.nodes.iter().filter(|(_, seat)| seat.voter).map(|(id, _)| *id);
+    let peers: Vec<String> = voters.filter(|id| !node.can_vote(*id)).map(|id| node_label(node, id)).collect();
+    if peers.is_empty() {
+        return None;
+    }
+
+    let text = format!(
+        "voter without coordination: the vote of {} counts as down; start each voter with Layers::ALL, or remove it \
+         from the roster",
+        list_peers(&peers)
+    );
+    Some(HealthWarning { peers, ..HealthWarning::new("layers", text) })
 }
 
 /// Returns a warning if the tasks of some shards take no requests.

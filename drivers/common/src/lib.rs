@@ -57,6 +57,7 @@ mod readers;
 mod register_call;
 mod responses;
 mod runtime;
+mod seed;
 #[doc(hidden)]
 pub mod simulator;
 mod sources;
@@ -87,9 +88,7 @@ pub use live::{LiveView, MemberMap};
 pub use memory::MemoryNetwork;
 pub use messages::{Message, Messages};
 pub use metrics::{Metric, Metrics};
-#[doc(hidden)]
-pub use names::split_list;
-pub use names::{BadSeed, RESOLVE_INTERVAL, Seed};
+pub use names::RESOLVE_INTERVAL;
 pub use notices::{DriverNotice, NOTICES_BYTES_MAX, NOTICES_MAX, NoticeSender, Notices, RecvError, notices};
 #[doc(hidden)]
 pub use path::anchored;
@@ -97,6 +96,9 @@ pub use readers::Readers;
 pub use register_call::RegisterError;
 pub use responses::{QueryEnd, Response, Responses};
 pub use runtime::{Runtime, Socket, Waiting};
+#[doc(hidden)]
+pub use seed::split_list;
+pub use seed::{BadSeed, Seed};
 pub use sources::{Feed, Source, Sources};
 pub use state::{StateDir, StateError};
 pub use stop::StopReason;

@@ -12,12 +12,14 @@ use bruit_core::limits::NAME_BYTES_MAX;
 use bruit_core::{Config, Keyring};
 
 use crate::keyring::Keys;
-use crate::names::{BadSeed, Seed, split_list};
+use crate::seed::{BadSeed, Seed, split_list};
 use crate::text::shortened;
 
+mod choices;
 mod spelling;
 
 pub use crate::flaw::plain_name;
+pub use choices::{Choices, Naming};
 pub use spelling::{Spelling, trim_variable, voter_list_flaw};
 
 /// The default port. Docker Swarm uses the same port.

@@ -8,7 +8,7 @@ use std::fs;
 use std::io::Read;
 use std::path::PathBuf;
 
-use crate::names::{Seed, split_list};
+use crate::seed::{Seed, split_list};
 use crate::text::decode_lossy;
 use crate::trouble::{BadLine, Trouble};
 

@@ -13,9 +13,10 @@ use std::{io, thread};
 use bruit_core::Time;
 
 use crate::clock::Clock;
-use crate::names::{self, DnsCache, Seed};
+use crate::names::DnsCache;
 use crate::path::anchored;
 use crate::peers::PeersFile;
+use crate::seed::{self, Seed};
 use crate::trouble::Trouble;
 
 /// The interval at which the peers file is checked for changes.
@@ -289,7 +290,7 @@ fn look_up(name: String, results: Sender<(String, LookupResult)>) {
     let host = name.clone();
     let sender = results.clone();
     let resolve = move || {
-        let result = names::look_up(&host);
+        let result = seed::look_up(&host);
         drop(sender.send((host, result)));
     };
     if let Err(error) = thread::Builder::new().name("bruit-name".to_owned()).spawn(resolve) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bruit_core::{KeyId, Rejected};
 
-use crate::names::BadSeed;
+use crate::seed::BadSeed;
 
 /// A non-fatal driver error, such as a failed DNS lookup or disk write. The node keeps running.
 #[doc(alias = "DriverError", alias = "non-fatal error")]

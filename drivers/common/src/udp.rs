@@ -112,9 +112,9 @@ pub mod exports {
     pub use bruit_core::{
         Admission, AdmissionPolicy, Answer, Broadcast, BroadcastConfig, Command, Config, ConfigError,
         ElectionConfig, ElectionMode, Expect, ExtendedConfig, ExtendedElectionConfig, Incarnation, Key,
-        KeyId, Keyring, Member, MemberChange, MemberState, MembershipConfig, MessageId, Node, NodeId, Notice,
-        Obituary, Phase, PingId, Placement, Query, QuorumConfig, Readiness, RegistersConfig, Rejected, Reply,
-        Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
+        KeyId, Keyring, Layers, Member, MemberChange, MemberState, MembershipConfig, MessageId, Node, NodeId,
+        Notice, Obituary, Phase, PingId, Placement, Query, QuorumConfig, Readiness, RegistersConfig,
+        Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
     };
 
     pub use crate::clock::Clock;
@@ -159,7 +159,7 @@ macro_rules! public_names {
         pub use $crate::udp::exports::*;
         #[doc(inline)]
         pub use $crate::udp::exports::{
-            Config, DriverNotice, Expect, Member, Message, Metrics, NodeId, Notice, Query, Readiness,
+            Config, DriverNotice, Expect, Layers, Member, Message, Metrics, NodeId, Notice, Query, Readiness,
             Request, ShardSet, TaskResult, core,
         };
 

@@ -281,3 +281,24 @@ async fn a_failing_task_raises_a_warning() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_member_with_only_membership_ignores_the_voters_unless_it_is_one() {
+    let builder = |name| {
+        let builder = Builder::with_layers(bruit_tokio::Layers::MEMBERSHIP, name, Config::local("ring"));
+        builder.voters(["voter"]).bind("127.0.0.1:0")
+    };
+    let a = builder("a").connect().await.expect("the node starts");
+    let b = builder("b").seeds([a.local_addr()]).connect().await.expect("the node starts");
+
+    let is_ready = async {
+        while !b.readiness().is_ready() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, is_ready).await.expect("no KV store must be synchronised");
+    assert_eq!(b.command(Command::Lock("x".into())), Err(Rejected::MissingLayer));
+
+    let error = builder("voter").connect().await.expect_err("a voter needs all layers");
+    assert!(error.to_string().contains("missing layer"), "{error}");
+}

@@ -173,24 +173,7 @@ impl Builder {
     }
 
     fn add_stress(&mut self, has_faults: bool) {
-        if self.random.chance(400_000) {
-            let (setting, act) = full_cache(self.node(), "", WARM_UP, Duration::from_millis(150));
-            self.plan.settings.retain(|other| other.field != setting.field);
-            self.plan.settings.insert(0, setting);
-            self.plan.acts.push(act);
-        }
-
-        if self.random.chance(200_000) {
-            self.act(Duration::ZERO, Op::TinyLimits);
-        }
-        if self.random.chance(250_000) {
-            let millis = self.random.between(100, 3_000);
-            self.set("store.persist_after", json!(format!("{millis}ms")));
-        }
-        if self.random.chance(150_000) {
-            self.small_quota();
-        }
-
+        self.tighten_limits();
         if has_faults && self.random.chance(if self.has_leases() { 800_000 } else { 500_000 }) {
             self.long_pause();
         }
@@ -218,6 +201,27 @@ impl Builder {
             self.broken_link(end);
         }
         self.loads(end, if has_faults { 500_000 } else { 800_000 });
+    }
+
+    /// Makes caches, quotas and other limits small enough for a run to reach them.
+    fn tighten_limits(&mut self) {
+        if self.random.chance(400_000) {
+            let (setting, act) = full_cache(self.node(), "", WARM_UP, Duration::from_millis(150));
+            self.plan.settings.retain(|other| other.field != setting.field);
+            self.plan.settings.insert(0, setting);
+            self.plan.acts.push(act);
+        }
+
+        if self.random.chance(200_000) {
+            self.act(Duration::ZERO, Op::TinyLimits);
+        }
+        if self.random.chance(250_000) {
+            let millis = self.random.between(100, 3_000);
+            self.set("store.persist_after", json!(format!("{millis}ms")));
+        }
+        if self.random.chance(150_000) {
+            self.small_quota();
+        }
     }
 
     /// Appends the phases that run after the other faults have ended. In these phases, a connected majority

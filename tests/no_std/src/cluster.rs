@@ -10,7 +10,7 @@ use alloc::{format, vec};
 use core::time::Duration;
 
 use bruit_core::{Action, Boot, Broadcast, Command, Config, Event, Node, NodeId, Notice, Outbox, Time};
-use bruit_core::{Keyring, virtual_addr};
+use bruit_core::{ExtendedConfig, Keyring, Layers, virtual_addr};
 
 pub const MEMBERS: usize = 32;
 /// The members that do not crash.
@@ -56,13 +56,15 @@ pub struct Cluster {
     now: Time,
     random: u64,
     meter: Meter,
+    layers: Layers,
 }
 
 impl Cluster {
     /// Starts all members, and gives them time to join.
-    pub fn new(config: &Config, keyring: Option<&Keyring>, meter: Meter) -> Self {
+    pub fn new(layers: Layers, config: &Config, keyring: Option<&Keyring>, meter: Meter) -> Self {
         let members = Vec::with_capacity(MEMBERS);
-        let mut cluster = Self { members, network: VecDeque::new(), now: Time::ZERO, random: 1, meter };
+        let mut cluster =
+            Self { members, network: VecDeque::new(), now: Time::ZERO, random: 1, meter, layers };
         for index in 0..MEMBERS {
             cluster.start(index, config);
             if let Some(keyring) = keyring {
@@ -130,7 +132,9 @@ impl Cluster {
             let seed = [number.to_le_bytes()[0]; 32];
             let name = format!("n{number}");
             let boot = Boot::new(NodeId::from_name(&name), name, virtual_addr(number), 1, seed);
-            let node = Node::new(boot, config.clone(), self.now).expect("the settings are valid");
+            let node =
+                Node::with_layers(self.layers, boot, config.clone(), ExtendedConfig::default(), self.now);
+            let node = node.expect("the settings are valid");
             self.members.push(Member {
                 node,
                 out: Outbox::new(),

@@ -15,8 +15,16 @@ use core::ptr::{NonNull, null_mut};
 use core::time::Duration;
 
 use bruit_core::quorum::{Roster, RosterChange};
-use bruit_core::{Command, Config, ElectionMode, Node, Write};
+use bruit_core::{Command, Config, ElectionMode, Layers, Node, Write};
 use cluster::{Cluster, Heap};
+
+const LAYERS: Layers = if cfg!(feature = "membership") {
+    Layers::MEMBERSHIP
+} else if cfg!(feature = "data") {
+    Layers::DATA
+} else {
+    Layers::ALL
+};
 
 const HEAP: Range<usize> = 0x2001_0000..0x203C_0000;
 /// It ends at the initial stack pointer in `link.x`.
@@ -115,14 +123,24 @@ fn report(phase: &str, cluster: &Cluster) {
 fn measure() {
     print(format_args!("size_of::<Node>(): {} bytes", size_of::<Node>()));
     let mut config = Config::small("device");
-    config.election.mode = ElectionMode::Lease;
+    if LAYERS.has_coordination() {
+        config.election.mode = ElectionMode::Lease;
+    }
     let keyring = bruit_core::Key::new([7; 32]).ok().filter(|_| cfg!(feature = "seal"));
-    let mut cluster = Cluster::new(&config, keyring.map(bruit_core::Keyring::of).as_ref(), meter);
+    let mut cluster = Cluster::new(LAYERS, &config, keyring.map(bruit_core::Keyring::of).as_ref(), meter);
     report("start and join", &cluster);
 
-    cluster.broadcast(60, &[7; 64]);
-    report("broadcasts", &cluster);
+    if LAYERS.has_data() {
+        cluster.broadcast(60, &[7; 64]);
+        report("broadcasts", &cluster);
+    }
+    if LAYERS.has_coordination() {
+        coordinate(&mut cluster);
+        report("a KV key, a leader and a lock", &cluster);
+    }
+}
 
+fn coordinate(cluster: &mut Cluster) {
     cluster
         .command(0, || Command::ChangeRoster(RosterChange::Replace(Roster::of_voters(["n0", "n1", "n2"]))));
     cluster.command(1, || Command::Kv(vec![Write::put("key", "value")]));
@@ -131,7 +149,6 @@ fn measure() {
     cluster.run(Duration::from_secs(30));
     assert!(cluster.nodes().all(|node| node.kv().get("key").is_some()), "the key has replicated");
     assert!(cluster.nodes().any(|node| node.locks().token("job", node.now()).is_some()), "the lock is held");
-    report("a KV key, a leader and a lock", &cluster);
 }
 
 #[unsafe(no_mangle)]

@@ -258,7 +258,7 @@ impl Rosters {
         }
 
         self.register_replicas
-            .allow_change(current, roster, |id| id == self.local.me || peers.live_addr(id).is_some())?;
+            .allow_change(current, roster, |id| id == self.local.me || peers.voter_addr(id).is_some())?;
 
         if self.last_publish_token != token {
             // Skip one version number, because a former leader may have used it for a change that reached no

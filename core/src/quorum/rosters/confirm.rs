@@ -88,7 +88,7 @@ impl Rosters {
     /// Rejects a first or forced roster whose voters could never be confirmed, because too few are running.
     pub(super) fn require_founders(&self, roster: &Roster, peers: Peers<'_>) -> Result<(), Rejected> {
         let me = self.local.me;
-        let running = roster.voters().filter(|(id, _)| *id != me && peers.live_addr(*id).is_some()).count();
+        let running = roster.voters().filter(|(id, _)| *id != me && peers.voter_addr(*id).is_some()).count();
         let confirmed = running.min(Founders::MAX) + usize::from(roster.is_voter(me));
 
         if is_confirmed_by(confirmed, roster.voters().count()) { Ok(()) } else { Err(Rejected::TooFewVoters) }
@@ -98,7 +98,7 @@ impl Rosters {
     /// started before the roster existed, so they cannot have lost a successor of it.
     pub(super) fn confirm_founders(&mut self, peers: Peers<'_>) {
         let running =
-            self.local.voters().filter(|(id, _)| *id != self.local.me && peers.live_addr(*id).is_some());
+            self.local.voters().filter(|(id, _)| *id != self.local.me && peers.voter_addr(*id).is_some());
         self.founders = Founders::of(running.filter_map(|(id, _)| peers.boot_of(id)));
     }
 
@@ -153,7 +153,7 @@ impl Rosters {
     }
 
     fn ping_voters(&mut self, voters: &[NodeId], peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let live: Vec<_> = voters.iter().filter_map(|id| Some((*id, peers.live_addr(*id)?))).collect();
+        let live: Vec<_> = voters.iter().filter_map(|id| Some((*id, peers.voter_addr(*id)?))).collect();
         if live.is_empty() {
             return;
         }

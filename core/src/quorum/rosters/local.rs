@@ -104,7 +104,7 @@ impl LocalRoster {
         let is_first = self.roster.is_none();
         // The first voters need not have started yet.
         let is_available = |(id, seat): &(NodeId, &Seat)| {
-            let runs = is_first || *id == self.me || peers.live_addr(*id).is_some();
+            let runs = is_first || *id == self.me || peers.voter_addr(*id).is_some();
             runs && !seat.removed && roster.is_active(&seat.domain)
         };
 

@@ -64,7 +64,7 @@ impl RegisterReplicas {
         let after: Vec<NodeId> = next.usable_voters().collect();
 
         // Stalled registers may need the removal of a failed voter, and then a recovery.
-        let is_needed = |id: NodeId| !is_stalled || peers.live_addr(id).is_some();
+        let is_needed = |id: NodeId| !is_stalled || peers.voter_addr(id).is_some();
         let removes_replica = replica_set.iter().any(|id| !after.contains(id) && is_needed(*id));
 
         let is_recent = |stored_at: Time| *is_stalled || stored_at >= since;

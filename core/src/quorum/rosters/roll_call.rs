@@ -95,7 +95,7 @@ impl Rosters {
         cx.signals.push(Signal::RollCall);
         for &id in &next_voters {
             if self.local.voters().all(|(voter, _)| voter != id)
-                && let Some(addr) = peers.live_addr(id)
+                && let Some(addr) = peers.voter_addr(id)
             {
                 cx.signals.push(Signal::PingVoter { id, addr });
             }

@@ -36,7 +36,7 @@ impl Rosters {
         {
             // The leader would reject a removal that leaves no working majority.
             self.local.require_majority(&roster.without_vote(self.local.me), peers)?;
-        } else if !self.local.voters().any(|(id, _)| id != self.local.me && peers.live_addr(id).is_some()) {
+        } else if !self.local.voters().any(|(id, _)| id != self.local.me && peers.voter_addr(id).is_some()) {
             // No other voter is live, so none would learn that this node has removed its vote.
             return Err(Rejected::TooFewVoters);
         }
@@ -114,7 +114,7 @@ impl Rosters {
         // Without leases, each member removes its own vote.
         let may_remove = |id: &NodeId| only_leader_changes_roster || *id == self.local.me;
         let flagged = self.local.voters().map(|(id, _)| id).filter(|id| peers.gives_up_vote(*id));
-        flagged.filter(may_remove).min_by_key(|id| (*id == self.local.me, peers.live_addr(*id).is_some()))
+        flagged.filter(may_remove).min_by_key(|id| (*id == self.local.me, peers.voter_addr(*id).is_some()))
     }
 }
 

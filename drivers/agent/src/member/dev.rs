@@ -8,11 +8,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub(super) use bruit_driver::options::DEV_NAME as NAME;
-use bruit_driver::options::{dev_bind_address, dev_cluster};
+use bruit_driver::options::{Naming, dev_bind_address, dev_cluster};
 use bruit_udp::Bruit;
 
 use crate::base::failure::Failure;
-use crate::cli::{AgentArgs, ConfigArgs, Elect};
+use crate::cli::{AgentArgs, ConfigArgs};
 use crate::config::ResolvedOptions;
 use crate::protocol::line::LineView;
 
@@ -23,35 +23,12 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The random cluster name. It is generated once, so that a reload sees no change.
 static CLUSTER: LazyLock<String> = LazyLock::new(dev_cluster);
 
-/// Returns the configuration arguments for a `--dev` agent. Fails if another option conflicts with `--dev`.
+/// Returns the configuration arguments for a `--dev` agent. Fails if the settings file names a cluster.
 pub(super) fn config_args(args: &AgentArgs, options: &ResolvedOptions) -> Result<ConfigArgs, Failure> {
-    let has_cluster = args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
-    let conflicts = [
-        ("--cluster", has_cluster),
-        (
-            "`cluster` in the --config file",
-            options.file.as_ref().is_some_and(|file| file.contains("cluster")),
-        ),
-        ("--join", !args.join.is_empty()),
-        ("--peers-file", args.peers_file.is_some()),
-        ("--multicast", args.multicast.is_some()),
-        ("--advertise", args.advertise.is_some()),
-        ("--state", args.state.is_some()),
-        ("--voters", !args.voters.is_empty()),
-        ("--elect bully", args.elect == Some(Elect::Bully)),
-    ];
-
-    match conflicts.into_iter().find(|(_, is_given)| *is_given) {
-        Some((option, _)) => Err(conflict(option)),
-        None => Ok(ConfigArgs { cluster: Some(CLUSTER.clone()), preset: args.config.preset, config: None }),
+    if options.file.as_ref().is_some_and(|file| file.contains("cluster")) {
+        return Err(Failure::Usage(Naming::Flags.dev_conflict("`cluster` in the --config file")));
     }
-}
-
-pub(super) fn conflict(option: &str) -> Failure {
-    Failure::Usage(format!(
-        "{option} cannot be used with --dev, which starts a new cluster of one member on loopback, without \
-         state; omit one of them"
-    ))
+    Ok(ConfigArgs { cluster: Some(CLUSTER.clone()), preset: args.config.preset, config: None })
 }
 
 /// Returns the loopback address to bind.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use bruit_driver::options::{self, Spelling};
+use bruit_driver::options::{self, Choices, Naming, Spelling};
 use bruit_driver::split_list;
 use bruit_udp::Interface;
 use bruit_udp::core::broadcast::FirstPhase;
@@ -47,6 +47,8 @@ impl StartupPlan {
         let dev_args = args.dev.then(|| dev::config_args(args, options)).transpose()?;
         let (mut config, mut extended) =
             config::load(dev_args.as_ref().unwrap_or(&args.config), options.file.as_ref())?;
+        choices(args, &config).validate(Naming::Flags).map_err(Failure::Usage)?;
+
         if args.dev {
             config.election.mode = ElectionMode::Lease;
         }
@@ -54,10 +56,6 @@ impl StartupPlan {
         apply_voter_options(args, options, &config, &mut extended)?;
 
         let multicast = multicast(args, &mut config)?;
-        if args.dev && multicast.is_some() {
-            return Err(dev::conflict("a multicast group in `broadcast.first`"));
-        }
-
         let bind = if args.dev { dev::bind(&args.bind)? } else { args.bind.clone() };
         let identity = Identity::of(args, &options::host_name());
         let seeds = seeds(&args.join)?;
@@ -70,9 +68,6 @@ impl StartupPlan {
                 "--persistent-voters: this member is a voter, but has no state directory; pass --state DIR";
             return Err(Failure::Usage(text.to_owned()));
         }
-        if args.priority.is_some() && config.election.mode == ElectionMode::Off {
-            return Err(Failure::Usage("--priority needs --elect or --voters".to_owned()));
-        }
 
         let spelling = options.spelling.clone();
         if seeds.is_empty() && multicast.is_none() && args.peers_file.is_none() {
@@ -84,13 +79,35 @@ impl StartupPlan {
     }
 }
 
+/// Returns the options that can conflict with each other.
+fn choices(args: &AgentArgs, config: &Config) -> Choices {
+    Choices {
+        dev: args.dev,
+        cluster: args.config.cluster.as_ref().is_some_and(|name| !name.is_empty()),
+        join: !args.join.is_empty(),
+        peers_file: args.peers_file.is_some(),
+        multicast: args.multicast.is_some(),
+        interface: args.interface.is_some(),
+        advertise: args.advertise.is_some(),
+        state: args.state.is_some(),
+        voters: options::voters(&args.voters.join(",")).map_or(true, |names| !names.is_empty()),
+        elect: args.elect.map(election_mode),
+        priority: args.priority.is_some(),
+        has_configured_election: config.election.mode != ElectionMode::Off,
+        has_configured_group: matches!(config.broadcast.first, FirstPhase::Multicast { group: Some(_) }),
+    }
+}
+
+const fn election_mode(elect: Elect) -> ElectionMode {
+    match elect {
+        Elect::Bully => ElectionMode::Bully,
+        Elect::Lease => ElectionMode::Lease,
+    }
+}
+
 /// Applies the election options to the settings.
 fn apply_election_options(args: &AgentArgs, config: &mut Config) {
-    match args.elect {
-        Some(Elect::Bully) => config.election.mode = ElectionMode::Bully,
-        Some(Elect::Lease) => config.election.mode = ElectionMode::Lease,
-        None => {}
-    }
+    config.election.mode = args.elect.map_or(config.election.mode, election_mode);
     config.election.priority = args.priority.unwrap_or(config.election.priority);
     bruit_driver::Settings::apply_state_dir(config, args.state.as_deref());
 }
@@ -132,12 +149,6 @@ fn voters(args: &AgentArgs, config: &mut Config) -> Result<Vec<String>, Failure>
         return Ok(voters);
     }
 
-    if args.elect == Some(Elect::Bully) {
-        return Err(Failure::Usage(
-            "--voters requires lease elections; omit --elect, or pass --elect lease".to_owned(),
-        ));
-    }
-
     config.election.mode = ElectionMode::Lease;
     Ok(voters)
 }
@@ -160,9 +171,6 @@ fn multicast(args: &AgentArgs, config: &mut Config) -> Result<Option<Group>, Fai
         Some(group) => {
             let interface = args.interface.as_ref().map(|text| interface::find(text, group)).transpose();
             Ok(Some((group, interface?)))
-        }
-        None if args.interface.is_some() => {
-            Err(Failure::Usage("--interface needs a multicast group".to_owned()))
         }
         None => Ok(None),
     }

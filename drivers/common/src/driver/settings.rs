@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bruit_core::{Boot, Config, ExtendedConfig, Node, NodeId, Slot, Time, broadcast::PersistSeen};
+use bruit_core::{Boot, Config, ExtendedConfig, Layers, Node, NodeId, Slot, Time, broadcast::PersistSeen};
 
 use super::Driver;
 use super::recorder::Recorder;
@@ -111,7 +111,21 @@ impl Settings {
     ///
     /// See [`start`](Self::start).
     pub fn start_verbatim(
+        self,
+        extended: ExtendedConfig,
+        runtime: Option<Arc<dyn Runtime>>,
+    ) -> Result<Started, StartError> {
+        self.start_with_layers(Layers::ALL, extended, runtime)
+    }
+
+    /// Like [`start_verbatim`](Self::start_verbatim), for a node that runs only these layers.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`start`](Self::start), or if a setting or the stored state belongs to an omitted layer.
+    pub fn start_with_layers(
         mut self,
+        layers: Layers,
         extended: ExtendedConfig,
         runtime: Option<Arc<dyn Runtime>>,
     ) -> Result<Started, StartError> {
@@ -132,7 +146,7 @@ impl Settings {
         boot.tags = self.tags;
 
         // Validate the settings with a throwaway node before touching the disk.
-        Node::new_extended(boot.clone(), self.config.clone(), extended.clone(), Time::ZERO)?;
+        Node::with_layers(layers, boot.clone(), self.config.clone(), extended.clone(), Time::ZERO)?;
 
         // A simulation must not use real directories, because all simulated hosts would share them.
         let mut simulated_slots = None;
@@ -174,7 +188,7 @@ impl Settings {
         let clock = environment.start_clock();
         let now = clock.now();
         let wall_clock = super::WallClockWatch::new(boot.epoch, wall_nanos, now);
-        let node = Node::new_extended(boot.clone(), self.config, extended, now)?;
+        let node = Node::with_layers(layers, boot.clone(), self.config, extended, now)?;
         if let Some(state) = &mut state {
             let epoch_error = write_epoch(state, node.incarnation().epoch, may_start)?;
             write_error = write_error.or(epoch_error);

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::{FILE_VARIABLE, TEXT_VARIABLE, split_pairs};
 use crate::flaw::Flaw;
-use crate::names::split_list;
+use crate::seed::split_list;
 use crate::state;
 use crate::text::harmless;
 

@@ -2,20 +2,19 @@
 //! the copies of the registers that were replaced or damaged.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use bruit_core::quorum::Roster;
 use bruit_core::registers::{Register, Salvage};
 use bruit_core::wire::{KvChanges, KvEntries, KvState, Segment};
-use bruit_core::{Boot, Config, Node, NodeId, Slot, Time};
+use bruit_core::{Boot, Config, ExtendedConfig, Layers, Node, NodeId, Slot, Time};
 
 use super::archive_names::{
     CLUSTER_SLOTS, REGISTER_FILES, REGISTER_SLOTS, WAL_FILE, archive_path, cluster_archive_tag,
     read_generations, tagged_path,
 };
-use super::file_system::Os;
+use super::file_system::{FileSystem, Os};
 use super::wal::{self, Condition, Replay};
 use super::{StateError, io_error};
 
@@ -54,26 +53,24 @@ impl Aside {
     ///
     /// Fails if the directory cannot be read.
     pub fn list(dir: &Path) -> Result<Vec<Self>, StateError> {
-        let listed = fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let files = listed.map_err(|source| io_error("list", dir, source))?;
-        let tags: BTreeSet<String> =
-            files.iter().filter_map(|file| archive_tag(file.file_name().to_str()?)).collect();
-        Ok(tags.iter().map(|mark| Self::read(dir, mark)).collect())
+        let files = Os.list(dir).map_err(|source| io_error("list", dir, source))?;
+        let tags: BTreeSet<String> = files.iter().filter_map(|file| archive_tag(file.to_str()?)).collect();
+        Ok(tags.iter().map(|mark| Self::read(&Os, dir, mark)).collect())
     }
 
     /// Reads the archived files whose names contain the tag `mark`.
-    pub(super) fn read(dir: &Path, mark: &str) -> Self {
-        let mut aside = Self { mark: mark.to_owned(), cluster: cluster(dir, mark), ..Self::default() };
+    pub(super) fn read(fs: &dyn FileSystem, dir: &Path, mark: &str) -> Self {
+        let mut aside = Self { mark: mark.to_owned(), cluster: cluster(fs, dir, mark), ..Self::default() };
         let mut keys = MergedKv::default();
 
-        aside.add_registers(dir);
+        aside.add_registers(fs, dir);
         if !is_cluster_archive(mark) {
             return aside;
         }
 
         for slot in CLUSTER_SLOTS.into_iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
             let path = archive_path(dir, slot, mark);
-            let Ok(bytes) = fs::read(&path) else { continue };
+            let Ok(Some(bytes)) = fs.read(&path) else { continue };
             if aside.add(slot, &bytes, &mut keys).is_none() {
                 aside.damaged.push(path);
             }
@@ -83,13 +80,13 @@ impl Aside {
         aside
     }
 
-    fn add_registers(&mut self, dir: &Path) {
+    fn add_registers(&mut self, fs: &dyn FileSystem, dir: &Path) {
         let [snapshot_path, log_path] = REGISTER_SLOTS.map(|slot| archive_path(dir, slot, &self.mark));
-        let snapshot = self.salvage_slot(Slot::Registers, &snapshot_path).unwrap_or_default();
-        let mut log = self.salvage_slot(Slot::RegistersLog, &log_path);
+        let snapshot = self.salvage_slot(fs, Slot::Registers, &snapshot_path).unwrap_or_default();
+        let mut log = self.salvage_slot(fs, Slot::RegistersLog, &log_path);
 
         let wal_path = tagged_path(dir, WAL_FILE, &self.mark);
-        if let Ok(wal) = fs::read(&wal_path) {
+        if let Ok(Some(wal)) = fs.read(&wal_path) {
             let replay = Replay::read(&wal);
             if replay.condition != Condition::Intact {
                 self.damaged.push(wal_path);
@@ -97,7 +94,7 @@ impl Aside {
             if replay.owner.is_some() {
                 log = Some(replay.into_salvage());
             }
-        } else if log.is_none() && log_path.exists() {
+        } else if log.is_none() && fs.exists(&log_path) {
             self.damaged.push(wal_path);
         } else if log.is_none() && !snapshot.is_empty() {
             self.damaged.push(log_path);
@@ -111,8 +108,8 @@ impl Aside {
     }
 
     /// Returns the content of a register slot even if its checksum is wrong, because it may be the only copy.
-    fn salvage_slot(&mut self, slot: Slot, path: &Path) -> Option<Vec<u8>> {
-        let file = fs::read(path).ok().filter(|file| !wal::is_marker(file))?;
+    fn salvage_slot(&mut self, fs: &dyn FileSystem, slot: Slot, path: &Path) -> Option<Vec<u8>> {
+        let file = fs.read(path).ok()?.filter(|file| !wal::is_marker(file))?;
         if let Ok((_, content)) = bruit_core::state_file::decode(slot, &file) {
             return Some(content.to_vec());
         }
@@ -177,13 +174,13 @@ impl MergedKv {
 }
 
 /// Returns the name of the cluster with this archive tag, if a file records it.
-fn cluster(dir: &Path, mark: &str) -> Option<String> {
+fn cluster(fs: &dyn FileSystem, dir: &Path, mark: &str) -> Option<String> {
     // Further archives of the same cluster have a number after the tag.
     let first = mark.split('.').next().unwrap_or(mark);
     let owner_files = [archive_path(dir, Slot::Life, first), dir.join(Slot::Life.file_name())];
     let clusters = owner_files
         .iter()
-        .filter_map(|file| read_generations(&Os, file).ok()?)
+        .filter_map(|file| read_generations(fs, file).ok()?)
         .map(|(_, lives)| lives.cluster);
     clusters.into_iter().find(|cluster| cluster_archive_tag(cluster) == first)
 }
@@ -213,6 +210,13 @@ fn roster(content: &[u8]) -> Option<Roster> {
     let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let mut boot = Boot::new(NodeId::from_name("reader"), "reader", addr, 1, [0; 32]);
     boot.restored = vec![(Slot::Roster, content.to_vec())];
-    let node = Node::new(boot, Config::local("reader"), Time::ZERO).ok()?;
+    let node = Node::with_layers(
+        Layers::MEMBERSHIP,
+        boot,
+        Config::local("reader"),
+        ExtendedConfig::default(),
+        Time::ZERO,
+    )
+    .ok()?;
     node.quorum().roster().cloned()
 }

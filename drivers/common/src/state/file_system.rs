@@ -1,6 +1,7 @@
 //! The file operations of a state directory. Tests replace them to inject crashes, damage and I/O errors.
 
-use std::io::{self, Seek, SeekFrom, Write};
+use std::ffi::OsString;
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::panic::RefUnwindSafe;
 use std::path::Path;
 use std::{fmt, fs};
@@ -13,6 +14,12 @@ pub(super) trait FileSystem: fmt::Debug + Send + Sync + RefUnwindSafe {
 
     /// Returns `None` if the file does not exist.
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>>;
+
+    /// Opens a file for reading. It stays readable after its name is removed.
+    fn hold(&self, path: &Path) -> io::Result<Box<dyn HeldFile>>;
+
+    /// Returns the names of a directory's files.
+    fn list(&self, dir: &Path) -> io::Result<Vec<OsString>>;
 
     /// Creates or truncates a file.
     fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
@@ -37,6 +44,11 @@ pub(super) trait OpenFile {
     fn sync(&mut self) -> io::Result<()>;
 }
 
+/// A file that is open for reading.
+pub(super) trait HeldFile: fmt::Debug + Send {
+    fn read_all(&mut self) -> io::Result<Vec<u8>>;
+}
+
 /// The operating system's file system.
 #[derive(Debug)]
 pub(super) struct Os;
@@ -51,6 +63,14 @@ impl FileSystem for Os {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             result => result.map(Some),
         }
+    }
+
+    fn hold(&self, path: &Path) -> io::Result<Box<dyn HeldFile>> {
+        Ok(Box::new(fs::File::open(path)?))
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {
+        fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name())).collect()
     }
 
     fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
@@ -86,5 +106,14 @@ impl OpenFile for fs::File {
 
     fn sync(&mut self) -> io::Result<()> {
         self.sync_data()
+    }
+}
+
+impl HeldFile for fs::File {
+    fn read_all(&mut self) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.rewind()?;
+        self.read_to_end(&mut bytes)?;
+        Ok(bytes)
     }
 }

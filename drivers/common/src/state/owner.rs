@@ -138,7 +138,7 @@ impl StateDir {
         }
 
         let archive_report = former.and_then(|former| {
-            let archive = Aside::read(&self.path, &cluster_archive_tag(&former));
+            let archive = Aside::read(&*self.fs, &self.path, &cluster_archive_tag(&former));
             let roster = archive.roster.is_some();
             let keys = archive.keys.len() + archive.kv.len();
             let cluster = cluster.to_owned();

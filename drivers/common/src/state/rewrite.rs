@@ -5,16 +5,15 @@
 //! slot stays open. This needs no copy in memory.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{Read, Seek};
 
 use bruit_core::Slot;
 
+use super::file_system::HeldFile;
 use super::{StateDir, StateError, io_error};
 
 /// Open handles to the most recently written files of a state directory.
 #[derive(Debug, Default)]
-pub(crate) struct WrittenFiles(BTreeMap<Slot, File>);
+pub(crate) struct WrittenFiles(BTreeMap<Slot, Box<dyn HeldFile>>);
 
 impl WrittenFiles {
     /// Opens the existing files of these slots.
@@ -36,7 +35,7 @@ impl WrittenFiles {
     pub(crate) fn reopen(&mut self, dir: &StateDir, slot: Slot) {
         // Keep the file open only on Unix, because other platforms cannot replace an open file.
         if cfg!(unix)
-            && let Ok(file) = File::open(dir.path.join(slot.file_name()))
+            && let Ok(file) = dir.fs.hold(&dir.file(slot))
         {
             self.0.insert(slot, file);
         }
@@ -47,8 +46,7 @@ impl StateDir {
     /// Rewrites the files that were deleted. Returns [`StateError::Removed`] if there were any, or the error
     /// of a failed write.
     pub(crate) fn rewrite_missing(&self, files: &mut WrittenFiles) -> Result<(), StateError> {
-        let is_missing =
-            |slot: &Slot| files.0.contains_key(slot) && !self.path.join(slot.file_name()).exists();
+        let is_missing = |slot: &Slot| files.0.contains_key(slot) && !self.fs.exists(&self.file(*slot));
         // Write the owner record first, because it identifies the cluster that the roster and the map belong
         // to.
         let others = Slot::ALL.iter().copied().filter(|slot| *slot != Slot::Life);
@@ -68,12 +66,10 @@ impl StateDir {
     }
 
     fn rewrite(&self, slot: Slot, files: &mut WrittenFiles) -> Result<(), StateError> {
-        let path = self.path.join(slot.file_name());
-        let mut bytes = Vec::new();
-        if let Some(file) = files.0.get_mut(&slot) {
-            let read = file.rewind().and_then(|()| file.read_to_end(&mut bytes));
-            read.map_err(|source| io_error("read the removed file", &path, source))?;
-        }
+        let path = self.file(slot);
+        let read = files.0.get_mut(&slot).map(|file| file.read_all()).transpose();
+        let bytes =
+            read.map_err(|source| io_error("read the removed file", &path, source))?.unwrap_or_default();
 
         self.write(slot, &self.decode(&path, slot, &bytes)?)?;
         files.reopen(self, slot);

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bruit_core::{Config, ExtendedConfig};
+use bruit_core::{Config, ExtendedConfig, Layers};
 
 use crate::driver::Settings;
 use crate::error::StartError;
@@ -27,9 +27,18 @@ pub struct Setup {
 }
 
 impl From<Setup> for NodeSetup {
-    fn from(Setup { settings, advertise, peers_file, multicast }: Setup) -> Self {
+    fn from(setup: Setup) -> Self {
+        Self::with_layers(Layers::ALL, setup)
+    }
+}
+
+impl NodeSetup {
+    /// Completes the settings of a node that runs these layers.
+    #[must_use]
+    pub fn with_layers(layers: Layers, Setup { settings, advertise, peers_file, multicast }: Setup) -> Self {
         Self {
             settings,
+            layers,
             extended: ExtendedConfig::default(),
             durable_tokens: None,
             has_persistent_voters: false,

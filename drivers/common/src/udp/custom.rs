@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::error::StartError;
-use crate::names::look_up;
 use crate::runtime::{Runtime, Socket};
+use crate::seed::look_up;
 use crate::udp::setup::{NodeSetup, Opened, addresses};
 use crate::udp::socket::{NodeSocket, canonical};
 

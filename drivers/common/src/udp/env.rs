@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bruit_core::limits::ZONE_BYTES_MAX;
-use bruit_core::{Config, ElectionMode, NodeId, Phase};
+use bruit_core::{Config, ElectionMode, Layers, NodeId, Phase};
 
 use super::env_choices::EnvChoices;
 use super::{Interface, Multicast, NodeSetup, Setup};
@@ -15,24 +15,14 @@ use crate::driver::Driver;
 use crate::error::{StartError, with_sources};
 use crate::journal::JournalSettings;
 use crate::keyring::Keys;
-use crate::names::split_list;
 use crate::options::{
-    self, AGENT_VARIABLES, DEV_NAME, FILE_VARIABLE, MEMBER_VARIABLES, Spelling, TEXT_VARIABLE,
+    self, AGENT_VARIABLES, Choices, DEV_NAME, FILE_VARIABLE, MEMBER_VARIABLES, Naming, Spelling,
+    TEXT_VARIABLE,
 };
 use crate::runtime::Runtime;
+use crate::seed::split_list;
 use crate::state::StateDir;
 use crate::text::shortened;
-
-/// The variables that would connect a member for development to another cluster, or to an earlier run.
-const DEV_CONFLICTS: [&str; 7] = [
-    "BRUIT_CLUSTER",
-    "BRUIT_JOIN",
-    "BRUIT_PEERS_FILE",
-    "BRUIT_MULTICAST",
-    "BRUIT_ADVERTISE",
-    "BRUIT_STATE",
-    "BRUIT_VOTERS",
-];
 
 /// How long `connect` waits for the join after the start. The seeds have been contacted by then, so one that
 /// runs needs only a few round trips.
@@ -81,8 +71,20 @@ impl EnvSetup {
         defaults: BTreeMap<String, String>,
         runtime: Option<&dyn Runtime>,
     ) -> Result<Self, StartError> {
+        Self::read_for(Layers::ALL, defaults, runtime)
+    }
+
+    /// Works like [`read`](Self::read), for a node that runs only these layers.
+    ///
+    /// # Errors
+    /// A variable or a default cannot be honoured.
+    pub fn read_for(
+        layers: Layers,
+        defaults: BTreeMap<String, String>,
+        runtime: Option<&dyn Runtime>,
+    ) -> Result<Self, StartError> {
         if let Some(simulator) = runtime.and_then(Runtime::as_bruit_simulator) {
-            return Self::of(defaults, &|name| simulator.variable(name).map(OsString::from));
+            return Self::of(layers, defaults, &|name| simulator.variable(name).map(OsString::from));
         }
 
         let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -90,14 +92,18 @@ impl EnvSetup {
             tracing::warn!(target: "bruit::driver", "the environment variable {name} has no effect: it matches no option");
         }
 
-        let env = Self::of(defaults, &|name| std::env::var_os(name))?;
+        let env = Self::of(layers, defaults, &|name| std::env::var_os(name))?;
         for warning in &env.setup.env.spelling.warnings {
             tracing::warn!(target: "bruit::driver", "{warning}");
         }
         Ok(env)
     }
 
-    fn of(defaults: BTreeMap<String, String>, lookup: Lookup<'_>) -> Result<Self, StartError> {
+    fn of(
+        layers: Layers,
+        defaults: BTreeMap<String, String>,
+        lookup: Lookup<'_>,
+    ) -> Result<Self, StartError> {
         let mut variables = Variables { lookup, defaults };
         variables.reject_unsupported()?;
 
@@ -106,13 +112,14 @@ impl EnvSetup {
         variables.check_spelling("BRUIT_DEV", &mut spelling)?;
         let is_dev = variables.switch("BRUIT_DEV")?;
         if is_dev {
-            variables.use_dev_defaults()?;
+            variables.use_dev_defaults();
         }
+        variables.choices(is_dev)?.validate(Naming::Variables).map_err(StartError::Variable)?;
         for name in MEMBER_VARIABLES {
             variables.check_spelling(name, &mut spelling)?;
         }
 
-        let mut setup = identity(&variables, config(&variables)?, is_dev)?;
+        let mut setup = identity(layers, &variables, config(&variables)?, is_dev)?;
         read_network(&variables, &mut setup)?;
         setup.settings.journal = variables.text("BRUIT_JOURNAL")?.map(JournalSettings::new);
         setup.env.confirm_roster = variables.parse("BRUIT_CONFIRM_ROSTER", options::switch)?;
@@ -122,8 +129,9 @@ impl EnvSetup {
         setup.env.spelling = spelling;
 
         let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());
-        let voters = if is_dev { Some(vec![setup.settings.name.clone()]) } else { voters };
-        read_election(&variables, voters.is_some(), &mut setup.settings.config)?;
+        let can_vote = layers.has_coordination();
+        let voters = if is_dev && can_vote { Some(vec![setup.settings.name.clone()]) } else { voters };
+        read_election(&variables, voters.is_some() && can_vote, &mut setup.settings.config)?;
 
         let gso = Some(!variables.switch("BRUIT_NO_GSO")?);
         Ok(Self { setup, keys: variables.keys()?, voters, new_cluster: Some(is_dev), gso })
@@ -265,20 +273,35 @@ impl Variables<'_> {
     }
 
     /// Replaces the defaults that describe the production cluster with those of a temporary one.
-    fn use_dev_defaults(&mut self) -> Result<(), StartError> {
-        for name in DEV_CONFLICTS {
-            if self.given(name)?.is_some() {
-                let reason = "cannot be used with BRUIT_DEV, which starts a new cluster of one member on \
-                              loopback, without state; unset one of them";
-                return Err(invalid(name, reason));
-            }
-            self.defaults.remove(name);
+    fn use_dev_defaults(&mut self) {
+        for option in Choices::DEV_CONFLICTS {
+            self.defaults.remove(&Naming::Variables.of(option));
         }
 
         self.defaults.remove("BRUIT_BIND");
         self.defaults.insert("BRUIT_CLUSTER".to_owned(), options::dev_cluster());
         self.defaults.entry("BRUIT_NAME".to_owned()).or_insert_with(|| DEV_NAME.to_owned());
-        Ok(())
+    }
+
+    /// Returns the options that can conflict with each other.
+    fn choices(&self, is_dev: bool) -> Result<Choices, StartError> {
+        let is_set = |name| Ok::<_, StartError>(self.text(name)?.is_some());
+        let voters = self.parse("BRUIT_VOTERS", options::voters)?;
+
+        Ok(Choices {
+            dev: is_dev,
+            cluster: self.given("BRUIT_CLUSTER")?.is_some(),
+            join: is_set("BRUIT_JOIN")?,
+            peers_file: is_set("BRUIT_PEERS_FILE")?,
+            multicast: is_set("BRUIT_MULTICAST")?,
+            interface: is_set("BRUIT_INTERFACE")?,
+            advertise: is_set("BRUIT_ADVERTISE")?,
+            state: is_set("BRUIT_STATE")?,
+            voters: voters.is_some_and(|names| !names.is_empty()),
+            elect: self.parse("BRUIT_ELECT", election_mode)?,
+            priority: is_set("BRUIT_PRIORITY")?,
+            ..Choices::default()
+        })
     }
 
     /// Returns the key file and the text of the keys. Either variable overrides both defaults.
@@ -313,7 +336,12 @@ fn config(variables: &Variables<'_>) -> Result<Config, StartError> {
 }
 
 /// Reads what identifies and describes the member.
-fn identity(variables: &Variables<'_>, config: Config, is_dev: bool) -> Result<NodeSetup, StartError> {
+fn identity(
+    layers: Layers,
+    variables: &Variables<'_>,
+    config: Config,
+    is_dev: bool,
+) -> Result<NodeSetup, StartError> {
     let mut bind = variables.trimmed("BRUIT_BIND")?.unwrap_or_default();
     if is_dev {
         let reason = "BRUIT_DEV needs a loopback address with a port, such as 127.0.0.1:7946";
@@ -328,7 +356,8 @@ fn identity(variables: &Variables<'_>, config: Config, is_dev: bool) -> Result<N
         ..EnvChoices::default()
     };
 
-    let mut setup = NodeSetup { bind, env, ..Setup::new(name.unwrap_or_default(), config).into() };
+    let basic = Setup::new(name.unwrap_or_default(), config);
+    let mut setup = NodeSetup { bind, env, ..NodeSetup::with_layers(layers, basic) };
     let settings = &mut setup.settings;
     settings.id = id.map_or(settings.id, NodeId);
     settings.state_dir = variables.text("BRUIT_STATE")?.map(PathBuf::from);
@@ -351,28 +380,24 @@ fn read_network(variables: &Variables<'_>, setup: &mut NodeSetup) -> Result<(), 
         text.parse().map(Interface::Addr).map_err(|_| reason)
     })?;
     let group = variables.parse("BRUIT_MULTICAST", options::addr)?;
-    if interface.is_some() && group.is_none() {
-        return Err(invalid("BRUIT_INTERFACE", "needs a multicast group in BRUIT_MULTICAST"));
-    }
     setup.multicast = group.map(|group| Multicast { group, interface });
     Ok(())
 }
 
-fn read_election(variables: &Variables<'_>, has_voters: bool, config: &mut Config) -> Result<(), StartError> {
-    let mode = variables.parse("BRUIT_ELECT", |text| match text {
-        "bully" if has_voters => Err("voters require lease elections; unset it, or set it to lease"),
+fn election_mode(text: &str) -> Result<ElectionMode, &'static str> {
+    match text {
         "bully" => Ok(ElectionMode::Bully),
         "lease" => Ok(ElectionMode::Lease),
         _ => Err("must be one of bully, lease"),
-    })?;
+    }
+}
+
+fn read_election(variables: &Variables<'_>, has_voters: bool, config: &mut Config) -> Result<(), StartError> {
+    let mode = variables.parse("BRUIT_ELECT", election_mode)?;
     config.election.mode = if has_voters { ElectionMode::Lease } else { mode.unwrap_or(ElectionMode::Off) };
 
-    if let Some(priority) = variables.parse("BRUIT_PRIORITY", options::priority)? {
-        if config.election.mode == ElectionMode::Off {
-            return Err(invalid("BRUIT_PRIORITY", "needs BRUIT_ELECT or BRUIT_VOTERS"));
-        }
-        config.election.priority = priority;
-    }
+    let priority = variables.parse("BRUIT_PRIORITY", options::priority)?;
+    config.election.priority = priority.unwrap_or(config.election.priority);
     Ok(())
 }
 
@@ -420,12 +445,25 @@ macro_rules! env_methods {
         pub fn from_env_or(
             defaults: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
         ) -> Result<Self, $crate::StartError> {
+            Self::from_env_with_layers($crate::core::Layers::ALL, defaults)
+        }
+
+        /// Creates a builder like [`from_env_or`](Self::from_env_or), for a node that runs only these
+        /// [layers](Self::with_layers). Without coordination, it ignores `BRUIT_VOTERS` unless that names it.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `from_env_or`.
+        pub fn from_env_with_layers(
+            layers: $crate::core::Layers,
+            defaults: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+        ) -> Result<Self, $crate::StartError> {
             let defaults = defaults.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
             let runtime: Option<std::sync::Arc<dyn $crate::Runtime>> = $runtime;
             let $crate::udp::EnvSetup { setup, keys, voters, new_cluster, gso, .. } =
-                $crate::udp::EnvSetup::read(defaults, runtime.as_deref())?;
+                $crate::udp::EnvSetup::read_for(layers, defaults, runtime.as_deref())?;
 
-            let unset = Self::new("", setup.settings.config.clone());
+            let unset = Self::with_layers(layers, "", setup.settings.config.clone());
             Ok($finish(Self { setup, keys, voters, new_cluster, gso, ..unset }))
         }
 
@@ -465,7 +503,7 @@ mod tests {
     fn read(given: Pairs<'_>, defaults: Pairs<'_>) -> Result<EnvSetup, String> {
         let lookup = |name: &str| given.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into());
         let defaults = defaults.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-        EnvSetup::of(defaults, &lookup).map_err(|error| error.to_string())
+        EnvSetup::of(Layers::ALL, defaults, &lookup).map_err(|error| error.to_string())
     }
 
     const CLUSTER: Pairs<'_> = &[("BRUIT_CLUSTER", "shop")];

@@ -17,7 +17,9 @@ macro_rules! voters_method {
         /// An existing roster takes precedence over `names`. To change the roster, use
         /// [`change_roster`](crate::Bruit::change_roster).
         pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-            self.setup.settings.config.election.mode = $crate::core::ElectionMode::Lease;
+            if self.setup.layers.has_coordination() {
+                self.setup.settings.config.election.mode = $crate::core::ElectionMode::Lease;
+            }
             self.voters = Some(names.into_iter().map(Into::into).collect());
             self
         }
@@ -117,7 +119,17 @@ macro_rules! builder_methods {
     (keys $(, $other:ident)*) => {
         /// Creates a builder for a node with this name and configuration.
         pub fn new(name: impl Into<String>, config: $crate::core::Config) -> Self {
-            Self { setup: $crate::udp::Setup::new(name, config).into(), keys: None $(, $other: None)* }
+            Self::with_layers($crate::core::Layers::ALL, name, config)
+        }
+
+        /// Creates a builder for a node that runs only these [layers](crate::Layers).
+        ///
+        /// The choice is part of the constructor, because the linker drops a layer only if no part of the program
+        /// names it. The methods of an omitted layer fail with
+        /// [`MissingLayer`](crate::errors::Rejected::MissingLayer), and readiness does not wait for that layer.
+        pub fn with_layers(layers: $crate::core::Layers, name: impl Into<String>, config: $crate::core::Config) -> Self {
+            let setup = $crate::udp::NodeSetup::with_layers(layers, $crate::udp::Setup::new(name, config));
+            Self { setup, keys: None $(, $other: None)* }
         }
 
         /// Encrypts all traffic with the keys in this file. Create the file with `bruit keygen --add FILE`.

@@ -5,16 +5,18 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use bruit_core::{Command, Event, ExtendedConfig, Keyring, NodeId, Outbox, broadcast::FirstPhase};
+use bruit_core::{
+    Command, ConfigError, Event, ExtendedConfig, Keyring, Layers, NodeId, Outbox, broadcast::FirstPhase,
+};
 
 use crate::driver::{Settings, Started};
 use crate::error::StartError;
 use crate::keyring::{KeyFile, Keys};
-use crate::names::{BadSeed, Seed, look_up};
 use crate::notices::Notices;
 use crate::options::{Spelling, full_bind_address};
 use crate::path::anchored;
 use crate::runtime::{Runtime, Socket, look_up as look_up_in};
+use crate::seed::{BadSeed, Seed, look_up};
 use crate::udp::env_choices::EnvChoices;
 use crate::udp::multicast::Multicast;
 use crate::udp::shared::{Shared, WakeUp};
@@ -29,6 +31,8 @@ pub struct NodeSetup {
     pub settings: Settings,
     /// The node's further settings.
     pub extended: ExtendedConfig,
+    /// The layers that the node runs.
+    pub layers: Layers,
     /// Overrides `election.durable`, which a state directory otherwise enables.
     pub durable_tokens: Option<bool>,
     /// Whether the settings for voters that keep their state directories apply.
@@ -127,12 +131,11 @@ impl NodeSetup {
 
         self.settings.addr = socket.sender(addr);
         let may_vote = !self.has_persistent_voters || self.settings.state_dir.is_some();
-        let started = if let Some(durable) = self.durable_tokens {
-            self.settings.config.election.durable = durable;
-            self.settings.start_verbatim(self.extended, runtime)?
-        } else {
-            self.settings.start_extended(self.extended, runtime)?
-        };
+        Settings::apply_state_dir(&mut self.settings.config, self.settings.state_dir.as_deref());
+        let election = &mut self.settings.config.election;
+        election.durable = self.durable_tokens.unwrap_or(election.durable);
+
+        let started = self.settings.start_with_layers(self.layers, self.extended, runtime)?;
         Ok(Opened {
             socket,
             receivers,
@@ -200,10 +203,21 @@ impl Opened {
     /// Works like [`with_voters`](Self::with_voters), but first checks this member's disk.
     ///
     /// # Errors
-    /// The voters are declared persistent, and include this member, which has no state directory.
+    /// The voters include this member, but it has no coordination layer, or they are declared persistent and it has
+    /// no state directory.
     pub fn try_with_voters(self, names: Option<Vec<String>>) -> Result<Self, StartError> {
-        let me = self.started.driver.node().id();
-        if !self.may_vote && names.iter().flatten().any(|name| NodeId::from_name(name) == me) {
+        let node = self.started.driver.node();
+        let is_voter = names.iter().flatten().any(|name| NodeId::from_name(name) == node.id());
+
+        // A member that cannot vote ignores the list, so that all members can share their variables.
+        if !node.layers().has_coordination() {
+            return if is_voter {
+                Err(ConfigError::MissingLayer { setting: "a voter" }.into())
+            } else {
+                Ok(self)
+            };
+        }
+        if is_voter && !self.may_vote {
             return Err(StartError::DisklessVoter);
         }
         Ok(self.with_voters(names))

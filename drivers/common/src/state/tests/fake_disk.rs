@@ -1,12 +1,13 @@
 //! A file system in memory that knows what a power loss may leave, and fails on demand.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::state::file_system::{FileSystem, OpenFile};
+use crate::state::file_system::{FileSystem, HeldFile, OpenFile};
 
 /// The unit that is written atomically. It is small, so that small records tear too.
 pub(super) const SECTOR_BYTES: usize = 64;
@@ -159,6 +160,14 @@ impl FileSystem for FakeDisk {
         Ok(Some(state.inodes[inode].cached.clone()))
     }
 
+    fn hold(&self, path: &Path) -> io::Result<Box<dyn HeldFile>> {
+        Ok(Box::new(FakeFile { disk: self.clone(), inode: self.state().inode(path)? }))
+    }
+
+    fn list(&self, _: &Path) -> io::Result<Vec<OsString>> {
+        Ok(self.state().names.keys().map(OsString::from).collect())
+    }
+
     fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         let mut state = self.begin_write()?;
         let inode = state.inode(path).unwrap_or(state.inodes.len());
@@ -195,9 +204,18 @@ impl FileSystem for FakeDisk {
     }
 }
 
+#[derive(Debug)]
 struct FakeFile {
     disk: FakeDisk,
     inode: usize,
+}
+
+impl HeldFile for FakeFile {
+    fn read_all(&mut self) -> io::Result<Vec<u8>> {
+        let mut state = self.disk.state();
+        state.begin_operation()?;
+        Ok(state.inodes[self.inode].cached.clone())
+    }
 }
 
 impl OpenFile for FakeFile {

@@ -10,8 +10,8 @@ use bruit_core::{Command, Outbox};
 use super::{Shared, WakeUp, lock};
 use crate::driver::Driver;
 use crate::error::JoinError;
-use crate::names::Seed;
 use crate::runtime::look_up;
+use crate::seed::Seed;
 use crate::sources::{Feed, Source, Sources};
 use crate::trouble::Trouble;
 
