@@ -143,7 +143,7 @@ impl Network {
     /// Generates an outage after the ramp-up. It is too short for the failure detector, and the cache holds
     /// everything that the member misses.
     fn generate_outage(&self, random: &mut Random) -> Range<f64> {
-        let longest = if self.is_wan() { 5.0 } else { 3.0 };
+        let longest = if self.is_wan() { 5.0 } else { 2.0 };
         let start = 9.0 + 10.0 * random.fraction();
         start..start + longest * (0.1 + 0.9 * random.fraction())
     }

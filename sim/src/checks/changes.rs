@@ -21,9 +21,6 @@ pub(super) const LATENESS_MAX: Duration = Duration::from_millis(50);
 pub(super) struct Changes {
     pub(super) latest: Time,
     pub(super) failing_disks: BTreeSet<Index>,
-    /// When a leader last lost a lease whose tokens were all below a fence. Such a leader steps down on
-    /// purpose, to get higher tokens (rule I9).
-    pub(super) outdated_lease_ended: Option<Time>,
     lease_tokens: BTreeMap<Index, u64>,
     /// The highest token that was submitted as a fence for each lock.
     pub(super) fences: BTreeMap<u64, u64>,
@@ -41,6 +38,7 @@ impl Changes {
                 }
                 return;
             }
+            // A leader whose tokens are all below a fence steps down on purpose, to get higher ones (rule I9).
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
                 let ended = match leadership {
                     Leadership::Leading { token } => self.lease_tokens.insert(node, *token),
@@ -51,7 +49,6 @@ impl Changes {
                 }) {
                     return;
                 }
-                self.outdated_lease_ended = Some(at);
             }
             Happening::Ticked { node } if is_late(node, nodes) => {}
             Happening::Notice { notice: Notice::Member { change, .. }, .. }

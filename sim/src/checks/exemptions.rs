@@ -97,8 +97,6 @@ exemptions! {
     liveness {
         /// With the tiny limits for tests, a leader resigns and rejects requests under load by design.
         TinyLimits,
-        /// A lease has issued the 100 tokens of the tiny limits (rule E21).
-        UsedUpTokens,
         /// The leader's lock table is full of entries that running members want.
         FullLockTable,
         /// A lock's token has fallen, so that the register fence of an earlier holder ends the lock (rule
@@ -107,8 +105,6 @@ exemptions! {
         /// A lease's token has fallen or repeats, so that the leader steps down for an earlier one (rules E5
         /// and E34).
         FallenLease,
-        /// A submitted fence is above all tokens of the lease, so that the leader steps down (rule E34).
-        FenceAboveLease,
         /// The leader's registers wait for a disk that has been busy for half a lease, and a majority has
         /// faster disks (rule I13).
         SlowDisk,
@@ -132,14 +128,8 @@ exemptions! {
         FormerProcess,
         /// The observer's record has a previous address of the member.
         FormerAddress,
-        /// Both members have moved unannounced, and no third member reaches both (rule B18).
-        MovedPair,
         /// The member has moved unannounced, and the observer has not reached it since.
         UnknownAddress,
-        /// The joiner was isolated after its join. CM7 checks that it finds the cluster again.
-        IsolatedJoiner,
-        /// The member that does not know the joiner is isolated.
-        IsolatedMember,
         /// No member knows both processes, so their groups have not met. CM7 checks that the groups merge.
         UnmetGroups,
         /// Two groups have only just met.

@@ -165,7 +165,6 @@ impl Availability {
 
         cx.tiny_limits(node)
             .or(Exemption::FallenLease.when(has_fallen_token))
-            .or(Exemption::FenceAboveLease.when(cx.world.changes.outdated_lease_ended == Some(cx.at)))
             .or(Exemption::SlowDisk.when(may_hand_over_for_slow_disk(node, cx)))
             .or(Exemption::OtherHistory.when(may_hand_over_for_other_history(node, cx)))
     }

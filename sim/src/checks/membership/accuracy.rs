@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use bruit_core::{Member, MemberChange, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::Exemption;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
@@ -42,8 +41,7 @@ impl Accuracy {
             return Ok(());
         }
 
-        let lacks_address = cx.can_find(observer, subject).is_none_or(is_explained_by_fault);
-        let exemption = cx.outdated_record(subject, member).or(Exemption::MovedPair.when(lacks_address));
+        let exemption = cx.outdated_record(subject, member);
         if !cx.finds(change == MemberChange::Down, exemption) {
             return Ok(());
         }

@@ -149,11 +149,7 @@ impl Joining {
                 reported_up.into_iter().flatten().max().unwrap_or(Time::ZERO)
             };
             let met = cx.world.indices().filter(|observer| knows_both(*observer)).map(since).min();
-            let exemption = Exemption::UnmetGroups
-                .when(met.is_none())
-                .or(Exemption::IsolatedJoiner.when(node.is_joined() && cx.nodes.live(joiner).len() < 2))
-                .or(Exemption::IsolatedMember.when(cx.nodes.live(other).len() < 2));
-            if cx.is_excused(exemption) {
+            if cx.is_excused(Exemption::UnmetGroups.when(met.is_none())) {
                 continue;
             }
 
