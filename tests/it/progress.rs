@@ -20,7 +20,7 @@ fn verdict(header: &str, steps: &[&str]) -> Verdict {
 
 #[test]
 fn documented_failover_scenario_meets_its_expectations() {
-    let page = include_str!("../../docs/simulator-reference.md");
+    let page = include_str!("../../docs/internals/scenario-files.md");
     let text = page.split("```toml\n").find(|block| block.starts_with("name = \"failover\""));
     let text = text.and_then(|block| block.split("```").next()).expect("the page has the scenario");
     let run = |text: &str| {

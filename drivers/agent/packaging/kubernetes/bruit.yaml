@@ -74,8 +74,8 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
-            # The voters keep their volumes, so starts and failovers take seconds. See "Persistent voters" in
-            # docs/leader-and-locks.md before you delete or restore one.
+            # The voters keep their volumes, so starts and failovers take seconds. See "Restore" in
+            # docs/three-voters.md before you delete or restore one.
             - { name: BRUIT_PERSISTENT_VOTERS, value: "true" }
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }

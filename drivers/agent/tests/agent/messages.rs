@@ -188,9 +188,9 @@ fn quorum_loss_message_lists_the_voters_that_have_left() {
 
     let follower = [&a, &b, &c].into_iter().find(|agent| !token(agent)).expect("a follower exists");
     wait_until("the others know it", || follower.cli_ok(&["leader"]).contains("token").then_some(()));
-    std::fs::write(&file, "a\nb\n").expect("written");
+    std::fs::write(&file, "a\n").expect("written");
     let refused = stderr(&follower.cli(&set));
-    assert!(refused.contains("only the leader can change the roster: send the command to "), "{refused}");
+    assert!(refused.contains("one voter"), "the leader's reason reaches the follower: {refused}");
 
     for agent in [&b, &c] {
         let left = agent.cli_ok(&["leave"]);

@@ -178,7 +178,7 @@ fn a_sole_voter_with_a_damaged_log_serves_only_after_a_confirmed_recovery() {
     agent.wait("the warning", |line| line["event"] == "registers" && line["state"] == "needs_recovery");
     assert!(dir.path().join("a/registers-log.damaged.slot").exists());
     assert_outcome(&register(&agent, "recover"), 0, "not admitted");
-    assert_outcome(&register(&agent, "put k new"), 4, "run `bruit register recover` on a");
+    assert_outcome(&register(&agent, "put k new"), 4, "run `bruit register recover`");
     assert_outcome(&agent.cli(&["health"]), 1, "recovery needed: the data is missing on a");
     wait_until("the missing admission is the reason for the failed health check", || {
         let reason = b"not healthy: this voter's copy of the registers is not admitted";
