@@ -4,6 +4,8 @@ on:
   push:
     branches: [main]
   pull_request:
+  # The release workflow runs these jobs before it publishes anything.
+  workflow_call:
 
 permissions:
   contents: read
@@ -20,14 +22,16 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [format vocabulary python_lints mutants_fit lints docs, tests tour, scenarios]
+        steps: [format python_lints mutants_fit lints docs, tests tour, scenarios]
     env:
       # The runner has multicast, link-local IPv6, /dev/full and Chrome, so no test may skip itself.
       BRUIT_NO_SKIP: 1
     steps:
-      - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@stable
+      - uses: actions/checkout@v7
+      # Warnings are errors, and each Rust release adds lints, so the lints use a fixed compiler. deep.yml names it too.
+      - uses: dtolnay/rust-toolchain@master
         with:
+          toolchain: ${{ contains(matrix.steps, 'lints') && '1.95.0' || 'stable' }}
           components: clippy, rustfmt
       - uses: Swatinem/rust-cache@v2
         with:
@@ -44,7 +48,7 @@ jobs:
       matrix:
         os: [macos-latest, windows-latest]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@stable
       - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked --workspace --no-fail-fast

@@ -1,5 +1,5 @@
 # A tag such as v1.2.3 publishes a release. A manual run builds and tests the same files, and publishes nothing.
-# "Releasing" in CONTRIBUTING.md has the procedure.
+# "Releasing" in .ci/README.md has the procedure.
 name: Release
 
 on:
@@ -15,20 +15,34 @@ defaults:
     shell: bash
 
 jobs:
+  gate:
+    uses: ./.github/workflows/ci.yml
+
   check:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     outputs:
       version: ${{ steps.version.outputs.version }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@stable
       - id: version
         run: echo "version=$(.ci/release version)" >>"$GITHUB_OUTPUT"
       - name: The tag matches the version
         if: github.event_name == 'push'
         run: test "$GITHUB_REF_NAME" = "v$(.ci/release version)"
+      - name: The crates can be published in order
+        run: .ci/publish --dry-run
       - run: .ci/run package
+      # This step is last, so that a manual run without the secret still checks everything else.
+      - name: The token for crates.io is present
+        env:
+          HAS_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN != '' }}
+        run: |
+          if [ "$HAS_TOKEN" != true ]; then
+            echo "::error::The secret CARGO_REGISTRY_TOKEN is missing. Add a crates.io token to the repository's secrets."
+            exit 1
+          fi
 
   # Each target has a native runner, so that its archive can be tested.
   build:
@@ -46,13 +60,13 @@ jobs:
       TARGET: ${{ matrix.target }}
       ARCH: ${{ matrix.image }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@stable
         with:
           targets: ${{ matrix.target }}
       - run: .ci/release "$TARGET"
       - run: .ci/release quick-start target/dist/*.tar.gz
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: archive-${{ matrix.target }}
           path: target/dist
@@ -65,14 +79,14 @@ jobs:
           docker run --rm "bruit:$ARCH" version
           docker save -o "target/image-$ARCH.tar" "bruit:$ARCH"
       - if: matrix.image
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: image-${{ matrix.image }}
           path: target/image-*.tar
 
   image:
     if: github.event_name == 'push'
-    needs: [check, build]
+    needs: [gate, check, build]
     runs-on: ubuntu-latest
     timeout-minutes: 15
     permissions:
@@ -80,7 +94,7 @@ jobs:
     env:
       VERSION: ${{ needs.check.outputs.version }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: image-*
           merge-multiple: true
@@ -98,13 +112,13 @@ jobs:
 
   archives:
     if: github.event_name == 'push'
-    needs: [check, build]
+    needs: [gate, check, build]
     runs-on: ubuntu-latest
     timeout-minutes: 15
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: archive-*
           merge-multiple: true
@@ -116,15 +130,16 @@ jobs:
           changelog=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md
           gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See the [changelog]($changelog)." ./*.tar.gz ./*.sha256
 
-  # A published crate cannot be replaced, so this job runs last.
+  # A published crate cannot be replaced, so this job runs last. After a failure, run it again: it skips the published crates.
   crates:
     needs: [image, archives]
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    # crates.io accepts a burst of five new crates, and then one every ten minutes. Eight new crates therefore wait for
+    # 30 minutes, or for 80 if the burst is used up. The script waits for at most 90 minutes; the rest is for the builds.
+    timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@stable
-      # Cargo publishes in dependency order, and waits until each crate is in the index.
-      - run: cargo publish --locked --workspace --exclude bruit-chaos --exclude bruit-tests
+      - run: .ci/publish
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
