@@ -17,6 +17,7 @@ pub mod graded;
 mod keys;
 mod kind;
 mod kv;
+mod layers;
 mod limits;
 mod locks;
 mod mixed;

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use std::thread;
 
 use bruit_sim::faults::trial::{self, Verdict};
-use bruit_sim::faults::{Kind, Plan, Plans, graded};
+use bruit_sim::faults::{Generator, Kind, Plan, Plans, graded};
 use bruit_sim::scenario::{self, Scenario};
 
 /// The seeds of the basic fault plans that are tested here. `bruit-sim sweep` covers other plans and seeds.
@@ -41,6 +41,14 @@ fn regression_seeds_pass() {
     for (seed, reason) in REGRESSION_SEEDS {
         let verdict = trial::run(&Plan::draw(seed), Vec::new()).verdict;
         assert!(!matches!(verdict, Verdict::Violated(_)), "seed {seed} ({reason}): {verdict:?}");
+    }
+}
+
+#[test]
+fn plans_with_omitted_layers_pass() {
+    for seed in 0..2 {
+        let verdict = trial::run_sampled(&Generator::Layers.plan(seed)).verdict;
+        assert!(!matches!(verdict, Verdict::Violated(_)), "seed {seed}: {verdict:?}");
     }
 }
 

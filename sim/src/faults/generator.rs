@@ -5,7 +5,7 @@ use core::str::FromStr;
 
 use super::basic::Size;
 use super::mixed::Focus;
-use super::{Plan, Plans, mixed};
+use super::{Plan, Plans, layers, mixed};
 
 /// Generates the fault plan of a seed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,6 +22,9 @@ pub enum Generator {
     Small,
     /// Small plans with locks, in which voters trust their disks, and stop and start in quick succession.
     Restarts,
+    /// Plans without elections, in which half of the members omit the coordination layer. In those of odd seeds, all
+    /// members run only membership.
+    Layers,
 }
 
 impl Generator {
@@ -32,6 +35,13 @@ impl Generator {
             Self::Mixed => mixed::plan(seed, Size::Any, Focus::Nothing),
             Self::Small => mixed::plan(seed, Size::Small, Focus::Nothing),
             Self::Restarts => mixed::plan(seed, Size::Small, Focus::Restarts),
+            Self::Layers if seed % 2 == 1 => layers::membership_only(Plan::draw(seed)),
+            Self::Layers => {
+                let mut richer =
+                    [Self::Small, Self::Only(Plans::Store)].into_iter().map(|generator| generator.plan(seed));
+                let plan = richer.find(layers::is_uncoordinated);
+                layers::without_coordination(plan.unwrap_or_else(|| Plan::draw(seed)))
+            }
             Self::Only(plans) => plans.draw(seed),
         }
     }
@@ -51,9 +61,10 @@ impl FromStr for Generator {
             "mixed" => Ok(Self::Mixed),
             "small" => Ok(Self::Small),
             "restarts" => Ok(Self::Restarts),
+            "layers" => Ok(Self::Layers),
             _ => text.parse().map(Self::Only).map_err(|_| {
                 format!(
-                    "unknown plans `{text}`; use mixed, small, restarts, basic, wide, elections, generations, \
+                    "unknown plans `{text}`; use mixed, small, restarts, layers, basic, wide, elections, generations, \
                      topology, store or locks"
                 )
             }),
@@ -67,6 +78,7 @@ impl fmt::Display for Generator {
             Self::Mixed => f.write_str("mixed"),
             Self::Small => f.write_str("small"),
             Self::Restarts => f.write_str("restarts"),
+            Self::Layers => f.write_str("layers"),
             Self::Only(plans) => plans.fmt(f),
         }
     }

@@ -117,9 +117,13 @@ impl<P: Process> Sim<P> {
                 self.command(node, Command::ChangeRoster(RosterChange::Replace(roster)))
             }
             // These operations already took effect when the nodes were created.
-            Op::Former { .. } | Op::Set { .. } | Op::SetFor { .. } | Op::TinyLimits | Op::Downgrades => {
-                Ok(())
-            }
+            Op::Former { .. }
+            | Op::Set { .. }
+            | Op::SetFor { .. }
+            | Op::TinyLimits
+            | Op::Downgrades
+            | Op::WithoutCoordination { .. }
+            | Op::MembershipOnly => Ok(()),
             Op::HandOver { leaves, lasts } => self.hand_over(leaves, lasts),
             Op::KeyFile { node, keys, unsealed } => self.set_key_file(node, &keys, unsealed),
             Op::Rotate { node, now } => self.rotate_keys(node, now),

@@ -697,6 +697,16 @@ pub enum Op {
     /// Makes every restart a reboot of its host. A process then cannot tell from its state directory that its
     /// predecessor has exited, or how long ago.
     Reboots,
+    /// Makes members run without the coordination [layer](bruit_core::Layers), and therefore without elections. The
+    /// operation must be scheduled at time zero.
+    WithoutCoordination {
+        /// The members.
+        #[serde(with = "crate::base::names::group")]
+        nodes: Vec<Index>,
+    },
+    /// Makes all members run only the membership [layer](bruit_core::Layers). The operation must be scheduled at time
+    /// zero.
+    MembershipOnly,
 }
 
 const fn first_network() -> u8 {

@@ -71,6 +71,7 @@ impl Op {
             | Self::BreakLink { from: node, to: other, .. }
             | Self::Voters { node, first: other, .. } => visit(node) && visit(other),
             Self::Former { nodes }
+            | Self::WithoutCoordination { nodes }
             | Self::SetFor { nodes, .. }
             | Self::Face { nodes, .. }
             | Self::Service { nodes }
@@ -96,6 +97,7 @@ impl Op {
             | Self::TinyLimits
             | Self::NewCluster
             | Self::Reboots
+            | Self::MembershipOnly
             | Self::HandOver { .. }
             | Self::Heal { .. }
             | Self::CrashLoop { node: None, .. }

@@ -28,6 +28,8 @@ impl Op {
                 | Self::HealQuorumFirst
                 | Self::NewCluster
                 | Self::Reboots
+                | Self::WithoutCoordination { .. }
+                | Self::MembershipOnly
         )
     }
 
